@@ -17,7 +17,7 @@ use flin_state::ids::{ClusterId, NodeId};
 use flin_state::log::Log;
 
 use crate::cluster::UpgradeCoordinator;
-use crate::grpc::admin::{AdminError, Administration, Wishes};
+use crate::grpc::admin::{AdminError, Administration, ConfigUpdate};
 use crate::http::Health;
 use crate::recovery::RecoveryCoordinator;
 use overview::Overview;
@@ -90,13 +90,17 @@ impl Administration for AdminHandler {
         self.change(Change::RemoveMember { node }).await
     }
 
-    async fn configure(&self, cluster_id: ClusterId, wishes: Wishes) -> Result<(), AdminError> {
+    async fn configure(
+        &self,
+        cluster_id: ClusterId,
+        update: ConfigUpdate,
+    ) -> Result<(), AdminError> {
         self.state_of(cluster_id)?;
         // The change that may be refused comes first: if it is, nothing has changed.
-        if let Some(replication_factor) = wishes.replication_factor {
+        if let Some(replication_factor) = update.replication_factor {
             self.change(Change::SetReplicationFactor { replication_factor }).await?;
         }
-        if let Some(settings) = wishes.rebalance {
+        if let Some(settings) = update.rebalance {
             self.change(Change::SetRebalance { settings }).await?;
         }
         Ok(())

@@ -86,7 +86,7 @@ pub struct History {
 pub enum HistoryError {
     /// A line that is not a valid record.
     #[error("line {line} is not a valid record: {reason}")]
-    Line {
+    InvalidLine {
         /// Counted from 1.
         line: usize,
         /// The error of the JSON parser.
@@ -124,7 +124,7 @@ impl History {
     /// Parses JSON lines; empty lines are skipped.
     ///
     /// # Errors
-    /// [`HistoryError::Line`] or [`HistoryError::LineTooLong`] for the first invalid line.
+    /// [`HistoryError::InvalidLine`] or [`HistoryError::LineTooLong`] for the first invalid line.
     pub fn parse(text: &str) -> Result<Self, HistoryError> {
         let mut history = Self::default();
         for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
@@ -154,13 +154,13 @@ impl Record {
     /// Parses one line.
     ///
     /// # Errors
-    /// [`HistoryError::Line`] or [`HistoryError::LineTooLong`], with line number 1.
+    /// [`HistoryError::InvalidLine`] or [`HistoryError::LineTooLong`], with line number 1.
     pub fn parse(line: &str) -> Result<Self, HistoryError> {
         if line.len() > LINE_BYTES_MAX {
             return Err(HistoryError::LineTooLong { line: 1, bytes: line.len() });
         }
         serde_json::from_str(line)
-            .map_err(|source| HistoryError::Line { line: 1, reason: source.to_string() })
+            .map_err(|source| HistoryError::InvalidLine { line: 1, reason: source.to_string() })
     }
 
     /// The record as one line, without the newline.
@@ -172,7 +172,7 @@ impl Record {
 impl HistoryError {
     fn at_line(self, number: usize) -> Self {
         match self {
-            Self::Line { reason, .. } => Self::Line { line: number, reason },
+            Self::InvalidLine { reason, .. } => Self::InvalidLine { line: number, reason },
             Self::LineTooLong { bytes, .. } => Self::LineTooLong { line: number, bytes },
             other => other,
         }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn invalid_line_is_rejected_with_its_number() {
         let text = "{\"read\":\"a\",\"value\":null,\"from\":1,\"to\":2}\nhello\n";
-        assert!(matches!(History::parse(text), Err(HistoryError::Line { line: 2, .. })));
+        assert!(matches!(History::parse(text), Err(HistoryError::InvalidLine { line: 2, .. })));
     }
 
     #[test]

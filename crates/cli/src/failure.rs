@@ -81,7 +81,7 @@ pub(crate) enum Failure {
         "line {number} is no entry: {words}\n\
          each line is a JSON object, as in {{\"customer\": \"ada\"}}; those before this one are published"
     )]
-    Line { number: u64, words: String },
+    InvalidLine { number: u64, words: String },
     /// A command of a script failed.
     #[error("this was line {number} of the commands; those behind it were not done")]
     Script { number: u64, source: Box<Failure> },
@@ -230,7 +230,7 @@ impl Failure {
                 | LoadError::NoCluster { .. } => 2,
             },
             Failure::Input { .. }
-            | Failure::Line { .. }
+            | Failure::InvalidLine { .. }
             | Failure::Address(_)
             | Failure::WrongPort { .. }
             | Failure::Password { .. }

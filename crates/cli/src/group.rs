@@ -8,7 +8,7 @@ use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, columns, known, or_none, print};
+use crate::output::{Format, Printable, columns, known, or_none, print};
 use crate::topic::StartPosition;
 use crate::units::seconds;
 
@@ -144,7 +144,7 @@ impl Group {
     }
 }
 
-impl Answer for Group {
+impl Printable for Group {
     fn table(&self) -> String {
         let members = self.members.iter().map(|member| {
             let Member { name, shards, idle_ms } = member;
@@ -165,7 +165,7 @@ impl Answer for Group {
 #[serde(transparent)]
 struct Groups(Vec<Group>);
 
-impl Answer for Groups {
+impl Printable for Groups {
     fn table(&self) -> String {
         let rows = self.0.iter().map(|group| {
             vec![group.name.clone(), group.members.len().to_string(), group.lag.to_string()]

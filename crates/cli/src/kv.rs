@@ -14,7 +14,7 @@ use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
 use crate::input::Source;
-use crate::output::{Answer, Count, Format, print, print_item, write};
+use crate::output::{Count, Format, Printable, print, print_item, write};
 use crate::units::parse_ms;
 
 /// The most pairs that are asked for at once.
@@ -191,7 +191,7 @@ struct Value {
     ttl_ms: Option<u64>,
 }
 
-impl Answer for Value {
+impl Printable for Value {
     fn table(&self) -> String {
         let lines = self.value.0.split(|byte| *byte == b'\n');
         lines.map(|line| format!("{}\n", Data(self.value.0.slice_ref(line)))).collect()
@@ -203,7 +203,7 @@ struct Sum {
     value: i64,
 }
 
-impl Answer for Sum {
+impl Printable for Sum {
     fn table(&self) -> String {
         format!("{}\n", self.value)
     }
@@ -215,7 +215,7 @@ struct Pair {
     value: Data,
 }
 
-impl Answer for Pair {
+impl Printable for Pair {
     fn table(&self) -> String {
         format!("{}\t{}\n", self.key, self.value)
     }

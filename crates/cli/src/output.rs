@@ -22,8 +22,8 @@ pub(crate) enum Format {
     Yaml,
 }
 
-/// A result: its fields are the JSON and YAML output, [`Answer::table`] is the table.
-pub(crate) trait Answer: Serialize {
+/// A result: its fields are the JSON and YAML output, [`Printable::table`] is the table.
+pub(crate) trait Printable: Serialize {
     /// Lines that end with a newline.
     fn table(&self) -> String;
 }
@@ -32,7 +32,7 @@ pub(crate) trait Answer: Serialize {
 ///
 /// # Errors
 /// [`Failure::Output`].
-pub(crate) fn print(answer: &impl Answer, format: Format) -> Result<(), Failure> {
+pub(crate) fn print(answer: &impl Printable, format: Format) -> Result<(), Failure> {
     write(render(answer, format)?.as_bytes())
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn print(answer: &impl Answer, format: Format) -> Result<(), Failure>
 ///
 /// # Errors
 /// [`Failure::Output`].
-pub(crate) fn print_item(item: &impl Answer, format: Format) -> Result<(), Failure> {
+pub(crate) fn print_item(item: &impl Printable, format: Format) -> Result<(), Failure> {
     let text = match format {
         Format::Table => item.table(),
         Format::Json => serde_json::to_string(item).map_err(io::Error::from)? + "\n",
@@ -58,7 +58,7 @@ pub(crate) fn write(bytes: &[u8]) -> Result<(), Failure> {
     Ok(out.write_all(bytes).and_then(|()| out.flush())?)
 }
 
-fn render(answer: &impl Answer, format: Format) -> Result<String, Failure> {
+fn render(answer: &impl Printable, format: Format) -> Result<String, Failure> {
     Ok(match format {
         Format::Table => answer.table(),
         Format::Json => serde_json::to_string_pretty(answer).map_err(io::Error::from)? + "\n",
@@ -76,7 +76,7 @@ pub(crate) struct Count {
     pub(crate) done: &'static str,
 }
 
-impl Answer for Count {
+impl Printable for Count {
     fn table(&self) -> String {
         format!("{} {}\n", counted(self.count, self.thing), self.done)
     }
@@ -130,7 +130,7 @@ mod tests {
         first_key: u64,
     }
 
-    impl Answer for Pair {
+    impl Printable for Pair {
         fn table(&self) -> String {
             columns(
                 &["KEY", "N"],

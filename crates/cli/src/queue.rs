@@ -17,7 +17,7 @@ use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
-use crate::output::{Answer, Count, Format, NONE, columns, facts, print};
+use crate::output::{Count, Format, NONE, Printable, columns, facts, print};
 use crate::units::{counted, parse_ms};
 
 /// The most dead messages that a queue makes ready at a time.
@@ -388,7 +388,7 @@ impl Overview {
     }
 }
 
-impl Answer for Overview {
+impl Printable for Overview {
     fn table(&self) -> String {
         let lengths = [
             ("Ready", self.ready.to_string()),
@@ -426,7 +426,7 @@ impl Settings {
     }
 }
 
-impl Answer for Settings {
+impl Printable for Settings {
     fn table(&self) -> String {
         facts(&self.facts())
     }
@@ -471,7 +471,7 @@ impl MessageRow {
     }
 }
 
-impl Answer for Messages {
+impl Printable for Messages {
     fn table(&self) -> String {
         let names = ["ID", "RECEIPT", "DELIVERIES", "REASON", "PAYLOAD"];
         columns(&names, &["ID", "DELIVERIES"], self.0.iter().map(MessageRow::row))

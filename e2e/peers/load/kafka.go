@@ -77,7 +77,7 @@ func topic(o options) (figures, error) {
 	found.AnsweredBefore *= o.together
 	found.All.PerSecond *= float64(o.together)
 	published := int64(found.All.Answered + found.AnsweredBefore)
-	for deadline := time.Now().Add(patience); read.Load() < published && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(waitTimeout); read.Load() < published && time.Now().Before(deadline); {
 		time.Sleep(pause)
 	}
 	found.Misses = int(max(published-read.Load(), 0))
@@ -90,7 +90,7 @@ func create(o options, name string) error {
 		return err
 	}
 	defer client.Close()
-	for deadline := time.Now().Add(patience); ; time.Sleep(pause) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(pause) {
 		_, err = kadm.NewClient(client).CreateTopic(context.Background(), int32(o.shards), 3, nil, name)
 		if err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
 			return nil

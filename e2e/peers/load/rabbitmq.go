@@ -9,7 +9,7 @@ import (
 )
 
 // How long a worker waits for a message.
-const patience = 5 * time.Second
+const waitTimeout = 5 * time.Second
 
 // Has workers push a message, take one and acknowledge it, each at one of some quorum queues. The server confirms what is
 // pushed; there is no answer to an acknowledgement.
@@ -50,7 +50,7 @@ func worker(channel *amqp.Channel, queue string, payload []byte) (func() error, 
 	}
 	message := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: payload}
 	return func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		confirmation, err := channel.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, message)
 		if err != nil {

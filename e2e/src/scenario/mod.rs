@@ -5,8 +5,8 @@ mod bad_input;
 mod bad_scale;
 mod collections;
 mod control_plane_away;
-mod doors;
 mod durability;
+mod external_access;
 mod install;
 mod interrupted_install;
 mod invalid_specs;
@@ -96,10 +96,10 @@ const SCENARIOS: [Scenario; 24] = [
         run: |kubernetes| install::run(kubernetes).boxed_local(),
     },
     Scenario {
-        name: "doors",
+        name: "external-access",
         tier: Tier::Default,
         about: "a client outside of Kubernetes reaches every key; a wrong password is refused",
-        run: |kubernetes| doors::run(kubernetes).boxed_local(),
+        run: |kubernetes| external_access::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "bad-input",

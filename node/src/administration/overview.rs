@@ -182,7 +182,7 @@ mod tests {
         LedGroup { group, term: 6, healthy: 3, replicas: 3, bytes: 100, ..Default::default() }
     }
 
-    /// The board of node 1 in a cluster whose groups are all led as they should be, but for what `change` says
+    /// The view of node 1 in a cluster whose groups are all led as they should be, but for what `change` says
     /// of one.
     fn cluster_view(state: &ClusterState, change: impl Fn(&mut LedGroup)) -> Arc<ClusterView> {
         let cluster_view = ClusterView::new(NodeId(1));

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::plan::total_bytes;
 use super::*;
 use crate::bootstrap::{Phase, read_genesis};
-use crate::grpc::admin::{AdminError, AdminService, Administration, Wishes};
+use crate::grpc::admin::{AdminError, AdminService, Administration, ConfigUpdate};
 
 fn options(dir: &TempDir, nodes: u16, base_port: u16) -> DevOptions {
     let data = dir.path().join("data");
@@ -73,7 +73,7 @@ impl Administration for Led {
         Err(AdminError::Refused("nothing moves here".into()))
     }
 
-    async fn configure(&self, _: ClusterId, _: Wishes) -> Result<(), AdminError> {
+    async fn configure(&self, _: ClusterId, _: ConfigUpdate) -> Result<(), AdminError> {
         Err(AdminError::Refused("nothing moves here".into()))
     }
 

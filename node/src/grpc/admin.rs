@@ -18,9 +18,9 @@ use flin_state::feature_level::FeatureLevel;
 use flin_state::ids::{BadClusterId, ClusterId, NodeId};
 use tonic::{Request, Response, Status};
 
-/// What is to be different from now on; `None`: as it is.
+/// The settings of a cluster to change; `None` leaves one as it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Wishes {
+pub struct ConfigUpdate {
     /// 1, 3 or 5.
     pub replication_factor: Option<u8>,
     /// How replicas are moved.
@@ -78,7 +78,7 @@ pub trait Administration: Send + Sync + 'static {
     /// Has exactly these nodes emptied.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, a stranger, or too few nodes that remain.
+    /// [`AdminError::Refused`] for another cluster's id, an unknown node, or too few nodes that remain.
     fn set_draining(
         &self,
         cluster_id: ClusterId,
@@ -102,7 +102,7 @@ pub trait Administration: Send + Sync + 'static {
     fn configure(
         &self,
         cluster_id: ClusterId,
-        wishes: Wishes,
+        update: ConfigUpdate,
     ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Finds out what is left without `lost`, which never come back, and unless not `accept`ed does the next
@@ -215,7 +215,7 @@ impl<A: Administration> Admin for AdminService<A> {
     ) -> Result<Response<ConfigureResponse>, Status> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
-        self.administration.configure(cluster_id, parse_wishes(&request)?).await?;
+        self.administration.configure(cluster_id, parse_update(&request)?).await?;
         Ok(Response::new(ConfigureResponse {}))
     }
 
@@ -252,7 +252,7 @@ fn parse_node_id(number: u64) -> Result<NodeId, Status> {
     }
 }
 
-fn parse_wishes(request: &ConfigureRequest) -> Result<Wishes, Status> {
+fn parse_update(request: &ConfigureRequest) -> Result<ConfigUpdate, Status> {
     let invalid = |words: String| Err(Status::invalid_argument(words));
     let replication_factor = match request.replication_factor {
         0 => None,
@@ -261,17 +261,17 @@ fn parse_wishes(request: &ConfigureRequest) -> Result<Wishes, Status> {
         5 => Some(5),
         other => return invalid(format!("replication_factor must be 1, 3 or 5, not {other}")),
     };
-    if let Some(wished) = &request.rebalance
-        && !(1..=MOVES_MAX).contains(&wished.max_moves)
+    if let Some(settings) = &request.rebalance
+        && !(1..=MOVES_MAX).contains(&settings.max_moves)
     {
-        let max_moves = wished.max_moves;
+        let max_moves = settings.max_moves;
         return invalid(format!("max_moves must be from 1 to {MOVES_MAX}, not {max_moves}"));
     }
-    let rebalance = request.rebalance.as_ref().map(|wished| RebalanceSettings {
-        paused: wished.paused,
-        max_moves: wished.max_moves,
-        bytes_per_second: wished.bytes_per_second,
-        replace_after_seconds: wished.replace_after_seconds,
+    let rebalance = request.rebalance.as_ref().map(|settings| RebalanceSettings {
+        paused: settings.paused,
+        max_moves: settings.max_moves,
+        bytes_per_second: settings.bytes_per_second,
+        replace_after_seconds: settings.replace_after_seconds,
     });
-    Ok(Wishes { replication_factor, rebalance })
+    Ok(ConfigUpdate { replication_factor, rebalance })
 }

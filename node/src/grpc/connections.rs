@@ -1,4 +1,4 @@
-//! Accepts connections, no more at a time than there may be, and ends those whose client takes no replies.
+//! Accepts connections, up to a limit, and closes those whose client reads no replies.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,47 +15,47 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use tonic::transport::server::Connected;
 use tracing::{info, warn};
 
-use super::tab::Tab;
+use super::unsent_bytes::UnsentBytes;
 use crate::client_memory::ClientMemory;
 
 /// How long to wait when the system has no descriptor left for another connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a connection's tab is looked at while a client may let the node wait for `stall`.
-const LOOKS_PER_STALL: u32 = 6;
+/// How many times per `stall` the unsent bytes of a connection are checked.
+const CHECKS_PER_STALL: u32 = 6;
 
-/// A connection with its place among those that there may be.
+/// A connection with its permit of the connection limit.
 pub(super) struct Admitted {
     stream: TcpStream,
     peer: SocketAddr,
-    tab: Arc<Tab>,
-    looks: Interval,
+    unsent: Arc<UnsentBytes>,
+    checks: Interval,
     memory: Arc<ClientMemory>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The connections that come to `listener`. While `connections_max` of them are open, the next ones wait
-/// in the system's queue. A client that lets its replies wait for `stall` is let go.
+/// in the system's queue. A client that lets its replies wait for `stall` is disconnected.
 pub(super) fn accept(
     listener: TcpListener,
     connections_max: usize,
     stall: Duration,
     memory: Arc<ClientMemory>,
 ) -> impl Stream<Item = io::Result<Admitted>> {
-    let places = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
-    let admit = move |stream: TcpStream, peer, place| {
+    let permits = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
+    let admit = move |stream: TcpStream, peer, permit| {
         let _ = stream.set_nodelay(true);
-        let mut looks = interval(stall / LOOKS_PER_STALL);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (tab, memory) = (Arc::new(Tab::new(stall)), memory.clone());
-        Admitted { stream, peer, tab, looks, memory, _place: place }
+        let mut checks = interval(stall / CHECKS_PER_STALL);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (unsent, memory) = (Arc::new(UnsentBytes::new(stall)), memory.clone());
+        Admitted { stream, peer, unsent, checks, memory, _permit: permit }
     };
-    futures::stream::unfold((listener, places, admit), async |(listener, places, admit)| {
-        let place = places.clone().acquire_owned().await.expect("the semaphore is never closed");
+    futures::stream::unfold((listener, permits, admit), async |(listener, permits, admit)| {
+        let permit = permits.clone().acquire_owned().await.expect("the semaphore is never closed");
         loop {
             match listener.accept().await {
                 Ok((stream, peer)) => {
-                    return Some((Ok(admit(stream, peer, place)), (listener, places, admit)));
+                    return Some((Ok(admit(stream, peer, permit)), (listener, permits, admit)));
                 }
                 Err(error) => {
                     warn!(%error, "cannot accept a gRPC connection");
@@ -69,8 +69,8 @@ pub(super) fn accept(
 impl Admitted {
     /// Fails once the client has let the node wait for too long. Whoever reads or writes is woken for it.
     fn poll_progress_timeout(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        while self.looks.poll_tick(cx).is_ready() {
-            if let Some(bytes) = self.tab.overdue() {
+        while self.checks.poll_tick(cx).is_ready() {
+            if let Some(bytes) = self.unsent.overdue() {
                 info!(peer = %self.peer, bytes, reason = "it takes no replies", "let a client go");
                 self.memory.record_slow_client();
                 return Err(io::ErrorKind::TimedOut.into());
@@ -81,10 +81,10 @@ impl Admitted {
 }
 
 impl Connected for Admitted {
-    type ConnectInfo = Arc<Tab>;
+    type ConnectInfo = Arc<UnsentBytes>;
 
     fn connect_info(&self) -> Self::ConnectInfo {
-        self.tab.clone()
+        self.unsent.clone()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Counts what the calls of clients hold: a request from its first byte, a reply until its last one is taken.
 //!
 //! HTTP/2 puts a reply into buffers of its own and keeps it there for as long as the client opens no window, so the
-//! end of a reply's body says nothing. The bytes themselves do: each frame owns its part of the loan, and is dropped
+//! end of a reply's body says nothing. The bytes themselves do: each frame owns its part of the reservation, and is dropped
 //! when it has really been sent.
 
 use std::pin::Pin;
@@ -18,13 +18,13 @@ use tonic::codegen::http;
 use tonic::{Request, Status};
 use tower::{Layer, Service};
 
-use super::tab::Tab;
+use super::unsent_bytes::UnsentBytes;
 use crate::client_memory::{ClientMemory, Exhausted, MemoryReservation, progress_timeout};
 
 /// Replies are handed to HTTP/2 in frames of this size, so that it shows when a client takes a part.
 const FRAME_BYTES: usize = 64 << 10;
 
-/// Makes every call of a server a loan of `memory`.
+/// Reserves `memory` for every call of a server.
 #[derive(Clone, Debug)]
 pub(super) struct MemoryLimitLayer {
     pub(super) memory: Arc<ClientMemory>,
@@ -40,7 +40,7 @@ pub(super) fn reserve(reservation: Option<&MemoryReservation>, bytes: usize) -> 
     reservation.map_or(Ok(()), |reservation| reservation.try_resize(bytes as u64)).map_err(refusal)
 }
 
-/// The loan for the reply to a call.
+/// The reservation for the reply to a call.
 pub(super) fn reservation_of<T>(request: &Request<T>) -> Option<Arc<MemoryReservation>> {
     request.extensions().get::<Arc<MemoryReservation>>().cloned()
 }
@@ -57,7 +57,7 @@ impl<S> Layer<S> for MemoryLimitLayer {
     }
 }
 
-/// A service whose calls are loans.
+/// A service whose calls reserve memory.
 #[derive(Clone)]
 pub(super) struct MemoryLimit<S> {
     inner: S,
@@ -79,20 +79,28 @@ where
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let MemoryLimitLayer { memory, stall } = &self.memory_limit;
-        let (asked, told) = (Arc::new(memory.reservation()), Arc::new(memory.reservation()));
-        let tab = request.extensions().get::<Arc<Tab>>().cloned();
-        request.extensions_mut().insert(told.clone());
+        let (request_memory, reply_memory) =
+            (Arc::new(memory.reservation()), Arc::new(memory.reservation()));
+        let unsent = request.extensions().get::<Arc<UnsentBytes>>().cloned();
+        request.extensions_mut().insert(reply_memory.clone());
         let request = request.map(|body| {
-            let (reservation, progress_timeout) = (asked.clone(), progress_timeout(*stall));
+            let (reservation, progress_timeout) =
+                (request_memory.clone(), progress_timeout(*stall));
             Body::new(Incoming { body, reservation, bytes: 0, progress_timeout, waiting: None })
         });
         let answer = self.inner.call(request);
         Box::pin(async move {
             let response = answer.await?;
             // The request is done with, whether or not the client takes the reply.
-            drop(asked);
+            drop(request_memory);
             Ok(response.map(|body| {
-                Body::new(Outgoing { body, reservation: told, tab, bytes: 0, frame: Bytes::new() })
+                Body::new(Outgoing {
+                    body,
+                    reservation: reply_memory,
+                    unsent,
+                    bytes: 0,
+                    frame: Bytes::new(),
+                })
             }))
         })
     }
@@ -147,11 +155,11 @@ impl http_body::Body for Incoming {
     }
 }
 
-/// A reply's body. The loan lasts until the client has taken all of it.
+/// A reply's body. The reservation lasts until the client has taken all of it.
 struct Outgoing {
     body: Body,
     reservation: Arc<MemoryReservation>,
-    tab: Option<Arc<Tab>>,
+    unsent: Option<Arc<UnsentBytes>>,
     bytes: u64,
     /// What of the present frame is not handed over yet.
     frame: Bytes,
@@ -178,11 +186,14 @@ impl http_body::Body for Outgoing {
         }
         let part = self.frame.len().min(FRAME_BYTES);
         let bytes = self.frame.split_to(part);
-        if let Some(tab) = &self.tab {
-            tab.serve(part as u64);
+        if let Some(unsent) = &self.unsent {
+            unsent.queued(part as u64);
         }
-        let owner =
-            Untaken { bytes, _reservation: self.reservation.clone(), tab: self.tab.clone() };
+        let owner = UnsentFrame {
+            bytes,
+            _reservation: self.reservation.clone(),
+            unsent: self.unsent.clone(),
+        };
         Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(owner)))))
     }
 
@@ -192,22 +203,22 @@ impl http_body::Body for Outgoing {
 }
 
 /// A part of a reply that the client has not taken yet.
-struct Untaken {
+struct UnsentFrame {
     bytes: Bytes,
     _reservation: Arc<MemoryReservation>,
-    tab: Option<Arc<Tab>>,
+    unsent: Option<Arc<UnsentBytes>>,
 }
 
-impl AsRef<[u8]> for Untaken {
+impl AsRef<[u8]> for UnsentFrame {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Untaken {
+impl Drop for UnsentFrame {
     fn drop(&mut self) {
-        if let Some(tab) = &self.tab {
-            tab.taken(self.bytes.len() as u64);
+        if let Some(unsent) = &self.unsent {
+            unsent.sent(self.bytes.len() as u64);
         }
     }
 }

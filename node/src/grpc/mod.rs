@@ -11,7 +11,7 @@ mod keys;
 mod memory_limit;
 mod queues;
 mod streams;
-mod tab;
+mod unsent_bytes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ use memory_limit::MemoryLimitLayer;
 use queues::QueuesService;
 use streams::StreamsService;
 
-/// Calls that one connection may have under way; the next ones wait.
+/// Calls that one connection may have in flight; the next ones wait.
 const CALLS_PER_CONNECTION_MAX: u32 = 1_024;
 /// The largest reply; a page of a scan and one value of 16 MiB must fit.
 const REPLY_BYTES_MAX: usize = 64 << 20;
@@ -48,7 +48,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 /// How often a silent connection is asked whether it is alive, and how long it may take to answer.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long calls under way may take once the node is told to stop.
+/// How long calls in flight may take once the node is told to stop.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
 /// What the gRPC port is told.
@@ -66,7 +66,7 @@ pub struct GrpcOptions {
     pub memory: Arc<ClientMemory>,
 }
 
-/// Serves gRPC on `listener` until `stop`; calls under way may finish then, for a while.
+/// Serves gRPC on `listener` until `stop`; calls in flight may finish then, for a while.
 ///
 /// # Errors
 /// Those of the transport and of the reflection service's descriptors.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_groups::requests::RequestError;
 use flin_node::client_memory::ClientMemory;
-use flin_node::grpc::admin::Wishes;
+use flin_node::grpc::admin::ConfigUpdate;
 use flin_node::grpc::{GrpcOptions, serve};
 use flin_node::settings::Secret;
 use flin_proto::admin::admin_client::AdminClient;
@@ -51,16 +51,16 @@ use fake::Fake;
 
 const PARTITIONS: u16 = 8;
 const PASSWORD: &str = "hunter2";
-/// What the port may lend its clients.
+/// The memory limit for all clients of the port.
 const MEMORY_BYTES: u64 = 64 << 20;
 /// What a client takes of a reply before somebody reads it.
 const WINDOW_BYTES: u32 = 64 << 10;
 
 /// Adds the password that it has to every call.
 #[derive(Clone)]
-struct Proof(Option<&'static str>);
+struct Credentials(Option<&'static str>);
 
-impl Interceptor for Proof {
+impl Interceptor for Credentials {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(password) = self.0 {
             let header = MetadataValue::try_from(format!("Bearer {password}")).unwrap();
@@ -70,7 +70,7 @@ impl Interceptor for Proof {
     }
 }
 
-type Proven = InterceptedService<Channel, Proof>;
+type AuthenticatedChannel = InterceptedService<Channel, Credentials>;
 
 struct TestServer {
     cluster: MemoryCluster,
@@ -78,18 +78,18 @@ struct TestServer {
     memory: Arc<ClientMemory>,
     channel: Channel,
     stop: CancellationToken,
-    server: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
 impl TestServer {
     async fn open() -> TestServer {
-        TestServer::with_patience(Duration::from_secs(60)).await
+        TestServer::with_stall_timeout(Duration::from_secs(60)).await
     }
 
     /// One that bears with a client for as long as `stall`.
-    async fn with_patience(stall: Duration) -> TestServer {
+    async fn with_stall_timeout(stall: Duration) -> TestServer {
         let cluster = MemoryCluster::new(PARTITIONS);
-        let node = Arc::new(Fake { ready: Mutex::new(Ok(())), wished: Mutex::default() });
+        let node = Arc::new(Fake { ready: Mutex::new(Ok(())), configured: Mutex::default() });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let memory = ClientMemory::new(MEMORY_BYTES);
@@ -103,29 +103,29 @@ impl TestServer {
         let stop = CancellationToken::new();
         let serving =
             serve(listener, cluster.clone(), node.clone(), node.clone(), options, stop.clone());
-        let server = tokio::spawn(async move { serving.await.unwrap() });
+        let task = tokio::spawn(async move { serving.await.unwrap() });
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
         let endpoint = endpoint.initial_stream_window_size(WINDOW_BYTES);
         let channel = endpoint.connect().await.unwrap();
-        TestServer { cluster, node, memory, channel, stop, server }
+        TestServer { cluster, node, memory, channel, stop, task }
     }
 
-    fn proven(&self) -> Proven {
-        InterceptedService::new(self.channel.clone(), Proof(Some(PASSWORD)))
+    fn authenticated(&self) -> AuthenticatedChannel {
+        InterceptedService::new(self.channel.clone(), Credentials(Some(PASSWORD)))
     }
 
-    fn keys(&self) -> KeysClient<Proven> {
-        KeysClient::new(self.proven())
+    fn keys(&self) -> KeysClient<AuthenticatedChannel> {
+        KeysClient::new(self.authenticated())
     }
 
-    fn admin(&self) -> AdminClient<Proven> {
-        AdminClient::new(self.proven())
+    fn admin(&self) -> AdminClient<AuthenticatedChannel> {
+        AdminClient::new(self.authenticated())
     }
 
     async fn close(self) {
         drop(self.channel);
         self.stop.cancel();
-        self.server.await.unwrap();
+        self.task.await.unwrap();
     }
 }
 
@@ -147,23 +147,23 @@ fn write(body: Body) -> Write {
 
 #[tokio::test]
 async fn key_lives_as_long_as_it_was_told() {
-    let door = TestServer::open().await;
-    let mut keys = door.keys();
+    let server = TestServer::open().await;
+    let mut keys = server.keys();
     let request = SetRequest { ttl_ms: Some(1_000), ..set("k", "v") };
     assert!(keys.set(request).await.unwrap().into_inner().applied);
     let found = keys.get(get("k")).await.unwrap().into_inner();
     assert_eq!((found.found, &found.value[..], found.ttl_ms), (true, &b"v"[..], Some(1_000)));
 
-    door.cluster.pass_ms(1_000);
+    server.cluster.pass_ms(1_000);
     let gone = keys.get(get("k")).await.unwrap().into_inner();
     assert_eq!((gone.found, gone.ttl_ms), (false, None));
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn conditions_hold_or_nothing_is_done() {
-    let door = TestServer::open().await;
-    let mut keys = door.keys();
+    let server = TestServer::open().await;
+    let mut keys = server.keys();
     let if_present = SetRequest { condition: Condition::IfPresent.into(), ..set("k", "x") };
     assert!(!keys.set(if_present).await.unwrap().into_inner().applied);
     let if_absent = SetRequest { condition: Condition::IfAbsent.into(), ..set("k", "v") };
@@ -179,13 +179,13 @@ async fn conditions_hold_or_nothing_is_done() {
     assert_eq!((refused.applied, refused.current), (false, Some(bytes("v"))));
     assert!(keys.compare_and_set(swap(Some("v"), None)).await.unwrap().into_inner().applied);
     assert!(!keys.get(get("k")).await.unwrap().into_inner().found);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn counters_count_and_what_is_no_number_is_a_failed_precondition() {
-    let door = TestServer::open().await;
-    let mut keys = door.keys();
+    let server = TestServer::open().await;
+    let mut keys = server.keys();
     let add = |key: &str, by| IncrementRequest { key: bytes(key), by };
     assert_eq!(keys.increment(add("n", 5)).await.unwrap().into_inner().value, 5);
     assert_eq!(keys.increment(add("n", -7)).await.unwrap().into_inner().value, -2);
@@ -193,13 +193,13 @@ async fn counters_count_and_what_is_no_number_is_a_failed_precondition() {
     let status = keys.increment(add("text", 1)).await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition);
     assert!(status.message().contains("not an integer"), "{status}");
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn batch_answers_every_write_in_order_over_all_partitions() {
-    let door = TestServer::open().await;
-    let mut keys = door.keys();
+    let server = TestServer::open().await;
+    let mut keys = server.keys();
     let names: Vec<String> = (0..40).map(|i| format!("key-{i}")).collect();
     let mut writes: Vec<Write> =
         names.iter().map(|name| write(Body::Set(set(name, "abc")))).collect();
@@ -218,13 +218,13 @@ async fn batch_answers_every_write_in_order_over_all_partitions() {
     let rest = names.iter().map(|name| bytes(name)).collect();
     let deleted = keys.delete(DeleteRequest { keys: rest }).await.unwrap().into_inner().deleted;
     assert_eq!(deleted, 10);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn broken_limits_are_named_and_nothing_is_written() {
-    let door = TestServer::open().await;
-    let mut keys = door.keys();
+    let server = TestServer::open().await;
+    let mut keys = server.keys();
     let too_many = vec![write(Body::Set(set("k", "v"))); 10_001];
     let status = keys.batch(BatchRequest { writes: too_many }).await.unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
@@ -246,13 +246,13 @@ async fn broken_limits_are_named_and_nothing_is_written() {
     assert_eq!(keys.scan(scan).await.unwrap_err().code(), Code::InvalidArgument);
 
     assert!(!keys.get(get("k")).await.unwrap().into_inner().found);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn scan_walks_all_partitions_in_key_order_page_by_page() {
-    let door = TestServer::open().await;
-    let mut keys = door.keys();
+    let server = TestServer::open().await;
+    let mut keys = server.keys();
     let mut expected = BTreeMap::new();
     for i in 0..500 {
         // One partition holds far more than its share.
@@ -280,37 +280,37 @@ async fn scan_walks_all_partitions_in_key_order_page_by_page() {
     assert_eq!(page.next, None);
     let backwards = ScanRequest { from: bytes("2"), to: bytes("1"), ..Default::default() };
     assert!(keys.scan(backwards).await.unwrap().into_inner().pairs.is_empty());
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn replicas_are_read_from_only_when_an_older_answer_will_do() {
-    let door = TestServer::open().await;
-    let mut keys = door.keys();
+    let server = TestServer::open().await;
+    let mut keys = server.keys();
     keys.set(set("k", "v")).await.unwrap();
     assert!(keys.get(get("k")).await.unwrap().into_inner().found);
-    assert_eq!(door.cluster.replica_reads(), 0);
+    assert_eq!(server.cluster.replica_reads(), 0);
     let consistency = Consistency::BoundedStaleness.into();
     let near = GetRequest { consistency, ..get("k") };
     assert!(keys.get(near).await.unwrap().into_inner().found);
-    assert_eq!(door.cluster.replica_reads(), 1);
+    assert_eq!(server.cluster.replica_reads(), 1);
     let scan = ScanRequest { consistency, ..Default::default() };
     assert_eq!(keys.scan(scan).await.unwrap().into_inner().pairs.len(), 1);
-    assert_eq!(door.cluster.replica_reads(), 1 + usize::from(PARTITIONS));
+    assert_eq!(server.cluster.replica_reads(), 1 + usize::from(PARTITIONS));
     let status = keys.get(GetRequest { consistency: 9, ..get("k") }).await.unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn errors_tell_what_happened() {
-    let door = TestServer::open().await;
-    let mut keys = door.keys();
+    let server = TestServer::open().await;
+    let mut keys = server.keys();
     let partition = partition_of_key(b"k", PARTITIONS);
     let elsewhere = |key: &String| partition_of_key(key.as_bytes(), PARTITIONS) != partition;
     let other = (0..).map(|i| format!("o{i}")).find(elsewhere).unwrap();
 
-    door.cluster.fail(partition, RequestError::TryLater("no leader".into()));
+    server.cluster.fail(partition, RequestError::TryLater("no leader".into()));
     assert_eq!(keys.set(set("k", "v")).await.unwrap_err().code(), Code::Unavailable);
     assert_eq!(keys.get(get("k")).await.unwrap_err().code(), Code::Unavailable);
     // Half a batch is done: saying "surely not done" would be a lie.
@@ -319,21 +319,21 @@ async fn errors_tell_what_happened() {
     assert_eq!(status.code(), Code::Unknown);
     assert!(status.message().starts_with("1 of 2 partitions did their part"), "{status}");
 
-    door.cluster.fail(partition, RequestError::Unknown("no majority confirmed it".into()));
+    server.cluster.fail(partition, RequestError::Unknown("no majority confirmed it".into()));
     assert_eq!(keys.set(set("k", "v")).await.unwrap_err().code(), Code::Unknown);
 
-    door.cluster.close("the cluster is still forming");
+    server.cluster.close("the cluster is still forming");
     let status = keys.set(set(&other, "v")).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
     assert_eq!(status.message(), "the cluster is still forming");
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn without_the_password_only_health_answers() {
-    let door = TestServer::open().await;
-    for proof in [None, Some("guess")] {
-        let channel = InterceptedService::new(door.channel.clone(), Proof(proof));
+    let server = TestServer::open().await;
+    for credentials in [None, Some("guess")] {
+        let channel = InterceptedService::new(server.channel.clone(), Credentials(credentials));
         let status = KeysClient::new(channel.clone()).get(get("k")).await.unwrap_err();
         assert_eq!(status.code(), Code::Unauthenticated);
         let status = AdminClient::new(channel.clone()).get_cluster(GetClusterRequest {}).await;
@@ -341,12 +341,12 @@ async fn without_the_password_only_health_answers() {
         let listing = reflect(ServerReflectionClient::new(channel)).await;
         assert_eq!(listing.unwrap_err().code(), Code::Unauthenticated);
     }
-    HealthClient::new(door.channel.clone()).check(HealthCheckRequest::default()).await.unwrap();
-    door.close().await;
+    HealthClient::new(server.channel.clone()).check(HealthCheckRequest::default()).await.unwrap();
+    server.close().await;
 }
 
 async fn reflect(
-    mut client: ServerReflectionClient<Proven>,
+    mut client: ServerReflectionClient<AuthenticatedChannel>,
 ) -> Result<ServerReflectionResponse, Status> {
     let request = ServerReflectionRequest {
         host: String::new(),
@@ -359,8 +359,8 @@ async fn reflect(
 
 #[tokio::test]
 async fn reflection_lists_the_services() {
-    let door = TestServer::open().await;
-    let answer = reflect(ServerReflectionClient::new(door.proven())).await.unwrap();
+    let server = TestServer::open().await;
+    let answer = reflect(ServerReflectionClient::new(server.authenticated())).await.unwrap();
     let Some(MessageResponse::ListServicesResponse(list)) = answer.message_response else {
         panic!("{answer:?}");
     };
@@ -368,13 +368,13 @@ async fn reflection_lists_the_services() {
     for name in ["flin.v1.Keys", "flin.admin.v1.Admin", "grpc.health.v1.Health"] {
         assert!(names.contains(&name), "{names:?}");
     }
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn administration_answers_with_the_code_that_says_what_to_do() {
-    let door = TestServer::open().await;
-    let mut admin = door.admin();
+    let server = TestServer::open().await;
+    let mut admin = server.admin();
     let confirm = |id: &str| ConfirmFormedRequest { cluster_id: id.to_owned() };
     let cluster = admin.get_cluster(GetClusterRequest {}).await.unwrap().into_inner();
     assert_eq!(cluster.partitions, u32::from(PARTITIONS));
@@ -388,13 +388,13 @@ async fn administration_answers_with_the_code_that_says_what_to_do() {
     assert_eq!(later.unwrap_err().code(), Code::Unavailable);
     let step_down = admin.step_down(StepDownRequest { undo: false }).await.unwrap();
     assert_eq!(step_down.into_inner().remaining, 3);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn membership_is_changed_within_its_ranges_and_refusals_keep_their_words() {
-    let door = TestServer::open().await;
-    let mut admin = door.admin();
+    let server = TestServer::open().await;
+    let mut admin = server.admin();
     let cluster_id = ClusterId(7).to_string();
     let drain = |node_ids: &[u64]| SetDrainingRequest {
         cluster_id: cluster_id.clone(),
@@ -408,8 +408,8 @@ async fn membership_is_changed_within_its_ranges_and_refusals_keep_their_words()
     let remove = RemoveMemberRequest { cluster_id: cluster_id.clone(), node_id: 3 };
     let refused = admin.remove_member(remove).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    let stranger = RemoveMemberRequest { cluster_id: "demo".to_owned(), node_id: 3 };
-    assert_eq!(admin.remove_member(stranger).await.unwrap_err().code(), Code::InvalidArgument);
+    let unknown_node = RemoveMemberRequest { cluster_id: "demo".to_owned(), node_id: 3 };
+    assert_eq!(admin.remove_member(unknown_node).await.unwrap_err().code(), Code::InvalidArgument);
 
     let configure = |replication_factor, max_moves: Option<u32>| ConfigureRequest {
         cluster_id: cluster_id.clone(),
@@ -419,22 +419,22 @@ async fn membership_is_changed_within_its_ranges_and_refusals_keep_their_words()
     for (factor, moves) in [(2, None), (7, None), (0, Some(0)), (3, Some(65)), (300, Some(1))] {
         let status = admin.configure(configure(factor, moves)).await.unwrap_err();
         assert_eq!(status.code(), Code::InvalidArgument, "{factor} {moves:?}");
-        assert_eq!(*door.node.wished.lock().unwrap(), Wishes::default());
+        assert_eq!(*server.node.configured.lock().unwrap(), ConfigUpdate::default());
     }
     admin.configure(configure(5, None)).await.unwrap();
-    let wished = Wishes { replication_factor: Some(5), rebalance: None };
-    assert_eq!(*door.node.wished.lock().unwrap(), wished);
+    let configured = ConfigUpdate { replication_factor: Some(5), rebalance: None };
+    assert_eq!(*server.node.configured.lock().unwrap(), configured);
     admin.configure(configure(0, Some(64))).await.unwrap();
-    let wished = *door.node.wished.lock().unwrap();
-    assert_eq!(wished.replication_factor, None);
-    assert_eq!(wished.rebalance.unwrap().max_moves, 64);
-    door.close().await;
+    let configured = *server.node.configured.lock().unwrap();
+    assert_eq!(configured.replication_factor, None);
+    assert_eq!(configured.rebalance.unwrap().max_moves, 64);
+    server.close().await;
 }
 
 #[tokio::test]
 async fn health_says_what_readiness_says() {
-    let door = TestServer::open().await;
-    let mut health = HealthClient::new(door.channel.clone());
+    let server = TestServer::open().await;
+    let mut health = HealthClient::new(server.channel.clone());
     let of = |service: &str| HealthCheckRequest { service: service.to_owned() };
     let status = |response: HealthCheckResponse| response.status();
     let check = health.check(of("")).await.unwrap().into_inner();
@@ -442,20 +442,20 @@ async fn health_says_what_readiness_says() {
     let mut changes = health.watch(of("flin.v1.Keys")).await.unwrap().into_inner();
     assert_eq!(status(changes.message().await.unwrap().unwrap()), ServingStatus::Serving);
 
-    *door.node.ready.lock().unwrap() = Err("catching up".into());
+    *server.node.ready.lock().unwrap() = Err("catching up".into());
     assert_eq!(status(changes.message().await.unwrap().unwrap()), ServingStatus::NotServing);
     let check = health.check(of("flin.admin.v1.Admin")).await.unwrap().into_inner();
     assert_eq!(status(check), ServingStatus::Serving);
     assert_eq!(health.check(of("nonsense")).await.unwrap_err().code(), Code::NotFound);
     drop(changes);
     drop(health);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn a_recovery_needs_nodes_and_this_cluster() {
-    let door = TestServer::open().await;
-    let mut admin = door.admin();
+    let server = TestServer::open().await;
+    let mut admin = server.admin();
     let recover = |cluster: &str, lost: &[u64], accept_data_loss| RecoverRequest {
         cluster_id: cluster.to_owned(),
         lost_node_ids: lost.to_vec(),

@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::Barrier;
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::processes::cluster::{Cluster, PATIENCE};
+use crate::processes::cluster::{Cluster, TIMEOUT};
 use crate::resp::wire::Wire;
 
 const MIB: usize = 1 << 20;
@@ -56,7 +56,7 @@ fn value(number: usize, bytes: usize) -> Vec<u8> {
 /// Sends a request until it is done; answers with the reply and how often it was told to try later. An error that does
 /// not say what happened fails the test.
 async fn insist(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
-    let deadline = Instant::now() + 2 * PATIENCE;
+    let deadline = Instant::now() + 2 * TIMEOUT;
     let mut refused = 0;
     loop {
         wire.send(request).await;
@@ -103,7 +103,7 @@ impl Bystander {
 
     /// Waits until it was served once more, from beginning to end.
     async fn served_again(&self) {
-        let (before, deadline) = (self.served.load(Ordering::Relaxed), Instant::now() + PATIENCE);
+        let (before, deadline) = (self.served.load(Ordering::Relaxed), Instant::now() + TIMEOUT);
         while self.served.load(Ordering::Relaxed) < before + 2 {
             assert!(Instant::now() < deadline, "the bystander is not served");
             tokio::time::sleep(PAUSE).await;

@@ -146,11 +146,11 @@ fn host() -> Result<String> {
 
 /// Calls `act` for all targets, as many at a time as there are processors.
 fn in_parallel<T: Send>(targets: &[String], act: impl Fn(&str) -> T + Sync) -> Vec<(String, T)> {
-    let lanes = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let (waiting, done) = (Mutex::new(targets.iter()), Mutex::new(Vec::new()));
     let next = || waiting.lock().ok()?.next();
     std::thread::scope(|scope| {
-        for _ in 0..lanes {
+        for _ in 0..threads {
             scope.spawn(|| {
                 while let Some(target) = next() {
                     let result = act(target);

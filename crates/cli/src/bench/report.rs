@@ -4,7 +4,7 @@ use flin_load::{Errors, OperationStats, Outcome, Plan};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::output::{Answer, columns, facts};
+use crate::output::{Printable, columns, facts};
 use crate::units::{bytes, counted};
 
 /// The results, and the options they were measured with.
@@ -132,7 +132,7 @@ impl Part {
     }
 }
 
-impl Answer for Report {
+impl Printable for Report {
     fn table(&self) -> String {
         let each = if self.pipeline == 1 { "" } else { " each" };
         let in_flight = counted(self.pipeline as u64, "request");

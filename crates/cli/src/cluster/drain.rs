@@ -12,7 +12,7 @@ use super::rebalance::RebalanceStatus;
 use super::{find_member, node_label, state_name};
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, print};
+use crate::output::{Format, Printable, print};
 use crate::progress::ProgressLine;
 use crate::units::{bytes, counted};
 
@@ -179,7 +179,7 @@ impl Drained {
     }
 }
 
-impl Answer for Drained {
+impl Printable for Drained {
     fn table(&self) -> String {
         let Drained { node_id, name, state, .. } = self;
         match (*state, self.holds) {

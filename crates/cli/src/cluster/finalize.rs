@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, known, print};
+use crate::output::{Format, Printable, known, print};
 
 /// How long a committed change may take to reach the node that is asked, and how often that is checked.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), F
     print(&Finalized { raised: feature_level > before, feature_level, oldest_version }, format)
 }
 
-impl Answer for Finalized {
+impl Printable for Finalized {
     fn table(&self) -> String {
         let Self { raised, feature_level, oldest_version } = self;
         if !raised {

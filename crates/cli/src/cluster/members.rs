@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::state_name;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, NONE, columns, known, or_none, print};
+use crate::output::{Format, NONE, Printable, columns, known, or_none, print};
 use crate::units::bytes;
 
 /// All nodes, in the order of their ids.
@@ -96,7 +96,7 @@ impl Node {
     }
 }
 
-impl Answer for Members {
+impl Printable for Members {
     fn table(&self) -> String {
         columns(
             &[

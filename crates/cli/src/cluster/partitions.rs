@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::known_node;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, NONE, columns, print};
+use crate::output::{Format, NONE, Printable, columns, print};
 use crate::units::bytes;
 
 /// All partitions, in order.
@@ -101,7 +101,7 @@ impl Row {
     }
 }
 
-impl Answer for Partitions {
+impl Printable for Partitions {
     fn table(&self) -> String {
         columns(
             &["PARTITION", "SLOTS", "LEADER", "NODES", "HEALTHY", "DATA", "MOVE"],

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, facts, print};
+use crate::output::{Format, Printable, facts, print};
 use crate::units::{bytes, counted, parse_bytes, parse_ms, seconds};
 
 /// How long a committed change may take to reach the node that is asked, and how often that is checked.
@@ -157,7 +157,7 @@ impl RebalanceStatus {
     }
 }
 
-impl Answer for RebalanceStatus {
+impl Printable for RebalanceStatus {
     fn table(&self) -> String {
         let Settings { paused, max_moves, bytes_per_second, replace_after_seconds } = self.settings;
         let moved = counted(self.replicas_moved, "replica");

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::{find_member, node_label};
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, print};
+use crate::output::{Format, Printable, print};
 use crate::progress::ProgressLine;
 use crate::units::counted;
 
@@ -122,7 +122,7 @@ impl RecoveryReport {
     }
 }
 
-impl Answer for RecoveryReport {
+impl Printable for RecoveryReport {
     fn table(&self) -> String {
         let go = if self.recovered { "went on" } else { "would go on" };
         let mut told = format!("lost for good: {}\n", self.lost.join(", "));

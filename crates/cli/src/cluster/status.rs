@@ -10,7 +10,7 @@ use super::rebalance::RebalanceStatus;
 use super::{known_node, node_label};
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, NONE, facts, known, print};
+use crate::output::{Format, NONE, Printable, facts, known, print};
 use crate::units::counted;
 
 /// The cluster in a few lines.
@@ -81,7 +81,7 @@ impl Status {
     }
 }
 
-impl Answer for Status {
+impl Printable for Status {
     fn table(&self) -> String {
         let health = match self.problems.join("; ") {
             problems if problems.is_empty() => "healthy".to_owned(),

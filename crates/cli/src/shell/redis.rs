@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::ShellLine;
 use crate::data::Data;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, print, write};
+use crate::output::{Format, Printable, print, write};
 
 /// How long a connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -126,7 +126,7 @@ impl RespConnection {
 /// A reply for a terminal, or for programs.
 struct Reply(Value);
 
-impl Answer for Reply {
+impl Printable for Reply {
     fn table(&self) -> String {
         let mut text = String::new();
         describe(&self.0, "", &mut text);

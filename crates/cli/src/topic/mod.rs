@@ -14,7 +14,7 @@ use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, NONE, columns, facts, known, or_none, print};
+use crate::output::{Format, NONE, Printable, columns, facts, known, or_none, print};
 use crate::units::{bytes, parse_bytes, parse_ms, seconds};
 pub(crate) use place::{Id, StartPosition};
 
@@ -160,7 +160,7 @@ impl TopicOverview {
     }
 }
 
-impl Answer for TopicOverview {
+impl Printable for TopicOverview {
     fn table(&self) -> String {
         let limit = |limit: u64, text: String| if limit == 0 { NONE.to_owned() } else { text };
         let settings = facts(&[

@@ -20,7 +20,7 @@ use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
 use crate::input::Source;
-use crate::output::{Answer, Format, print_item};
+use crate::output::{Format, Printable, print_item};
 
 /// The most entries of one call.
 const ENTRIES_MAX: usize = 10_000;
@@ -51,7 +51,7 @@ impl Publish {
     /// Publishes, and prints the place of each entry once it has one.
     ///
     /// # Errors
-    /// [`Failure::Input`], [`Failure::Line`], and those of the connection.
+    /// [`Failure::Input`], [`Failure::InvalidLine`], and those of the connection.
     pub(super) async fn run(self, connection: &Connection, format: Format) -> Result<(), Failure> {
         let is_new = !self.exists(connection).await?;
         let published = self.publish(connection, format).await;
@@ -89,7 +89,7 @@ impl Publish {
                 self.send(connection, format, mem::take(&mut entries)).await?;
             }
             if let Some(words) = wrong {
-                return Err(Failure::Line { number, words });
+                return Err(Failure::InvalidLine { number, words });
             }
         }
         Ok(())
@@ -174,7 +174,7 @@ struct Published {
     id: String,
 }
 
-impl Answer for Published {
+impl Printable for Published {
     fn table(&self) -> String {
         format!("{}\t{}\n", self.id, self.stream)
     }

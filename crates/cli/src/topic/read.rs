@@ -14,7 +14,7 @@ use super::{Id, StartPosition, find};
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
-use crate::output::{Answer, Format, print_item};
+use crate::output::{Format, Printable, print_item};
 
 /// How long one request waits for new entries.
 const WAIT_MS: u64 = 10_000;
@@ -143,7 +143,7 @@ struct Field {
     value: Data,
 }
 
-impl Answer for EntryRow {
+impl Printable for EntryRow {
     fn table(&self) -> String {
         let mut line = format!("{}\t{}", self.id, self.stream);
         for Field { name, value } in &self.fields {

@@ -23,7 +23,7 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 /// Serves until the test is over.
 pub(crate) async fn serve(listener: TcpListener) {
@@ -64,7 +64,7 @@ pub(crate) fn serve_resp(listener: &std::net::TcpListener) {
     }
 }
 
-fn ok<T>(answer: T) -> Answer<T> {
+fn ok<T>(answer: T) -> RpcResult<T> {
     Ok(Response::new(answer))
 }
 
@@ -73,14 +73,14 @@ struct MemoryKeys(Mutex<BTreeMap<Bytes, (Bytes, Option<u64>)>>);
 
 #[tonic::async_trait]
 impl Keys for MemoryKeys {
-    async fn get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
+    async fn get(&self, request: Request<GetRequest>) -> RpcResult<GetResponse> {
         let found = self.0.lock().unwrap().get(&request.into_inner().key).cloned();
         let known = found.is_some();
         let (value, ttl_ms) = found.unwrap_or_default();
         ok(GetResponse { found: known, value, ttl_ms })
     }
 
-    async fn set(&self, request: Request<SetRequest>) -> Answer<SetResponse> {
+    async fn set(&self, request: Request<SetRequest>) -> RpcResult<SetResponse> {
         let request = request.into_inner();
         let mut keys = self.0.lock().unwrap();
         let applied = match request.condition() {
@@ -94,13 +94,13 @@ impl Keys for MemoryKeys {
         ok(SetResponse { applied })
     }
 
-    async fn delete(&self, request: Request<DeleteRequest>) -> Answer<DeleteResponse> {
+    async fn delete(&self, request: Request<DeleteRequest>) -> RpcResult<DeleteResponse> {
         let mut keys = self.0.lock().unwrap();
         let known = request.into_inner().keys.into_iter().filter(|key| keys.remove(key).is_some());
         ok(DeleteResponse { deleted: known.count() as u64 })
     }
 
-    async fn increment(&self, request: Request<IncrementRequest>) -> Answer<IncrementResponse> {
+    async fn increment(&self, request: Request<IncrementRequest>) -> RpcResult<IncrementResponse> {
         let IncrementRequest { key, by } = request.into_inner();
         let mut keys = self.0.lock().unwrap();
         let (value, _) = keys.entry(key).or_insert_with(|| ("0".into(), None));
@@ -110,7 +110,7 @@ impl Keys for MemoryKeys {
         ok(IncrementResponse { value: sum })
     }
 
-    async fn scan(&self, request: Request<ScanRequest>) -> Answer<ScanResponse> {
+    async fn scan(&self, request: Request<ScanRequest>) -> RpcResult<ScanResponse> {
         let ScanRequest { from, to, limit, .. } = request.into_inner();
         let keys = self.0.lock().unwrap();
         let mut range = keys.range(from..).filter(|(key, _)| to.is_empty() || **key < to);
@@ -126,11 +126,11 @@ impl Keys for MemoryKeys {
     async fn compare_and_set(
         &self,
         _: Request<CompareAndSetRequest>,
-    ) -> Answer<CompareAndSetResponse> {
+    ) -> RpcResult<CompareAndSetResponse> {
         Err(Status::unimplemented("compare_and_set"))
     }
 
-    async fn batch(&self, _: Request<BatchRequest>) -> Answer<BatchResponse> {
+    async fn batch(&self, _: Request<BatchRequest>) -> RpcResult<BatchResponse> {
         Err(Status::unimplemented("batch"))
     }
 }
@@ -153,7 +153,7 @@ impl MemoryQueues {
 
 #[tonic::async_trait]
 impl Queues for MemoryQueues {
-    async fn push(&self, request: Request<PushRequest>) -> Answer<PushResponse> {
+    async fn push(&self, request: Request<PushRequest>) -> RpcResult<PushResponse> {
         let PushRequest { queue, messages, .. } = request.into_inner();
         let ids = self.queue(queue, |queue| {
             let most = match queue.settings.max_length() {
@@ -172,23 +172,23 @@ impl Queues for MemoryQueues {
         ok(PushResponse { ids })
     }
 
-    async fn r#return(&self, request: Request<ReturnRequest>) -> Answer<ReceiptsResponse> {
+    async fn r#return(&self, request: Request<ReturnRequest>) -> RpcResult<ReceiptsResponse> {
         ok(ReceiptsResponse { good: request.into_inner().receipts.len() as u64 })
     }
 
-    async fn peek(&self, request: Request<PeekRequest>) -> Answer<MessagesResponse> {
+    async fn peek(&self, request: Request<PeekRequest>) -> RpcResult<MessagesResponse> {
         let PeekRequest { queue, .. } = request.into_inner();
         let payloads = self.queue(queue, |queue| queue.messages.clone());
         let message = |payload| messages_response::Message { payload, ..Default::default() };
         ok(MessagesResponse { messages: payloads.into_iter().map(message).collect() })
     }
 
-    async fn get_lengths(&self, request: Request<QueueRequest>) -> Answer<Lengths> {
+    async fn get_lengths(&self, request: Request<QueueRequest>) -> RpcResult<Lengths> {
         let ready = self.queue(request.into_inner().queue, |queue| queue.messages.len() as u64);
         ok(Lengths { ready, ..Lengths::default() })
     }
 
-    async fn configure(&self, request: Request<ConfigureQueueRequest>) -> Answer<QueueSettings> {
+    async fn configure(&self, request: Request<ConfigureQueueRequest>) -> RpcResult<QueueSettings> {
         let ConfigureQueueRequest { queue, settings } = request.into_inner();
         ok(self.queue(queue, |queue| {
             queue.settings = settings.unwrap_or(queue.settings);
@@ -196,27 +196,27 @@ impl Queues for MemoryQueues {
         }))
     }
 
-    async fn take(&self, _: Request<TakeRequest>) -> Answer<MessagesResponse> {
+    async fn take(&self, _: Request<TakeRequest>) -> RpcResult<MessagesResponse> {
         Err(Status::unimplemented("take"))
     }
 
-    async fn acknowledge(&self, _: Request<AcknowledgeRequest>) -> Answer<ReceiptsResponse> {
+    async fn acknowledge(&self, _: Request<AcknowledgeRequest>) -> RpcResult<ReceiptsResponse> {
         Err(Status::unimplemented("acknowledge"))
     }
 
-    async fn extend(&self, _: Request<ExtendRequest>) -> Answer<ReceiptsResponse> {
+    async fn extend(&self, _: Request<ExtendRequest>) -> RpcResult<ReceiptsResponse> {
         Err(Status::unimplemented("extend"))
     }
 
-    async fn redrive(&self, _: Request<RedriveRequest>) -> Answer<RedriveResponse> {
+    async fn redrive(&self, _: Request<RedriveRequest>) -> RpcResult<RedriveResponse> {
         Err(Status::unimplemented("redrive"))
     }
 
-    async fn purge(&self, _: Request<QueueRequest>) -> Answer<CountResponse> {
+    async fn purge(&self, _: Request<QueueRequest>) -> RpcResult<CountResponse> {
         Err(Status::unimplemented("purge"))
     }
 
-    async fn delete(&self, _: Request<QueueRequest>) -> Answer<CountResponse> {
+    async fn delete(&self, _: Request<QueueRequest>) -> RpcResult<CountResponse> {
         Err(Status::unimplemented("delete"))
     }
 }
@@ -263,7 +263,7 @@ fn ms(id: &str) -> u64 {
 
 #[tonic::async_trait]
 impl Streams for MemoryStreams {
-    async fn publish(&self, request: Request<PublishRequest>) -> Answer<PublishResponse> {
+    async fn publish(&self, request: Request<PublishRequest>) -> RpcResult<PublishResponse> {
         let PublishRequest { name, entries, .. } = request.into_inner();
         let mut state = self.state.lock().unwrap();
         let shards = state.topics.get(&name).map_or(1, |topic| topic.shards.len());
@@ -282,7 +282,7 @@ impl Streams for MemoryStreams {
         ok(PublishResponse { places })
     }
 
-    async fn fetch(&self, request: Request<FetchRequest>) -> Answer<FetchResponse> {
+    async fn fetch(&self, request: Request<FetchRequest>) -> RpcResult<FetchResponse> {
         let FetchRequest { stream, after, wait_ms, .. } = request.into_inner();
         let behind = || {
             let state = self.state.lock().unwrap();
@@ -304,7 +304,7 @@ impl Streams for MemoryStreams {
         ok(FetchResponse { entries: entries.unwrap_or_default() })
     }
 
-    async fn create_topic(&self, request: Request<CreateTopicRequest>) -> Answer<Topic> {
+    async fn create_topic(&self, request: Request<CreateTopicRequest>) -> RpcResult<Topic> {
         let CreateTopicRequest { name, shards, settings } = request.into_inner();
         let mut state = self.state.lock().unwrap();
         let shard = |number| {
@@ -323,7 +323,7 @@ impl Streams for MemoryStreams {
         ok(state.topic(&name)?)
     }
 
-    async fn configure(&self, request: Request<ConfigureStreamRequest>) -> Answer<Topic> {
+    async fn configure(&self, request: Request<ConfigureStreamRequest>) -> RpcResult<Topic> {
         let ConfigureStreamRequest { name, settings } = request.into_inner();
         let mut state = self.state.lock().unwrap();
         let topic = state.topics.get_mut(&name);
@@ -331,21 +331,21 @@ impl Streams for MemoryStreams {
         ok(state.topic(&name)?)
     }
 
-    async fn get_topic(&self, request: Request<TopicRequest>) -> Answer<Topic> {
+    async fn get_topic(&self, request: Request<TopicRequest>) -> RpcResult<Topic> {
         ok(self.state.lock().unwrap().topic(&request.into_inner().name)?)
     }
 
-    async fn delete_topic(&self, request: Request<TopicRequest>) -> Answer<DeleteTopicResponse> {
+    async fn delete_topic(&self, request: Request<TopicRequest>) -> RpcResult<DeleteTopicResponse> {
         let topic = self.state.lock().unwrap().topics.remove(&request.into_inner().name);
         ok(DeleteTopicResponse { deleted: topic.is_some() })
     }
 
-    async fn list_groups(&self, request: Request<TopicRequest>) -> Answer<ListGroupsResponse> {
+    async fn list_groups(&self, request: Request<TopicRequest>) -> RpcResult<ListGroupsResponse> {
         let group = self.state.lock().unwrap().groups.get(&request.into_inner().name).cloned();
         ok(ListGroupsResponse { groups: group.into_iter().collect() })
     }
 
-    async fn seek_group(&self, request: Request<SeekGroupRequest>) -> Answer<TopicGroup> {
+    async fn seek_group(&self, request: Request<SeekGroupRequest>) -> RpcResult<TopicGroup> {
         let SeekGroupRequest { topic, start, .. } = request.into_inner();
         let mut state = self.state.lock().unwrap();
         let group = state.groups.get_mut(&topic);
@@ -357,20 +357,20 @@ impl Streams for MemoryStreams {
     async fn delete_group(
         &self,
         request: Request<DeleteGroupRequest>,
-    ) -> Answer<DeleteGroupResponse> {
+    ) -> RpcResult<DeleteGroupResponse> {
         let group = self.state.lock().unwrap().groups.remove(&request.into_inner().topic);
         ok(DeleteGroupResponse { deleted: group.is_some() })
     }
 
-    async fn join(&self, _: Request<JoinRequest>) -> Answer<JoinResponse> {
+    async fn join(&self, _: Request<JoinRequest>) -> RpcResult<JoinResponse> {
         Err(Status::unimplemented("join"))
     }
 
-    async fn commit(&self, _: Request<CommitRequest>) -> Answer<CommitResponse> {
+    async fn commit(&self, _: Request<CommitRequest>) -> RpcResult<CommitResponse> {
         Err(Status::unimplemented("commit"))
     }
 
-    async fn leave(&self, _: Request<LeaveRequest>) -> Answer<LeaveResponse> {
+    async fn leave(&self, _: Request<LeaveRequest>) -> RpcResult<LeaveResponse> {
         Err(Status::unimplemented("leave"))
     }
 }

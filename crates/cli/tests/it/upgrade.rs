@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{answer, failure};
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 /// A node that knows the versions of its cluster.
 struct FakeAdmin(Mutex<Cluster>);
@@ -55,14 +55,14 @@ fn serve(cluster: Cluster) -> String {
 
 #[tonic::async_trait]
 impl Admin for FakeAdmin {
-    async fn get_cluster(&self, _: Request<GetClusterRequest>) -> Answer<Cluster> {
+    async fn get_cluster(&self, _: Request<GetClusterRequest>) -> RpcResult<Cluster> {
         Ok(Response::new(self.0.lock().unwrap().clone()))
     }
 
     async fn finalize_upgrade(
         &self,
         _: Request<FinalizeUpgradeRequest>,
-    ) -> Answer<FinalizeUpgradeResponse> {
+    ) -> RpcResult<FinalizeUpgradeResponse> {
         let mut cluster = self.0.lock().unwrap();
         if let Some(older) = cluster.members.iter().find(|member| member.feature_level == 1) {
             let words =
@@ -76,38 +76,41 @@ impl Admin for FakeAdmin {
     async fn list_partitions(
         &self,
         _: Request<ListPartitionsRequest>,
-    ) -> Answer<ListPartitionsResponse> {
+    ) -> RpcResult<ListPartitionsResponse> {
         Err(Status::unimplemented("list_partitions"))
     }
 
-    async fn get_node(&self, _: Request<GetNodeRequest>) -> Answer<Node> {
+    async fn get_node(&self, _: Request<GetNodeRequest>) -> RpcResult<Node> {
         Err(Status::unimplemented("get_node"))
     }
 
     async fn confirm_formed(
         &self,
         _: Request<ConfirmFormedRequest>,
-    ) -> Answer<ConfirmFormedResponse> {
+    ) -> RpcResult<ConfirmFormedResponse> {
         Err(Status::unimplemented("confirm_formed"))
     }
 
-    async fn step_down(&self, _: Request<StepDownRequest>) -> Answer<StepDownResponse> {
+    async fn step_down(&self, _: Request<StepDownRequest>) -> RpcResult<StepDownResponse> {
         Err(Status::unimplemented("step_down"))
     }
 
-    async fn set_draining(&self, _: Request<SetDrainingRequest>) -> Answer<SetDrainingResponse> {
+    async fn set_draining(&self, _: Request<SetDrainingRequest>) -> RpcResult<SetDrainingResponse> {
         Err(Status::unimplemented("set_draining"))
     }
 
-    async fn remove_member(&self, _: Request<RemoveMemberRequest>) -> Answer<RemoveMemberResponse> {
+    async fn remove_member(
+        &self,
+        _: Request<RemoveMemberRequest>,
+    ) -> RpcResult<RemoveMemberResponse> {
         Err(Status::unimplemented("remove_member"))
     }
 
-    async fn configure(&self, _: Request<ConfigureRequest>) -> Answer<ConfigureResponse> {
+    async fn configure(&self, _: Request<ConfigureRequest>) -> RpcResult<ConfigureResponse> {
         Err(Status::unimplemented("configure"))
     }
 
-    async fn recover(&self, _: Request<RecoverRequest>) -> Answer<RecoverResponse> {
+    async fn recover(&self, _: Request<RecoverRequest>) -> RpcResult<RecoverResponse> {
         Err(Status::unimplemented("recover"))
     }
 }

@@ -10,7 +10,7 @@ use flin_batch::Batch;
 use flin_client::EntryId;
 use flin_resp::Value;
 
-use crate::server::{Server, Turn};
+use crate::server::{Action, Server};
 
 /// What is known of a topic. Clones are the same one.
 #[derive(Clone, Default)]
@@ -55,7 +55,7 @@ fn shard_of(stream: &Bytes) -> usize {
 impl Topics {
     pub fn serve(&self) -> Server {
         let topics = self.clone();
-        Server::start(move |request| Turn::Say(topics.answer(request)))
+        Server::start(move |request| Action::Reply(topics.answer(request)))
     }
 
     /// How many entries the group has not done.

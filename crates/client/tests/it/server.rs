@@ -10,12 +10,12 @@ use bytes::{Bytes, BytesMut};
 use flin_resp::{Limits, Protocol, RequestDecoder, Value};
 
 /// What a server does with a request.
-pub enum Turn {
-    Say(Value),
+pub enum Action {
+    Reply(Value),
     /// Closes the connection without an answer.
     HangUp,
     /// Answers, closes its half of the connection, and waits until the client has closed the other.
-    SayAndLeave(Value),
+    ReplyAndClose(Value),
 }
 
 /// Clones are the same server, which runs until the process ends.
@@ -27,17 +27,17 @@ pub struct Server {
     has_left: Arc<AtomicBool>,
 }
 
-type Answer = dyn Fn(&[Bytes]) -> Turn + Send + Sync;
+type Handler = dyn Fn(&[Bytes]) -> Action + Send + Sync;
 
 impl Server {
-    pub fn start(answer: impl Fn(&[Bytes]) -> Turn + Send + Sync + 'static) -> Server {
+    pub fn start(answer: impl Fn(&[Bytes]) -> Action + Send + Sync + 'static) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = Server {
             address: listener.local_addr().unwrap().to_string(),
             requests: Arc::default(),
             has_left: Arc::default(),
         };
-        let (answer, handle): (Arc<Answer>, _) = (Arc::new(answer), server.clone());
+        let (answer, handle): (Arc<Handler>, _) = (Arc::new(answer), server.clone());
         thread::spawn(move || {
             for stream in listener.incoming() {
                 let (stream, answer, handle) = (stream.unwrap(), answer.clone(), handle.clone());
@@ -58,16 +58,16 @@ impl Server {
     }
 
     /// Answers until one side has had enough.
-    fn serve(&self, mut stream: TcpStream, answer: &Answer) -> Option<()> {
+    fn serve(&self, mut stream: TcpStream, answer: &Handler) -> Option<()> {
         let mut decoder = RequestDecoder::new(Limits::default());
         let mut input = BytesMut::new();
         loop {
             while let Some(request) = decoder.decode(&mut input).unwrap() {
                 let turn = match &request[0][..] {
-                    b"CLIENT" => Turn::Say(Value::OK),
+                    b"CLIENT" => Action::Reply(Value::OK),
                     b"HELLO" => match answer(&request) {
                         // A test that has nothing to say about it.
-                        Turn::Say(Value::Null) => Turn::Say(greeting("standalone")),
+                        Action::Reply(Value::Null) => Action::Reply(greeting("standalone")),
                         turn => turn,
                     },
                     _ => {
@@ -78,9 +78,9 @@ impl Server {
                     }
                 };
                 let (value, leaves) = match turn {
-                    Turn::Say(value) => (value, false),
-                    Turn::SayAndLeave(value) => (value, true),
-                    Turn::HangUp => return None,
+                    Action::Reply(value) => (value, false),
+                    Action::ReplyAndClose(value) => (value, true),
+                    Action::HangUp => return None,
                 };
                 let mut output = BytesMut::new();
                 value.encode(Protocol::Resp3, &mut output);

@@ -67,13 +67,13 @@ fn batches_go_as_a_whole_when_a_stream_has_limits() {
     let mut partition = Partition::default();
     let stream = |write| Write::Stream { key: "events".into(), write };
     let limit = |length, ms, bytes| stream(StreamWrite::Limit([length, ms, bytes, None]));
-    let mut chance = 1_u32;
+    let mut random = 1_u32;
     let mut add = || {
         let entry = |_| {
             // What does not compress shows how many bytes there are.
             let value = (0..1_000).map(|_| {
-                chance = chance.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-                (chance >> 24) as u8
+                random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+                (random >> 24) as u8
             });
             let field = Field { name: "name".into(), value: value.collect() };
             Entry { key: Bytes::new(), fields: vec![field] }
@@ -141,7 +141,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #[test]
     fn a_compacted_stream_has_the_last_entry_of_each_key(
-        deeds in prop::collection::vec(step(), 1..60),
+        steps in prop::collection::vec(step(), 1..60),
     ) {
         let mut partition = Partition::default();
         let stream = |write| Write::Stream { key: "prices".into(), write };
@@ -150,7 +150,7 @@ proptest! {
         let empty = kept(&partition);
         // Keys with what was published under them, in the order of the stream. The first key is none.
         let mut there: Vec<(EntryId, u8, usize)> = Vec::new();
-        for (number, step) in deeds.into_iter().enumerate() {
+        for (number, step) in steps.into_iter().enumerate() {
             match step {
                 Step::Publish(key) => {
                     let name = if key == 0 { Bytes::new() } else { vec![b'k', key].into() };

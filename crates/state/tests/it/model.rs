@@ -366,7 +366,7 @@ fn change_members(there: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWrit
             there.insert(place(member), sum.to_string().into());
             Reply::Int(sum)
         }
-        // Of fewer than all, chance decides.
+        // With fewer than all, the choice is random.
         MembersWrite::Pop { .. } => {
             let all = std::mem::take(there);
             Reply::Array(all.into_keys().map(|(_, member)| Reply::Bytes(member)).collect())

@@ -99,7 +99,7 @@ fn members_write() -> impl Strategy<Value = MembersWrite> {
         2 => keys().prop_map(|members| MembersWrite::Remove { members }),
         1 => (key(), prop_oneof![-3..4_i64, any::<i64>()])
             .prop_map(|(member, by)| MembersWrite::Increment { member, by }),
-        // Of fewer than all, chance decides.
+        // With fewer than all, the choice is random.
         1 => any::<u64>().prop_map(|dice| MembersWrite::Pop { count: 1_000, dice }),
     ]
 }

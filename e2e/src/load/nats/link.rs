@@ -32,7 +32,7 @@ struct Link {
 
 /// What JetStream answers to a write, as far as it matters here.
 #[derive(Debug, Deserialize)]
-struct Answer {
+struct PublishAck {
     error: Option<Refusal>,
 }
 
@@ -221,7 +221,7 @@ pub(super) fn accepted(message: &Message) -> Result<(), String> {
     if let Some(status) = message.status() {
         return Err(status);
     }
-    let answer: Answer = serde_json::from_slice(&message.payload).map_err(|e| e.to_string())?;
+    let answer: PublishAck = serde_json::from_slice(&message.payload).map_err(|e| e.to_string())?;
     answer.error.map_or(Ok(()), |refusal| Err(refusal.description))
 }
 

@@ -1,4 +1,4 @@
-//! Requests about hashes, sets and lists, made up by chance.
+//! Random requests about hashes, sets and lists.
 
 use bytes::Bytes;
 use rand::Rng;
@@ -8,12 +8,12 @@ use super::Request;
 use super::requests::Requests;
 
 impl Requests {
-    /// What chance would decide is asked for as a whole.
+    /// Commands that pick random members are asked for all of them.
     pub(super) fn about_collections(&mut self) -> Request {
         let (key, member, value) = (self.key(), self.key(), self.value());
         let (two, one) = (vec![key.clone(), member.clone()], vec![key.clone()]);
         let three = [&two[..], std::slice::from_ref(&value)].concat();
-        let (name, rest) = match self.chance.random_range(0..44) {
+        let (name, rest) = match self.rng.random_range(0..44) {
             0..4 => ("HSET", three),
             4 => ("HSET", [&three[..], &[self.key(), self.value()]].concat()),
             5 => ("HMSET", three),
@@ -44,8 +44,8 @@ impl Requests {
             ),
             30..32 => ("RPUSH", three),
             32..34 => ("LPUSH", three),
-            34 => (*["LPUSHX", "RPUSHX"].choose(&mut self.chance).expect("two"), two),
-            35 => (*["LPOP", "RPOP"].choose(&mut self.chance).expect("two"), one),
+            34 => (*["LPUSHX", "RPUSHX"].choose(&mut self.rng).expect("two"), two),
+            35 => (*["LPOP", "RPOP"].choose(&mut self.rng).expect("two"), one),
             36 => ("LPOP", vec![key, self.choice(&["0", "1", "2", "-1", "abc"])]),
             37 => ("LRANGE", vec![key, self.number(), self.number()]),
             38 => ("LINDEX", vec![key, self.number()]),

@@ -10,7 +10,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
 use super::{Request, shown};
-use crate::processes::cluster::PATIENCE;
+use crate::processes::cluster::TIMEOUT;
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -63,7 +63,7 @@ impl Connection {
             {
                 return reply;
             }
-            let read = timeout(PATIENCE, self.stream.read_buf(&mut self.input)).await;
+            let read = timeout(TIMEOUT, self.stream.read_buf(&mut self.input)).await;
             let read = read.unwrap_or_else(|_| panic!("no reply in time to {}", shown(request)));
             let read = read.expect("the connection lasts");
             assert!(read > 0, "the connection was closed upon {}", shown(request));
@@ -76,7 +76,7 @@ impl Connection {
         // Whoever was told that the stream is broken may have closed it already.
         let _ = self.stream.shutdown().await;
         let mut answer = Vec::new();
-        let read = timeout(PATIENCE, self.stream.read_to_end(&mut answer)).await;
+        let read = timeout(TIMEOUT, self.stream.read_to_end(&mut answer)).await;
         let _ = read.expect("an end in time");
         answer
     }

@@ -9,9 +9,9 @@ use super::name;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// It stays.
-    Meant,
+    Intended,
     /// Flin is to answer as Redis does.
-    ToBeMended,
+    ToBeFixed,
 }
 
 /// Requests that are answered differently.
@@ -31,7 +31,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "an option that is given twice",
         reason: "Redis takes it once, or the last value of it (node/src/resp/commands/strings.rs, `once`).",
-        state: State::ToBeMended,
+        state: State::ToBeFixed,
         parts: true,
         request: |request| is(request, &["set", "getex"]) && repeats_an_option(request),
         replies: |_, flin| flin.is_error(),
@@ -40,7 +40,7 @@ pub const REQUESTS: &[Difference] = &[
         what: "several mistakes in one request: which of them is told",
         reason: "Redis reads all options before it looks at any number (node/src/resp/commands/strings.rs and \
                  generic.rs look at them in their order).",
-        state: State::ToBeMended,
+        state: State::ToBeFixed,
         parts: false,
         request: |request| is(request, WITH_OPTIONS) && request.len() > 3,
         replies: |redis, flin| redis.is_error() && !about_a_number(redis) && about_a_number(flin),
@@ -48,7 +48,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "GETEX of an absent key with a time that cannot be",
         reason: "Flin refuses what is surely wrong before it asks a partition, so that it never reaches a log.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: |request| is(request, &["getex"]),
         replies: |redis, flin| *redis == Value::Null && flin.is_error(),
@@ -56,15 +56,15 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "LINDEX and LSET with an index that is no number",
         reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a partition.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: |request| is(request, &["lindex", "lset"]),
         replies: |_, flin| says(flin, "ERR value is not an integer or out of range"),
     },
     Difference {
-        what: "a member by chance",
-        reason: "It is a matter of chance.",
-        state: State::Meant,
+        what: "a random member",
+        reason: "The choice is random.",
+        state: State::Intended,
         parts: true,
         request: |request| {
             is(request, &["spop", "srandmember", "hrandfield"]) && request.len() == 2
@@ -74,7 +74,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "HSCAN and SSCAN with options that cannot be",
         reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a partition.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: |request| is(request, &["hscan", "sscan"]),
         replies: |_, flin| flin.is_error(),
@@ -82,7 +82,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "a value that is too long",
         reason: "The limit is a number in Flin and a setting in Redis, and each names its own.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: |request| is(request, &["append", "setrange"]),
         replies: |redis, flin| {
@@ -93,7 +93,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "SCAN with an empty cursor",
         reason: "Redis begins anew; Flin takes it for the mistake that it is.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: |request| is(request, &["scan"]) && request.get(1).is_some_and(Bytes::is_empty),
         replies: |_, flin| says(flin, "ERR invalid cursor"),
@@ -101,7 +101,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "SELECT of another database",
         reason: "There is one, and Flin says so.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: |request| is(request, &["select"]),
         replies: |redis, flin| {
@@ -112,7 +112,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "SELECT of what is no number",
         reason: "Redis looks at the number first (node/src/resp/commands/local.rs, `select`).",
-        state: State::ToBeMended,
+        state: State::ToBeFixed,
         parts: false,
         request: |request| is(request, &["select"]),
         replies: |redis, _| says(redis, "ERR value is not an integer or out of range"),
@@ -120,7 +120,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "an unknown option with a zero byte in it",
         reason: "Redis shows what stands before the zero byte, Flin all of it.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: |request| request.iter().skip(3).any(|option| option.contains(&0)),
         replies: |redis, flin| {
@@ -132,7 +132,7 @@ pub const REQUESTS: &[Difference] = &[
         what: "a group of consumers that is not there",
         reason: "Redis names the key and the group in several ways; a partition answers with a number, for which there are \
                  words.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: is_about_streams,
         replies: |redis, flin| begins(redis, "NOGROUP ") && begins(flin, "NOGROUP "),
@@ -140,7 +140,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "a request about a stream that is surely wrong",
         reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a partition.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: is_about_streams,
         replies: |redis, flin| {
@@ -150,7 +150,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "XRANGE and XREVRANGE with COUNT 0",
         reason: "Redis has a null for it where there is a stream, and no entries where there is none.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: |request| is(request, &["xrange", "xrevrange"]),
         replies: |redis, flin| {
@@ -160,7 +160,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "an unknown command: how much of its arguments is repeated",
         reason: "Redis repeats 128 bytes of all and nothing behind a zero; Flin up to 128 of each of the first.",
-        state: State::Meant,
+        state: State::Intended,
         parts: false,
         request: |request| commands::find(&request[0]).is_none(),
         replies: |redis, flin| {
@@ -171,7 +171,7 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "COMMAND GETKEYS of a command without arguments",
         reason: "Its arity is -4 in Redis and -3 in crates/resp/src/commands/table.rs.",
-        state: State::ToBeMended,
+        state: State::ToBeFixed,
         parts: false,
         request: |request| is(request, &["command"]) && request.len() == 3,
         replies: |redis, _| {

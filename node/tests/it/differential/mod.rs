@@ -4,8 +4,8 @@
 //! `DIFFERENTIAL_SEED` sends the same requests again.
 
 mod collections;
+mod comparison;
 mod connection;
-mod contest;
 mod differences;
 mod requests;
 mod server;
@@ -16,8 +16,8 @@ use bytes::Bytes;
 use flin_resp::Value;
 
 use crate::processes::cluster::Cluster;
+use comparison::Comparison;
 use connection::Connection;
-use contest::Contest;
 use server::RedisServer;
 
 /// A request: the command's name and its arguments.
@@ -31,23 +31,23 @@ fn seed() -> u64 {
 }
 
 /// Sends about so many requests to a node of a cluster, and to Redis.
-async fn contest(nodes: usize, node: usize, requests: usize) {
+async fn compare(nodes: usize, node: usize, requests: usize) {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(nodes, 8, &[]));
-    let mut contest = Contest::begin(&redis, &cluster.resp_address(node), seed()).await;
-    contest.run(requests).await;
-    println!("{}", contest.told());
-    let found = contest.undeclared();
+    let mut comparison = Comparison::begin(&redis, &cluster.resp_address(node), seed()).await;
+    comparison.run(requests).await;
+    println!("{}", comparison.summary());
+    let found = comparison.undeclared();
     assert!(found.is_empty(), "{} undeclared differences:\n{}", found.len(), found.join("\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_answers_as_redis_does() {
-    contest(1, 0, 5_000).await;
+    compare(1, 0, 5_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_answer_as_redis_does() {
-    contest(3, 1, 1_500).await;
+    compare(3, 1, 1_500).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

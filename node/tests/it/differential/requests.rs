@@ -1,4 +1,4 @@
-//! Requests made up by chance: few keys, so that they meet, and every mistake that people make.
+//! Random requests: few keys, so that they meet, and every mistake that people make.
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -152,7 +152,7 @@ pub enum Step {
 
 /// Makes up requests.
 pub struct Requests {
-    pub chance: StdRng,
+    pub rng: StdRng,
     lives: i64,
 }
 
@@ -162,17 +162,17 @@ pub fn request(words: &[&str]) -> Request {
 
 impl Requests {
     pub fn new(seed: u64) -> Self {
-        Requests { chance: StdRng::seed_from_u64(seed), lives: 0 }
+        Requests { rng: StdRng::seed_from_u64(seed), lives: 0 }
     }
 
     pub fn step(&mut self) -> Step {
-        match self.chance.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..3 => Step::ShortLife(self.short_life()),
             3..7 => Step::Walk(self.walk()),
             7 => Step::Count,
             8..14 => Step::Batch(self.transaction()),
             _ => {
-                let length = self.chance.random_range(1..=16);
+                let length = self.rng.random_range(1..=16);
                 Step::Batch((0..length).map(|_| self.any()).collect())
             }
         }
@@ -180,7 +180,7 @@ impl Requests {
 
     /// A request, sometimes with a mistake in it.
     fn any(&mut self) -> Request {
-        let mut request = match self.chance.random_range(0..100) {
+        let mut request = match self.rng.random_range(0..100) {
             0..30 => self.about_values(),
             30..50 => self.about_collections(),
             50..70 => self.about_streams(),
@@ -188,7 +188,7 @@ impl Requests {
             90 => return self.about_all_keys(),
             _ => return self.about_nothing(),
         };
-        match self.chance.random_range(0..60) {
+        match self.rng.random_range(0..60) {
             0 if request.len() > 1 => drop(request.pop()),
             1 => request.push(self.value()),
             2 => {
@@ -203,7 +203,7 @@ impl Requests {
 
     fn about_values(&mut self) -> Request {
         let (key, value) = (self.key(), self.value());
-        match self.chance.random_range(0..32) {
+        match self.rng.random_range(0..32) {
             0..7 => {
                 let mut request = vec![Bytes::from("SET"), key, value];
                 for _ in 0..self.options() {
@@ -235,7 +235,7 @@ impl Requests {
             28 | 29 => self.several("MGET"),
             _ => {
                 let mut request = vec![Bytes::from("MSET")];
-                for _ in 0..self.chance.random_range(1..5) {
+                for _ in 0..self.rng.random_range(1..5) {
                     request.extend([self.key(), self.value()]);
                 }
                 request
@@ -245,7 +245,7 @@ impl Requests {
 
     fn about_keys(&mut self) -> Request {
         let key = self.key();
-        match self.chance.random_range(0..25) {
+        match self.rng.random_range(0..25) {
             0 | 1 => self.several("DEL"),
             2 => self.several("UNLINK"),
             3 | 4 => self.several("EXISTS"),
@@ -281,7 +281,7 @@ impl Requests {
             &["SCAN", "0", "FROB", "a"],
             &["DBSIZE", "a"],
         ];
-        request(FIXED.choose(&mut self.chance).expect("there are some"))
+        request(FIXED.choose(&mut self.rng).expect("there are some"))
     }
 
     fn about_nothing(&mut self) -> Request {
@@ -338,10 +338,10 @@ impl Requests {
             &["CONFIG", "NONSENSE"],
             &["CONFIG", "GET"],
         ];
-        match self.chance.random_range(0..8) {
+        match self.rng.random_range(0..8) {
             0 => vec!["ECHO".into(), self.value()],
             1 => vec!["PING".into(), self.value()],
-            _ => request(FIXED.choose(&mut self.chance).expect("there are some")),
+            _ => request(FIXED.choose(&mut self.rng).expect("there are some")),
         }
     }
 
@@ -355,8 +355,8 @@ impl Requests {
 
     fn short_life(&mut self) -> Request {
         let (key, value) = (self.key(), self.value());
-        let ms: Bytes = self.chance.random_range(1..30).to_string().into();
-        match self.chance.random_range(0..5) {
+        let ms: Bytes = self.rng.random_range(1..30).to_string().into();
+        match self.rng.random_range(0..5) {
             0 => vec!["SET".into(), key, value, "PX".into(), ms],
             1 => vec!["SET".into(), key, value, "XX".into(), "PX".into(), ms, "GET".into()],
             2 => vec!["PSETEX".into(), key, ms, value],
@@ -367,15 +367,15 @@ impl Requests {
 
     fn walk(&mut self) -> Vec<Bytes> {
         let mut options = Vec::new();
-        if self.chance.random_bool(0.8) {
-            let pattern = PATTERNS.choose(&mut self.chance).expect("there are some");
+        if self.rng.random_bool(0.8) {
+            let pattern = PATTERNS.choose(&mut self.rng).expect("there are some");
             options.extend([Bytes::from("MATCH"), Bytes::from_static(pattern)]);
         }
-        if self.chance.random_bool(0.5) {
+        if self.rng.random_bool(0.5) {
             options
                 .extend(["COUNT".into(), self.choice(&["1", "2", "1000", "9223372036854775807"])]);
         }
-        if self.chance.random_bool(0.2) {
+        if self.rng.random_bool(0.2) {
             options.extend([
                 "TYPE".into(),
                 self.choice(&["string", "STRING", "hash", "set", "list", "nonsense"]),
@@ -385,13 +385,13 @@ impl Requests {
     }
 
     fn several(&mut self, name: &'static str) -> Request {
-        let count = self.chance.random_range(1..6);
+        let count = self.rng.random_range(1..6);
         let keys = (0..count).map(|_| self.key());
         std::iter::once(Bytes::from(name)).chain(keys).collect()
     }
 
     fn set_option(&mut self) -> Vec<Bytes> {
-        match self.chance.random_range(0..9) {
+        match self.rng.random_range(0..9) {
             0 => vec!["NX".into()],
             1 => vec!["XX".into()],
             2 => vec!["GET".into()],
@@ -405,7 +405,7 @@ impl Requests {
     }
 
     fn getex_option(&mut self) -> Vec<Bytes> {
-        match self.chance.random_range(0..6) {
+        match self.rng.random_range(0..6) {
             0 => vec!["PERSIST".into()],
             1 => vec!["EX".into(), self.life_s()],
             2 => vec!["px".into(), self.life_ms()],
@@ -417,17 +417,17 @@ impl Requests {
 
     /// How many options: mostly none or one.
     fn options(&mut self) -> usize {
-        [0, 0, 0, 1, 1, 1, 2, 3][self.chance.random_range(0..8)]
+        [0, 0, 0, 1, 1, 1, 2, 3][self.rng.random_range(0..8)]
     }
 
     pub(super) fn key(&mut self) -> Bytes {
-        Bytes::from_static(KEYS.choose(&mut self.chance).expect("there are some"))
+        Bytes::from_static(KEYS.choose(&mut self.rng).expect("there are some"))
     }
 
     pub(super) fn value(&mut self) -> Bytes {
-        match self.chance.random_range(0..24) {
-            0 => Bytes::from(vec![b'v'; self.chance.random_range(0..3_000)]),
-            _ => Bytes::from_static(VALUES.choose(&mut self.chance).expect("there are some")),
+        match self.rng.random_range(0..24) {
+            0 => Bytes::from(vec![b'v'; self.rng.random_range(0..3_000)]),
+            _ => Bytes::from_static(VALUES.choose(&mut self.rng).expect("there are some")),
         }
     }
 
@@ -436,10 +436,10 @@ impl Requests {
     }
 
     pub(super) fn choice(&mut self, words: &[&'static str]) -> Bytes {
-        Bytes::from_static(words.choose(&mut self.chance).expect("there are some").as_bytes())
+        Bytes::from_static(words.choose(&mut self.rng).expect("there are some").as_bytes())
     }
 
-    /// Seconds to live, far apart from all others of this contest and from its end, so that the two clocks
+    /// Seconds to live, far apart from all others of this comparison and from its end, so that the two clocks
     /// order them alike.
     fn far_s(&mut self) -> i64 {
         const STEPS: i64 = 10_007;
@@ -449,7 +449,7 @@ impl Requests {
     }
 
     fn time(&mut self, usual: impl FnOnce(&mut Self) -> i64) -> Bytes {
-        if self.chance.random_range(0..6) == 0 {
+        if self.rng.random_range(0..6) == 0 {
             return self.choice(ODD_TIMES);
         }
         usual(self).to_string().into()

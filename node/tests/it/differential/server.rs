@@ -9,7 +9,7 @@ use std::{env, fs};
 use tempfile::TempDir;
 
 use super::connection::Connection;
-use crate::processes::cluster::PATIENCE;
+use crate::processes::cluster::TIMEOUT;
 
 /// The names of the server's program. The second is how Debian's redis-tools call it, which is one program for
 /// all: it does what the name says that it is started by.
@@ -48,7 +48,7 @@ impl RedisServer {
 
     /// A new connection.
     pub async fn connect(&self) -> Connection {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match Connection::unix(&self.directory.path().join("socket")).await {
                 Ok(connection) => return connection,

@@ -1,4 +1,4 @@
-//! Requests about streams, made up by chance.
+//! Random requests about streams.
 
 use bytes::Bytes;
 use flin_resp::Value;
@@ -44,12 +44,12 @@ const COUNTS: &[&str] = &["1", "2", "10", "0", "-1", "abc"];
 impl Requests {
     fn entry(&mut self) -> Bytes {
         // Mostly one that is right.
-        let known = if self.chance.random_bool(0.85) { 12 } else { IDS.len() };
+        let known = if self.rng.random_bool(0.85) { 12 } else { IDS.len() };
         self.choice(&IDS[..known])
     }
 
     fn optional(&mut self, words: &[&'static str], option: &'static str) -> Vec<Bytes> {
-        match self.chance.random_bool(0.3) {
+        match self.rng.random_bool(0.3) {
             true => vec![option.into(), self.choice(words)],
             false => Vec::new(),
         }
@@ -60,10 +60,10 @@ impl Requests {
         let key = self.choice(&["{tag}s", "{tag}t", "{tag}u", "a"]);
         let (group, consumer) = (self.choice(GROUPS), self.choice(CONSUMERS));
         let named = vec![key.clone(), group.clone()];
-        let (name, rest) = match self.chance.random_range(0..44) {
+        let (name, rest) = match self.rng.random_range(0..44) {
             0..12 => {
                 let mut rest = vec![key];
-                match self.chance.random_range(0..12) {
+                match self.rng.random_range(0..12) {
                     0 => rest.push("NOMKSTREAM".into()),
                     1 => rest.extend(["MAXLEN".into(), self.choice(COUNTS)]),
                     2 => rest.extend(["minid".into(), self.entry()]),
@@ -71,11 +71,11 @@ impl Requests {
                     4 => rest.extend(["LIMIT".into(), self.choice(COUNTS)]),
                     _ => {}
                 }
-                let id = match self.chance.random_range(0..4) {
+                let id = match self.rng.random_range(0..4) {
                     0 => self.entry(),
                     // Larger than most before.
-                    1 => format!("{}-*", self.chance.random_range(5..60)).into(),
-                    _ => format!("{}", self.chance.random_range(5..60)).into(),
+                    1 => format!("{}-*", self.rng.random_range(5..60)).into(),
+                    _ => format!("{}", self.rng.random_range(5..60)).into(),
                 };
                 rest.extend([id, self.value(), self.value()]);
                 ("XADD", rest)
@@ -93,7 +93,7 @@ impl Requests {
             17 => ("XREVRANGE", vec![key, "+".into(), "-".into()]),
             18 => ("XDEL", vec![key, self.entry(), self.entry()]),
             19 => {
-                let rest = match self.chance.random_range(0..4) {
+                let rest = match self.rng.random_range(0..4) {
                     0 => vec!["MAXLEN".into(), self.choice(COUNTS)],
                     1 => vec!["MINID".into(), "=".into(), self.entry()],
                     2 => vec![
@@ -115,7 +115,7 @@ impl Requests {
             }
             23..26 => {
                 let mut rest = vec!["CREATE".into(), key, group, self.entry()];
-                if self.chance.random_bool(0.5) {
+                if self.rng.random_bool(0.5) {
                     rest.push("MKSTREAM".into());
                 }
                 ("XGROUP", rest)
@@ -129,10 +129,10 @@ impl Requests {
             29..35 => {
                 let mut rest = vec!["GROUP".into(), group, consumer];
                 rest.extend(self.optional(COUNTS, "COUNT"));
-                if self.chance.random_bool(0.1) {
+                if self.rng.random_bool(0.1) {
                     rest.push("NOACK".into());
                 }
-                let id = if self.chance.random_bool(0.7) { ">".into() } else { self.entry() };
+                let id = if self.rng.random_bool(0.7) { ">".into() } else { self.entry() };
                 rest.extend(["STREAMS".into(), key, id]);
                 ("XREADGROUP", rest)
             }
@@ -140,7 +140,7 @@ impl Requests {
             37 => ("XPENDING", named),
             38 | 39 => {
                 let mut rest = [named, vec!["-".into(), "+".into(), self.choice(COUNTS)]].concat();
-                if self.chance.random_bool(0.3) {
+                if self.rng.random_bool(0.3) {
                     rest.push(consumer);
                 }
                 ("XPENDING", rest)
@@ -149,7 +149,7 @@ impl Requests {
                 let mut rest =
                     [named, vec![consumer, "0".into(), self.entry(), self.entry()]].concat();
                 for option in ["JUSTID", "FORCE", "RETRYCOUNT 3", "LASTID 4-0", "TIME 5", "FROB"] {
-                    if self.chance.random_bool(0.15) {
+                    if self.rng.random_bool(0.15) {
                         rest.extend(option.split(' ').map(Bytes::from));
                     }
                 }

@@ -1,4 +1,4 @@
-//! Transactions, made up by chance.
+//! Random transactions.
 
 use bytes::Bytes;
 use rand::Rng;
@@ -6,7 +6,7 @@ use rand::Rng;
 use super::Request;
 use super::requests::{Requests, request};
 
-/// What is done in them: requests about keys of one slot whose answers chance and clocks have no part in.
+/// What is done in them: requests about keys of one slot whose replies depend on neither randomness nor clocks.
 const REQUESTS: &[&str] = &[
     "SET {tag}a 1",
     "SET {tag}a x NX GET",
@@ -50,28 +50,27 @@ impl Requests {
     pub(super) fn transaction(&mut self) -> Vec<Request> {
         let words = |line: &str| request(&line.split(' ').collect::<Vec<_>>());
         let mut requests = Vec::new();
-        if self.chance.random_bool(0.3) {
+        if self.rng.random_bool(0.3) {
             requests.push(words("WATCH {tag}a {tag}l {tag}h"));
         }
-        if self.chance.random_bool(0.2) {
+        if self.rng.random_bool(0.2) {
             // The connection itself changes what it watches.
             requests.push(words("SET {tag}a changed"));
             requests.push(words("RPUSH {tag}l changed"));
         }
-        let is_open = self.chance.random_bool(0.95);
+        let is_open = self.rng.random_bool(0.95);
         if is_open {
             requests.push(words("MULTI"));
         }
-        for _ in 0..self.chance.random_range(0..8) {
-            let usual =
-                if self.chance.random_bool(0.9) { REQUESTS.len() - 3 } else { REQUESTS.len() };
+        for _ in 0..self.rng.random_range(0..8) {
+            let usual = if self.rng.random_bool(0.9) { REQUESTS.len() - 3 } else { REQUESTS.len() };
             let line = self.choice(&REQUESTS[..usual]);
             // By itself it would wait for ever.
             if is_open || !line.starts_with(b"BLPOP") {
                 requests.push(words(&String::from_utf8_lossy(&line)));
             }
         }
-        let end = if self.chance.random_bool(0.9) { "EXEC" } else { "DISCARD" };
+        let end = if self.rng.random_bool(0.9) { "EXEC" } else { "DISCARD" };
         // A second one ends what a mistake may have left open.
         requests.extend([vec![Bytes::from(end)], vec!["DISCARD".into()], vec!["UNWATCH".into()]]);
         requests

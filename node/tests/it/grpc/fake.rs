@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use flin_node::grpc::admin::{AdminError, Administration, Wishes};
+use flin_node::grpc::admin::{AdminError, Administration, ConfigUpdate};
 use flin_node::http::Health;
 use flin_proto::admin::{Cluster, ListPartitionsResponse, Node, RecoverResponse};
 use flin_state::feature_level::FeatureLevel;
@@ -15,7 +15,7 @@ use super::PARTITIONS;
 pub struct Fake {
     pub ready: Mutex<Result<(), String>>,
     /// What it was configured with last.
-    pub wished: Mutex<Wishes>,
+    pub configured: Mutex<ConfigUpdate>,
 }
 
 impl Health for Fake {
@@ -63,8 +63,8 @@ impl Administration for Fake {
         Err(AdminError::Refused(format!("node {node} holds 5 replicas")))
     }
 
-    async fn configure(&self, _: ClusterId, wishes: Wishes) -> Result<(), AdminError> {
-        *self.wished.lock().unwrap() = wishes;
+    async fn configure(&self, _: ClusterId, update: ConfigUpdate) -> Result<(), AdminError> {
+        *self.configured.lock().unwrap() = update;
         Ok(())
     }
 

@@ -14,60 +14,64 @@ use super::*;
 
 /// More than the client of a [`TestServer`] takes without being asked for it.
 const VALUE_BYTES: usize = 8 * WINDOW_BYTES as usize;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asks for a value of [`VALUE_BYTES`], and leaves it to the caller to take the answer.
-async fn ask(door: &TestServer) -> Streaming<GetResponse> {
+async fn ask(server: &TestServer) -> Streaming<GetResponse> {
     let write = Write::set("large", vec![b'x'; VALUE_BYTES]);
     let partition = partition_of_key(b"large", PARTITIONS);
-    door.cluster.write(partition, vec![write]).await.expect("it is written");
-    let mut client = Grpc::new(door.proven());
-    client.ready().await.expect("the door is open");
+    server.cluster.write(partition, vec![write]).await.expect("it is written");
+    let mut client = Grpc::new(server.authenticated());
+    client.ready().await.expect("the server is ready");
     let path = PathAndQuery::from_static("/flin.v1.Keys/Get");
     let codec = ProstCodec::<GetRequest, GetResponse>::default();
     let answer = client.server_streaming(Request::new(get("large")), path, codec).await;
     answer.expect("it is answered").into_inner()
 }
 
-/// Waits until a door has lent no memory.
-async fn all_returned(door: &TestServer) {
-    let deadline = Instant::now() + PATIENCE;
-    while door.memory.reserved_bytes() > 0 {
-        assert!(Instant::now() < deadline, "{} bytes are still lent", door.memory.reserved_bytes());
+/// Waits until a server has no memory reserved.
+async fn all_released(server: &TestServer) {
+    let deadline = Instant::now() + TIMEOUT;
+    while server.memory.reserved_bytes() > 0 {
+        assert!(
+            Instant::now() < deadline,
+            "{} bytes are still reserved",
+            server.memory.reserved_bytes()
+        );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
 #[tokio::test]
 async fn reply_is_counted_until_it_is_taken() {
-    let door = TestServer::open().await;
-    let mut answer = ask(&door).await;
-    let lent = door.memory.reserved_bytes();
-    assert!(lent >= VALUE_BYTES as u64, "{lent} bytes are lent");
+    let server = TestServer::open().await;
+    let mut answer = ask(&server).await;
+    let reserved = server.memory.reserved_bytes();
+    assert!(reserved >= VALUE_BYTES as u64, "{reserved} bytes are reserved");
     let found = answer.message().await.expect("it comes").expect("it is there");
     assert_eq!(found.value.len(), VALUE_BYTES);
-    all_returned(&door).await;
-    assert_eq!(door.memory.slow_clients(), 0);
+    all_released(&server).await;
+    assert_eq!(server.memory.slow_clients(), 0);
 }
 
 #[tokio::test]
 async fn client_that_takes_no_reply_is_let_go() {
-    let door = TestServer::with_patience(Duration::from_secs(1)).await;
-    let mut answer = ask(&door).await;
-    all_returned(&door).await;
-    assert_eq!(door.memory.slow_clients(), 1);
+    let server = TestServer::with_stall_timeout(Duration::from_secs(1)).await;
+    let mut answer = ask(&server).await;
+    all_released(&server).await;
+    assert_eq!(server.memory.slow_clients(), 1);
     answer.message().await.expect_err("a part of the reply never came");
 }
 
 #[tokio::test]
 async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
-    let door = TestServer::open().await;
-    let others = door.memory.reservation();
+    let server = TestServer::open().await;
+    let others = server.memory.reservation();
     others.try_resize(MEMORY_BYTES).expect("nobody else has any");
-    let refused = door.keys().set(set("k", "v")).await.expect_err("there is no memory");
+    let refused = server.keys().set(set("k", "v")).await.expect_err("there is no memory");
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
     assert!(refused.message().ends_with("try later"), "{refused}");
     drop(others);
-    assert!(!door.keys().get(get("k")).await.expect("there is memory").into_inner().found);
-    assert_eq!(door.memory.refusals(), 1);
+    assert!(!server.keys().get(get("k")).await.expect("there is memory").into_inner().found);
+    assert_eq!(server.memory.refusals(), 1);
 }

@@ -26,8 +26,8 @@ fn jobs() -> QueueRequest {
 
 #[tokio::test]
 async fn a_message_goes_from_hand_to_hand_until_it_is_done() {
-    let door = TestServer::open().await;
-    let mut queues = QueuesClient::new(door.proven());
+    let server = TestServer::open().await;
+    let mut queues = QueuesClient::new(server.authenticated());
     let ids = queues.push(push("a")).await.unwrap().into_inner().ids;
     assert_eq!(queues.push(push("a")).await.unwrap().into_inner().ids, ids, "it is known");
 
@@ -41,7 +41,7 @@ async fn a_message_goes_from_hand_to_hand_until_it_is_done() {
     let extend =
         ExtendRequest { queue: bytes("jobs"), receipts: receipts.clone(), visible_ms: 500 };
     assert_eq!(queues.extend(extend).await.unwrap().into_inner().good, 1);
-    door.cluster.pass_ms(500);
+    server.cluster.pass_ms(500);
     let acknowledge = AcknowledgeRequest { queue: bytes("jobs"), receipts };
     assert_eq!(queues.acknowledge(acknowledge).await.unwrap().into_inner().good, 0, "too late");
 
@@ -51,13 +51,13 @@ async fn a_message_goes_from_hand_to_hand_until_it_is_done() {
     assert_eq!(queues.acknowledge(acknowledge).await.unwrap().into_inner().good, 1);
     let lengths = queues.get_lengths(jobs()).await.unwrap().into_inner();
     assert_eq!(lengths, Lengths::default());
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn dead_messages_say_why_and_can_live_again() {
-    let door = TestServer::open().await;
-    let mut queues = QueuesClient::new(door.proven());
+    let server = TestServer::open().await;
+    let mut queues = QueuesClient::new(server.authenticated());
     let settings = QueueSettings { max_deliveries: Some(1), ..Default::default() };
     let configure = ConfigureQueueRequest { queue: bytes("jobs"), settings: Some(settings) };
     let settings = queues.configure(configure).await.unwrap().into_inner();
@@ -83,13 +83,13 @@ async fn dead_messages_say_why_and_can_live_again() {
         assert_eq!(queues.redrive(redrive).await.unwrap().into_inner().count, count);
     }
     assert_eq!(queues.purge(jobs()).await.unwrap().into_inner().count, 1);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn dead_messages_of_several_shards_come_back_one_shard_after_the_other() {
-    let door = TestServer::open().await;
-    let mut queues = QueuesClient::new(door.proven());
+    let server = TestServer::open().await;
+    let mut queues = QueuesClient::new(server.authenticated());
     let settings =
         QueueSettings { max_deliveries: Some(1), shards: Some(3), ..QueueSettings::default() };
     let configure = ConfigureQueueRequest { queue: bytes("jobs"), settings: Some(settings) };
@@ -118,21 +118,21 @@ async fn dead_messages_of_several_shards_come_back_one_shard_after_the_other() {
     assert_eq!((done, dead > 0), (dead, true));
     assert_eq!(queues.delete(jobs()).await.unwrap().into_inner().count, 1);
     assert_eq!(queues.delete(jobs()).await.unwrap().into_inner().count, 0);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn what_is_wrong_is_said() {
-    let door = TestServer::open().await;
-    let mut queues = QueuesClient::new(door.proven());
+    let server = TestServer::open().await;
+    let mut queues = QueuesClient::new(server.authenticated());
     let high = queues.push(PushRequest { priority: 10, ..push("a") }).await.unwrap_err();
     assert_eq!(high.code(), Code::InvalidArgument);
     let receipts = vec!["nonsense".to_owned()];
     let acknowledge = AcknowledgeRequest { queue: bytes("jobs"), receipts };
     let malformed = queues.acknowledge(acknowledge).await.unwrap_err();
     assert!(malformed.message().contains("malformed receipt"), "{malformed}");
-    door.keys().set(set("jobs", "text")).await.unwrap();
+    server.keys().set(set("jobs", "text")).await.unwrap();
     let wrong = queues.push(push("a")).await.unwrap_err();
     assert_eq!(wrong.code(), Code::FailedPrecondition);
-    door.close().await;
+    server.close().await;
 }

@@ -35,8 +35,8 @@ fn join(member: &str) -> JoinRequest {
 
 #[tokio::test]
 async fn a_member_reads_what_was_published_and_says_how_far_it_came() {
-    let door = TestServer::open().await;
-    let mut streams = StreamsClient::new(door.proven());
+    let server = TestServer::open().await;
+    let mut streams = StreamsClient::new(server.authenticated());
     let topic = streams.create_topic(create(3)).await.unwrap().into_inner();
     assert_eq!((topic.shards.len(), topic.has_groups), (3, true));
     assert_eq!(topic.settings.unwrap().max_length, Some(500));
@@ -88,13 +88,13 @@ async fn a_member_reads_what_was_published_and_says_how_far_it_came() {
     assert!(streams.delete_group(delete).await.unwrap().into_inner().deleted);
     assert!(streams.delete_topic(orders()).await.unwrap().into_inner().deleted);
     assert_eq!(streams.get_topic(orders()).await.unwrap_err().code(), Code::NotFound);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn a_fetch_hears_of_an_entry_that_comes_later() {
-    let door = TestServer::open().await;
-    let mut streams = StreamsClient::new(door.proven());
+    let server = TestServer::open().await;
+    let mut streams = StreamsClient::new(server.authenticated());
     let fetch = |wait_ms| FetchRequest { stream: bytes("log"), wait_ms, ..Default::default() };
     assert!(streams.fetch(fetch(1)).await.unwrap().into_inner().entries.is_empty());
     let mut other = streams.clone();
@@ -104,13 +104,13 @@ async fn a_fetch_hears_of_an_entry_that_comes_later() {
     streams.publish(publish).await.unwrap();
     let entries = waiting.await.unwrap().unwrap().into_inner().entries;
     assert_eq!(entries[0].fields[0].value, bytes("1"));
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn a_batch_is_made_and_read_by_the_messages_of_this_service() {
-    let door = TestServer::open().await;
-    let mut streams = StreamsClient::new(door.proven());
+    let server = TestServer::open().await;
+    let mut streams = StreamsClient::new(server.authenticated());
     let entries: Vec<_> = (0..5).map(|n| entry("ada", &n.to_string())).collect();
     let content = Batch { entries: entries.clone() }.encode_to_vec();
     let mut encoder = FrameEncoder::new(Vec::new());
@@ -141,13 +141,13 @@ async fn a_batch_is_made_and_read_by_the_messages_of_this_service() {
     assert_eq!(error.code(), Code::InvalidArgument, "{error}");
     let both = PublishRequest { entries, ..publish(&frame) };
     assert_eq!(streams.publish(both).await.unwrap_err().code(), Code::InvalidArgument);
-    door.close().await;
+    server.close().await;
 }
 
 #[tokio::test]
 async fn errors_say_what_cannot_be() {
-    let door = TestServer::open().await;
-    let mut streams = StreamsClient::new(door.proven());
+    let server = TestServer::open().await;
+    let mut streams = StreamsClient::new(server.authenticated());
     let code = |result: Result<_, tonic::Status>| result.map(drop).unwrap_err().code();
     assert_eq!(code(streams.create_topic(create(0)).await), Code::InvalidArgument);
     streams.create_topic(create(2)).await.unwrap();
@@ -156,9 +156,9 @@ async fn errors_say_what_cannot_be() {
     assert_eq!(streams.join(nowhere).await.unwrap_err().code(), Code::NotFound);
     let malformed = FetchRequest { stream: bytes("log"), after: "x".into(), ..Default::default() };
     assert_eq!(streams.fetch(malformed).await.unwrap_err().code(), Code::InvalidArgument);
-    let mut keys = flin_proto::keys::keys_client::KeysClient::new(door.proven());
+    let mut keys = flin_proto::keys::keys_client::KeysClient::new(server.authenticated());
     keys.set(set("word", "value")).await.unwrap();
     let word = TopicRequest { name: bytes("word") };
     assert_eq!(code(streams.get_topic(word).await), Code::FailedPrecondition);
-    door.close().await;
+    server.close().await;
 }

@@ -18,7 +18,7 @@ use super::version::Version;
 
 pub const CLUSTER_ID: &str = "5f1c0000-0000-4000-8000-00000000f11e";
 /// How long anything may take on a machine that is busy with other tests.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node may take to answer one question of the harness before it is asked again.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 
@@ -97,7 +97,7 @@ impl Cluster {
 
     /// Declares the cluster formed, as whoever founds one does: again until every partition is led at that moment.
     async fn confirm_formed(&self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let mut admin = self.wait_for(0, |answer| answer.leaderless == 0).await;
             let request = ConfirmFormedRequest { cluster_id: CLUSTER_ID.into() };
@@ -273,10 +273,10 @@ impl Cluster {
     pub async fn redis(&self, node: usize) -> MultiplexedConnection {
         let address = self.resp_address(node);
         let client = redis::Client::open(format!("redis://{address}/")).expect("an address");
-        let patient = redis::AsyncConnectionConfig::new().set_response_timeout(Some(PATIENCE));
-        let deadline = Instant::now() + PATIENCE;
+        let config = redis::AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            match client.get_multiplexed_async_connection_with_config(&patient).await {
+            match client.get_multiplexed_async_connection_with_config(&config).await {
                 Ok(connection) => return connection,
                 Err(error) if Instant::now() > deadline => panic!("node {node}: {error}"),
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
@@ -290,7 +290,7 @@ impl Cluster {
             if self.nodes[node].process.is_none() {
                 continue;
             }
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             loop {
                 let answer = self.http(node, "/readyz").await;
                 if answer.starts_with("HTTP/1.1 200") {
@@ -312,7 +312,7 @@ impl Cluster {
 
     /// Waits until a metric without labels is at least `least`, of a node that may not answer yet.
     pub async fn wait_for_metric(&self, node: usize, name: &str, least: f64) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let text = self.http(node, "/metrics").await;
             let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
@@ -337,7 +337,7 @@ impl Cluster {
     /// Asks a node about the cluster until the answer is as wanted; that is returned.
     pub async fn ask(&self, node: usize, wanted: impl Fn(&Answer) -> bool) -> Answer {
         let address = self.grpc_address(node);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let answer = match timeout(ANSWER_TIME, get_cluster(address.clone())).await {
                 Ok(Ok(answer)) if wanted(&answer) => return answer,
@@ -361,7 +361,7 @@ impl Cluster {
 
     /// Waits until a node has logged some words.
     pub async fn wait_for_log(&self, node: usize, words: &str) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !self.log(node).contains(words) {
             assert!(Instant::now() < deadline, "`{words}` is not in {}", self.log(node));
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -442,7 +442,7 @@ async fn get_cluster(address: String) -> Result<Answer, String> {
 
 /// Waits for a process to end by itself.
 pub async fn wait_for_exit(process: &mut Child) -> ExitStatus {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(status) = process.try_wait().expect("the process can be waited for") {
             return status;

@@ -3,7 +3,7 @@
 use redis::RedisResult;
 use redis::aio::MultiplexedConnection;
 
-use super::cluster::{Cluster, PATIENCE};
+use super::cluster::{Cluster, TIMEOUT};
 use super::retried;
 
 async fn get(mut redis: MultiplexedConnection) -> RedisResult<Option<String>> {
@@ -20,9 +20,9 @@ async fn every_replica_answers_after_readonly_and_only_the_leader_after_readwrit
     for node in 0..3 {
         let client =
             redis::Client::open(format!("redis://{}/", cluster.cluster_resp_address(node)));
-        let patient = redis::AsyncConnectionConfig::new().set_response_timeout(Some(PATIENCE));
+        let config = redis::AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
         let client = client.expect("an address");
-        let connecting = client.get_multiplexed_async_connection_with_config(&patient);
+        let connecting = client.get_multiplexed_async_connection_with_config(&config);
         let mut redis = connecting.await.expect("the node serves");
         let moved = |answer: RedisResult<Option<String>>| {
             answer.is_err_and(|error| error.code() == Some("MOVED"))

@@ -9,7 +9,7 @@ use futures::StreamExt;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::cluster::{Cluster, PATIENCE};
+use super::cluster::{Cluster, TIMEOUT};
 
 const SHARDS: u32 = 12;
 const ENTRIES: u64 = 2_000;
@@ -38,7 +38,7 @@ struct Worker {
 impl Worker {
     async fn join(topic: &Topic, done: &Done) -> Worker {
         // Nobody dies here, so that a shard only changes hands when its owner has given it back.
-        let membership = Membership { session: PATIENCE * 10, ..Membership::default() };
+        let membership = Membership { session: TIMEOUT * 10, ..Membership::default() };
         let mut consumer = topic.consume_with("billing", membership).await.expect("it joins");
         let (leave, mut told) = oneshot::channel();
         let done = done.clone();
@@ -76,7 +76,7 @@ async fn publish(topic: Topic) {
     for number in 1..=ENTRIES {
         let customer = (number % CUSTOMERS).to_string();
         let once = Once { producer: "shop", sequence: number };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while let Err(error) =
             topic.publish_once(once, &customer, [("number", number.to_string())]).await
         {
@@ -110,7 +110,7 @@ async fn group_does_every_entry_once_while_nodes_crash_and_members_come_and_go()
         cluster.ready().await;
     }
     publisher.await.expect("everything is published");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while done.get().len() < ENTRIES as usize && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -23,7 +23,7 @@ use std::time::Duration;
 use redis::AsyncCommands;
 use redis::aio::MultiplexedConnection;
 
-use cluster::{Cluster, PATIENCE, wait_for_exit};
+use cluster::{Cluster, TIMEOUT, wait_for_exit};
 pub(crate) use scale::{RETIRED, settled};
 
 /// The exit code of a node whose data cannot be used.
@@ -57,7 +57,7 @@ async fn count_keys(redis: &mut MultiplexedConnection) -> usize {
 
 /// Repeats a read until the cluster can answer it.
 async fn retried<T, F: Future<Output = redis::RedisResult<T>>>(ask: impl Fn() -> F) -> T {
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     loop {
         match ask().await {
             Ok(answer) => return answer,
@@ -77,7 +77,7 @@ async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) ->
     let mut number = 0_u64;
     let begun = std::time::Instant::now();
     while !stop.load(Ordering::Relaxed)
-        || (recorded.acknowledged.len() < KEYS_WRITTEN_MIN && begun.elapsed() < PATIENCE)
+        || (recorded.acknowledged.len() < KEYS_WRITTEN_MIN && begun.elapsed() < TIMEOUT)
     {
         number += 1;
         let key = format!("live-{}", number % 200);
@@ -145,7 +145,7 @@ async fn writes_go_on_after_the_kill_of_one_node_and_nothing_acknowledged_is_los
     // Every partition takes writes again, also those that node 0 led.
     let mut redis = cluster.redis(2).await;
     for i in 0..100 {
-        let deadline = std::time::Instant::now() + PATIENCE;
+        let deadline = std::time::Instant::now() + TIMEOUT;
         while let Err(error) = redis.set::<_, _, ()>(format!("after-{i}"), i).await {
             assert!(std::time::Instant::now() < deadline, "{error}");
         }
@@ -254,7 +254,7 @@ async fn keys_expire_alike_on_every_node() {
         redis.pset_ex::<_, _, ()>(format!("brief-{i}"), i, 300).await.expect("acknowledged");
         redis.set::<_, _, ()>(format!("lasting-{i}"), i).await.expect("acknowledged");
     }
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     for node in 0..3 {
         let mut redis = cluster.redis(node).await;
         while count_keys(&mut redis).await != 50 {

@@ -10,7 +10,7 @@ use flin_state::slot::partition_of_key;
 use redis::AsyncCommands;
 use tonic::{Code, Status};
 
-use super::cluster::{CLUSTER_ID, Cluster, PATIENCE};
+use super::cluster::{CLUSTER_ID, Cluster, TIMEOUT};
 use super::scale::settled;
 use super::{assert_keys, count_keys, retried, write_keys};
 
@@ -31,7 +31,7 @@ async fn recover(
 
 /// Recovers step by step to the end, during which nodes start again.
 async fn recover_wholly(cluster: &Cluster, at: usize, lost: &[u64]) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match recover(cluster, at, lost, true).await {
             Ok(answer) if answer.done => return,

@@ -178,7 +178,7 @@ async fn a_node_that_cannot_reach_the_cluster_is_alive_and_not_ready_until_it_ca
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_that_does_not_say_where_it_is_is_told_what_to_set() {
+async fn a_new_node_that_does_not_say_where_it_is_is_told_what_to_set() {
     let mut cluster = Cluster::start(1, 2, &[]).await;
     let node = cluster.reserve();
     let mut command = cluster.command(node);

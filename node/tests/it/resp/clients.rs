@@ -10,11 +10,11 @@ use redis::aio::MultiplexedConnection;
 use super::fake::{Store, cluster_ports, open, options, password, proxy};
 
 /// How long an answer may take on a machine that is busy with other tests; the library's own limit is short.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn connect(url: String) -> redis::RedisResult<MultiplexedConnection> {
-    let patient = redis::AsyncConnectionConfig::new().set_response_timeout(Some(PATIENCE));
-    redis::Client::open(url)?.get_multiplexed_async_connection_with_config(&patient).await
+    let config = redis::AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
+    redis::Client::open(url)?.get_multiplexed_async_connection_with_config(&config).await
 }
 
 #[tokio::test]
@@ -66,7 +66,7 @@ async fn a_cluster_client_routes_itself_and_follows_the_leader() {
     let (store, ports) = cluster_ports().await;
     let url = format!("redis://{}/", ports[0].address);
     let client =
-        redis::cluster::ClusterClient::builder([url]).response_timeout(PATIENCE).build().unwrap();
+        redis::cluster::ClusterClient::builder([url]).response_timeout(TIMEOUT).build().unwrap();
     let mut connection = client.get_async_connection().await.unwrap();
     for i in 0..100 {
         let _: () = connection.set(format!("key:{i}"), i).await.unwrap();

@@ -267,15 +267,15 @@ async fn a_queue_that_expires_gets_no_shards() {
 }
 
 /// Clients of two nodes, neither of which hears what the other is told.
-async fn two_doors() -> ([Wire; 2], [Port; 2]) {
+async fn two_ports() -> ([Wire; 2], [Port; 2]) {
     let (store, one) = proxy().await;
     let two = open(store.node(2), options(&store, Mode::Proxy)).await;
     ([Wire::connect(one.address).await, Wire::connect(two.address).await], [one, two])
 }
 
 #[tokio::test]
-async fn settings_and_purges_reach_shards_that_a_door_has_not_heard_of() {
-    let ([mut one, mut two], _ports) = two_doors().await;
+async fn settings_and_purges_reach_shards_that_a_port_has_not_heard_of() {
+    let ([mut one, mut two], _ports) = two_ports().await;
     two.ask("Q.LEN jobs").await;
     one.ask("Q.CONFIG jobs shards 3").await;
     for word in 0..9 {
@@ -288,9 +288,9 @@ async fn settings_and_purges_reach_shards_that_a_door_has_not_heard_of() {
 
 #[tokio::test]
 async fn a_message_for_a_shard_that_was_deleted_begins_the_queue_anew() {
-    let ([mut one, mut two], _ports) = two_doors().await;
+    let ([mut one, mut two], _ports) = two_ports().await;
     one.ask("Q.CONFIG jobs shards 8").await;
-    // The other door knows of eight shards now, and does not hear that they are gone.
+    // The other port knows of eight shards now, and does not hear that they are gone.
     two.ask("Q.LEN jobs").await;
     one.ask("Q.DELETE jobs").await;
     for word in 0..8 {

@@ -4,7 +4,7 @@ use flin_groups::requests::RequestError;
 use flin_node::resp::Mode;
 use tokio::net::TcpStream;
 
-use super::fake::{Store, impatient_proxy, open, options, proxy};
+use super::fake::{Store, open, options, proxy, proxy_with_stall_timeout};
 use super::wire::{Wire, converse, shown};
 
 #[tokio::test]
@@ -195,7 +195,7 @@ async fn one_client_too_many_is_told_so() {
 
 #[tokio::test]
 async fn a_client_that_takes_no_replies_is_disconnected() {
-    let (port, memory) = impatient_proxy().await;
+    let (port, memory) = proxy_with_stall_timeout().await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask(&format!("SET a {}", "x".repeat(10_000))).await, "OK");
     let mut stream: TcpStream = wire.stream;
@@ -235,9 +235,13 @@ async fn shutdown_answers_what_was_begun() {
 async fn shutdown_leaves_no_request_of_a_busy_client_without_an_answer() {
     let (_store, mut port) = proxy().await;
     let mut clients = tokio::task::JoinSet::new();
+    let mut first_replies = Vec::new();
     for client in 0..20 {
         let mut wire = Wire::connect(port.address).await;
+        let (sender, first_reply) = tokio::sync::oneshot::channel::<()>();
+        first_replies.push(first_reply);
         clients.spawn(async move {
+            let mut sender = Some(sender);
             for request in 0_u64.. {
                 // Some send several requests at once.
                 let requests = client % 3 + 1;
@@ -251,11 +255,17 @@ async fn shutdown_leaves_no_request_of_a_busy_client_without_an_answer() {
                     Ok(_) => panic!("more replies than requests"),
                     Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock),
                 }
+                // Only after the check above, which must not see the shutdown in the first round.
+                if let Some(sender) = sender.take() {
+                    sender.send(()).expect("the test waits for it");
+                }
             }
             0
         });
     }
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    for first_reply in first_replies {
+        first_reply.await.expect("every client gets a first reply");
+    }
     port.shutdown.cancel();
     for requests in clients.join_all().await {
         assert!(requests > 0);

@@ -27,7 +27,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub const PARTITIONS: u16 = 8;
 
-/// One call of a front, as it arrived.
+/// One call of a RESP port, as it arrived.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Call {
     Writes(PartitionId, Vec<Write>),
@@ -279,8 +279,8 @@ pub async fn proxy() -> (Arc<Store>, Port) {
     (store, port)
 }
 
-/// The same, which lets clients go that make it wait, and the memory that it lends them.
-pub async fn impatient_proxy() -> (Port, Arc<ClientMemory>) {
+/// The same, which disconnects stalled clients, and the memory that it reserves for them.
+pub async fn proxy_with_stall_timeout() -> (Port, Arc<ClientMemory>) {
     let store = Store::new();
     let options = RespOptions { stall: Duration::from_millis(50), ..options(&store, Mode::Proxy) };
     let memory = options.memory.clone();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use flin_node::client_memory::ClientMemory;
 use flin_node::resp::{Mode, RespOptions};
 
-use super::fake::{Store, impatient_proxy, open, options};
+use super::fake::{Store, open, options, proxy_with_stall_timeout};
 use super::wire::{Wire, shown};
 
 const MEMORY_BYTES: u64 = 4 << 20;
@@ -16,7 +16,7 @@ const BEGINNING: &str = "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1048576\r\n";
 async fn wait_for_reserved(memory: &ClientMemory, bytes: u64) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while memory.reserved_bytes() != bytes {
-        assert!(Instant::now() < deadline, "{} bytes are lent", memory.reserved_bytes());
+        assert!(Instant::now() < deadline, "{} bytes are reserved", memory.reserved_bytes());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -47,7 +47,7 @@ async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
 
 #[tokio::test]
 async fn client_that_does_not_finish_its_request_is_let_go() {
-    let (port, memory) = impatient_proxy().await;
+    let (port, memory) = proxy_with_stall_timeout().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send(format!("{BEGINNING}{}", "x".repeat(1 << 10))).await;
     assert_eq!(wire.reply().await, None);

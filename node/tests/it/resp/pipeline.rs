@@ -24,7 +24,7 @@ async fn replies_keep_the_order_of_requests_when_partitions_do_not() {
     let mut begun = store.begun.subscribe();
     let mut wire = Wire::connect(port.address).await;
     wire.send("SET a 1\r\nSET b 2\r\nGET b\r\nPING\r\nGET a\r\n").await;
-    // The lane of b runs to its end while that of a is held back.
+    // The batches of b run to their end while those of a are held back.
     begun.wait_for(|begun| *begun == 3).await.unwrap();
     gate.add_permits(2);
     for expected in ["OK", "OK", "\"2\"", "PONG", "\"1\""] {

@@ -13,7 +13,7 @@ use super::fake::{Call, PARTITIONS, Port, Store, cluster_ports, open, options};
 use super::wire::Wire;
 
 /// How long an answer may take on a machine that is busy with other tests.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A port of the first node, where the second leads the key `a`, which is 1.
 async fn follower_of_a(mode: Mode) -> (Arc<Store>, Port, Wire) {
@@ -99,7 +99,7 @@ async fn topology_shows_replicas_to_those_who_read_from_them() {
 async fn a_cluster_client_finds_the_replicas_and_still_counts_every_key() {
     let (store, ports) = cluster_ports().await;
     let url = format!("redis://{}/", ports[0].address);
-    let builder = redis::cluster::ClusterClient::builder([url]).response_timeout(PATIENCE);
+    let builder = redis::cluster::ClusterClient::builder([url]).response_timeout(TIMEOUT);
     let replicas = redis::cluster_read_routing::RandomReplicaStrategy;
     let client = builder.read_routing_strategy(replicas).build().unwrap();
     let mut connection = client.get_async_connection().await.unwrap();

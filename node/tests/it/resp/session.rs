@@ -40,7 +40,7 @@ async fn nothing_is_done_before_authentication() {
 }
 
 #[tokio::test]
-async fn a_stranger_may_not_send_much() {
+async fn an_unauthenticated_client_may_not_send_much() {
     let store = Store::new();
     let mut locked = options(&store, Mode::Proxy);
     locked.password = password("secret");
@@ -51,7 +51,7 @@ async fn a_stranger_may_not_send_much() {
         "-ERR Protocol error: request too big: it exceeds max_bulk_bytes (16384)"
     );
     assert_eq!(wire.reply().await, None);
-    // What follows a right password in the same packet is no stranger's.
+    // What follows a right password in the same packet counts as authenticated.
     let mut wire = Wire::connect(port.address).await;
     let value = "x".repeat(100_000);
     wire.send(format!("AUTH secret\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\n{value}\r\n")).await;

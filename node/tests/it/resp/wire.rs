@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Wire {
     pub stream: TcpStream,
@@ -34,7 +34,7 @@ impl Wire {
                 return Some(reply);
             }
             let read = self.stream.read_buf(&mut self.input);
-            match timeout(PATIENCE, read).await.expect("a reply in time") {
+            match timeout(TIMEOUT, read).await.expect("a reply in time") {
                 Ok(0) | Err(_) => return None,
                 Ok(_) => {}
             }

@@ -10,7 +10,7 @@ use redis::aio::MultiplexedConnection;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::processes::cluster::PATIENCE;
+use crate::processes::cluster::TIMEOUT;
 
 /// The addresses of the nodes are a part of stored data, so all use the same ports.
 const FIRST_PORT: &str = "7380";
@@ -29,7 +29,7 @@ impl DevCluster {
     /// Starts the cluster in a directory, or a new one, and returns once it serves.
     pub async fn start(data: &Path) -> Self {
         let ports = PORTS.lock().await;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match start(data) {
                 Ok((process, output)) => {
@@ -47,7 +47,7 @@ impl DevCluster {
     /// A connection to the first node.
     pub async fn redis(&self) -> MultiplexedConnection {
         let client = redis::Client::open(format!("redis://127.0.0.1:{FIRST_PORT}/"));
-        let options = redis::AsyncConnectionConfig::new().set_response_timeout(Some(PATIENCE));
+        let options = redis::AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
         let client = client.expect("an address");
         let connected = client.get_multiplexed_async_connection_with_config(&options).await;
         connected.expect("the cluster serves")

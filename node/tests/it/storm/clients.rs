@@ -29,9 +29,9 @@ pub struct Client {
     /// Which one.
     pub number: u32,
     /// The addresses that it may begin with. Behind some of them a node sends it on to whoever leads the key.
-    pub doors: Arc<Vec<String>>,
+    pub addresses: Arc<Vec<String>>,
     /// Chooses what to do.
-    pub chance: StdRng,
+    pub rng: StdRng,
     /// Where it writes down what it did.
     pub notes: Arc<Notes>,
     /// Where it asks now.
@@ -42,10 +42,10 @@ impl Client {
     /// Asks about `objects` until told to stop.
     pub async fn work(mut self, objects: Range<u32>, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::Relaxed) {
-            if self.chance.random_ratio(1, 20) {
+            if self.rng.random_ratio(1, 20) {
                 self.connection = None;
             }
-            let object = self.chance.random_range(objects.clone());
+            let object = self.rng.random_range(objects.clone());
             let action = self.any();
             self.ask(object, action).await;
             self.pause().await;
@@ -63,14 +63,14 @@ impl Client {
 
     /// Rests for a moment.
     pub async fn pause(&mut self) {
-        let pause = Duration::from_millis(self.chance.random_range(0..=PAUSE_MS));
+        let pause = Duration::from_millis(self.rng.random_range(0..=PAUSE_MS));
         tokio::time::sleep(pause).await;
     }
 
     fn any(&mut self) -> Action {
-        let key = self.chance.random_range(KEYS);
+        let key = self.rng.random_range(KEYS);
         let value = self.notes.fresh_value();
-        match self.chance.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..25 => Action::Get(vec![key]),
             25..45 => Action::Get(KEYS.collect()),
             45..60 => Action::Put { pairs: vec![(key, value)] },
@@ -79,7 +79,7 @@ impl Client {
             }
             70..82 => Action::Add { key, by: 1 },
             82..88 => Action::CompareAndSet { key, expected: None, value: Some(value) },
-            88..94 => Action::Swap { key, value: self.chance.random_bool(0.5).then_some(value) },
+            88..94 => Action::Swap { key, value: self.rng.random_bool(0.5).then_some(value) },
             _ => Action::Delete { keys: vec![key] },
         }
     }
@@ -128,11 +128,11 @@ impl Client {
         Reply::NotDone
     }
 
-    /// The connection that it has, or one to any door that opens.
+    /// The connection that it has, or one to any address that accepts it.
     async fn connected(&mut self) -> Option<MultiplexedConnection> {
         if self.connection.is_none() {
-            let door = self.doors.choose(&mut self.chance).expect("there are doors");
-            self.connection = connect(door).await;
+            let address = self.addresses.choose(&mut self.rng).expect("there are addresses");
+            self.connection = connect(address).await;
         }
         self.connection.clone()
     }
@@ -150,10 +150,10 @@ pub enum Reply {
 
 async fn connect(address: &str) -> Option<MultiplexedConnection> {
     let client = redis::Client::open(format!("redis://{address}/")).expect("an address");
-    let patience = AsyncConnectionConfig::new()
+    let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(CONNECTION_TIME))
         .set_response_timeout(Some(ANSWER_TIME));
-    client.get_multiplexed_async_connection_with_config(&patience).await.ok()
+    client.get_multiplexed_async_connection_with_config(&config).await.ok()
 }
 
 /// An action in the words of Redis.

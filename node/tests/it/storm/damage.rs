@@ -22,24 +22,24 @@ pub enum Extent {
 }
 
 /// Damages the log or the tables in a node's data directory, and says what it did.
-pub fn damage(data: &Path, extent: Extent, chance: &mut StdRng) -> String {
+pub fn damage(data: &Path, extent: Extent, rng: &mut StdRng) -> String {
     let (folder, ending) =
-        *[("log", ".log"), ("state/db", ".sst")].choose(chance).expect("there are two");
+        *[("log", ".log"), ("state/db", ".sst")].choose(rng).expect("there are two");
     let files = files(&data.join(folder), ending);
     match extent {
         Extent::AllOver => {
             for file in &files {
                 let length = fs::metadata(file).expect("a file").len();
                 for from in (0..length).step_by(DISTANCE_BYTES as usize) {
-                    flip(file, from, length.min(from + DISTANCE_BYTES), chance);
+                    flip(file, from, length.min(from + DISTANCE_BYTES), rng);
                 }
             }
             format!("{} files {folder}/*{ending} all over", files.len())
         }
         Extent::OneBit => {
-            let file = files.choose(chance).expect("there are files");
+            let file = files.choose(rng).expect("there are files");
             let length = fs::metadata(file).expect("a file").len();
-            let offset = flip(file, 0, length, chance);
+            let offset = flip(file, 0, length, rng);
             format!("byte {offset} of the {length} of {}", file.display())
         }
     }
@@ -56,12 +56,12 @@ fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
 }
 
 /// Flips a bit of one byte of a range, and says which.
-fn flip(file: &Path, from: u64, to: u64, chance: &mut StdRng) -> u64 {
-    let offset = chance.random_range(from..to);
+fn flip(file: &Path, from: u64, to: u64, rng: &mut StdRng) -> u64 {
+    let offset = rng.random_range(from..to);
     let file = OpenOptions::new().read(true).write(true).open(file).expect("a file");
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset).expect("a byte");
-    byte[0] ^= 1 << chance.random_range(0..8);
+    byte[0] ^= 1 << rng.random_range(0..8);
     file.write_all_at(&byte, offset).expect("a byte");
     offset
 }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::Storm;
 use super::damage::{Extent, damage};
 use super::disk::stall;
-use crate::processes::cluster::PATIENCE;
+use crate::processes::cluster::TIMEOUT;
 
 /// Longer than leases last and elections take, so that whoever is cut off is led no more.
 const OUTLAST: Duration = Duration::from_secs(2);
@@ -78,7 +78,7 @@ impl Storm {
     /// Has something go wrong, sees that all is served that can be, and ends it.
     pub(super) async fn strike(&mut self, fault: Fault) {
         let mut nodes: Vec<usize> = (0..self.nodes()).collect();
-        nodes.shuffle(&mut self.chance);
+        nodes.shuffle(&mut self.rng);
         let (node, others) = nodes.split_first().expect("there are nodes");
         match fault {
             Fault::Kill => {
@@ -170,7 +170,7 @@ impl Storm {
         // An orderly end writes the state to tables, and what it held the others have by now.
         self.cluster.terminate(node).await;
         self.served().await;
-        let what = damage(&self.cluster.data(node), extent, &mut self.chance);
+        let what = damage(&self.cluster.data(node), extent, &mut self.rng);
         println!("damaged {what}");
         self.excuse(node, &WORDS_OF_DAMAGE);
         self.launch(node);
@@ -187,7 +187,7 @@ impl Storm {
     }
 
     async fn ended_or_ready(&mut self, node: usize) -> Option<ExitStatus> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.cluster.try_ended(node) {
                 return Some(status);

@@ -1,4 +1,4 @@
-//! Real processes in bad weather: each node in a network namespace and on a small disk of its own, every fault that
+//! Real processes under faults: each node in a network namespace and on a small disk of its own, every fault that
 //! can be made with a real system, and clients all the while.
 //!
 //! What the clients saw is judged after each fault. After a round of faults all processes are killed at once; then
@@ -10,9 +10,9 @@ pub(crate) mod clients;
 mod damage;
 mod disk;
 mod fault;
-mod ground;
 mod network;
 pub(crate) mod notes;
+mod prerequisites;
 pub(crate) mod replicas;
 mod shell;
 mod space;
@@ -30,7 +30,7 @@ use rand::seq::SliceRandom as _;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::processes::cluster::{Cluster, PATIENCE};
+use crate::processes::cluster::{Cluster, TIMEOUT};
 use crate::processes::place::Place;
 use crate::processes::settled;
 use clients::Client;
@@ -50,7 +50,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Logs so small that they are cut, and the state written to tables, while the storm lasts.
 const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
 
-/// A cluster, those who use it, and the weather.
+/// A cluster, its clients, and the faults.
 struct Storm {
     clients: JoinSet<()>,
     /// Tells the clients to end.
@@ -59,7 +59,7 @@ struct Storm {
     disks: Vec<Disk>,
     network: Network,
     notes: Arc<Notes>,
-    chance: StdRng,
+    rng: StdRng,
     /// What clients work on under this fault.
     objects: Range<u32>,
     /// The words with which nodes may end by themselves in this round.
@@ -84,7 +84,7 @@ impl Storm {
             disks,
             network,
             notes: Arc::new(Notes::new()),
-            chance: StdRng::seed_from_u64(seed),
+            rng: StdRng::seed_from_u64(seed),
             objects: 0..0,
             excuses: BTreeMap::new(),
             logged: vec![0; nodes],
@@ -152,13 +152,13 @@ impl Storm {
     }
 
     fn client(&mut self, number: u32) -> Client {
-        let doors = (0..self.nodes()).flat_map(|node| {
+        let addresses = (0..self.nodes()).flat_map(|node| {
             [self.cluster.resp_address(node), self.cluster.cluster_resp_address(node)]
         });
         Client {
             number,
-            doors: Arc::new(doors.collect()),
-            chance: StdRng::from_rng(&mut self.chance),
+            addresses: Arc::new(addresses.collect()),
+            rng: StdRng::from_rng(&mut self.rng),
             notes: self.notes.clone(),
             connection: None,
         }
@@ -166,7 +166,7 @@ impl Storm {
 
     /// Waits until something was answered about every object that was asked from now on.
     async fn served(&mut self) {
-        let (since_us, deadline) = (self.notes.now_us(), Instant::now() + PATIENCE);
+        let (since_us, deadline) = (self.notes.now_us(), Instant::now() + TIMEOUT);
         loop {
             let unserved = self.notes.unserved(self.objects.clone(), since_us);
             if unserved.is_empty() {
@@ -190,12 +190,12 @@ impl Storm {
                 ended.expect("a client ends well");
             }
         };
-        timeout(PATIENCE, all).await.expect("the clients end");
+        timeout(TIMEOUT, all).await.expect("the clients end");
     }
 
     /// Waits until every node is ready, every partition has all its replicas, and the load is spread evenly.
     async fn healthy(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             self.revive();
             if timeout(LOOK_TIME, self.all_well()).await.is_ok() {
@@ -250,8 +250,8 @@ impl Storm {
 
 /// Has real processes go through `rounds` of faults, with every kind of `faults` once before any comes again.
 fn storm(nodes: usize, seed: u64, faults: &[Fault], rounds: usize, faults_per_round: usize) {
-    if let Err(obstacle) = ground::try_out() {
-        return ground::say_untested(&obstacle);
+    if let Err(obstacle) = prerequisites::check() {
+        return prerequisites::report_skipped(&obstacle);
     }
     println!("the seed is {seed}");
     let rounds = forecast(seed, faults, rounds, faults_per_round);
@@ -270,11 +270,11 @@ fn storm(nodes: usize, seed: u64, faults: &[Fault], rounds: usize, faults_per_ro
 
 /// Which faults come in which round.
 fn forecast(seed: u64, kinds: &[Fault], rounds: usize, length: usize) -> Vec<Vec<Fault>> {
-    let mut chance = StdRng::seed_from_u64(seed);
+    let mut rng = StdRng::seed_from_u64(seed);
     let mut all = Vec::new();
     while all.len() < rounds * length {
         let mut kinds = kinds.to_vec();
-        kinds.shuffle(&mut chance);
+        kinds.shuffle(&mut rng);
         all.extend(kinds);
     }
     all.chunks(length).take(rounds).map(<[Fault]>::to_vec).collect()

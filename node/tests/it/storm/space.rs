@@ -8,8 +8,8 @@ use redis::aio::MultiplexedConnection;
 use redis::{AsyncCommands as _, RedisError};
 
 use super::disk::Disk;
-use super::{SETTINGS, ground};
-use crate::processes::cluster::{Cluster, PATIENCE};
+use super::{SETTINGS, prerequisites};
+use crate::processes::cluster::{Cluster, TIMEOUT};
 use crate::processes::place::Place;
 
 /// More of such values than the disk has room for.
@@ -19,26 +19,26 @@ const VALUES_MAX: u32 = 400;
 /// Sets a key to what cannot be compressed.
 async fn set(
     redis: &mut MultiplexedConnection,
-    chance: &mut StdRng,
+    rng: &mut StdRng,
     key: u32,
 ) -> Result<(), RedisError> {
     let mut value = vec![0; VALUE_BYTES];
-    chance.fill_bytes(&mut value);
+    rng.fill_bytes(&mut value);
     redis.set(key, value).await
 }
 
 #[tokio::test]
 async fn node_refuses_to_grow_before_its_disk_is_full_and_grows_again_once_there_is_room() {
-    if let Err(obstacle) = ground::try_out() {
-        return ground::say_untested(&obstacle);
+    if let Err(obstacle) = prerequisites::check() {
+        return prerequisites::report_skipped(&obstacle);
     }
     let disk = Disk::make();
     let place = Place { data: Some(disk.data()), ..Place::default() };
     let mut cluster = Cluster::start_at(vec![place], 4, &SETTINGS).await;
-    let (mut redis, mut chance) = (cluster.redis(0).await, StdRng::seed_from_u64(1));
+    let (mut redis, mut rng) = (cluster.redis(0).await, StdRng::seed_from_u64(1));
     let mut keys = 0;
     let refused = loop {
-        match set(&mut redis, &mut chance, keys).await {
+        match set(&mut redis, &mut rng, keys).await {
             Ok(()) => keys += 1,
             Err(error) => break error,
         }
@@ -53,8 +53,8 @@ async fn node_refuses_to_grow_before_its_disk_is_full_and_grows_again_once_there
         let deleted: u32 = redis.del(key).await.expect("deletes go on");
         assert_eq!(deleted, 1);
     }
-    let deadline = Instant::now() + PATIENCE;
-    while let Err(error) = set(&mut redis, &mut chance, 0).await {
+    let deadline = Instant::now() + TIMEOUT;
+    while let Err(error) = set(&mut redis, &mut rng, 0).await {
         assert_eq!(error.code(), Some("OOM"), "{error}");
         assert!(Instant::now() < deadline, "the space does not come back: {}", cluster.log(0));
         tokio::time::sleep(Duration::from_millis(50)).await;

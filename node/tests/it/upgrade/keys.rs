@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use crate::processes::cluster::PATIENCE;
+use crate::processes::cluster::TIMEOUT;
 use crate::storm::clients::Client;
 use crate::storm::notes::Notes;
 
@@ -40,7 +40,7 @@ impl Keys {
         }
         std::mem::replace(&mut self.stop, stop).store(true, Ordering::Relaxed);
         let notes = notes.expect("there are clients");
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let unserved = notes.unserved(self.objects.clone(), 0);
             if unserved.is_empty() {

@@ -233,8 +233,8 @@ fn client(cluster: &Cluster, random: &mut StdRng, notes: &Arc<Notes>) -> Client 
         .flat_map(|node| [cluster.resp_address(node), cluster.cluster_resp_address(node)]);
     Client {
         number: random.random(),
-        doors: Arc::new(addresses.collect()),
-        chance: StdRng::from_rng(random),
+        addresses: Arc::new(addresses.collect()),
+        rng: StdRng::from_rng(random),
         notes: notes.clone(),
         connection: None,
     }

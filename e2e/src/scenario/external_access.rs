@@ -24,13 +24,13 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 async fn plain_client(password: &str) -> Result<()> {
     let mut connection = connect_demo(password).await?;
     for key in 0..KEYS {
-        let (name, value) = (format!("doors:{key}"), format!("value {key}"));
+        let (name, value) = (format!("external:{key}"), format!("value {key}"));
         let () = connection.set(&name, &value).await.with_context(|| format!("SET {name}"))?;
     }
-    let names: Vec<String> = (0..KEYS).map(|key| format!("doors:{key}")).collect();
+    let names: Vec<String> = (0..KEYS).map(|key| format!("external:{key}")).collect();
     let found: Vec<Option<String>> = connection.mget(&names).await.context("MGET of them all")?;
     for (key, value) in found.into_iter().enumerate() {
-        ensure!(value == Some(format!("value {key}")), "doors:{key} holds {value:?}");
+        ensure!(value == Some(format!("value {key}")), "external:{key} holds {value:?}");
     }
     let removed: u32 = connection.del(&names).await.context("DEL of them all")?;
     ensure!(removed == KEYS, "{removed} of {KEYS} keys were removed");
@@ -44,7 +44,9 @@ async fn wrong_password(password: &str) -> Result<()> {
         Ok(_) => bail!("it was accepted"),
     }
     let mut nameless = open(None).await?;
-    for request in [[b"GET".as_slice(), b"doors:0"], [b"DEL", b"doors:0"], [b"CLUSTER", b"SLOTS"]] {
+    for request in
+        [[b"GET".as_slice(), b"external:0"], [b"DEL", b"external:0"], [b"CLUSTER", b"SLOTS"]]
+    {
         let reply = nameless.call(&request, TIMEOUT).await.map_err(to_error)?;
         let refused = matches!(&reply, Value::Error(text) if text.starts_with("NOAUTH"));
         ensure!(refused, "without a password {:?} was answered {reply:?}", request[0]);

@@ -13,13 +13,13 @@ use super::requests::{KEYS, Requests, Step, request};
 use super::server::RedisServer;
 use super::streams::blurred;
 use super::{Request, integer, name, shown};
-use crate::processes::cluster::PATIENCE;
+use crate::processes::cluster::TIMEOUT;
 
 /// How far apart two answers about a life may be: the servers are asked one after the other.
 const MS_APART_MAX: i64 = 10_000;
 /// More differences say nothing new.
 const UNDECLARED_MAX: usize = 20;
-/// Lives beyond this do not end during a contest.
+/// Lives beyond this do not end during a comparison.
 const SHORT_LIFE_MS: i64 = 60_000;
 
 /// One connection to each, in one protocol.
@@ -28,7 +28,7 @@ struct Pair {
     flin: Connection,
 }
 
-pub struct Contest {
+pub struct Comparison {
     requests: Requests,
     pairs: [Pair; 2],
     compared: usize,
@@ -36,7 +36,7 @@ pub struct Contest {
     undeclared: Vec<String>,
 }
 
-impl Contest {
+impl Comparison {
     pub async fn begin(redis: &RedisServer, flin: &str, seed: u64) -> Self {
         let pair = async |protocol| {
             let mut pair = Pair { redis: redis.connect().await, flin: Connection::tcp(flin).await };
@@ -44,7 +44,7 @@ impl Contest {
             pair.flin.speak(protocol).await;
             pair
         };
-        Contest {
+        Comparison {
             requests: Requests::new(seed),
             pairs: [pair(Protocol::Resp2).await, pair(Protocol::Resp3).await],
             compared: 0,
@@ -65,13 +65,13 @@ impl Contest {
     }
 
     /// What was seen, in a few lines.
-    pub fn told(&self) -> String {
+    pub fn summary(&self) -> String {
         let mut lines = vec![format!("{} replies compared", self.compared)];
         for Difference { what, state, .. } in REQUESTS {
             let times = self.declared.get(what).copied().unwrap_or_default();
             let state = match state {
-                State::Meant => "meant",
-                State::ToBeMended => "to be mended",
+                State::Intended => "intended",
+                State::ToBeFixed => "to be fixed",
             };
             lines.push(format!("{times:>6} times, {state}: {what}"));
         }
@@ -104,7 +104,7 @@ impl Contest {
         if requests.is_empty() {
             return;
         }
-        let which = self.requests.chance.random_range(0..self.pairs.len());
+        let which = self.requests.rng.random_range(0..self.pairs.len());
         let pair = &mut self.pairs[which];
         let (expected, answers) =
             tokio::join!(pair.redis.ask_all(&requests), pair.flin.ask_all(&requests));
@@ -152,7 +152,7 @@ impl Contest {
         let key = request[1].clone();
         self.compare(vec![request]).await;
         let left = [Bytes::from("PTTL"), key];
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for connection in [&mut self.pairs[0].redis, &mut self.pairs[0].flin] {
             while let ms @ 0..SHORT_LIFE_MS = integer(&connection.ask(&left).await).unwrap_or(0) {
                 assert!(Instant::now() < deadline, "{ms} ms are left");
@@ -165,7 +165,7 @@ impl Contest {
     /// Walks over all keys with SCAN, on both sides to the end: the same keys, in whatever order.
     async fn walk(&mut self, options: &[Bytes]) {
         self.look_at_every_key().await;
-        let which = self.requests.chance.random_range(0..self.pairs.len());
+        let which = self.requests.rng.random_range(0..self.pairs.len());
         let Pair { redis, flin } = &mut self.pairs[which];
         let (expected, found) = (walked(redis, options).await, walked(flin, options).await);
         self.compared += 1;

@@ -6,7 +6,7 @@ use super::network::PREFIX;
 use super::shell::try_shell;
 
 /// One of everything that a storm is made of, for a moment.
-const TRY_OUT: &str = r#"
+const CHECK_SCRIPT: &str = r#"
 name="$1$$-trial"
 directory="$(mktemp --directory)"
 trap 'ip netns delete "$name" || true; umount "$directory" || true; rm -rf "$directory" "$directory.image"' EXIT
@@ -21,15 +21,15 @@ fsfreeze --freeze "$directory"
 fsfreeze --unfreeze "$directory""#;
 
 /// Makes a small network and a small disk and removes them; says what is in the way.
-pub fn try_out() -> Result<(), String> {
+pub fn check() -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Err("only root may make networks and disks".to_owned());
     }
-    try_shell(TRY_OUT, &[PREFIX]).map(drop)
+    try_shell(CHECK_SCRIPT, &[PREFIX]).map(drop)
 }
 
 /// Says that nothing was tested, and why, past what the harness keeps of tests that pass.
-pub fn say_untested(obstacle: &str) {
+pub fn report_skipped(obstacle: &str) {
     let _ = writeln!(
         std::io::stderr(),
         "NOT TESTED: real processes under faults (storm) need networks and disks of their own: {obstacle}"
