@@ -6,7 +6,7 @@ use std::sync::Arc;
 use flin_engine::data_dir::EmbeddedDir;
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::memtable::MemtableEngine;
+use flin_engine::memtable::{MemtableEngine, TABLE_BYTES};
 use flin_engine::record_cache::CachedEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 
@@ -16,9 +16,6 @@ use crate::error::{Error, Result};
 use crate::handle::Flin;
 use crate::maintenance::{LOG_BYTES_MAX, Maintenance};
 use crate::options::{Durability, Options};
-
-/// The size of the table that takes recent writes before the engine does.
-const TABLE_BYTES_MAX: usize = 4 << 20;
 
 impl Flin {
     /// Opens the database in the directory `path`, or creates it. All acknowledged writes are
@@ -71,7 +68,7 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies> {
     let rocks_options = RocksOptions { block_cache_bytes: cache_bytes, ..RocksOptions::default() };
     let engine = RocksEngine::open(directory.state_dir(), rocks_options);
     let engine = CachedEngine::new(engine.map_err(Error::unusable)?, cache_bytes);
-    let engine = MemtableEngine::with_flusher(engine, TABLE_BYTES_MAX).map_err(Error::unusable)?;
+    let engine = MemtableEngine::with_flusher(engine, TABLE_BYTES).map_err(Error::unusable)?;
     Ok(Dependencies {
         engine: Box::new(engine),
         log: Box::new(log),

@@ -31,6 +31,12 @@ pub enum Bug {
     SplitApplyBatch,
     /// A batch is written with the applied index from before it.
     LoseAppliedIndex,
+    /// A write is acknowledged while snapshots of the memtable lack the end of its batch.
+    PublishPartOfBatch,
+    /// A memtable is drained without the applied indexes.
+    DrainWithoutAppliedIndex,
+    /// A memtable is drained with an overwritten value of a key.
+    DrainOldValue,
     /// A leader serves reads without confirming that it still leads.
     ReadWithoutQuorum,
     /// A leader serves reads from its own state after its lease has expired.

@@ -117,7 +117,7 @@ impl Simulator {
                     machine_id.0
                 ));
             }
-            let state = GroupState::load(&machine.engine, group).ok().flatten()?;
+            let state = GroupState::load(&*process.engine, group).ok().flatten()?;
             applied.insert(state.applied);
         }
         (applied.len() > 1)
@@ -131,14 +131,14 @@ impl Simulator {
         for (machine_id, machine) in &self.machines {
             let Some(process) = &machine.process else { continue };
             if machine.feature_level == FeatureLevel::FIRST {
-                drop_new_fields(&machine.engine);
+                drop_new_fields(&*process.engine);
             }
             for (group, ..) in process.stepper.replicas() {
-                let Ok(Some(state)) = GroupState::load(&machine.engine, group) else { continue };
+                let Ok(Some(state)) = GroupState::load(&*process.engine, group) else { continue };
                 if state.applied == LogIndex(0) {
                     continue;
                 }
-                let hash = fingerprint(&machine.engine, group);
+                let hash = fingerprint(&*process.engine, group);
                 let first = *states.entry((group, state.applied)).or_insert((*machine_id, hash));
                 if first.1 != hash {
                     violations.push(format!(

@@ -8,6 +8,7 @@ use std::time::Duration;
 use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memory::MemoryEngine;
+use flin_engine::memtable::MemtableEngine;
 use flin_engine::record_cache::CachedEngine;
 use flin_groups::clock::Clock;
 use flin_groups::cluster_view::ClusterView;
@@ -39,6 +40,9 @@ pub const TIMING: Timing =
 
 /// Small, so that records are evicted often.
 const HOT_RECORDS_BYTES: usize = 32 << 10;
+
+/// Small, so that a memtable is drained every few writes.
+const MEMTABLE_BYTES: usize = 4 << 10;
 
 /// A machine.
 pub struct Machine {
@@ -92,6 +96,8 @@ pub struct Process {
     pub router: Router,
     /// The log, which is compacted from outside.
     pub log: Arc<dyn Log>,
+    /// The machine's engine with the memtables and the cache of this process in front of it.
+    pub engine: Arc<dyn Engine>,
     /// What it has sent.
     pub outgoing: Arc<Mutex<Outgoing>>,
     /// Changes of the meta state.
@@ -235,8 +241,8 @@ impl Machine {
         };
         let log = SharedLog::open(self.disk.clone(), Path::new("/log"), options);
         let log: Arc<dyn Log> = Arc::new(log.map_err(StartError::Log)?);
-        let engine: Arc<dyn Engine> =
-            Arc::new(CachedEngine::new(self.engine.clone(), HOT_RECORDS_BYTES));
+        let engine = MemtableEngine::new(self.engine.clone(), MEMTABLE_BYTES);
+        let engine: Arc<dyn Engine> = Arc::new(CachedEngine::new(engine, HOT_RECORDS_BYTES));
         create_meta_replica(&*engine, &*log, genesis, node)
             .map_err(|e| StartError::RaftStore(e.into()))?;
         let mailbox = Mailbox::new();
@@ -246,7 +252,7 @@ impl Machine {
         let clock: Arc<dyn Clock> = self.clock.clone();
         let deps = Dependencies {
             log: Arc::new(ObservedLog { log: log.clone(), outgoing: outgoing.clone() }),
-            engine,
+            engine: engine.clone(),
             clock: clock.clone(),
             outbox: Box::new(transport.clone()),
             cluster_view: cluster_view.clone(),
@@ -278,6 +284,7 @@ impl Machine {
             reports: cluster_view.reports(),
             cluster_view,
             log,
+            engine,
             outgoing,
             incoming_snapshots: BTreeMap::new(),
             outgoing_snapshots: BTreeMap::new(),

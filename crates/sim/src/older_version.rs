@@ -3,7 +3,6 @@
 //! Their processes run the current code. What an earlier version would do differently is checked or done here.
 
 use bytes::Bytes;
-use flin_engine::memory::MemoryEngine;
 use flin_state::cluster::{Change, ClusterState};
 use flin_state::command::Command;
 use flin_state::engine::{Edit, Engine, WriteBatch};
@@ -28,7 +27,7 @@ pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
 }
 
 /// Stores the cluster state as a node of the first version does, which drops every field that it does not know.
-pub(crate) fn drop_new_fields(engine: &MemoryEngine) {
+pub(crate) fn drop_new_fields(engine: &dyn Engine) {
     if let Ok(Some(known)) = ClusterState::load(engine) {
         let (key, value) = (ClusterState::key(), Bytes::from(known.to_json()));
         let batch = WriteBatch { edits: vec![Edit::Put { key, value }] };

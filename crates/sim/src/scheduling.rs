@@ -4,7 +4,6 @@
 use flin_groups::clock::Clock;
 use flin_groups::forward::Lost;
 use flin_groups::{Fatal, Input};
-use flin_state::engine::Engine;
 use flin_state::feature_level::FeatureLevel;
 use flin_state::ids::NodeId;
 
@@ -175,8 +174,7 @@ impl Simulator {
             return;
         };
         if process.log.size_bytes() > budget_bytes {
-            let engine: &dyn Engine = &machine.engine;
-            match flin_groups::log_compaction::flush(engine, &*process.log) {
+            match flin_groups::log_compaction::flush(&*process.engine, &*process.log) {
                 Ok(durable) => drop(process.groups.tell(Input::Durable(durable))),
                 Err(error) => return self.fail(id.machine, &Fatal::Engine(error)),
             }

@@ -30,7 +30,7 @@ impl Simulator {
         };
         let (group, replica) = (message.group, message.to);
         let mut frames = Vec::new();
-        let read = read_frames(&machine.engine, message, &mut |frame| {
+        let read = read_frames(&*process.engine, message, &mut |frame| {
             frames.push(frame);
             true
         });
@@ -112,7 +112,7 @@ impl Simulator {
                 return Err(StageError::Malformed);
             }
             let message = Some(read_head(Some(frame))?);
-            let staging = Some(Staging::begin(&machine.engine, group)?);
+            let staging = Some(Staging::begin(&*process.engine, group)?);
             let incoming = IncomingSnapshot { from, transfer, message, staging };
             process.incoming_snapshots.insert(group, incoming);
             return Ok(false);

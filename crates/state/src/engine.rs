@@ -75,6 +75,17 @@ pub enum Edit {
     },
 }
 
+impl Edit {
+    /// The bytes of its keys and its value.
+    pub fn size_bytes(&self) -> usize {
+        match self {
+            Edit::Put { key, value } => key.len() + value.len(),
+            Edit::Delete { key } => key.len(),
+            Edit::DeleteRange { from, to } => from.len() + to.len(),
+        }
+    }
+}
+
 /// Edits that take effect together, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteBatch {

@@ -25,6 +25,7 @@ mod list;
 pub mod log;
 mod members;
 pub mod membership;
+pub mod merge;
 pub mod operation;
 mod queue;
 pub mod read;

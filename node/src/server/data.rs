@@ -11,6 +11,7 @@ use std::sync::Arc;
 use flin_engine::data_dir::{BOOTSTRAP_MARKER_FILE, CLUSTER_STATE_FILE, DataDir, DataDirError};
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
+use flin_engine::memtable::{MemtableEngine, TABLE_BYTES};
 use flin_engine::record_cache::CachedEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_groups::HostError;
@@ -224,6 +225,9 @@ impl LockedDataDir {
             ..RocksOptions::default()
         };
         let engine = RocksEngine::open(self.directory.state_dir(), options)?;
+        let table_bytes = TABLE_BYTES.min(in_memory(memory.write_buffer_bytes / 8));
+        let engine = MemtableEngine::with_flusher(engine, table_bytes)
+            .map_err(|error| EngineError::new("start the thread that drains memtables", error))?;
         let engine: Arc<dyn Engine> =
             Arc::new(CachedEngine::new(engine, in_memory(memory.hot_record_bytes)));
         if founding.exists() {

@@ -9,81 +9,108 @@
 //! the batches, as the contract of [`Engine`] demands.
 //!
 //! **How.** Writes go to the *active* table. When it is full it becomes the *sealed* one, which a
-//! thread writes to the engine. Whoever reads one key looks into both tables before the engine. Hash
-//! tables have no order, so whoever scans a range that may have keys in them writes them to the
-//! engine first, and so does whoever needs a snapshot.
+//! thread *drains*: it writes it to the engine. Whoever reads one key looks into both tables before the
+//! engine. Scans and snapshots merge both tables with a snapshot of the engine, so no reader waits for a drain.
 
+mod overlay;
 mod table;
 
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::thread::{self, JoinHandle, Thread};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+use std::{io, mem};
 
 use bytes::Bytes;
-use flin_state::engine::{Edit, Engine, Reader, Result, Stage, Visit, WriteBatch};
+use flin_state::engine::{Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch};
 
-use self::table::Tables;
+use self::overlay::Overlay;
+use self::table::{POISONED, Sequence, Table};
 
-/// How often the flusher writes a table that is not full.
-const WRITE_INTERVAL: Duration = Duration::from_secs(1);
+/// A size of tables that is large enough for cheap insertions into RocksDB, and drained within milliseconds.
+pub const TABLE_BYTES: usize = 4 << 20;
 
-const POISONED: &str = "nothing panics while it holds a table";
+/// How often the flusher drains a table that is not full.
+const DRAIN_INTERVAL: Duration = Duration::from_secs(1);
+
+type ReadView<'a> = &'a mut dyn FnMut(&dyn Reader) -> Result<()>;
 
 /// An engine with memtables in front of it.
 #[derive(Debug)]
 pub struct MemtableEngine<E: Engine> {
     shared: Arc<Shared<E>>,
+    table_bytes_max: usize,
     flusher: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
 struct Shared<E> {
     engine: E,
-    table_bytes_max: usize,
+    /// Locked for writing only to seal a table or to drop a drained one.
     tables: RwLock<Tables>,
-    /// Whether the engine has everything, so that readers need not look into the tables. Changed under their lock.
-    is_written: AtomicBool,
-    /// Held while tables are written to the engine, so that they reach it in order. Locked before `tables`.
-    flush: Mutex<()>,
-    /// The thread that writes sealed tables to the engine. Without one, whoever fills a table does.
-    flusher: OnceLock<Thread>,
+    /// Held to seal or drain a table, so that tables reach the engine in order. Locked before `tables`.
+    draining: Mutex<()>,
+    /// Whether the engine has everything, so that readers need no lock. Changed under that of `tables`.
+    is_drained: AtomicBool,
+    /// Why the engine did not take a table. It gets no more then, and the tables keep what they have.
+    failure: OnceLock<String>,
     closed: AtomicBool,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Tables {
+    active: Arc<Table>,
+    sealed: Option<Arc<Table>>,
 }
 
 impl<E: Engine> MemtableEngine<E> {
     /// Puts memtables in front of `engine`: the active one of up to about `table_bytes_max` bytes, and the sealed one.
-    /// All writes must go through the returned engine, and the thread that fills a table writes it to `engine`.
+    /// All writes must go through the returned engine. The thread that fills a table drains the one before it, and
+    /// dropping the engine loses both, as a crash does.
     pub fn new(engine: E, table_bytes_max: usize) -> Self {
         let shared = Arc::new(Shared {
             engine,
-            table_bytes_max,
             tables: RwLock::default(),
-            is_written: AtomicBool::new(true),
-            flush: Mutex::default(),
-            flusher: OnceLock::new(),
+            draining: Mutex::default(),
+            is_drained: AtomicBool::new(true),
+            failure: OnceLock::new(),
             closed: AtomicBool::new(false),
         });
-        MemtableEngine { shared, flusher: None }
+        MemtableEngine { shared, table_bytes_max, flusher: None }
     }
 
-    /// The same, but a thread of its own writes full tables to `engine`.
+    /// The same, but a thread of its own drains the tables, the last ones when the engine is dropped.
     ///
     /// # Errors
     /// If the system refuses the thread.
     pub fn with_flusher(engine: E, table_bytes_max: usize) -> io::Result<Self> {
         let mut memtables = MemtableEngine::new(engine, table_bytes_max);
         let shared = memtables.shared.clone();
-        let flusher =
-            thread::Builder::new().name("flin-memtable".to_owned()).spawn(move || shared.run())?;
-        memtables.shared.flusher.get_or_init(|| flusher.thread().clone());
-        memtables.flusher = Some(flusher);
+        let flusher = thread::Builder::new().name("flin-memtable".to_owned());
+        memtables.flusher = Some(flusher.spawn(move || shared.run())?);
         Ok(memtables)
+    }
+
+    /// Calls `read` with the tables on top of the view that `with_view` takes of the engine.
+    fn merged<T>(&self, with_view: impl FnOnce(&E, ReadView<'_>) -> T, read: ReadView<'_>) -> T {
+        let locked = self.shared.tables();
+        let (Tables { active, sealed }, as_of) = (locked.clone(), locked.active.sequence());
+        // Until the view is taken the active table must not be sealed, or the view might have edits after `as_of`.
+        // Whether it has the sealed table makes no difference.
+        let mut locked = Some(locked);
+        with_view(&self.shared.engine, &mut |below| {
+            drop(locked.take());
+            let older =
+                sealed.as_deref().map(|table| Overlay { table, as_of: Sequence::LATEST, below });
+            let below = older.as_ref().map_or(below, |older| older);
+            if as_of == Sequence::default() {
+                return read(below);
+            }
+            read(&Overlay { table: &active, as_of, below })
+        })
     }
 }
 
-/// Writes the tables to the engine, so that the next opening need not take them from the log.
 impl<E: Engine> Drop for MemtableEngine<E> {
     fn drop(&mut self) {
         if let Some(flusher) = self.flusher.take() {
@@ -91,100 +118,81 @@ impl<E: Engine> Drop for MemtableEngine<E> {
             flusher.thread().unpark();
             let _ = flusher.join();
         }
-        // What it does not take is still in the log.
-        let _ = self.shared.write_tables();
     }
 }
 
 impl<E: Engine> Shared<E> {
-    fn read(&self) -> RwLockReadGuard<'_, Tables> {
+    fn tables(&self) -> RwLockReadGuard<'_, Tables> {
         self.tables.read().expect(POISONED)
     }
 
-    fn change(&self) -> RwLockWriteGuard<'_, Tables> {
-        self.tables.write().expect(POISONED)
+    fn begin_drain(&self) -> MutexGuard<'_, ()> {
+        self.draining.lock().expect(POISONED)
     }
 
-    fn begin_flush(&self) -> MutexGuard<'_, ()> {
-        self.flush.lock().expect(POISONED)
+    fn check(&self) -> Result<()> {
+        let failed = |why: &String| Err(EngineError::new("write to the engine", why.clone()));
+        self.failure.get().map_or(Ok(()), failed)
     }
 
-    /// Writes full tables to the engine at once and the others every second, until the engine is closed.
+    /// Drains full tables at once and the others every second, until the engine is closed.
     fn run(&self) {
-        let mut written = Instant::now();
+        let mut drained = Instant::now();
         while !self.closed.load(Ordering::Acquire) {
             // Whoever seals a table ends the wait, also one that has not begun yet.
-            thread::park_timeout(WRITE_INTERVAL);
+            thread::park_timeout(DRAIN_INTERVAL);
             // A failure is returned to the next writer.
-            let _ = if written.elapsed() < WRITE_INTERVAL {
-                self.write_sealed(&self.begin_flush())
+            let _ = if drained.elapsed() < DRAIN_INTERVAL {
+                self.drain_sealed(&self.begin_drain())
             } else {
-                written = Instant::now();
-                self.write_tables()
+                self.drain()
             };
+            drained = Instant::now();
         }
+        // What the engine does not take is still in the log.
+        let _ = self.drain();
     }
 
     /// The value of `key` if it was written and the engine may not have it yet.
     fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        if self.is_written.load(Ordering::Acquire) {
+        if self.is_drained.load(Ordering::Acquire) {
             return None;
         }
-        self.read().get(key).cloned()
+        let tables = self.tables();
+        let sealed = || tables.sealed.as_ref()?.get(key, Sequence::LATEST);
+        tables.active.get(key, Sequence::LATEST).or_else(sealed)
+    }
+
+    /// Seals the active table. If the engine is slower than the writes, they wait for it here.
+    fn seal(&self, draining: &MutexGuard<'_, ()>) -> Result<()> {
+        self.drain_sealed(draining)?;
+        let next = Arc::new(self.tables().active.successor());
+        let mut tables = self.tables.write().expect(POISONED);
+        if !tables.active.is_empty() {
+            tables.sealed = Some(mem::replace(&mut tables.active, next));
+        }
+        Ok(())
     }
 
     /// Writes the sealed table to the engine, if there is one.
-    fn write_sealed(&self, _flush: &MutexGuard<'_, ()>) -> Result<()> {
-        let sealed = {
-            let tables = self.read();
-            tables.check()?;
-            tables.sealed.clone()
-        };
-        let Some(sealed) = sealed else { return Ok(()) };
-        let written = self.engine.write(sealed.to_batch());
-        let mut tables = self.change();
-        tables.finish(written)?;
-        let last_reference = tables.sealed.take();
-        self.is_written.store(tables.is_empty(), Ordering::Release);
-        // The memory is freed while nobody waits for the lock.
-        drop(tables);
-        drop((sealed, last_reference));
+    fn drain_sealed(&self, _draining: &MutexGuard<'_, ()>) -> Result<()> {
+        self.check()?;
+        // This reference frees the table, after the lock is released.
+        let Some(sealed) = self.tables().sealed.clone() else { return Ok(()) };
+        self.engine.write(sealed.to_batch()).inspect_err(|error| {
+            self.failure.get_or_init(|| format!("{error}: {}", error.source));
+        })?;
+        let mut tables = self.tables.write().expect(POISONED);
+        tables.sealed = None;
+        self.is_drained.store(tables.active.is_empty(), Ordering::Release);
         Ok(())
     }
 
     /// Returns once the engine has everything that was written before the call.
-    fn write_tables(&self) -> Result<()> {
-        if self.is_written.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        let flush = self.begin_flush();
-        self.write_sealed(&flush)?;
-        self.change().seal();
-        self.write_sealed(&flush)
-    }
-
-    /// As [`Shared::write_tables`], if there may be keys with `from <= key < to` in the tables.
-    fn write_range(&self, from: &[u8], to: &[u8]) -> Result<()> {
-        let may_overlap = self.read().may_overlap(from, to);
-        if may_overlap { self.write_tables() } else { Ok(()) }
-    }
-
-    /// Changes the engine itself, after everything that was written before.
-    fn write_through(&self, write: impl FnOnce(&E) -> Result<()>) -> Result<()> {
-        let flush = self.begin_flush();
-        self.write_sealed(&flush)?;
-        // Until this is done, nobody reads or writes. There is little left in the tables.
-        let mut tables = self.change();
-        tables.check()?;
-        while !tables.is_empty() {
-            tables.seal();
-            let written =
-                tables.sealed.as_ref().map_or(Ok(()), |table| self.engine.write(table.to_batch()));
-            tables.finish(written)?;
-            tables.sealed = None;
-        }
-        self.is_written.store(true, Ordering::Release);
-        write(&self.engine)
+    fn drain(&self) -> Result<()> {
+        let draining = self.begin_drain();
+        self.seal(&draining)?;
+        self.drain_sealed(&draining)
     }
 }
 
@@ -198,55 +206,40 @@ impl<E: Engine> Reader for MemtableEngine<E> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.shared.write_range(from, to)?;
-        self.shared.engine.scan(from, to, visit)
+        self.with_snapshot(&mut |view| view.scan(from, to, visit))
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.shared.write_range(from, to)?;
-        self.shared.engine.scan_back(from, to, visit)
+        self.with_snapshot(&mut |view| view.scan_back(from, to, visit))
     }
 }
 
 impl<E: Engine> Engine for MemtableEngine<E> {
     fn write(&self, batch: WriteBatch) -> Result<()> {
         let shared = &*self.shared;
-        if batch.edits.iter().any(|edit| matches!(edit, Edit::DeleteRange { .. })) {
-            return shared.write_through(|engine| engine.write(batch));
-        }
-        let is_full = |tables: &Tables| tables.active.bytes >= shared.table_bytes_max;
-        let mut tables = shared.change();
-        tables.check()?;
-        shared.is_written.store(batch.edits.is_empty() && tables.is_empty(), Ordering::Release);
-        for edit in batch.edits {
-            match edit {
-                Edit::Put { key, value } => tables.active.insert(key, Some(value)),
-                Edit::Delete { key } => tables.active.insert(key, None),
-                Edit::DeleteRange { .. } => unreachable!("such a batch was written above"),
+        shared.check()?;
+        let is_oversized = {
+            let tables = shared.tables();
+            shared.is_drained.store(false, Ordering::Release);
+            tables.active.write(batch);
+            if !tables.active.is_full(self.table_bytes_max) {
+                return Ok(());
             }
+            tables.active.is_full(self.table_bytes_max.saturating_mul(2))
+        };
+        // Large values do not stay in memory beside those of the next batch.
+        if is_oversized {
+            return shared.drain();
         }
-        if !is_full(&tables) {
-            return Ok(());
-        }
-        if tables.sealed.is_some() {
-            // The engine is slower than the writes, which wait for it here.
-            drop(tables);
-            shared.write_sealed(&shared.begin_flush())?;
-            tables = shared.change();
-        }
-        if is_full(&tables) {
-            tables.seal();
-        }
-        drop(tables);
-        match shared.flusher.get() {
-            Some(flusher) => flusher.unpark(),
-            None => shared.write_sealed(&shared.begin_flush())?,
+        shared.seal(&shared.begin_drain())?;
+        if let Some(flusher) = &self.flusher {
+            flusher.thread().unpark();
         }
         Ok(())
     }
 
     fn flush(&self) -> Result<()> {
-        self.shared.write_tables()?;
+        self.shared.drain()?;
         self.shared.engine.flush()
     }
 
@@ -258,17 +251,17 @@ impl<E: Engine> Engine for MemtableEngine<E> {
         self.shared.engine.was_read(key)
     }
 
-    fn with_snapshot(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<()> {
-        self.shared.write_tables()?;
-        self.shared.engine.with_snapshot(read)
+    fn with_snapshot(&self, read: ReadView<'_>) -> Result<()> {
+        self.merged(|engine, read| engine.with_snapshot(read), read)
     }
 
-    fn with_memory(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<bool> {
-        self.shared.write_tables()?;
-        self.shared.engine.with_memory(read)
+    fn with_memory(&self, read: ReadView<'_>) -> Result<bool> {
+        self.merged(|engine, read| engine.with_memory(read), read)
     }
 
     fn reclaim(&self, from: &[u8], to: &[u8]) {
+        // A failure is returned to the next writer.
+        let _ = self.shared.drain();
         self.shared.engine.reclaim(from, to);
     }
 
@@ -277,7 +270,8 @@ impl<E: Engine> Engine for MemtableEngine<E> {
     }
 
     fn install(&self, name: &str, from: &[u8], to: &[u8]) -> Result<()> {
-        self.shared.write_through(|engine| engine.install(name, from, to))
+        self.shared.drain()?;
+        self.shared.engine.install(name, from, to)
     }
 
     fn discard_stage(&self, name: &str) -> Result<()> {
@@ -289,22 +283,40 @@ impl<E: Engine> Engine for MemtableEngine<E> {
 mod tests {
     use std::ops::ControlFlow;
 
+    use flin_state::engine::Edit;
+    use flin_state::merge::Direction;
     use proptest::prelude::*;
 
-    use super::table::key_of;
     use super::*;
     use crate::memory::MemoryEngine;
 
     type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
-    fn content(reader: &dyn Reader) -> Pairs {
+    fn scan(
+        reader: &dyn Reader,
+        (from, to): (&[u8], &[u8]),
+        direction: Direction,
+        count: usize,
+    ) -> Pairs {
         let mut pairs = Vec::new();
         let mut visit = |key: &[u8], value: &[u8]| {
             pairs.push((key.to_vec(), value.to_vec()));
-            ControlFlow::Continue(())
+            if pairs.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
-        reader.scan(b"", b"~", &mut visit).expect("an engine in memory answers");
+        direction.scan(reader, from, to, &mut visit).expect("an engine in memory answers");
         pairs
+    }
+
+    fn content(reader: &dyn Reader) -> Pairs {
+        scan(reader, (b"", b"~"), Direction::Ascending, usize::MAX)
+    }
+
+    fn key_of(edit: &Edit) -> &[u8] {
+        match edit {
+            Edit::Put { key, .. } | Edit::Delete { key } | Edit::DeleteRange { from: key, .. } => {
+                key
+            }
+        }
     }
 
     fn any_key() -> impl Strategy<Value = Bytes> {
@@ -365,10 +377,36 @@ mod tests {
                 }
             }
             // The engine below is what a crash may leave, whatever the memtables still have.
+            let _stopped = engine.shared.begin_drain();
             below.crash(lost.index(below.unflushed_batches() + 1));
             let left = content(&below);
             prop_assert!(states[flushed..].contains(&left), "{left:?} is no state after {flushed}");
-            std::mem::forget(engine);
+        }
+
+        #[test]
+        fn snapshot_scans_any_range_as_it_was_while_tables_are_written_and_drained(
+            before in prop::collection::vec(any_edit(), 0..200),
+            after in prop::collection::vec(any_edit(), 0..40),
+            table_bytes_max in 200..20_000_usize,
+            scans in prop::collection::vec((any_key(), any_key(), 1..60_usize), 8),
+        ) {
+            let plain = MemoryEngine::new();
+            let engine = MemtableEngine::new(MemoryEngine::new(), table_bytes_max);
+            let write = |edit: &Edit| engine.write(WriteBatch { edits: vec![edit.clone()] });
+            before.iter().try_for_each(write).unwrap();
+            plain.write(WriteBatch { edits: before }).unwrap();
+            engine.with_snapshot(&mut |view| {
+                after.iter().try_for_each(write)?;
+                assert_eq!(content(view), content(&plain));
+                for (from, to, count) in &scans {
+                    assert_eq!(view.get(from)?, plain.get(from)?);
+                    for direction in [Direction::Ascending, Direction::Descending] {
+                        let expected = scan(&plain, (from, to), direction, *count);
+                        assert_eq!(scan(view, (from, to), direction, *count), expected);
+                    }
+                }
+                Ok(())
+            }).unwrap();
         }
     }
 

@@ -1,109 +1,244 @@
-//! The active and the sealed table, and what they hold.
+//! A memtable: every version of the keys that were written since it began.
+//!
+//! Keys are found by hash. They are put into order only when somebody scans their key space, so keys that nobody
+//! scans are sorted once, when the table is drained.
 
-use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::iter;
+use std::ops::{Bound, Range};
+use std::sync::{Mutex, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
-use flin_state::engine::{Edit, EngineError, Result, WriteBatch};
+use flin_mutant::{Bug, is_active};
+use flin_state::engine::{Edit, WriteBatch};
+use flin_state::keys::EngineKey;
+use flin_state::merge::Direction;
 
-/// About what an entry takes besides its key and its value.
-const ENTRY_BYTES: usize = 100;
+/// About what an edit takes besides its key and its value.
+const EDIT_BYTES: usize = 160;
 
-/// The group and the key space of an engine key. Each table knows which of them it has.
+/// A table with so many range tombstones is full: every read looks at all of them.
+const RANGE_TOMBSTONES_MAX: usize = 64;
+
+/// The group and the key space of an engine key.
 const PREFIX_BYTES: usize = 3;
 
-#[derive(Debug, Default)]
-pub(super) struct Tables {
-    pub(super) active: Table,
-    pub(super) sealed: Option<Arc<Table>>,
-    /// Why the engine did not take a table. It takes no more then, and the tables keep what they have.
-    failure: Option<String>,
+/// The keys that a scan takes from the table at a time. Writers wait meanwhile, and most scans need few.
+const PAGE_KEYS: usize = 16;
+
+pub(super) const POISONED: &str = "nothing panics while it holds a memtable";
+
+/// The number of edits of a table before some moment. A reader as of that moment sees those and no later ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Sequence(usize);
+
+impl Sequence {
+    pub(super) const LATEST: Sequence = Sequence(usize::MAX);
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Table {
-    /// The last value of each key; `None` if it was deleted.
-    values: HashMap<Bytes, Option<Bytes>>,
-    prefixes: BTreeSet<[u8; PREFIX_BYTES]>,
-    pub(super) bytes: usize,
+pub(super) struct Table(RwLock<Content>);
+
+#[derive(Debug, Default)]
+struct Content {
+    /// One for each edit, by sequence.
+    versions: Vec<Version>,
+    /// The newest version of each key.
+    newest: HashMap<Bytes, Sequence>,
+    range_tombstones: Vec<(Sequence, Range<Bytes>)>,
+    /// The keys of `newest`, by their prefix.
+    spaces: BTreeMap<u32, Mutex<KeySpace>>,
+    bytes: usize,
 }
 
-/// The beginning of a key, filled with zeros if the key is shorter. Prefixes have the order of their keys.
-fn prefix_of(key: &[u8]) -> [u8; PREFIX_BYTES] {
-    std::array::from_fn(|at| key.get(at).copied().unwrap_or(0))
+#[derive(Debug, Default)]
+struct Version {
+    /// `None` for a tombstone.
+    value: Option<Bytes>,
+    previous: Option<Sequence>,
+}
+
+#[derive(Debug, Default)]
+struct KeySpace {
+    sorted: BTreeSet<Bytes>,
+    /// The keys that were added since the last scan.
+    unsorted: Vec<Bytes>,
 }
 
 impl Table {
-    pub(super) fn insert(&mut self, key: Bytes, value: Option<Bytes>) {
-        let value_bytes = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-        self.bytes += value_bytes(&value);
-        let (prefix, key_bytes) = (prefix_of(&key), key.len());
-        match self.values.insert(key, value) {
-            Some(before) => self.bytes -= value_bytes(&before),
-            None => {
-                self.prefixes.insert(prefix);
-                self.bytes += ENTRY_BYTES + key_bytes;
-            }
-        }
+    /// An empty table with room for as much as this one has.
+    pub(super) fn successor(&self) -> Table {
+        let content = self.read();
+        Table(RwLock::new(Content {
+            versions: Vec::with_capacity(content.versions.len()),
+            newest: HashMap::with_capacity(content.newest.len()),
+            ..Content::default()
+        }))
     }
 
-    /// Whether there may be keys with `from <= key < to`.
-    pub(super) fn may_overlap(&self, from: &[u8], to: &[u8]) -> bool {
-        from < to && self.prefixes.range(prefix_of(from)..=prefix_of(to)).next().is_some()
-    }
-
-    /// What the engine has to do, in the order of the keys.
-    pub(super) fn to_batch(&self) -> WriteBatch {
-        let mut edits: Vec<Edit> = Vec::with_capacity(self.values.len());
-        edits.extend(self.values.iter().map(|(key, value)| match value.clone() {
-            Some(value) => Edit::Put { key: key.clone(), value },
-            None => Edit::Delete { key: key.clone() },
-        }));
-        edits.sort_unstable_by(|a, b| key_of(a).cmp(key_of(b)));
-        WriteBatch { edits }
-    }
-}
-
-pub(super) fn key_of(edit: &Edit) -> &[u8] {
-    match edit {
-        Edit::Put { key, .. } | Edit::Delete { key } | Edit::DeleteRange { from: key, .. } => key,
-    }
-}
-
-impl Tables {
-    pub(super) fn check(&self) -> Result<()> {
-        match &self.failure {
-            Some(why) => Err(EngineError::new("write to the engine", why.clone())),
-            None => Ok(()),
-        }
-    }
-
-    /// Notes whether the engine took what it was given.
-    pub(super) fn finish(&mut self, written: Result<()>) -> Result<()> {
-        if let Err(error) = &written {
-            self.failure = Some(format!("{error}: {}", error.source));
-        }
-        written
-    }
-
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Bytes>> {
-        let sealed = || self.sealed.as_ref()?.values.get(key);
-        self.active.values.get(key).or_else(sealed)
-    }
-
-    pub(super) fn may_overlap(&self, from: &[u8], to: &[u8]) -> bool {
-        let sealed = || self.sealed.as_ref().is_some_and(|sealed| sealed.may_overlap(from, to));
-        self.active.may_overlap(from, to) || sealed()
+    /// Adds a batch, which readers see at once and as a whole.
+    pub(super) fn write(&self, batch: WriteBatch) {
+        let mut content = self.0.write().expect(POISONED);
+        batch.edits.into_iter().for_each(|edit| content.push(edit));
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.active.values.is_empty() && self.sealed.is_none()
+        self.read().versions.is_empty()
     }
 
-    /// Seals the active table, unless there is a sealed one or nothing to seal.
-    pub(super) fn seal(&mut self) {
-        if self.sealed.is_none() && !self.active.values.is_empty() {
-            self.sealed = Some(Arc::new(std::mem::take(&mut self.active)));
-        }
+    pub(super) fn is_full(&self, bytes_max: usize) -> bool {
+        let content = self.read();
+        content.bytes >= bytes_max || content.range_tombstones.len() >= RANGE_TOMBSTONES_MAX
     }
+
+    /// The moment after the last batch.
+    pub(super) fn sequence(&self) -> Sequence {
+        let hidden = if is_active(Bug::PublishPartOfBatch) { 2 } else { 0 };
+        Sequence(self.read().versions.len().saturating_sub(hidden))
+    }
+
+    /// The value of `key`, which may be none; the outer `None` if the table had no edit of it.
+    pub(super) fn get(&self, key: &[u8], as_of: Sequence) -> Option<Option<Bytes>> {
+        self.read().get(key, as_of)
+    }
+
+    /// The ranges that were deleted.
+    pub(super) fn range_tombstones(&self, as_of: Sequence) -> Vec<Range<Bytes>> {
+        let content = self.read();
+        let earlier = content.range_tombstones.iter().filter(|(at, _)| *at < as_of);
+        earlier.map(|(_, range)| range.clone()).collect()
+    }
+
+    /// The keys with `from <= key < to` that were written, each with its value. `from` is less than `to`. No lock is held
+    /// between two items.
+    pub(super) fn changes<'a>(
+        &'a self,
+        (from, to): (&'a [u8], &'a [u8]),
+        direction: Direction,
+        as_of: Sequence,
+    ) -> impl Iterator<Item = (Bytes, Option<Bytes>)> + 'a {
+        let page = move |last: Option<&Bytes>| {
+            let rest = match (last, direction) {
+                (None, _) => (Bound::Included(from), to),
+                (Some(last), Direction::Ascending) => (Bound::Excluded(&last[..]), to),
+                (Some(last), Direction::Descending) => (Bound::Included(from), &last[..]),
+            };
+            self.read().page(rest, direction)
+        };
+        let next = move |keys: &Vec<Bytes>| (keys.len() == PAGE_KEYS).then(|| page(keys.last()));
+        let keys = iter::successors(Some(page(None)), next).flatten();
+        keys.filter_map(move |key| self.get(&key, as_of).map(|value| (key, value)))
+    }
+
+    /// One batch with the effect of all edits: the range tombstones, then the last version of each key in order.
+    pub(super) fn to_batch(&self) -> WriteBatch {
+        let content = self.read();
+        let live = content.newest.iter().filter(|(key, at)| {
+            content.deleted_with_range(key, Sequence::LATEST).is_none_or(|deleted| deleted < **at)
+        });
+        // Most comparisons end within the head, without a look at the memory of the key.
+        let mut live: Vec<_> = live.map(|(key, at)| (head_of(key), key, *at)).collect();
+        live.sort_unstable();
+        if is_active(Bug::DrainWithoutAppliedIndex) {
+            live.retain(|(_, key, _)| !matches!(EngineKey::parse(key), Some((_, EngineKey::Meta))));
+        }
+        let ranges = content.range_tombstones.iter().map(|(_, range)| Edit::DeleteRange {
+            from: range.start.clone(),
+            to: range.end.clone(),
+        });
+        let keys = live.into_iter().map(|(_, key, at)| {
+            let older = content.versions[at.0].previous.filter(|_| is_active(Bug::DrainOldValue));
+            match content.versions[older.unwrap_or(at).0].value.clone() {
+                Some(value) => Edit::Put { key: key.clone(), value },
+                None => Edit::Delete { key: key.clone() },
+            }
+        });
+        WriteBatch { edits: ranges.chain(keys).collect() }
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Content> {
+        self.0.read().expect(POISONED)
+    }
+}
+
+impl Content {
+    fn push(&mut self, edit: Edit) {
+        let at = Sequence(self.versions.len());
+        self.bytes += EDIT_BYTES + edit.size_bytes();
+        let (key, value) = match edit {
+            Edit::Put { key, value } => (key, Some(value)),
+            Edit::Delete { key } => (key, None),
+            Edit::DeleteRange { from, to } => {
+                self.range_tombstones.extend((from < to).then_some((at, from..to)));
+                return self.versions.push(Version::default());
+            }
+        };
+        let previous = match self.newest.entry(key) {
+            Entry::Occupied(mut entry) => Some(entry.insert(at)),
+            Entry::Vacant(entry) => {
+                let space = self.spaces.entry(prefix_of(entry.key())).or_default();
+                space.get_mut().expect(POISONED).unsorted.push(entry.key().clone());
+                entry.insert(at);
+                None
+            }
+        };
+        self.versions.push(Version { value, previous });
+    }
+
+    fn get(&self, key: &[u8], as_of: Sequence) -> Option<Option<Bytes>> {
+        let newest = self.newest.get(key).copied();
+        let written =
+            iter::successors(newest, |at| self.versions[at.0].previous).find(|at| *at < as_of);
+        let last = written.max(self.deleted_with_range(key, as_of))?;
+        Some(self.versions[last.0].value.clone())
+    }
+
+    /// The last range tombstone that covers `key`.
+    fn deleted_with_range(&self, key: &[u8], as_of: Sequence) -> Option<Sequence> {
+        let covers = |range: &Range<Bytes>| range.start[..] <= *key && *key < range.end[..];
+        let last = self.range_tombstones.iter().rfind(|(at, range)| *at < as_of && covers(range));
+        last.map(|(at, _)| *at)
+    }
+
+    /// The first [`PAGE_KEYS`] keys between `from` and `to`, which is excluded.
+    fn page(&self, (from, to): (Bound<&[u8]>, &[u8]), direction: Direction) -> Vec<Bytes> {
+        let first = match from {
+            Bound::Included(from) | Bound::Excluded(from) => prefix_of(from),
+            Bound::Unbounded => 0,
+        };
+        let mut keys = Vec::new();
+        for (_, space) in directed(self.spaces.range(first..=prefix_of(to)), direction) {
+            let KeySpace { sorted, unsorted } = &mut *space.lock().expect(POISONED);
+            sorted.extend(unsorted.drain(..));
+            let found = directed(sorted.range::<[u8], _>((from, Bound::Excluded(to))), direction);
+            keys.extend(found.take(PAGE_KEYS - keys.len()).cloned());
+            if keys.len() == PAGE_KEYS {
+                break;
+            }
+        }
+        keys
+    }
+}
+
+pub(super) fn directed<I: DoubleEndedIterator>(
+    mut ascending: I,
+    direction: Direction,
+) -> impl Iterator<Item = I::Item> {
+    iter::from_fn(move || match direction {
+        Direction::Ascending => ascending.next(),
+        Direction::Descending => ascending.next_back(),
+    })
+}
+
+/// The first 16 bytes of a key, filled with zeros if it is shorter. Heads have the order of their keys.
+fn head_of(key: &[u8]) -> u128 {
+    let mut head = [0; 16];
+    let length = key.len().min(head.len());
+    head[..length].copy_from_slice(&key[..length]);
+    u128::from_be_bytes(head)
+}
+
+fn prefix_of(key: &[u8]) -> u32 {
+    (head_of(key) >> (128 - 8 * PREFIX_BYTES)) as u32
 }

@@ -24,6 +24,7 @@ use bytes::Bytes;
 use flin_state::engine::{
     Edit, Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch as Batch,
 };
+use flin_state::merge::Direction;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, CompactOptions, DB, DBCompressionType,
     DBRawIterator, ErrorKind, LogLevel, Options, ReadOptions, ReadTier, Snapshot, WriteBatch,
@@ -40,6 +41,9 @@ const MEMTABLE_BLOOM_RATIO: f64 = 0.05;
 /// The most memtables, including those that wait to be flushed. With all in use writes stop until
 /// one is flushed. With one less RocksDB slows them down, but only if there may be more than three.
 const WRITE_BUFFERS_MAX: i32 = 4;
+
+/// About what an edit takes in a batch of RocksDB besides its keys and its value.
+const EDIT_HEADER_BYTES: usize = 8;
 
 /// The number of RocksDB's diagnostic logs that are kept, each of at most [`INFO_LOG_BYTES_MAX`].
 const INFO_LOGS_MAX: usize = 3;
@@ -203,13 +207,6 @@ fn get(value: std::result::Result<Option<Vec<u8>>, rocksdb::Error>) -> Result<Op
     Ok(value.map(Bytes::from))
 }
 
-/// The direction of a scan.
-#[derive(Clone, Copy)]
-enum Direction {
-    Forward,
-    Backward,
-}
-
 /// Visits the pairs with `from <= key < to`.
 fn visit_all<'a>(
     open: impl FnOnce(ReadOptions) -> DBRawIterator<'a>,
@@ -225,16 +222,16 @@ fn visit_all<'a>(
     options.set_iterate_upper_bound(to);
     let mut cursor = open(options);
     match direction {
-        Direction::Forward => cursor.seek_to_first(),
-        Direction::Backward => cursor.seek_to_last(),
+        Direction::Ascending => cursor.seek_to_first(),
+        Direction::Descending => cursor.seek_to_last(),
     }
     while let Some((key, value)) = cursor.item() {
         if let ControlFlow::Break(()) = visit(key, value) {
             return Ok(());
         }
         match direction {
-            Direction::Forward => cursor.next(),
-            Direction::Backward => cursor.prev(),
+            Direction::Ascending => cursor.next(),
+            Direction::Descending => cursor.prev(),
         }
     }
     cursor.status()
@@ -257,11 +254,11 @@ impl Reader for RocksEngine {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit((from, to), Direction::Forward, visit)
+        self.visit((from, to), Direction::Ascending, visit)
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit((from, to), Direction::Backward, visit)
+        self.visit((from, to), Direction::Descending, visit)
     }
 }
 
@@ -281,11 +278,11 @@ impl Reader for SnapshotReader<'_> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit((from, to), Direction::Forward, visit)
+        self.visit((from, to), Direction::Ascending, visit)
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit((from, to), Direction::Backward, visit)
+        self.visit((from, to), Direction::Descending, visit)
     }
 }
 
@@ -321,17 +318,18 @@ impl Reader for MemoryReader<'_> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit((from, to), Direction::Forward, visit)
+        self.visit((from, to), Direction::Ascending, visit)
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit((from, to), Direction::Backward, visit)
+        self.visit((from, to), Direction::Descending, visit)
     }
 }
 
 impl Engine for RocksEngine {
     fn write(&self, batch: Batch) -> Result<()> {
-        let mut out = WriteBatch::default();
+        let bytes = batch.edits.iter().map(|edit| EDIT_HEADER_BYTES + edit.size_bytes()).sum();
+        let mut out = WriteBatch::with_capacity_bytes(bytes);
         for edit in &batch.edits {
             match edit {
                 Edit::Put { key, value } => out.put(key, value),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
+use flin_engine::memtable::MemtableEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_groups::Input;
 use flin_groups::completion::{ReplySender, completion};
@@ -49,6 +50,7 @@ impl Node {
         let options =
             RocksOptions { write_buffer_bytes: MEMTABLE_BYTES, ..RocksOptions::default() };
         let engine = RocksEngine::open(folder.join("state"), options).expect("open the engine");
+        let engine = MemtableEngine::new(engine, MEMTABLE_BYTES / 8);
         let (log, engine): (Arc<dyn Log>, Arc<dyn Engine>) = (Arc::new(log), Arc::new(engine));
         let mut node = TestNode::with(NodeId(1), 1, log.clone(), engine.clone());
         node.tell(Input::Cluster(node.state().into()));

@@ -3,13 +3,14 @@
 use bytes::Bytes;
 
 use crate::apply::buffered_key::KeyEntry;
-use crate::apply::element_changes::{Direction, MergedElements};
+use crate::apply::element_changes::MergedElements;
 use crate::apply::write_buffer::WriteBuffer;
 use crate::codec::put_varint;
 use crate::collection::Elements;
 use crate::engine::{Reader, Result, Visit};
 use crate::ids::{GroupId, LogIndex, Timestamp};
 use crate::keys::{Extent, Kind, Record, unreadable_record};
+use crate::merge::Direction;
 
 /// About the memory that a changed element takes besides its bytes.
 const CHANGE_BYTES: usize = 96;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use crate::ids::GroupId;
 use crate::keys::{EngineKey, element_of, element_range};
+use crate::merge::{Direction, merge};
 
 /// If a removed collection has more elements, they are deleted as one range; every range tombstone slows down later reads a little.
 const ELEMENTS_DELETED_MAX: usize = 64;
@@ -77,13 +78,6 @@ fn delete_all(key: &[u8], reader: &dyn Reader, group: GroupId, out: &mut WriteBa
     Ok(())
 }
 
-/// The direction of a scan.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Direction {
-    Ascending,
-    Descending,
-}
-
 /// The elements of a key as a run sees them: its changes merged with what the engine holds.
 pub(super) struct MergedElements<'a> {
     pub reader: &'a dyn Reader,
@@ -122,46 +116,22 @@ impl MergedElements<'_> {
             Direction::Ascending => Box::new(changed),
             Direction::Descending => Box::new(changed.rev()),
         };
-        let mut changed = changed.peekable();
-        let comes_before =
-            |one: &[u8], other: &[u8]| (one < other) == (direction == Direction::Ascending);
-        let mut flow = ControlFlow::Continue(());
-        if !self.cleared {
+        let scan_stored = |visit: Visit<'_>| {
+            if self.cleared {
+                return Ok(());
+            }
             let engine_key = |element| EngineKey::Element(self.key, element).to_bytes(self.group);
             let end = || Bytes::from(element_range(self.group, self.key).1);
             let (from, to) = (engine_key(from), to.map_or_else(end, engine_key));
-            let mut merge = |engine_key: &[u8], value: &[u8]| {
-                let element = element_of(engine_key, self.key);
-                let same = |key: &Bytes| key[..] == *element;
-                while let Some((before, value)) =
-                    changed.next_if(|(key, _)| !same(key) && comes_before(key, element))
-                {
-                    if let Some(value) = value {
-                        flow = visit(before, value);
-                    }
-                    if flow.is_break() {
-                        return flow;
-                    }
-                }
-                flow = match changed.next_if(|(key, _)| same(key)) {
-                    None => visit(element, value),
-                    Some((_, Some(value))) => visit(element, value),
-                    Some((_, None)) => ControlFlow::Continue(()),
-                };
-                flow
-            };
-            match direction {
-                Direction::Ascending => self.reader.scan(&from, &to, &mut merge)?,
-                Direction::Descending => self.reader.scan_back(&from, &to, &mut merge)?,
-            }
-        }
-        while flow.is_continue()
-            && let Some((element, value)) = changed.next()
-        {
-            if let Some(value) = value {
-                flow = visit(element, value);
-            }
-        }
-        Ok(())
+            direction.scan(self.reader, &from, &to, &mut |key, value| {
+                visit(element_of(key, self.key), value)
+            })
+        };
+        merge(
+            direction,
+            changed.map(|(element, value)| (element, value.as_ref())),
+            scan_stored,
+            visit,
+        )
     }
 }

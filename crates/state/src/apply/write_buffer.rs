@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::apply::buffered_key::{BufferedKey, KeyEntry, KeyEntryWithoutValue};
-use crate::apply::element_changes::{Direction, ElementChanges, MergedElements};
+use crate::apply::element_changes::{ElementChanges, MergedElements};
 use crate::apply::record_edits::RecordEdits;
 use crate::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use crate::ids::{GroupId, LogIndex, Timestamp};
@@ -15,6 +15,7 @@ use crate::keys::{
     EngineKey, Kind, Record, RecordHeader, Space, element_of, element_range, expiry_range, hash_of,
     space_range, unreadable_record,
 };
+use crate::merge::Direction;
 
 /// About the memory that a buffered key takes besides its key and value.
 const KEY_OVERHEAD_BYTES: usize = 160;
@@ -266,10 +267,7 @@ impl WriteBuffer<'_> {
         visit: Visit<'_>,
     ) -> Result<()> {
         let Some((_, EngineKey::Element(key, first))) = EngineKey::parse(from) else {
-            return match direction {
-                Direction::Ascending => self.reader.scan(from, to, visit),
-                Direction::Descending => self.reader.scan_back(from, to, visit),
-            };
+            return direction.scan(self.reader, from, to, visit);
         };
         let (_, end) = element_range(self.group, key);
         let last = Some(element_of(to, key)).filter(|_| *to < end[..]);
