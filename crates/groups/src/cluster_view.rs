@@ -155,6 +155,13 @@ impl ClusterView {
         self.node
     }
 
+    /// The name of a node, for messages; its id if it is not a member.
+    pub fn name_of(&self, node: NodeId) -> String {
+        let cluster = self.cluster.borrow();
+        let member = cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
+        member.map_or_else(|| node.to_string(), |member| member.name.clone())
+    }
+
     /// This node's reports, the last one and all that follow, to be sent to the peers.
     pub fn reports(&self) -> watch::Receiver<LeaderReport> {
         self.report.subscribe()

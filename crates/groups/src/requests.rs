@@ -83,8 +83,8 @@ impl Operations {
 /// Which node may execute operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Whether they are forwarded to the partition's leader if that is another node. Otherwise such a request ends at once
-    /// in [`RequestError::NotLeader`].
+    /// Whether they are forwarded to the partition's leader if that is another node. Otherwise such a request ends in
+    /// [`RequestError::NotLeader`]: at once if the leader is known, else after it has waited briefly for the next one.
     pub forward: bool,
     /// Whether reads may be executed by a follower on this node: they return every write that was acknowledged longer than
     /// [`crate::STALENESS_MAX`] ago, and may lack later ones. If it is not sure of that much, the leader is asked.

@@ -24,6 +24,9 @@ use crate::requests::{Batch, BatchResult, Operations, RequestError, Requests, Ro
 
 /// How long a request looks for a leader that takes it.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
+/// How long one that is not forwarded waits for the next leader, to redirect its client there. A transfer of the
+/// leadership takes milliseconds.
+const TRANSFER_TIME: Duration = Duration::from_millis(500);
 /// How long a request may take once a leader has taken it.
 const OUTCOME_TIME: Duration = Duration::from_secs(10);
 /// How long a read waits for a replica that does not lead to learn how old it is; then the leader is asked.
@@ -116,14 +119,7 @@ impl Requests for Router {
                 return result;
             }
         }
-        if route.forward {
-            return self.execute(group, operations).await;
-        }
-        let leader = self.leader_of(group);
-        if leader != Some(self.cluster_view.node()) {
-            return Err(RequestError::NotLeader { leader });
-        }
-        self.on_this_node(group, operations).await
+        self.execute(group, operations, route).await
     }
 
     async fn run_all(&self, batches: Vec<Batch>) -> Vec<BatchResult> {
@@ -168,7 +164,7 @@ impl Router {
     /// # Errors
     /// [`RequestError::Refused`] with the reason; everything else is worth another try.
     pub async fn change(&self, change: Change) -> Result<(), RequestError> {
-        self.execute(GroupId::META, change).await.map(|_| ())
+        self.execute(GroupId::META, change, Route::LEADER).await.map(|_| ())
     }
 
     /// Executes `reads` on this node's replica although another node leads; `None` if the leader has to be asked, because
@@ -284,13 +280,16 @@ impl Router {
     }
 
     /// Brings a request to the leader of its group, and looks for another one while it was surely not executed.
-    async fn execute(&self, group: GroupId, request: impl Execute) -> BatchResult {
+    async fn execute(&self, group: GroupId, request: impl Execute, route: Route) -> BatchResult {
         let begun_us = self.clock.monotonic_us();
         let mut pause = PAUSE_MIN;
         loop {
             let attempt = match self.leader_of(group) {
                 Some(leader) if leader == self.cluster_view.node() => {
-                    settle(self.on_this_node(group, request.clone()).await)
+                    self.settle(self.on_this_node(group, request.clone()).await)
+                }
+                leader @ Some(_) if !route.forward => {
+                    return Err(RequestError::NotLeader { leader });
                 }
                 Some(leader) => self.on_peer(leader, group, &request).await,
                 None => Attempt::Retry("no leader is known".into()),
@@ -299,8 +298,12 @@ impl Router {
                 Attempt::Done(result) => return result,
                 Attempt::Retry(reason) => reason,
             };
-            let searched = self.clock.monotonic_us().saturating_sub(begun_us);
-            if Duration::from_micros(searched) + pause > SEARCH_TIME {
+            let searched =
+                Duration::from_micros(self.clock.monotonic_us().saturating_sub(begun_us));
+            if !route.forward && searched + pause > TRANSFER_TIME {
+                return Err(RequestError::NotLeader { leader: None });
+            }
+            if searched + pause > SEARCH_TIME {
                 return Err(RequestError::TryLater(format!(
                     "{} could not be reached within {} s: {reason}",
                     name(group),
@@ -324,20 +327,26 @@ impl Router {
         let (answer, outcome) = oneshot::channel();
         let forwarded = Forwarded { group, run: request.encode(), answer };
         if self.peers.forward(leader, forwarded).is_err() {
-            return Attempt::Retry(format!("node {leader} takes no more requests"));
+            return Attempt::Retry(format!(
+                "node {} takes no more requests",
+                self.cluster_view.name_of(leader)
+            ));
         }
         let outcome = match within(&*self.clock, OUTCOME_TIME, outcome).await {
             Some(Ok(Ok(outcome))) => outcome,
             // A request whose answer was dropped never left its queue.
             Some(Err(_) | Ok(Err(Lost::NotSent))) => {
-                return Attempt::Retry(format!("node {leader} cannot be reached"));
+                return Attempt::Retry(format!(
+                    "node {} cannot be reached",
+                    self.cluster_view.name_of(leader)
+                ));
             }
             Some(Ok(Err(Lost::Sent))) => {
                 return broken(request, "the connection to the leader broke");
             }
             None => return broken(request, TOO_LATE),
         };
-        settle(match outcome {
+        self.settle(match outcome {
             Outcome::Reply(bytes) => Reply::decode_all(bytes).map_err(|error| {
                 lost(request.is_idempotent(), &format!("the reply is malformed: {error}"))
             }),
@@ -349,6 +358,18 @@ impl Router {
             Outcome::Refused(words) => Err(RequestError::Refused(words)),
         })
     }
+
+    fn settle(&self, result: BatchResult) -> Attempt {
+        match result {
+            Err(RequestError::NotLeader { leader }) => Attempt::Retry(match leader {
+                Some(node) => {
+                    format!("its leadership moved to node {}", self.cluster_view.name_of(node))
+                }
+                None => "it has no leader".into(),
+            }),
+            result => Attempt::Done(result),
+        }
+    }
 }
 
 const TOO_LATE: &str = "no majority confirmed it within 10 s";
@@ -357,16 +378,6 @@ fn name(group: GroupId) -> String {
     match group.partition() {
         Some(partition) => format!("partition {partition}"),
         None => "the meta group".into(),
-    }
-}
-
-fn settle(result: Result<Vec<Reply>, RequestError>) -> Attempt {
-    match result {
-        Err(RequestError::NotLeader { leader }) => Attempt::Retry(match leader {
-            Some(node) => format!("its leadership moved to node {node}"),
-            None => "it has no leader".into(),
-        }),
-        result => Attempt::Done(result),
     }
 }
 

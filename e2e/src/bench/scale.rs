@@ -141,6 +141,7 @@ mod tests {
                 writes: 700,
                 writes_lowest: 150,
                 retries: 4,
+                proxied_retries: 0,
             },
         };
         let report = Report {

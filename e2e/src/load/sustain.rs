@@ -146,6 +146,9 @@ impl Meter {
         *(if wrote { &mut second.writes } else { &mut second.reads }) += 1;
         second.retries += retries;
         let Some((system, since)) = waited else { return Duration::ZERO };
+        if system == System::FlinProxied {
+            second.proxied_retries += retries;
+        }
         let without = since.elapsed();
         second.waited(system, without);
         without

@@ -60,6 +60,9 @@ pub(crate) struct Impact {
     pub(crate) writes_lowest: u64,
     /// Attempts that had to be repeated.
     pub(crate) retries: u64,
+    /// Those of them by clients that know only the Service. Their programs see an error; libraries for Redis Cluster retry.
+    #[serde(default)]
+    pub(crate) proxied_retries: u64,
 }
 
 impl LoadedCluster {
@@ -224,6 +227,7 @@ impl Impact {
             writes: mean(from_us, to_us),
             writes_lowest: within(from_us, to_us).map(|s| s.writes).min().unwrap_or(0),
             retries: within(from_us, to_us).map(|second| second.retries).sum(),
+            proxied_retries: within(from_us, to_us).map(|second| second.proxied_retries).sum(),
         }
     }
 
@@ -259,13 +263,14 @@ impl fmt::Display for Impact {
         write!(
             out,
             "longest stall {} ms routed, {} ms proxied; {} writes/s before, {} meanwhile, {} in the worst \
-             second; {} retries",
+             second; {} retries routed, {} proxied",
             self.longest_routed_ms,
             self.longest_proxied_ms,
             self.writes_before,
             self.writes,
             self.writes_lowest,
-            self.retries
+            self.retries - self.proxied_retries,
+            self.proxied_retries
         )
     }
 }

@@ -2,6 +2,8 @@
 
 mod follower_reads;
 mod power;
+mod routing;
+mod test_cluster;
 mod test_node;
 
 use std::collections::BTreeMap;

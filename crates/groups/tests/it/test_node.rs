@@ -14,8 +14,10 @@ use flin_engine::memory::MemoryEngine;
 use flin_engine::record_cache::CachedEngine;
 use flin_groups::clock::{Clock, Sleep};
 use flin_groups::cluster_view::{ClusterView, DiskSpace};
+use flin_groups::forward::{Forward, Forwarded};
 use flin_groups::metrics::RaftMetrics;
 use flin_groups::requests::RequestError;
+use flin_groups::router::Router;
 use flin_groups::{
     Build, Dependencies, Groups, Input, Mailbox, Outbox, RaftStore, Stepper, Timing,
 };
@@ -32,7 +34,7 @@ const TIMING: Timing =
 
 /// A clock that only moves when a test advances it.
 #[derive(Default)]
-struct ManualClock(AtomicU64);
+struct ManualClock(Arc<AtomicU64>);
 
 impl Clock for ManualClock {
     fn now(&self) -> Timestamp {
@@ -43,8 +45,12 @@ impl Clock for ManualClock {
         self.0.load(Ordering::Relaxed)
     }
 
-    fn sleep(&self, _duration: Duration) -> Sleep {
-        Box::pin(std::future::pending())
+    fn sleep(&self, duration: Duration) -> Sleep {
+        let (now_us, end_us) = (self.0.clone(), self.monotonic_us() + duration.as_micros() as u64);
+        let has_ended = move || now_us.load(Ordering::Relaxed) >= end_us;
+        Box::pin(std::future::poll_fn(
+            move |_| if has_ended() { Poll::Ready(()) } else { Poll::Pending },
+        ))
     }
 }
 
@@ -66,11 +72,17 @@ impl Outbox for MemoryOutbox {
     fn send_snapshot(&self, _node: NodeId, _message: Message) {}
 }
 
+impl Forward for MemoryOutbox {
+    fn forward(&self, _node: NodeId, request: Forwarded) -> Result<(), Forwarded> {
+        Err(request)
+    }
+}
+
 /// The future reply to one write.
-pub type Answer = Pin<Box<dyn Future<Output = Result<Reply, RequestError>>>>;
+pub type PendingWrite = Pin<Box<dyn Future<Output = Result<Reply, RequestError>>>>;
 
 /// Returns the reply if it is there.
-pub fn poll(answer: &mut Answer) -> Option<Result<Reply, RequestError>> {
+pub fn poll<T>(answer: &mut Pin<Box<impl Future<Output = T> + ?Sized>>) -> Option<T> {
     match answer.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => Some(answer),
         Poll::Pending => None,
@@ -162,6 +174,13 @@ impl TestNode {
         state
     }
 
+    /// The router of the node. It reaches no other node.
+    pub fn router(&self) -> Router {
+        self.cluster_view.set_cluster(self.state().into());
+        let peers = Arc::new(self.outbox.clone());
+        Router::new(self.groups.clone(), self.cluster_view.clone(), peers, self.clock.clone())
+    }
+
     /// Sends an input to the worker.
     pub fn tell(&self, input: Input) {
         assert!(self.groups.tell(input), "the mailbox has room");
@@ -223,9 +242,9 @@ impl TestNode {
     }
 
     /// Sends a write; the reply comes when it is committed and applied.
-    pub fn write(&self, group: GroupId, write: Write) -> Answer {
+    pub fn write(&self, group: GroupId, write: Write) -> PendingWrite {
         let groups = self.groups.clone();
-        let mut answer: Answer =
+        let mut answer: PendingWrite =
             Box::pin(async move { groups.write(group, vec![write]).await.map(only) });
         // It is in the mailbox from now on.
         assert!(poll(&mut answer).is_none(), "a write waits for the worker");
