@@ -1,9 +1,11 @@
 //! The table of commands, for the replies to `COMMAND` and the validation of requests.
 
 mod docs;
+mod syntax;
 mod table;
 
 pub use docs::markdown;
+pub use syntax::{Argument, ArgumentKind};
 
 use bytes::Bytes;
 
@@ -22,7 +24,7 @@ pub struct Command {
     pub scope: Scope,
     /// Its chapter in the documentation.
     pub group: Group,
-    /// The arguments, as in Redis's documentation.
+    /// The arguments, as in Redis's documentation. The module `syntax` has the notation.
     pub syntax: &'static str,
     /// One sentence.
     pub summary: &'static str,
@@ -188,6 +190,11 @@ impl Command {
     pub fn accepts(&self, count: usize) -> bool {
         let least = usize::try_from(self.arity.unsigned_abs()).unwrap_or(usize::MAX);
         if self.arity < 0 { count >= least } else { count == least }
+    }
+
+    /// Its arguments; none if it has subcommands.
+    pub fn arguments(&self) -> Vec<Argument> {
+        if self.subcommands.is_empty() { syntax::parse(self.syntax) } else { Vec::new() }
     }
 
     /// Whether it has this flag.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use flin_resp::Value;
-use flin_resp::commands::{self, Command, Flag, Group, Keys};
+use flin_resp::commands::{self, Argument, ArgumentKind, Command, Flag, Group, Keys};
 
 use crate::resp::errors::{self, SYNTAX};
 use flin_state::read::matches;
@@ -78,6 +78,10 @@ fn doc(command: &'static Command, container: Option<&'static Command>) -> Value 
         (Value::text("since"), Value::text("0.1.0")),
         (Value::text("group"), Value::text(command.group.name())),
     ];
+    let arguments = command.arguments();
+    if !arguments.is_empty() {
+        fields.push((Value::text("arguments"), argument_docs(&arguments, command)));
+    }
     if !command.subcommands.is_empty() {
         let subcommands = command
             .subcommands
@@ -88,6 +92,41 @@ fn doc(command: &'static Command, container: Option<&'static Command>) -> Value 
     }
     debug_assert!(container.is_none() || command.subcommands.is_empty());
     Value::Map(fields)
+}
+
+fn argument_docs(arguments: &[Argument], command: &Command) -> Value {
+    Value::Array(arguments.iter().map(|argument| argument_doc(argument, command)).collect())
+}
+
+/// An argument as Redis 7 describes it; redis-cli builds its help and hints from that.
+fn argument_doc(argument: &Argument, command: &Command) -> Value {
+    /// The names of keys in the table of commands.
+    const KEY_NAMES: [&str; 5] = ["key", "source", "destination", "topic", "stream"];
+    let is_key = command.keys != Keys::None && KEY_NAMES.contains(&argument.name);
+    let (kind, content) = match &argument.kind {
+        ArgumentKind::Token => ("pure-token", None),
+        ArgumentKind::Value if is_key => ("key", Some(("key_spec_index", Value::Integer(0)))),
+        ArgumentKind::Value => ("string", None),
+        ArgumentKind::OneOf(parts) => ("oneof", Some(("arguments", argument_docs(parts, command)))),
+        ArgumentKind::Block(parts) => ("block", Some(("arguments", argument_docs(parts, command)))),
+    };
+    let mut fields = vec![
+        ("name", Value::bulk(argument.name.to_ascii_lowercase())),
+        ("type", Value::text(kind)),
+    ];
+    fields.extend(argument.token.map(|token| ("token", Value::text(token))));
+    let flags = [argument.optional.then_some("optional"), argument.multiple.then_some("multiple")];
+    let flags: Vec<Value> =
+        flags.into_iter().flatten().map(|flag| Value::Simple(flag.into())).collect();
+    if !flags.is_empty() {
+        fields.push(("flags", Value::Set(flags)));
+    }
+    fields.extend(content);
+    map(fields)
+}
+
+fn map(fields: Vec<(&'static str, Value)>) -> Value {
+    Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
 }
 
 /// The ten fields that Redis 7 answers for a command.
@@ -147,9 +186,6 @@ fn categories(command: &Command) -> Vec<&'static str> {
 }
 
 fn key_specifications(command: &Command) -> Vec<Value> {
-    let map = |fields: Vec<(&'static str, Value)>| {
-        Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
-    };
     let (search, last, step, limit) = match command.keys {
         Keys::None => return Vec::new(),
         Keys::Range { first, last, step } => {

@@ -163,3 +163,18 @@ async fn the_node_describes_itself() {
     assert!(wire.ask("COMMAND DOCS get").await.contains("Returns a value."));
     assert!(wire.ask("COMMAND").await.len() > 1000);
 }
+
+#[tokio::test]
+async fn command_docs_describe_arguments() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let push = wire.ask("COMMAND DOCS q.push").await;
+    for part in [
+        r#""arguments" [["name" "key" "type" "key" "key_spec_index" :0] ["name" "payload" "type" "oneof""#,
+        r#"["name" "ms" "type" "string" "token" "DELAY" "flags" [optional]]"#,
+        r#"["name" "payload" "type" "string" "token" "VALUES" "flags" [multiple]]"#,
+    ] {
+        assert!(push.contains(part), "{part} is not in {push}");
+    }
+    assert!(wire.ask("COMMAND DOCS").await.contains(r#""token" "SKIPME""#));
+}
