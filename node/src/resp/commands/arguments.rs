@@ -1,5 +1,7 @@
 //! Arguments that several commands have.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use flin_resp::Value;
 
@@ -25,18 +27,31 @@ pub(super) fn natural(argument: &Bytes) -> Result<u32, Value> {
     }
 }
 
-/// The value of the option `name`, from 0 to `most`; the error names the unit and the allowed values.
-pub(super) fn number_up_to(
+/// The allowed values of a number without an upper limit.
+pub(super) const NOT_NEGATIVE: RangeInclusive<u64> = 0..=u64::MAX;
+
+/// The value of the option `name`; the error names the unit and the allowed values.
+pub(super) fn number_in(
     name: &str,
     unit: &str,
     argument: &Bytes,
-    most: u64,
+    allowed: RangeInclusive<u64>,
 ) -> Result<u64, Value> {
     let number = integer(argument).ok().and_then(|number| u64::try_from(number).ok());
-    number.filter(|number| *number <= most).ok_or_else(|| {
+    number.filter(|number| allowed.contains(number)).ok_or_else(|| {
         let unit = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
-        Value::error(format!("ERR {name} must be a number{unit} from 0 to {most}"))
+        let range = match (*allowed.start(), *allowed.end()) {
+            (least, u64::MAX) => format!(", {least} or more"),
+            (least, most) => format!(" from {least} to {most}"),
+        };
+        Value::error(format!("ERR {name} must be a number{unit}{range}"))
     })
+}
+
+/// Like [`natural`], but with the error of [`number_in`] instead of that of Redis.
+pub(super) fn named_natural(name: &str, unit: &str, argument: &Bytes) -> Result<u32, Value> {
+    let number = number_in(name, unit, argument, NOT_NEGATIVE)?;
+    Ok(u32::try_from(number).unwrap_or(u32::MAX))
 }
 
 /// A number of milliseconds, given in seconds if `seconds`; any sign.

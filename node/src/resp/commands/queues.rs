@@ -1,6 +1,7 @@
 //! Commands on queues. Their names begin with `Q.`, as those of Redis modules do.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,17 +9,17 @@ use flin_groups::requests::{RequestError, Requests};
 use flin_resp::Value;
 use flin_resp::commands::Command;
 use flin_state::operation::{
-    Message, PRIORITY_MAX, QUEUE_MS_MAX, QueueRead, QueueSetting, QueueWrite, Read, Receipt, Reply,
-    Write,
+    Message, PRIORITY_MAX, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueSetting, QueueWrite,
+    Read, Receipt, Reply, Write,
 };
 use flin_state::slot::{partition_of, slot_of};
 
-use super::arguments::{Options, integer, natural, number_up_to};
+use super::arguments::{NOT_NEGATIVE, Options, named_natural, number_in};
 use super::{Plan, Procedure};
 use crate::keyspace::queues::{Queues, receipts_by_shard};
 use crate::resp::Mode;
 use crate::resp::context::Context;
-use crate::resp::errors::{self, NOT_POSITIVE, SYNTAX};
+use crate::resp::errors::{self, SYNTAX};
 use crate::resp::operation::Operation;
 use crate::resp::reply::{Format, fields, first, plain, value};
 
@@ -161,7 +162,7 @@ const SETTINGS: &[&str] = &{
 
 /// The value of the option `name`: a time in milliseconds.
 fn milliseconds(name: &str, argument: &Bytes) -> Result<u64, Value> {
-    number_up_to(name, "milliseconds", argument, QUEUE_MS_MAX)
+    number_in(name, "milliseconds", argument, 0..=QUEUE_MS_MAX)
 }
 
 /// Acknowledges, extends or returns leased messages, at the shards that their receipts name.
@@ -182,11 +183,16 @@ fn settle(
     })
 }
 
+/// The value of the option `COUNT`.
+fn message_count(argument: &Bytes) -> Result<u32, Value> {
+    named_natural("COUNT", "messages", argument)
+}
+
 /// `[COUNT count]`
 fn count(arguments: &[Bytes], otherwise: u32) -> Result<u32, Value> {
     match arguments {
         [] => Ok(otherwise),
-        [name, count] if name.eq_ignore_ascii_case(b"count") => natural(count),
+        [name, count] if name.eq_ignore_ascii_case(b"count") => message_count(count),
         _ => Err(SYNTAX),
     }
 }
@@ -197,7 +203,7 @@ fn redrive(arguments: &[Bytes]) -> Result<QueueWrite, Value> {
     let mut options = Options::new(arguments);
     while let Some(name) = options.name() {
         match name.as_str() {
-            "COUNT" => count = natural(options.value()?)?,
+            "COUNT" => count = message_count(options.value()?)?,
             "REASON" => reason = options.value()?.clone(),
             _ => return Err(SYNTAX),
         }
@@ -222,7 +228,7 @@ fn push(key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
                 "TTL" => ttl_ms = Some(milliseconds("TTL", options.value()?)?),
                 "PRIORITY" => {
                     let most = u64::from(PRIORITY_MAX);
-                    let number = number_up_to("PRIORITY", "", options.value()?, most)?;
+                    let number = number_in("PRIORITY", "", options.value()?, 0..=most)?;
                     priority = u8::try_from(number).unwrap_or(PRIORITY_MAX);
                 }
                 "ID" => id = Some(options.value()?.clone()),
@@ -258,7 +264,7 @@ fn take(key: &Bytes, arguments: &[Bytes], mut visible_ms: Option<u64>) -> Result
     let mut options = Options::new(arguments);
     while let Some(name) = options.name() {
         match name.as_str() {
-            "COUNT" => count = natural(options.value()?)?,
+            "COUNT" => count = message_count(options.value()?)?,
             "VISIBLE" if !acknowledges => {
                 visible_ms = Some(milliseconds("VISIBLE", options.value()?)?).filter(|ms| *ms > 0);
             }
@@ -309,9 +315,41 @@ fn configure(key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
             .into_iter()
             .find(|setting| name.eq_ignore_ascii_case(setting.as_str().as_bytes()));
         let setting = setting.ok_or_else(|| errors::unknown_setting(name, SETTINGS))?;
-        let value = u64::try_from(integer(value)?).map_err(|_negative| NOT_POSITIVE)?;
-        Ok((setting, value))
+        let (unit, allowed) = unit_and_range(setting);
+        Ok((setting, number_in(setting.as_str(), unit, value, allowed)?))
     };
     let settings = pairs.iter().map(setting).collect::<Result<_, Value>>()?;
     Ok(write_queue(key, QueueWrite::Configure { settings }, plain))
+}
+
+/// The unit and the allowed values of a setting.
+fn unit_and_range(setting: QueueSetting) -> (&'static str, RangeInclusive<u64>) {
+    match setting {
+        QueueSetting::MaxDeliveries => ("", 0..=u64::from(u32::MAX)),
+        QueueSetting::MaxLength => ("messages", NOT_NEGATIVE),
+        QueueSetting::DropOldest => ("", 0..=1),
+        QueueSetting::Shards => ("", 1..=u64::from(QUEUE_SHARDS_MAX)),
+        QueueSetting::VisibilityMs => ("milliseconds", 1..=QUEUE_MS_MAX),
+        QueueSetting::RetentionMs | QueueSetting::DeduplicationMs => {
+            ("milliseconds", 0..=QUEUE_MS_MAX)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_of_settings_are_those_that_a_queue_accepts() {
+        for setting in QueueSetting::ALL {
+            let (_, allowed) = unit_and_range(setting);
+            let (least, most) = (*allowed.start(), *allowed.end());
+            for value in [least.saturating_sub(1), least, most, most.saturating_add(1)] {
+                let write = QueueWrite::Configure { settings: vec![(setting, value)] };
+                let write = Write::Queue { key: Bytes::from_static(b"jobs"), write };
+                assert_eq!(write.check().is_ok(), allowed.contains(&value), "{setting:?} {value}");
+            }
+        }
+    }
 }

@@ -6,17 +6,18 @@ use flin_groups::requests::Requests;
 use flin_resp::Value;
 use flin_resp::commands::Command;
 use flin_state::operation::{
-    EntryId, Position, Producer, STREAM_LIMITS, StartPosition, TopicGroupWrite, TopicWrite, Write,
+    EntryId, Position, Producer, Refusal, STREAM_LIMITS, StartPosition, TopicGroupWrite,
+    TopicWrite, Write,
 };
 
-use super::arguments::{integer, natural};
+use super::arguments::{NOT_NEGATIVE, named_natural, natural, number_in};
 use super::stream_arguments::id;
 use super::{Plan, Procedure, stream_reads};
 use crate::keyspace::OperationError;
 use crate::keyspace::topics::{Entry, Group, GroupMember, Limits, SESSION_MS, Topics};
 use crate::resp::Mode;
 use crate::resp::context::Context;
-use crate::resp::errors::{self, NOT_POSITIVE, SYNTAX};
+use crate::resp::errors::{self, SYNTAX};
 use crate::resp::operation::Operation;
 use crate::resp::reply::{plain, table, value};
 
@@ -54,7 +55,8 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
         "t.config" if rest.is_empty() => act(Action::GetLimits),
         "t.config" => act(Action::SetLimits(limits(rest)?)),
         "t.create" => {
-            act(Action::Create { shards: natural(&rest[0])?, limits: limits(&rest[1..])? })
+            let shards = natural_or(&rest[0], Refusal::ShardsOutOfRange)?;
+            act(Action::Create { shards, limits: limits(&rest[1..])? })
         }
         "t.delete" => act(Action::Delete),
         "t.forget" => change_group(TopicGroupWrite::Delete),
@@ -77,8 +79,13 @@ fn change_group(topic: &Bytes, group: &Bytes, write: TopicGroupWrite) -> Plan {
     Plan::One(Operation::Write(Write::Topic { key: topic.clone(), write }), plain)
 }
 
-fn number(argument: &Bytes) -> Result<u64, Value> {
-    u64::try_from(integer(argument)?).map_err(|_negative| NOT_POSITIVE)
+fn number(name: &str, unit: &str, argument: &Bytes) -> Result<u64, Value> {
+    number_in(name, unit, argument, NOT_NEGATIVE)
+}
+
+/// A number whose range the operation checks. Anything else gets the same error, which names the range.
+fn natural_or(argument: &Bytes, out_of_range: Refusal) -> Result<u32, Value> {
+    natural(argument).map_err(|_| Value::error(format!("ERR {out_of_range}")))
 }
 
 /// `id|$`
@@ -96,10 +103,14 @@ fn limits(arguments: &[Bytes]) -> Result<Limits, Value> {
         let Some(known) = known else {
             return Err(errors::unknown_setting(name, &STREAM_LIMITS));
         };
-        let value = number(value)?;
-        if STREAM_LIMITS[known] == "compact" && value > 1 {
-            return Err(errors::constant("ERR compact is 0 or 1"));
-        }
+        let value = match STREAM_LIMITS[known] {
+            name @ "max-length" => number(name, "entries", value)?,
+            name @ "retention-ms" => number(name, "milliseconds", value)?,
+            name @ "max-bytes" => number(name, "bytes", value)?,
+            name @ "compact" => number_in(name, "", value, 0..=1)
+                .map_err(|_| errors::constant("ERR compact is 0 or 1"))?,
+            name => number(name, "", value)?,
+        };
         limits[known] = Some(value);
     }
     Ok(limits)
@@ -112,7 +123,7 @@ fn join(arguments: &[Bytes]) -> Result<Action, Value> {
     let (mut session_ms, mut start) = (SESSION_MS, StartPosition::After(EntryId::default()));
     for [name, value] in pairs {
         match &name.to_ascii_uppercase()[..] {
-            b"SESSION" => session_ms = number(value)?,
+            b"SESSION" => session_ms = u64::from(natural_or(value, Refusal::SessionOutOfRange)?),
             b"START" => start = self::start(value)?,
             _ => return Err(SYNTAX),
         }
@@ -124,7 +135,8 @@ fn join(arguments: &[Bytes]) -> Result<Action, Value> {
 fn commit(arguments: &[Bytes], release: bool) -> Result<TopicGroupWrite, Value> {
     let (positions, []) = arguments.as_chunks::<3>() else { return Err(SYNTAX) };
     let position = |[shard, generation, last]: &[Bytes; 3]| {
-        let (shard, generation) = (natural(shard)?, number(generation)?);
+        let shard = named_natural("the shard", "", shard)?;
+        let generation = number("the generation", "", generation)?;
         Ok(Position { shard, generation, id: id(last, 0)?, release })
     };
     let positions = positions.iter().map(position).collect::<Result<_, Value>>()?;
@@ -136,7 +148,7 @@ fn batch(arguments: &[Bytes]) -> Result<Action, Value> {
     let producer = match arguments {
         [_] => None,
         [_, once, name, sequence] if once.eq_ignore_ascii_case(b"once") => {
-            Some(Producer { name: name.clone(), sequence: number(sequence)? })
+            Some(Producer { name: name.clone(), sequence: number("the sequence", "", sequence)? })
         }
         _ => return Err(SYNTAX),
     };
@@ -154,7 +166,8 @@ fn publish(arguments: &[Bytes]) -> Result<Action, Value> {
         && once.eq_ignore_ascii_case(b"once")
         && !fields.len().is_multiple_of(2)
     {
-        producer = Some(Producer { name: name.clone(), sequence: number(sequence)? });
+        producer =
+            Some(Producer { name: name.clone(), sequence: number("the sequence", "", sequence)? });
         fields = rest;
     }
     if fields.is_empty() || !fields.len().is_multiple_of(2) {

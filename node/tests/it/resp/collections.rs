@@ -309,7 +309,10 @@ async fn queues_understand_their_options_and_say_what_is_wrong() {
         Q.CONFIG jobs max-deliveries 1 max-length 2 => OK
         Q.CONFIG jobs => ["max-deliveries" :1 "visibility-ms" :30000 "retention-ms" :0 "max-length" :2 "drop-oldest" :0 "deduplication-ms" :300000 "shards" :1]
         Q.CONFIG jobs colour 1 => -ERR unknown setting 'colour', there are max-deliveries, visibility-ms, retention-ms, max-length, drop-oldest, deduplication-ms, shards
-        Q.CONFIG jobs drop-oldest 7 => -ERR setting of a queue is out of range
+        Q.CONFIG jobs drop-oldest 7 => -ERR drop-oldest must be a number from 0 to 1
+        Q.CONFIG jobs visibility-ms 30s => -ERR visibility-ms must be a number of milliseconds from 1 to 315360000000
+        Q.CONFIG jobs max-length -1 => -ERR max-length must be a number of messages, 0 or more
+        Q.TAKE jobs COUNT -1 => -ERR COUNT must be a number of messages, 0 or more
         Q.PUSH jobs DELAY 5 PRIORITY 10 VALUES a => -ERR PRIORITY must be a number from 0 to 9
         Q.PUSH jobs DELAY 10s VALUES a => -ERR DELAY must be a number of milliseconds from 0 to 315360000000
         Q.PUSH jobs a b => -ERR syntax error
@@ -329,4 +332,28 @@ async fn queues_understand_their_options_and_say_what_is_wrong() {
     let taken = wire.ask("Q.POP jobs COUNT 2").await;
     assert!(taken.contains(r#"nil "high" :1 []"#), "{taken}");
     assert!(taken.ends_with(r#"nil "low" :1 ["kind" "mail"]]]"#), "{taken}");
+}
+
+#[tokio::test]
+async fn partly_refused_push_has_an_error_for_each_message_that_did_not_fit() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    assert_eq!(wire.ask("Q.CONFIG jobs max-length 1").await, "OK");
+    let pushed = wire.ask("Q.PUSH jobs VALUES one two").await;
+    assert!(pushed.starts_with("[:"), "{pushed}");
+    assert!(pushed.ends_with(" -QUEUEFULL the queue is full]"), "{pushed}");
+    assert_eq!(wire.ask("Q.PUSH jobs VALUES three").await, "-QUEUEFULL the queue is full");
+}
+
+#[tokio::test]
+async fn missing_queue_counts_as_empty() {
+    let (_store, port) = proxy().await;
+    converse(
+        port.address,
+        r#"
+        Q.LEN nothing => ["ready" :0 "leased" :0 "delayed" :0 "dead" :0]
+        EXISTS nothing => :0
+        "#,
+    )
+    .await;
 }

@@ -148,6 +148,10 @@ async fn topics_say_what_is_wrong() {
         T.CREATE {a}orders 2 => -ERR a name with a { cannot have shards, because all would be in one partition: use a name without it
         T.CREATE orders 2 SHINE 1 => -ERR unknown setting 'SHINE', there are max-length, retention-ms, max-bytes, compact
         T.CREATE orders 2 COMPACT 2 => -ERR compact is 0 or 1
+        T.CREATE orders -1 => -ERR a topic has from 1 to 256 shards
+        T.CREATE orders 2 RETENTION-MS 7d => -ERR retention-ms must be a number of milliseconds, 0 or more
+        T.JOIN orders g ada SESSION 10s => -ERR a session has from 1000 to 3600000 milliseconds
+        T.COMMIT orders g -1 1 0-0 => -ERR the shard must be a number, 0 or more
         T.CREATE orders 2 MAX-LENGTH => -ERR syntax error
         T.CREATE orders 2 MAX-LENGTH 10 => :1
         T.CREATE orders 3 => -ERR the topic exists with another number of shards, which is fixed: delete it first
@@ -185,4 +189,15 @@ async fn topics_say_what_is_wrong() {
         "#,
     )
     .await;
+}
+
+#[tokio::test]
+async fn publishing_to_an_unknown_name_creates_a_stream_unless_it_names_a_shard() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let refused = wire.ask("T.PUBLISH odrers[0] key a b").await;
+    assert!(refused.starts_with('-'), "{refused}");
+    assert_eq!(wire.ask("EXISTS odrers[0]").await, ":0");
+    wire.ask("T.PUBLISH odrers key a b").await;
+    assert_eq!(wire.ask("TYPE odrers").await, "stream");
 }
