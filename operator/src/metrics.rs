@@ -1,12 +1,18 @@
 //! The metrics of the operator.
 
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use prometheus_client::encoding::EncodeLabelSet;
+use flin_crds::{FlinQueue, MessagesStatus, condition};
+use kube::runtime::reflector::Store;
+use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
@@ -21,6 +27,7 @@ pub struct Metrics {
     durations: Histogram,
     writes: Family<Kind, Counter>,
     leading: Gauge,
+    queues: QueueCollector,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -47,7 +54,9 @@ impl Default for Metrics {
         );
         registry.register("writes", "Writes to the API server, by kind", writes.clone());
         registry.register("leading", "Whether this operator holds the lease", leading.clone());
-        Self { registry, reconciles, durations, writes, leading }
+        let queues = QueueCollector::default();
+        registry.register_collector(Box::new(queues.clone()));
+        Self { registry, reconciles, durations, writes, leading, queues }
     }
 }
 
@@ -67,6 +76,15 @@ impl Metrics {
     /// Sets whether this operator holds the lease.
     pub fn set_leading(&self, is_leading: bool) {
         self.leading.set(i64::from(is_leading));
+        if !is_leading {
+            // Nothing updates the store any more.
+            *self.queues.store() = None;
+        }
+    }
+
+    /// Reports the messages of these queues until the lease is lost.
+    pub fn report_queues(&self, queues: Store<FlinQueue>) {
+        *self.queues.store() = Some(queues);
     }
 
     /// All metrics in the text format of Prometheus.
@@ -76,4 +94,47 @@ impl Metrics {
         encode(&mut text, &self.registry).expect("writing to a String does not fail");
         text
     }
+}
+
+/// Reads the status of each FlinQueue for each scrape, so that a deleted one leaves no series.
+#[derive(Clone, Debug, Default)]
+struct QueueCollector(Arc<Mutex<Option<Store<FlinQueue>>>>);
+
+impl QueueCollector {
+    fn store(&self) -> MutexGuard<'_, Option<Store<FlinQueue>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Collector for QueueCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let queues = self.store().as_ref().map(Store::state).unwrap_or_default();
+        let help = "Messages of each FlinQueue, by state";
+        let mut family =
+            encoder.encode_descriptor("queue_messages", help, None, MetricType::Gauge)?;
+        for queue in &queues {
+            let Some(MessagesStatus { ready, leased, delayed, dead }) = current_messages(queue)
+            else {
+                continue;
+            };
+            let namespace = queue.metadata.namespace.as_deref().unwrap_or_default();
+            let name = queue.metadata.name.as_deref().unwrap_or_default();
+            for (state, count) in
+                [("ready", ready), ("leased", leased), ("delayed", delayed), ("dead", dead)]
+            {
+                let labels = [("namespace", namespace), ("name", name), ("state", state)];
+                ConstGauge::new(count).encode(family.encode_family(&labels)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The counts of a queue that is ready. The status of any other keeps stale counts.
+fn current_messages(queue: &FlinQueue) -> Option<MessagesStatus> {
+    let status = queue.status.as_ref()?;
+    let conditions = &status.collection.conditions;
+    let is_ready =
+        conditions.iter().any(|one| one.type_ == condition::READY && one.status == "True");
+    if is_ready { status.messages } else { None }
 }

@@ -4,13 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet};
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::client_memory::ClientMemory;
-use crate::resp::{LATENCY_BOUNDS_US, Stats};
+use crate::resp::{LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
 /// Encodes the counters of the RESP ports, and the memory that clients use.
 #[derive(Debug)]
@@ -86,21 +86,32 @@ impl RespCollector {
     }
 
     fn encode_latency(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
-        let latency = self.stats.latency();
-        let bounds = LATENCY_BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::INFINITY]);
-        let buckets: Vec<(f64, u64)> = bounds.zip(latency.buckets).collect();
-        encoder
-            .encode_descriptor(
-                "front_pipeline_seconds",
-                "Seconds from a decoded pipeline to its answers",
-                None,
-                MetricType::Histogram,
-            )?
-            .encode_histogram::<NoLabelSet>(
-                latency.sum_us as f64 / 1e6,
-                latency.buckets.iter().sum(),
-                &buckets,
-                None,
-            )
+        let help = "Seconds from a decoded pipeline to its answers";
+        let pipelines = encoder.encode_descriptor(
+            "front_pipeline_seconds",
+            help,
+            None,
+            MetricType::Histogram,
+        )?;
+        encode_histogram(pipelines, &self.stats.latency())?;
+        let help = "Seconds until the reply to a command is ready";
+        let mut family = encoder.encode_descriptor(
+            "front_command_seconds",
+            help,
+            None,
+            MetricType::Histogram,
+        )?;
+        for counts in self.stats.commands().filter(|counts| counts.calls > 0) {
+            let label = [("command", counts.name)];
+            encode_histogram(family.encode_family(&label)?, &counts.latency)?;
+        }
+        Ok(())
     }
+}
+
+fn encode_histogram(mut encoder: MetricEncoder, latency: &LatencyCounts) -> fmt::Result {
+    let bounds = LATENCY_BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::INFINITY]);
+    let buckets: Vec<(f64, u64)> = bounds.zip(latency.buckets).collect();
+    let count: u64 = latency.buckets.iter().sum();
+    encoder.encode_histogram::<NoLabelSet>(latency.sum_us as f64 / 1e6, count, &buckets, None)
 }

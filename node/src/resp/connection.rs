@@ -29,6 +29,7 @@ use super::context::Client;
 use super::errors::{self, NOAUTH};
 use super::pipeline::Pipeline;
 use super::session::Session;
+use super::stats::Latency;
 use super::transaction::{self, PlannedTransaction, QueuedRequests, TransactionReply};
 use super::{INPUT_BYTES_MIN, Port};
 use crate::client_memory::{MemoryReservation, progress_timeout};
@@ -149,7 +150,7 @@ impl<R: Requests> Connection<'_, R> {
                 }
                 let more = !pipeline.is_empty();
                 if more {
-                    self.answer(pipeline).await?;
+                    self.answer(pipeline, began).await?;
                 }
                 let is_last = flow == Flow::Close || self.is_closing();
                 if is_last {
@@ -266,7 +267,7 @@ impl<R: Requests> Connection<'_, R> {
         let refusal = match command {
             _ if !self.session.admits(flags) => Some(NOAUTH),
             None => {
-                self.port.options.stats.called(None, true);
+                self.port.options.stats.unknown_command();
                 self.session.transaction.abort();
                 pipeline.push_reply(None, protocol, errors::unknown_command(arguments));
                 return Flow::Go;
@@ -348,7 +349,7 @@ impl<R: Requests> Connection<'_, R> {
     }
 
     /// Runs a pipeline and encodes its replies. Many are sent at once, the last ones by the caller.
-    async fn answer(&mut self, pipeline: Pipeline) -> io::Result<()> {
+    async fn answer(&mut self, pipeline: Pipeline, began: Instant) -> io::Result<()> {
         let stats = &self.port.options.stats;
         let reads = pipeline.reads();
         // Until the last reply is sent.
@@ -356,10 +357,11 @@ impl<R: Requests> Connection<'_, R> {
         let client = Client { stream: &self.stream, close: &self.session.info.close };
         let replies = pipeline.run(&self.port.requests, &reservation, client).await;
         self.session.stale_reads.note_replies();
+        let latency = Latency::new(began.elapsed());
         let mut sent = 0;
         for reply in replies {
-            if reply.command.is_some() {
-                stats.called(reply.command, reply.value.is_error());
+            if let Some(position) = reply.command {
+                stats.called(position, reply.value.is_error(), latency);
             }
             reply.value.encode(reply.protocol, &mut self.output);
             self.session.transaction.watch(reply.watched);
@@ -403,7 +405,7 @@ impl<R: Requests> Connection<'_, R> {
             self.output.advance(taken);
         }
         if self.output.has_remaining() {
-            self.send_patiently().await?;
+            self.send_with_timeout().await?;
         }
         if self.output.capacity() > OUTPUT_BYTES * 2 {
             self.output = BytesMut::new();
@@ -413,7 +415,7 @@ impl<R: Requests> Connection<'_, R> {
     }
 
     /// Sends the rest of what is encoded; gives up on a client that takes nothing for too long.
-    async fn send_patiently(&mut self) -> io::Result<()> {
+    async fn send_with_timeout(&mut self) -> io::Result<()> {
         let mut progress_timeout = progress_timeout(self.port.options.stall);
         progress_timeout.sent(self.output.len() as u64);
         while self.output.has_remaining() {

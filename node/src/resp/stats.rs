@@ -24,14 +24,48 @@ pub struct Stats {
     wrong_passwords: AtomicU64,
     input_bytes: AtomicU64,
     output_bytes: AtomicU64,
-    latency: [AtomicU64; LATENCY_BOUNDS_US.len() + 1],
-    latency_sum_us: AtomicU64,
+    latency: Histogram,
 }
 
 #[derive(Debug, Default)]
 struct Counts {
-    calls: AtomicU64,
+    /// Its buckets add up to the number of calls.
+    latency: Histogram,
     errors: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Histogram {
+    buckets: [AtomicU64; LATENCY_BOUNDS_US.len() + 1],
+    sum_us: AtomicU64,
+}
+
+impl Histogram {
+    fn observe(&self, latency: Latency) {
+        self.buckets[latency.bucket].fetch_add(1, Relaxed);
+        self.sum_us.fetch_add(latency.us, Relaxed);
+    }
+
+    fn counts(&self) -> LatencyCounts {
+        LatencyCounts {
+            buckets: std::array::from_fn(|at| self.buckets[at].load(Relaxed)),
+            sum_us: self.sum_us.load(Relaxed),
+        }
+    }
+}
+
+/// A duration with its bucket, which is looked up once for all commands of a pipeline.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Latency {
+    us: u64,
+    bucket: usize,
+}
+
+impl Latency {
+    pub(super) fn new(time: Duration) -> Self {
+        let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        Latency { us, bucket: LATENCY_BOUNDS_US.partition_point(|bound| *bound < us) }
+    }
 }
 
 /// How often a command was called, and how often it was answered with an error.
@@ -43,9 +77,11 @@ pub struct CommandCounts {
     pub calls: u64,
     /// Those answered with an error.
     pub errors: u64,
+    /// How long the calls took until the replies of their pipelines were ready.
+    pub latency: LatencyCounts,
 }
 
-/// How long pipelines took from decoded to answered, encoding included.
+/// How long pipelines or commands took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LatencyCounts {
     /// How many took at most the bound at the same place of [`LATENCY_BOUNDS_US`] and longer than the one
@@ -67,8 +103,7 @@ impl Default for Stats {
             wrong_passwords: AtomicU64::new(0),
             input_bytes: AtomicU64::new(0),
             output_bytes: AtomicU64::new(0),
-            latency: Default::default(),
-            latency_sum_us: AtomicU64::new(0),
+            latency: Histogram::default(),
         }
     }
 }
@@ -91,10 +126,14 @@ impl Stats {
 
     /// Every command of the table, called or not, ordered by name.
     pub fn commands(&self) -> impl Iterator<Item = CommandCounts> + '_ {
-        commands::all().iter().zip(&self.commands).map(|(command, counts)| CommandCounts {
-            name: command.name,
-            calls: counts.calls.load(Relaxed),
-            errors: counts.errors.load(Relaxed),
+        commands::all().iter().zip(&self.commands).map(|(command, counts)| {
+            let latency = counts.latency.counts();
+            CommandCounts {
+                name: command.name,
+                calls: latency.buckets.iter().sum(),
+                errors: counts.errors.load(Relaxed),
+                latency,
+            }
         })
     }
 
@@ -123,12 +162,9 @@ impl Stats {
         self.output_bytes.load(Relaxed)
     }
 
-    /// How long pipelines took.
+    /// How long pipelines took from decoded to answered, encoding included.
     pub fn latency(&self) -> LatencyCounts {
-        LatencyCounts {
-            buckets: std::array::from_fn(|at| self.latency[at].load(Relaxed)),
-            sum_us: self.latency_sum_us.load(Relaxed),
-        }
+        self.latency.counts()
     }
 
     /// Counts an accepted connection and answers its id, never used before.
@@ -145,19 +181,17 @@ impl Stats {
         self.refused.fetch_add(1, Relaxed);
     }
 
-    /// Counts a request; `command` is its place in the table, `None` if it has none.
-    pub(super) fn called(&self, command: Option<usize>, failed: bool) {
-        match command.and_then(|at| self.commands.get(at)) {
-            None => {
-                self.unknown_commands.fetch_add(1, Relaxed);
-            }
-            Some(counts) => {
-                counts.calls.fetch_add(1, Relaxed);
-                if failed {
-                    counts.errors.fetch_add(1, Relaxed);
-                }
-            }
+    /// Counts a request; `position` is that of its command in the table.
+    pub(super) fn called(&self, position: usize, failed: bool, latency: Latency) {
+        let counts = &self.commands[position];
+        counts.latency.observe(latency);
+        if failed {
+            counts.errors.fetch_add(1, Relaxed);
         }
+    }
+
+    pub(super) fn unknown_command(&self) {
+        self.unknown_commands.fetch_add(1, Relaxed);
     }
 
     pub(super) fn protocol_error(&self) {
@@ -177,9 +211,33 @@ impl Stats {
     }
 
     pub(super) fn took(&self, time: Duration) {
-        let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        let bucket = LATENCY_BOUNDS_US.partition_point(|bound| *bound < us);
-        self.latency[bucket].fetch_add(1, Relaxed);
-        self.latency_sum_us.fetch_add(us, Relaxed);
+        self.latency.observe(Latency::new(time));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus_client::encoding::text::encode;
+
+    use super::*;
+    use crate::metrics::Metrics;
+
+    #[test]
+    fn only_commands_that_were_called_have_a_latency() {
+        let metrics = Metrics::new(1 << 20);
+        let get = commands::position(b"get").unwrap();
+        for ms in [100, 400] {
+            metrics.resp.called(get, false, Latency::new(Duration::from_millis(ms)));
+        }
+        let mut text = String::new();
+        encode(&mut text, &metrics.registry).unwrap();
+        for line in [
+            "flin_front_command_calls_total{command=\"get\"} 2\n",
+            "flin_front_command_seconds_count{command=\"get\"} 2\n",
+            "flin_front_command_seconds_sum{command=\"get\"} 0.5\n",
+        ] {
+            assert!(text.contains(line), "{line} is not in\n{text}");
+        }
+        assert_eq!(text.matches("flin_front_command_seconds_count").count(), 1);
     }
 }

@@ -20,6 +20,7 @@ where
 {
     let client = operator.client.clone();
     let (all, writer) = reflector::store();
+    K::report_metrics(&all, &operator.metrics);
     let resources = watcher(api::<K>(&client, options.namespace.as_deref()), watcher_config())
         .default_backoff()
         .modify(|resource| resource.managed_fields_mut().clear())

@@ -32,9 +32,11 @@ use futures::future::BoxFuture;
 use kube::Resource;
 use kube::core::NamespaceResourceScope;
 use kube::core::object::HasStatus;
+use kube::runtime::reflector::Store;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::metrics::Metrics;
 use crate::nodes::NodeError;
 use crate::observe::ClusterEndpoint;
 
@@ -69,6 +71,9 @@ pub trait Collection:
 
     /// The part of the status that queues and topics have in common.
     fn common_status(status: &mut Self::Status) -> &mut CollectionStatus;
+
+    /// Reports the numbers of all resources of the kind as metrics, if it has any.
+    fn report_metrics(_all: &Store<Self>, _metrics: &Metrics) {}
 }
 
 /// What a pass does with a collection.

@@ -2,8 +2,10 @@
 
 use flin_crds::{CollectionStatus, FlinQueue, FlinQueueSpec, FlinQueueStatus, MessagesStatus};
 use flin_proto::keys::{Lengths, QueueSettings};
+use kube::runtime::reflector::Store;
 
 use super::{Collection, CollectionRef, NotReady, Plan, counted, milliseconds, number};
+use crate::metrics::Metrics;
 
 /// A queue in its cluster. A queue without messages and settings always exists.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -46,6 +48,10 @@ impl Collection for FlinQueue {
 
     fn common_status(status: &mut FlinQueueStatus) -> &mut CollectionStatus {
         &mut status.collection
+    }
+
+    fn report_metrics(all: &Store<Self>, metrics: &Metrics) {
+        metrics.report_queues(all.clone());
     }
 }
 

@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use flin_crds::FlinQueue;
 use flin_operator::metrics::Metrics;
+use kube::runtime::reflector;
+use kube::runtime::watcher::Event;
+use serde_json::json;
 
 #[test]
 fn page_lists_exactly_the_metrics_of_the_operator() {
@@ -29,4 +33,38 @@ fn page_lists_exactly_the_metrics_of_the_operator() {
         })
         .collect();
     assert_eq!(listed, shown, "docs/METRICS.md (left) against the code (right)");
+}
+
+fn queue(ready: &str) -> FlinQueue {
+    let spec = serde_json::from_value(json!({"cluster": "demo"})).expect("it is a spec");
+    let status = json!({
+        "messages": {"ready": 7, "leased": 0, "delayed": 0, "dead": 2},
+        "conditions": [{
+            "type": "Ready", "status": ready, "reason": "Settled", "message": "",
+            "lastTransitionTime": "2026-01-01T00:00:00Z",
+        }],
+    });
+    let mut queue = FlinQueue::new("mails", spec);
+    queue.metadata.namespace = Some("shop".into());
+    queue.status = Some(serde_json::from_value(status).expect("it is a status"));
+    queue
+}
+
+#[test]
+fn messages_of_a_queue_are_reported_while_the_counts_are_current() {
+    let dead = r#"flin_operator_queue_messages{namespace="shop",name="mails",state="dead"} 2"#;
+    let metrics = Metrics::default();
+    let (queues, mut writer) = reflector::store::<FlinQueue>();
+    metrics.report_queues(queues);
+    for (event, is_reported) in [
+        (Event::Apply(queue("False")), false),
+        (Event::Apply(queue("True")), true),
+        (Event::Delete(queue("True")), false),
+        (Event::Apply(queue("True")), true),
+    ] {
+        writer.apply_watcher_event(&event);
+        assert_eq!(metrics.text().contains(dead), is_reported, "{event:?}");
+    }
+    metrics.set_leading(false);
+    assert!(!metrics.text().contains(dead));
 }
