@@ -153,34 +153,11 @@ impl AdminHandler {
     /// Commits a change of the cluster state, through the leader of the meta group.
     async fn change(&self, change: Change) -> Result<(), AdminError> {
         let changed = self.router.change(change).await;
-        changed.map_err(|error| {
-            let topology = self.cluster_view.topology();
-            let named = |words: &str| match &topology.cluster {
-                Some(state) => with_node_names(words, state),
-                None => words.to_owned(),
-            };
-            match AdminError::from(error) {
-                AdminError::Refused(words) => AdminError::Refused(named(&words)),
-                AdminError::TryLater(words) => AdminError::TryLater(named(&words)),
-            }
+        changed.map_err(|error| match self.state() {
+            Ok(state) => AdminError::from(error).with_node_names(&state),
+            Err(_) => AdminError::from(error),
         })
     }
-}
-
-/// Replaces `node 2` in a message by the name of that member: people know pods, not ids.
-fn with_node_names(words: &str, state: &ClusterState) -> String {
-    let mut parts = words.split("node ");
-    let mut named = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let digits = part.bytes().take_while(u8::is_ascii_digit).count();
-        let (id, rest) = part.split_at(digits);
-        let member = id.parse().ok().and_then(|id| state.members.get(&NodeId(id)));
-        match member {
-            Some(member) => named.extend([member.name.as_str(), rest]),
-            None => named.extend(["node ", part]),
-        }
-    }
-    named
 }
 
 #[cfg(test)]
@@ -208,7 +185,8 @@ mod tests {
             ("node 7 is no member", "node 7 is no member"),
             ("no node that is left serves", "no node that is left serves"),
         ] {
-            assert_eq!(with_node_names(words, &state), named);
+            let error = AdminError::Refused(words.into()).with_node_names(&state);
+            assert!(matches!(&error, AdminError::Refused(words) if words == named), "{error}");
         }
     }
 }

@@ -60,15 +60,16 @@ pub(crate) async fn advertise(
     let work = async {
         let mut states = cluster_view.cluster();
         loop {
-            let Ok(state) = states.wait_for(Option::is_some).await.map(|state| state.clone())
+            let Ok(Some(state)) = states.wait_for(Option::is_some).await.map(|state| state.clone())
             else {
                 return;
             };
-            let change = state.and_then(|state| description.change(&state, cluster_view.node()));
+            let change = description.change(&state, cluster_view.node());
             let Some(change) = change else { return };
             match router.change(change).await {
                 Ok(()) => return info!("updated the addresses of this node in the cluster state"),
                 Err(error) => {
+                    let error = state.with_node_names(&error.to_string());
                     warn!(%error, "cannot update the addresses of this node in the cluster state")
                 }
             }

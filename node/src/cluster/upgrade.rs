@@ -55,7 +55,8 @@ impl UpgradeCoordinator {
         }))
         .await?;
         let change = Change::SetFeatureLevel { level, prepared: members };
-        self.router.change(change).await?;
+        let changed = self.router.change(change).await;
+        changed.map_err(|error| AdminError::from(error).with_node_names(state))?;
         info!(%level, "the upgrade is finalized: older versions do not start any more");
         Ok(level)
     }

@@ -13,7 +13,7 @@ use flin_proto::admin::{
     RemoveMemberRequest, RemoveMemberResponse, SetDrainingRequest, SetDrainingResponse,
     StepDownRequest, StepDownResponse,
 };
-use flin_state::cluster::{MOVES_MAX, RebalanceSettings};
+use flin_state::cluster::{ClusterState, MOVES_MAX, RebalanceSettings};
 use flin_state::feature_level::FeatureLevel;
 use flin_state::ids::{BadClusterId, ClusterId, NodeId};
 use tonic::{Request, Response, Status};
@@ -36,6 +36,16 @@ pub enum AdminError {
     /// It cannot be done now. UNAVAILABLE.
     #[error("{0}")]
     TryLater(String),
+}
+
+impl AdminError {
+    /// The same error with the names of members in place of their ids.
+    pub(crate) fn with_node_names(self, state: &ClusterState) -> Self {
+        match self {
+            AdminError::Refused(words) => AdminError::Refused(state.with_node_names(&words)),
+            AdminError::TryLater(words) => AdminError::TryLater(state.with_node_names(&words)),
+        }
+    }
 }
 
 impl From<RequestError> for AdminError {

@@ -98,7 +98,7 @@ impl RecoveryCoordinator {
             self.accept_loss(&newest, gone, &verdicts).await?;
             answer.done = true;
         } else {
-            self.send_orders(orders).await?;
+            self.send_orders(&newest, orders).await?;
         }
         Ok(answer)
     }
@@ -209,7 +209,11 @@ impl RecoveryCoordinator {
     }
 
     /// Sends every node its order; this node is the last to restart.
-    async fn send_orders(&self, mut orders: BTreeMap<NodeId, Order>) -> Result<(), AdminError> {
+    async fn send_orders(
+        &self,
+        state: &ClusterState,
+        mut orders: BTreeMap<NodeId, Order>,
+    ) -> Result<(), AdminError> {
         let own = orders.remove(&self.cluster_view.node());
         let given = orders.iter().map(|(node, order)| async move {
             let giving = async {
@@ -221,7 +225,7 @@ impl RecoveryCoordinator {
             let given = tokio::time::timeout(ORDER_TIME, giving).await;
             let given =
                 given.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
-            given.map_err(|status| format!("node {node}: {}", status.message()))
+            given.map_err(|status| format!("{}: {}", label(state, *node), status.message()))
         });
         let failed: Vec<String> =
             join_all(given).await.into_iter().filter_map(Result::err).collect();
@@ -253,9 +257,11 @@ impl RecoveryCoordinator {
             return Err(AdminError::Refused(words.into()));
         }
         let empty = empty.into_iter().zip(serving.into_iter().cycle()).collect();
-        info!(?gone, ?empty, "the loss is accepted");
+        let names: Vec<String> = gone.iter().map(|node| label(newest, *node)).collect();
+        info!(gone = ?names, ?empty, "the loss is accepted");
         let change = Change::AcceptLoss { gone, empty };
-        Ok(self.router.change(change).await?)
+        let changed = self.router.change(change).await;
+        changed.map_err(|error| AdminError::from(error).with_node_names(newest))
     }
 
     /// Checks that `order` is for this node, and that no log has grown since the survey.

@@ -23,6 +23,24 @@ impl ClusterState {
         self.feature_level >= level || is_active(Bug::IgnoreFeatureLevel)
     }
 
+    /// Replaces `node 2` in a message by the name of that member: people know pods, not ids.
+    ///
+    /// It works on text because the reason for a rejected change is sent between nodes as text.
+    pub fn with_node_names(&self, message: &str) -> String {
+        let mut parts = message.split("node ");
+        let mut named = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let digits = part.bytes().take_while(u8::is_ascii_digit).count();
+            let (id, rest) = part.split_at(digits);
+            let member = id.parse().ok().and_then(|id| self.members.get(&NodeId(id)));
+            match member {
+                Some(member) => named.extend([member.name.as_str(), rest]),
+                None => named.extend(["node ", part]),
+            }
+        }
+        named
+    }
+
     /// Why `node` is not a member any more; `None` if it is one, or joined after this state.
     pub fn removal_reason(&self, node: NodeId) -> Option<RemovalReason> {
         match self.members.get(&node) {

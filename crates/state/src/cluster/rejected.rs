@@ -1,4 +1,6 @@
 //! Why a change of the cluster did nothing: each reason with its numbers, and what to do where that is known.
+//!
+//! Members are written as `node 2`, which [`with_node_names`](super::ClusterState::with_node_names) replaces for users.
 
 use crate::cluster::{BadGenesis, MEMBERS_MAX, MOVES_MAX};
 use crate::ids::{ClusterId, FeatureLevel, GroupId, NodeId, ReplicaId};
