@@ -67,10 +67,8 @@ impl Flin {
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Bytes>>> {
         let keys = keys.into_iter().map(bytes).collect();
-        match self.database.read_snapshot(&Read::GetMany { keys })? {
-            Reply::Array(values) => Ok(values.into_iter().map(value).collect()),
-            other => unexpected(&other),
-        }
+        let values = array(self.database.read_snapshot(&Read::GetMany { keys })?);
+        Ok(values.into_iter().map(value).collect())
     }
 
     /// Returns whether `key` exists.
@@ -222,10 +220,11 @@ fn value(reply: Reply) -> Option<Bytes> {
 }
 
 pub(crate) fn number(reply: &Reply) -> i64 {
-    match reply {
-        Reply::Int(number) => *number,
-        other => unexpected(other),
-    }
+    reply.to_integer().expect("the operation returns a number")
+}
+
+pub(crate) fn array(reply: Reply) -> Vec<Reply> {
+    reply.into_array().expect("the operation returns an array")
 }
 
 /// Each operation documents its kind of reply, so another one is a bug.

@@ -9,7 +9,7 @@ use flin_state::operation::{
 
 use crate::batch::{bytes, ttl_ms};
 use crate::error::Result;
-use crate::handle::{Flin, number, unexpected};
+use crate::handle::{Flin, array, number};
 
 /// A queue in a database. It is a key like any other: deleting the key deletes the queue.
 ///
@@ -111,10 +111,8 @@ impl Queue {
             ttl_ms: ttl.map(ms),
             to_shard: false,
         };
-        match self.write(write)? {
-            Reply::Array(ids) => Ok(ids.first().map_or(0, number).unsigned_abs()),
-            other => unexpected(&other),
-        }
+        let ids = array(self.write(write)?);
+        Ok(ids.first().map_or(0, number).unsigned_abs())
     }
 
     /// Leases the next message, if there is one. It is not delivered again before `lease` is over.
@@ -186,15 +184,13 @@ impl Queue {
     /// many. If there are many thousands, only the oldest are searched.
     pub fn redrive_some(&self, count: u32, reason: impl AsRef<[u8]>) -> Result<u64> {
         let write = QueueWrite::Redrive { count, after: 0, reason: bytes(reason) };
-        let Reply::Array(counts) = self.write(write)? else { unreachable!("a count and an id") };
+        let counts = array(self.write(write)?);
         Ok(counts.first().map_or(0, number).unsigned_abs())
     }
 
     /// Returns the number of messages, by state.
     pub fn lengths(&self) -> Result<Lengths> {
-        let Reply::Array(counts) = self.read(QueueRead::Lengths)? else {
-            unreachable!("lengths are a list")
-        };
+        let counts = array(self.read(QueueRead::Lengths)?);
         let count = |at: usize| counts.get(at).map_or(0, number).unsigned_abs();
         Ok(Lengths { ready: count(0), leased: count(1), delayed: count(2), dead: count(3) })
     }
@@ -202,9 +198,9 @@ impl Queue {
 
 /// The messages in a reply. Dead letters have a reason in place of a receipt.
 fn messages(reply: Reply, dead: bool) -> Vec<Message> {
-    let Reply::Array(messages) = reply else { unexpected(&reply) };
+    let messages = array(reply);
     let message = |message: Reply| {
-        let Reply::Array(parts) = message else { unexpected(&message) };
+        let parts = array(message);
         let [Reply::Int(id), note, Reply::Bytes(payload), Reply::Int(deliveries), ..] = &parts[..]
         else {
             unreachable!("a message has an id, a note, a payload and deliveries")

@@ -7,7 +7,7 @@ use flin_state::operation::{
 
 use crate::batch::bytes;
 use crate::error::Result;
-use crate::handle::{Flin, number, unexpected};
+use crate::handle::{Flin, array, number, unexpected};
 
 /// The most entries that are read at once. There are fewer if they take more than about 4 MiB.
 const PAGE_ENTRIES: u32 = 1_000;
@@ -135,7 +135,7 @@ fn id_of(reply: &Reply) -> EntryId {
 }
 
 fn entry(reply: Reply) -> Entry {
-    let Reply::Array(parts) = reply else { unexpected(&reply) };
+    let parts = array(reply);
     let [id, Reply::Array(fields)] = &parts[..] else {
         unreachable!("an entry has an id and fields")
     };

@@ -37,3 +37,4 @@ mod string;
 mod topic;
 
 pub use codec::Malformed;
+pub use reply::UnexpectedReply;

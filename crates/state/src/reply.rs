@@ -91,6 +91,55 @@ impl Reply {
     }
 }
 
+/// Why a reply does not have the form that its operation documents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnexpectedReply {
+    /// The operation was refused.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// The reply has this form instead: its sender has another version, or a bug.
+    #[error("the partition answered with {0}")]
+    Form(&'static str),
+}
+
+/// The content of a reply whose form follows from its operation. Any other form is an [`UnexpectedReply`].
+impl Reply {
+    /// The number.
+    pub fn to_integer(&self) -> Result<i64, UnexpectedReply> {
+        match self {
+            Reply::Int(number) => Ok(*number),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// The elements of an array.
+    pub fn into_array(self) -> Result<Vec<Reply>, UnexpectedReply> {
+        match self {
+            Reply::Array(replies) => Ok(replies),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// The elements of an array that has `N` of them.
+    pub fn into_parts<const N: usize>(self) -> Result<[Reply; N], UnexpectedReply> {
+        <[Reply; N]>::try_from(self.into_array()?).map_err(|all| Reply::Array(all).unexpected())
+    }
+
+    /// The error for a caller that expected another form. It leaves out keys and values.
+    pub fn unexpected(&self) -> UnexpectedReply {
+        UnexpectedReply::Form(match self {
+            Reply::Refused(refusal) => return UnexpectedReply::Refused(*refusal),
+            Reply::Ok => "ok",
+            Reply::Nil => "nothing",
+            Reply::Int(_) => "a number",
+            Reply::Bytes(_) => "a value",
+            Reply::Array(_) => "a list",
+            Reply::Type(_) => "a type",
+            Reply::Keys(_) | Reply::Pairs(_) => "a page",
+        })
+    }
+}
+
 impl From<Refusal> for Reply {
     fn from(refusal: Refusal) -> Reply {
         Reply::Refused(refusal)
@@ -176,5 +225,24 @@ impl Wire for Reply {
             Reply::Pairs(page) => page.pairs.iter().map(|(k, v)| k.len() + v.len() + 8).sum(),
             Reply::Ok | Reply::Nil | Reply::Int(_) | Reply::Type(_) | Reply::Refused(_) => 0,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decoding_tells_a_refusal_from_another_form() {
+        let refused = Reply::Refused(Refusal::WrongType);
+        assert_eq!(refused.to_integer(), Err(UnexpectedReply::Refused(Refusal::WrongType)));
+        assert_eq!(Reply::Nil.into_array(), Err(UnexpectedReply::Form("nothing")));
+    }
+
+    #[test]
+    fn parts_must_have_the_expected_number() {
+        let one = Reply::Array(vec![Reply::Ok]);
+        assert_eq!(one.clone().into_parts::<1>(), Ok([Reply::Ok]));
+        assert_eq!(one.into_parts::<2>(), Err(UnexpectedReply::Form("a list")));
     }
 }

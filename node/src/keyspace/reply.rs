@@ -1,6 +1,7 @@
 //! What is inside a [`Reply`] whose form follows from the operation.
 
 use flin_groups::requests::RequestError;
+use flin_state::UnexpectedReply;
 use flin_state::operation::Reply;
 
 use super::OperationError;
@@ -11,27 +12,26 @@ pub(crate) fn unexpected() -> OperationError {
     OperationError::Failed { error, is_write: true }
 }
 
+fn operation_error(error: UnexpectedReply) -> OperationError {
+    match error {
+        UnexpectedReply::Refused(refusal) => refusal.into(),
+        UnexpectedReply::Form(_) => unexpected(),
+    }
+}
+
 /// A number that is not negative.
 pub(crate) fn number(reply: &Reply) -> Result<u64, OperationError> {
-    match reply {
-        Reply::Int(number) => Ok(number.unsigned_abs()),
-        Reply::Refused(refusal) => Err((*refusal).into()),
-        _ => Err(unexpected()),
-    }
+    reply.to_integer().map(i64::unsigned_abs).map_err(operation_error)
 }
 
 /// The elements of an array.
 pub(crate) fn array(reply: Reply) -> Result<Vec<Reply>, OperationError> {
-    match reply {
-        Reply::Array(replies) => Ok(replies),
-        Reply::Refused(refusal) => Err(refusal.into()),
-        _ => Err(unexpected()),
-    }
+    reply.into_array().map_err(operation_error)
 }
 
 /// The elements of an array that has `N` of them.
 pub(crate) fn parts<const N: usize>(reply: Reply) -> Result<[Reply; N], OperationError> {
-    array(reply)?.try_into().map_err(|_| unexpected())
+    reply.into_parts().map_err(operation_error)
 }
 
 /// The numbers of an array that has `N` of them.

@@ -3,6 +3,7 @@
 use flin_groups::requests::RequestError;
 use flin_proto::keys::set_request::Condition as WireCondition;
 use flin_proto::keys::{GetResponse, SetRequest};
+use flin_state::UnexpectedReply;
 use flin_state::operation::{Condition, Expiry, Refusal, Reply, Write};
 use tonic::{Code, Status};
 
@@ -34,20 +35,15 @@ pub(super) fn set(request: SetRequest) -> Result<Write, Status> {
 
 /// What a read of a value with its life found.
 pub(super) fn found(reply: Reply) -> Result<GetResponse, Status> {
-    let parts = match reply {
-        Reply::Nil => return Ok(GetResponse::default()),
-        Reply::Array(parts) => parts,
-        reply => return Err(unexpected(&reply)),
-    };
-    match <[Reply; 2]>::try_from(parts) {
-        Ok([Reply::Bytes(value), Reply::Nil]) => {
-            Ok(GetResponse { found: true, value, ttl_ms: None })
-        }
-        Ok([Reply::Bytes(value), Reply::Int(ms)]) => {
+    if reply == Reply::Nil {
+        return Ok(GetResponse::default());
+    }
+    match reply.into_parts::<2>().map_err(status)? {
+        [Reply::Bytes(value), Reply::Nil] => Ok(GetResponse { found: true, value, ttl_ms: None }),
+        [Reply::Bytes(value), Reply::Int(ms)] => {
             Ok(GetResponse { found: true, value, ttl_ms: Some(ms.max(0).unsigned_abs()) })
         }
-        Ok([first, _]) => Err(unexpected(&first)),
-        Err(parts) => Err(unexpected(&Reply::Array(parts))),
+        [first, _] => Err(unexpected(&first)),
     }
 }
 
@@ -62,10 +58,7 @@ pub(super) fn applied(reply: &Reply) -> Result<bool, Status> {
 
 /// A number of any sign.
 pub(super) fn integer(reply: &Reply) -> Result<i64, Status> {
-    match reply {
-        Reply::Int(number) => Ok(*number),
-        reply => Err(unexpected(reply)),
-    }
+    reply.to_integer().map_err(status)
 }
 
 /// What a refused operation is told: a broken limit or shape, or a value that is not what it needs.
@@ -107,22 +100,12 @@ impl From<OperationError> for Status {
 
 /// A reply that the operation cannot have.
 pub(in crate::grpc) fn unexpected(reply: &Reply) -> Status {
-    match reply {
-        Reply::Refused(why) => refusal(*why),
-        reply => Status::internal(format!("the partition answered with {}", kind(reply))),
-    }
+    status(reply.unexpected())
 }
 
-/// The kind of a reply, without its content.
-fn kind(reply: &Reply) -> &'static str {
-    match reply {
-        Reply::Ok => "ok",
-        Reply::Nil => "nothing",
-        Reply::Int(_) => "a number",
-        Reply::Bytes(_) => "a value",
-        Reply::Array(_) => "a list",
-        Reply::Type(_) => "a type",
-        Reply::Keys(_) | Reply::Pairs(_) => "a page",
-        Reply::Refused(_) => "a refusal",
+fn status(error: UnexpectedReply) -> Status {
+    match error {
+        UnexpectedReply::Refused(why) => refusal(why),
+        UnexpectedReply::Form(_) => Status::internal(error.to_string()),
     }
 }
