@@ -204,9 +204,9 @@ mod tests {
 
     #[test]
     fn job_leads_to_one_step_at_a_time() {
-        type Line<'a> = (&'a [u64], &'a [u64], &'a [u64], &'a [u64], Option<Job>, MoveStep);
+        type Case<'a> = (&'a [u64], &'a [u64], &'a [u64], &'a [u64], Option<Job>, MoveStep);
         let three: &[u64] = &[1, 2, 3];
-        let table: &[Line<'_>] = &[
+        let table: &[Case<'_>] = &[
             // voters, outgoing, learners, down, job, step
             (three, &[], &[], &[], None, MoveStep::Wait),
             (three, &[], &[7], &[], None, MoveStep::Wait),

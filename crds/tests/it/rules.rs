@@ -46,13 +46,13 @@ fn smallest_spec_gets_the_defaults() {
 
 #[test]
 fn empty_limits_are_kept_when_the_spec_is_written_again() {
-    let wished = cluster(json!({
+    let desired = cluster(json!({
         "storage": {"size": "2Gi"}, "resources": {"requests": {}, "limits": {}},
     }));
-    assert!(wished.spec.resources.requests.is_empty() && wished.spec.resources.limits.is_empty());
-    let written = serde_json::to_value(&wished).expect("a FlinCluster is JSON");
+    assert!(desired.spec.resources.requests.is_empty() && desired.spec.resources.limits.is_empty());
+    let written = serde_json::to_value(&desired).expect("a FlinCluster is JSON");
     let again: FlinCluster = serde_json::from_value(written).expect("it was just written");
-    assert_eq!(again.spec, wished.spec);
+    assert_eq!(again.spec, desired.spec);
 }
 
 #[test]

@@ -71,7 +71,7 @@ impl ClientGroup {
             ("value-bytes", self.value_bytes.to_string()),
             ("epoch-us", epoch_us.to_string()),
             // Slow is not refused.
-            ("patience-ms", "30000".to_owned()),
+            ("request-timeout-ms", "30000".to_owned()),
             ("seconds-max", "70".to_owned()),
         ];
         let options = options.into_iter().flat_map(|(name, value)| [format!("--{name}"), value]);

@@ -67,7 +67,7 @@ pub(crate) struct TargetOptions {
     mode: Mode,
     /// How long a request may go unanswered before its outcome counts as unknown.
     #[arg(long, default_value_t = 3_000)]
-    patience_ms: u64,
+    request_timeout_ms: u64,
 }
 
 impl TargetOptions {
@@ -82,7 +82,7 @@ impl TargetOptions {
             address: self.target.clone(),
             password: self.password.given(),
             mode,
-            timeout: Duration::from_millis(self.patience_ms),
+            timeout: Duration::from_millis(self.request_timeout_ms),
         })
     }
 }

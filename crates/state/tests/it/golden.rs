@@ -21,13 +21,13 @@ type Outcome<T> = Result<T, Box<dyn Error>>;
 /// Runs each command as one entry. `now=` sets the clock, which else stands still; the writes between
 /// `entry` and `end` become one entry, those between `batch` and `end` one batch.
 #[derive(Default)]
-struct Story {
+struct ScriptRunner {
     partition: Partition,
     now: u64,
     collecting: Option<(String, Vec<Write>)>,
 }
 
-impl Story {
+impl ScriptRunner {
     fn apply(&mut self, write: Write) -> Outcome<String> {
         if let Some((_, writes)) = &mut self.collecting {
             writes.push(write);
@@ -80,7 +80,7 @@ impl Story {
     }
 }
 
-impl Runner for Story {
+impl Runner for ScriptRunner {
     type Command = goldenscript::Command;
 
     fn run(&mut self, command: &goldenscript::Command, _: &Context) -> Outcome<String> {
@@ -322,7 +322,7 @@ macro_rules! stories {
             #[test]
             fn $name() -> std::io::Result<()> {
                 goldenscript::run(
-                    &mut Story::default(),
+                    &mut ScriptRunner::default(),
                     concat!("tests/scripts/", stringify!($name)),
                 )
             }

@@ -80,7 +80,7 @@ impl StatusWatcher {
             &partitions,
             "--probe-ms",
             &probe_ms,
-            "--patience-ms",
+            "--request-timeout-ms",
             "1000",
         ];
         let mut job = cluster.job("watch", args.map(str::to_owned).into());

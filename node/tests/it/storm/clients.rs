@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Cmd, Value};
 
-use super::notes::Notes;
+use super::recorder::HistoryRecorder;
 
 /// The keys of one object.
 const KEYS: Range<Key> = 0..3;
@@ -33,7 +33,7 @@ pub struct Client {
     /// Chooses what to do.
     pub rng: StdRng,
     /// Where it writes down what it did.
-    pub notes: Arc<Notes>,
+    pub recorder: Arc<HistoryRecorder>,
     /// Where it asks now.
     pub connection: Option<MultiplexedConnection>,
 }
@@ -69,7 +69,7 @@ impl Client {
 
     fn any(&mut self) -> Action {
         let key = self.rng.random_range(KEYS);
-        let value = self.notes.fresh_value();
+        let value = self.recorder.fresh_value();
         match self.rng.random_range(0..100) {
             0..25 => Action::Get(vec![key]),
             25..45 => Action::Get(KEYS.collect()),
@@ -86,9 +86,9 @@ impl Client {
 
     /// Asks, and writes down what came of it; returns whether there was an answer.
     async fn ask(&mut self, object: u32, action: Action) -> bool {
-        let from_us = self.notes.now_us();
+        let from_us = self.recorder.now_us();
         let reply = self.send(&request(object, &action)).await;
-        let to_us = self.notes.now_us();
+        let to_us = self.recorder.now_us();
         let response = match reply {
             Reply::NotDone => return false,
             // A read of which nothing is known says nothing.
@@ -102,7 +102,7 @@ impl Client {
         };
         let (is_answered, client) = (response.is_some(), self.number);
         let to_us = is_answered.then_some(to_us);
-        self.notes.add(Operation { client, object, from_us, to_us, action, response });
+        self.recorder.add(Operation { client, object, from_us, to_us, action, response });
         is_answered
     }
 

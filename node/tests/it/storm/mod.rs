@@ -11,8 +11,8 @@ mod damage;
 mod disk;
 mod fault;
 mod network;
-pub(crate) mod notes;
 mod prerequisites;
+pub(crate) mod recorder;
 pub(crate) mod replicas;
 mod shell;
 mod space;
@@ -37,7 +37,7 @@ use clients::Client;
 use disk::Disk;
 use fault::Fault;
 use network::Network;
-use notes::Notes;
+use recorder::HistoryRecorder;
 
 const PARTITIONS: u16 = 8;
 const CLIENTS: u32 = 6;
@@ -58,7 +58,7 @@ struct Storm {
     cluster: Cluster,
     disks: Vec<Disk>,
     network: Network,
-    notes: Arc<Notes>,
+    recorder: Arc<HistoryRecorder>,
     rng: StdRng,
     /// What clients work on under this fault.
     objects: Range<u32>,
@@ -83,7 +83,7 @@ impl Storm {
             cluster,
             disks,
             network,
-            notes: Arc::new(Notes::new()),
+            recorder: Arc::new(HistoryRecorder::new()),
             rng: StdRng::seed_from_u64(seed),
             objects: 0..0,
             excuses: BTreeMap::new(),
@@ -159,16 +159,16 @@ impl Storm {
             number,
             addresses: Arc::new(addresses.collect()),
             rng: StdRng::from_rng(&mut self.rng),
-            notes: self.notes.clone(),
+            recorder: self.recorder.clone(),
             connection: None,
         }
     }
 
     /// Waits until something was answered about every object that was asked from now on.
     async fn served(&mut self) {
-        let (since_us, deadline) = (self.notes.now_us(), Instant::now() + TIMEOUT);
+        let (since_us, deadline) = (self.recorder.now_us(), Instant::now() + TIMEOUT);
         loop {
-            let unserved = self.notes.unserved(self.objects.clone(), since_us);
+            let unserved = self.recorder.unserved(self.objects.clone(), since_us);
             if unserved.is_empty() {
                 return;
             }
@@ -244,7 +244,7 @@ impl Storm {
         let reader = self.client(CLIENTS);
         self.clients.spawn(reader.read_all(objects.clone()));
         self.clients_end().await;
-        self.notes.judge(objects)
+        self.recorder.judge(objects)
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::processes::cluster::TIMEOUT;
 use crate::storm::clients::Client;
-use crate::storm::notes::Notes;
+use crate::storm::recorder::HistoryRecorder;
 
 const CLIENTS: usize = 4;
 /// The objects of one period. Short histories are checked sooner.
@@ -32,17 +32,17 @@ impl Keys {
     pub async fn renew(&mut self, client: &mut impl FnMut() -> Client) {
         self.objects = self.objects.end..self.objects.end + OBJECTS;
         let stop = Arc::new(AtomicBool::new(false));
-        let mut notes = None;
+        let mut recorder = None;
         for _ in 0..CLIENTS {
             let client = client();
-            notes = Some(client.notes.clone());
+            recorder = Some(client.recorder.clone());
             self.clients.spawn(client.work(self.objects.clone(), stop.clone()));
         }
         std::mem::replace(&mut self.stop, stop).store(true, Ordering::Relaxed);
-        let notes = notes.expect("there are clients");
+        let recorder = recorder.expect("there are clients");
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let unserved = notes.unserved(self.objects.clone(), 0);
+            let unserved = recorder.unserved(self.objects.clone(), 0);
             if unserved.is_empty() {
                 return;
             }
@@ -52,18 +52,18 @@ impl Keys {
     }
 
     /// Stops all clients, and checks what they have recorded since the last time.
-    pub async fn stop(&mut self, notes: &Notes) -> String {
+    pub async fn stop(&mut self, recorder: &HistoryRecorder) -> String {
         self.stop.store(true, Ordering::Relaxed);
         self.end().await;
         let unchecked = std::mem::replace(&mut self.unchecked, self.objects.end);
-        notes.judge(unchecked..self.objects.end)
+        recorder.judge(unchecked..self.objects.end)
     }
 
     /// Reads all keys that were ever used, and checks everything that was recorded.
-    pub async fn read_all(&mut self, reader: Client, notes: &Notes) -> String {
+    pub async fn read_all(&mut self, reader: Client, recorder: &HistoryRecorder) -> String {
         self.clients.spawn(reader.read_all(0..self.objects.end));
         self.end().await;
-        notes.judge(0..self.objects.end)
+        recorder.judge(0..self.objects.end)
     }
 
     async fn end(&mut self) {

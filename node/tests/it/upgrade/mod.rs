@@ -25,7 +25,7 @@ use crate::processes::place::Place;
 use crate::processes::version::Version;
 use crate::processes::{RETIRED, UNUSABLE_DATA, settled};
 use crate::storm::clients::Client;
-use crate::storm::notes::Notes;
+use crate::storm::recorder::HistoryRecorder;
 use crate::storm::replicas;
 use keys::Keys;
 use queues::Queues;
@@ -45,7 +45,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 struct Upgrade {
     cluster: Cluster,
     random: StdRng,
-    notes: Arc<Notes>,
+    recorder: Arc<HistoryRecorder>,
     keys: Keys,
     began: Instant,
 }
@@ -59,7 +59,7 @@ impl Upgrade {
         Upgrade {
             cluster,
             random: StdRng::seed_from_u64(seed),
-            notes: Arc::new(Notes::new()),
+            recorder: Arc::new(HistoryRecorder::new()),
             keys: Keys::default(),
             began: Instant::now(),
         }
@@ -109,7 +109,7 @@ impl Upgrade {
             let newest = FeatureLevel::NEWEST.0;
             self.cluster.ask(node, |answer| answer.feature_level == newest).await;
         }
-        self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.notes)).await;
+        self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.recorder)).await;
         self.stop_clients(queues, streams).await;
     }
 
@@ -118,8 +118,8 @@ impl Upgrade {
         (0..NODES).for_each(|node| self.cluster.kill(node));
         (0..NODES).for_each(|node| self.cluster.launch(node));
         self.all_settled().await;
-        let reader = client(&self.cluster, &mut self.random, &self.notes);
-        let verdict = self.keys.read_all(reader, &self.notes).await;
+        let reader = client(&self.cluster, &mut self.random, &self.recorder);
+        let verdict = self.keys.read_all(reader, &self.recorder).await;
         self.report(&format!("everything is read after the end of all processes: {verdict}"));
         self.compare_replicas().await;
     }
@@ -144,13 +144,13 @@ impl Upgrade {
     }
 
     async fn start_clients(&mut self, phase: &str) -> (Queues, Streams) {
-        let mut client = || client(&self.cluster, &mut self.random, &self.notes);
+        let mut client = || client(&self.cluster, &mut self.random, &self.recorder);
         self.keys.renew(&mut client).await;
         (Queues::start(phase, &mut client), Streams::start(phase, &mut client))
     }
 
     async fn stop_clients(&mut self, queues: Queues, streams: Streams) {
-        let keys = self.keys.stop(&self.notes).await;
+        let keys = self.keys.stop(&self.recorder).await;
         let queues = queues.stop().await;
         let streams = streams.stop().await;
         self.report(&format!("keys: {keys}\n  queues: {queues}\n  streams: {streams}"));
@@ -174,7 +174,7 @@ impl Upgrade {
             };
             self.cluster.ask(node, is_whole).await;
         }
-        self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.notes)).await;
+        self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.recorder)).await;
         let end = if crash { "a crash" } else { "an orderly end" };
         self.report(&format!("node {node} runs {version:?} after {end}"));
     }
@@ -228,14 +228,14 @@ impl Upgrade {
 }
 
 /// A client that may ask any node.
-fn client(cluster: &Cluster, random: &mut StdRng, notes: &Arc<Notes>) -> Client {
+fn client(cluster: &Cluster, random: &mut StdRng, recorder: &Arc<HistoryRecorder>) -> Client {
     let addresses = (0..NODES)
         .flat_map(|node| [cluster.resp_address(node), cluster.cluster_resp_address(node)]);
     Client {
         number: random.random(),
         addresses: Arc::new(addresses.collect()),
         rng: StdRng::from_rng(random),
-        notes: notes.clone(),
+        recorder: recorder.clone(),
         connection: None,
     }
 }

@@ -116,7 +116,7 @@ impl RecordingClient {
         take.arg(&self.queue).arg("COUNT").arg(TAKE_MAX).arg("VISIBLE").arg(LEASE_MS);
         take.arg("WAIT").arg(200);
         while !is_drained.load(Ordering::Relaxed) {
-            let from = self.client.notes.now_us();
+            let from = self.client.recorder.now_us();
             let messages: Vec<Message> = match self.client.send(&take).await {
                 Reply::Said(reply) => from_redis_value(reply).expect("messages"),
                 Reply::Unknown => {
@@ -153,7 +153,7 @@ impl RecordingClient {
         action: impl Fn(Option<Value>) -> Action,
     ) {
         loop {
-            let from = self.client.notes.now_us();
+            let from = self.client.recorder.now_us();
             match self.client.send(request).await {
                 Reply::Said(reply) => return self.record(from, message, action(Some(reply))),
                 Reply::Unknown => self.record(from, message, action(None)),
@@ -165,7 +165,7 @@ impl RecordingClient {
 
     fn record(&mut self, from: u64, message: &str, action: Action) {
         let (queue, message) = (self.queue.clone(), message.to_owned());
-        let to = self.client.notes.now_us();
+        let to = self.client.recorder.now_us();
         self.history.records.push(Record { queue, message, from, to, action });
     }
 }

@@ -1,4 +1,4 @@
-//! What all clients write down, for the checker of histories.
+//! Records the operations of all clients, for the checker of histories.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use flin_check::linear::{self, FailureKind, Limits, Operation};
 const STEPS_MAX: u64 = 5_000_000;
 
 /// What clients asked, and what they were told. What surely failed is not written down.
-pub struct Notes {
+pub struct HistoryRecorder {
     began: Instant,
     written: Mutex<Written>,
 }
@@ -24,10 +24,10 @@ struct Written {
     last_value: i64,
 }
 
-impl Notes {
-    /// An empty book, whose time begins now.
+impl HistoryRecorder {
+    /// An empty history, whose time begins now.
     pub fn new() -> Self {
-        Notes { began: Instant::now(), written: Mutex::default() }
+        HistoryRecorder { began: Instant::now(), written: Mutex::default() }
     }
 
     fn written(&self) -> MutexGuard<'_, Written> {
