@@ -9,7 +9,7 @@ use bytes::Bytes;
 use flin_replica::Message;
 use flin_state::cluster::{Change, ClusterState};
 use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId};
-use flin_state::operation::{Read, Reply, WaitFor, Write};
+use flin_state::operation::{QueueWrite, Read, Reply, WaitFor, Write};
 use tokio::sync::oneshot;
 
 use crate::clock::within;
@@ -88,8 +88,15 @@ impl Groups {
         Mailbox::new().groups
     }
 
-    /// Proposes writes if this node leads the group.
+    /// Proposes writes if this node leads the group. A lease from a queue without a message is answered as a read, so
+    /// idle workers write nothing to the log.
     pub async fn write(&self, group: GroupId, writes: Vec<Write>) -> BatchResult {
+        if let [Write::Queue { key, write: QueueWrite::Lease { .. } }] = &writes[..] {
+            let look = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
+            if let [Reply::Nil | Reply::Int(1..)] = self.look(group, vec![look]).await?[..] {
+                return Ok(vec![Reply::Array(Vec::new())]);
+            }
+        }
         self.run(group, Operations::Writes(writes)).await
     }
 

@@ -290,6 +290,13 @@ impl<R: Requests> Queues<'_, R> {
         let deadline = Deadline::after(Some(wait));
         let mut gone = pin!(gone);
         let mut shards = self.shards(queue).await?;
+        if shards == 1 {
+            // One request: the leader looks for a message and leases it.
+            let taken = array(self.write_shard(queue, 0, lease.clone()).await?)?;
+            if !taken.is_empty() {
+                return Ok(Reply::Array(taken));
+            }
+        }
         // A busy queue has messages in every shard. Each request starts at another one, so that none is starved.
         let first = pick_shard(shards);
         let (mut among, mut slice) = (first..first + 1, Duration::ZERO);

@@ -15,7 +15,7 @@ use flin_groups::requests::RequestError;
 use flin_proto::peer::{GroupMember, LeaderReport, LedGroup};
 use flin_state::cluster::{Job, Placement};
 use flin_state::ids::{GroupId, NodeId, ReplicaId, Term};
-use flin_state::operation::{Condition, Expiry, Reply, Write};
+use flin_state::operation::{Condition, Expiry, QueueWrite, Reply, Write};
 use test_node::{TestNode, poll};
 
 const GROUP: GroupId = GroupId(1);
@@ -169,4 +169,15 @@ fn full_cache_evicts_keys_that_expire_soonest_but_not_recently_read_ones_or_thos
     assert_eq!((left("for-ever"), left("soon")), (100, 1));
     let late = left("late");
     assert!((80..100).contains(&late), "{late}");
+}
+
+#[test]
+fn lease_from_an_empty_queue_writes_nothing_to_the_log() {
+    let mut node = TestNode::member_of(NodeId(1), 1);
+    node.tell(Input::Cluster(node.state().into()));
+    node.run_seconds(3);
+    let last = node.log.last_index(GROUP);
+    let write = QueueWrite::Lease { count: 1, visible_ms: None };
+    let leased = ask(&mut node, Write::Queue { key: "jobs".into(), write });
+    assert_eq!((leased, node.log.last_index(GROUP)), (Ok(Reply::Array(Vec::new())), last));
 }

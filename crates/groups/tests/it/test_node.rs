@@ -97,6 +97,8 @@ fn only(replies: Vec<Reply>) -> Reply {
 /// A node whose messages are lost unless a test delivers them.
 pub struct TestNode {
     pub groups: Groups,
+    pub log: Arc<dyn Log>,
+    pub engine: Arc<dyn Engine>,
     outbox: MemoryOutbox,
     cluster_view: Arc<ClusterView>,
     clock: Arc<ManualClock>,
@@ -149,8 +151,8 @@ impl TestNode {
         let clock = Arc::new(ManualClock::default());
         let (groups, outbox) = (mailbox.groups.clone(), MemoryOutbox::default());
         let deps = Dependencies {
-            log,
-            engine,
+            log: log.clone(),
+            engine: engine.clone(),
             clock: clock.clone(),
             outbox: Box::new(outbox.clone()),
             cluster_view: cluster_view.clone(),
@@ -164,7 +166,7 @@ impl TestNode {
             build: Build::current(),
         };
         let stepper = RaftStore::open(deps, mailbox).expect("log and engine fit").stepper();
-        TestNode { groups, outbox, cluster_view, clock, stepper, genesis }
+        TestNode { groups, log, engine, outbox, cluster_view, clock, stepper, genesis }
     }
 
     /// The first state of the cluster.
