@@ -36,6 +36,8 @@ pub struct Dependencies {
     /// The most bytes of large writes that are proposed and not applied yet: each is in memory several times
     /// meanwhile.
     pub write_bytes_max: u64,
+    /// The size above which the log is compacted, unless followers need it.
+    pub log_budget_bytes: u64,
     /// The live data of all partitions together, in bytes, above which keys with a time to live are evicted.
     pub evict_above_bytes: Option<u64>,
     /// Runs reads that may wait for a disk.

@@ -1,5 +1,6 @@
 //! What can be said to the raft worker, and the handle to say it with.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
@@ -49,7 +50,7 @@ pub enum Input {
     /// Whether a peer is leaving and should be given no leadership.
     Leaving { node: NodeId, leaving: bool },
     /// Up to which index each group's state is durable in the engine.
-    Durable(Vec<(GroupId, LogIndex)>),
+    Durable(BTreeMap<GroupId, LogIndex>),
     /// Hand every leadership over and take none, or undo that.
     StepDown { undo: bool },
     /// End the worker.

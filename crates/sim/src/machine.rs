@@ -260,6 +260,7 @@ impl Machine {
             timing: TIMING,
             answer_bytes_max: u64::MAX,
             write_bytes_max: u64::MAX,
+            log_budget_bytes: log_size.budget_bytes,
             evict_above_bytes: None,
             blocking: |work| work(),
             seed,

@@ -123,6 +123,14 @@ impl Log for ObservedLog {
         self.log.size_bytes()
     }
 
+    fn reclaim_within(&self, bytes_max: u64) -> Result<(), LogError> {
+        self.log.reclaim_within(bytes_max)
+    }
+
+    fn older_than(&self, kept_bytes: u64) -> Vec<(GroupId, LogIndex)> {
+        self.log.older_than(kept_bytes)
+    }
+
     fn reclaim(&self) -> Result<(), LogError> {
         self.log.reclaim()
     }

@@ -173,11 +173,10 @@ impl Simulator {
         let Some(process) = machine.process.as_mut().filter(|process| process.id == id) else {
             return;
         };
-        if process.log.size_bytes() > budget_bytes {
-            match flin_groups::log_compaction::flush(&*process.engine, &*process.log) {
-                Ok(durable) => drop(process.groups.tell(Input::Durable(durable))),
-                Err(error) => return self.fail(id.machine, &Fatal::Engine(error)),
-            }
+        match flin_groups::log_compaction::flush(&*process.engine, &*process.log, budget_bytes) {
+            Ok(None) => {}
+            Ok(Some(durable)) => drop(process.groups.tell(Input::Durable(durable))),
+            Err(error) => return self.fail(id.machine, &Fatal::Engine(error)),
         }
         self.after_step(id.machine);
         self.schedule(after_us, Event::CompactLog(id));

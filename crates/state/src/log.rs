@@ -198,4 +198,11 @@ pub trait Log: Send + Sync + 'static {
     /// newest one, until the log is within its size limit or nothing more can be deleted. Call it after
     /// [`LogEdit::Compact`]. Durable on return.
     fn reclaim(&self) -> Result<(), LogError>;
+
+    /// As [`Log::reclaim`], with another size limit.
+    fn reclaim_within(&self, bytes_max: u64) -> Result<(), LogError>;
+
+    /// What has to be compacted so that only the newest segments of at most `kept_bytes` are needed: the last entry of
+    /// each group that is in an older one.
+    fn older_than(&self, kept_bytes: u64) -> Vec<(GroupId, LogIndex)>;
 }

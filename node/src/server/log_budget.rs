@@ -13,7 +13,7 @@ use tracing::error;
 /// How often the size of the log is checked.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Flushes the engine whenever the log exceeds its budget, and tells the worker which entries it may drop.
+/// Flushes the engine whenever it lacks old entries of the log, and tells the worker which entries it may drop.
 /// Returns on the first failure: a node that cannot flush would fill its disk.
 pub(super) async fn enforce_log_budget(
     engine: Arc<dyn Engine>,
@@ -27,13 +27,11 @@ pub(super) async fn enforce_log_budget(
             () = stop.cancelled() => return Ok(()),
             () = tokio::time::sleep(INTERVAL) => {}
         }
-        if log.size_bytes() <= budget_bytes {
-            continue;
-        }
         let (engine, log, groups) = (engine.clone(), log.clone(), groups.clone());
         let flushed = tokio::task::spawn_blocking(move || {
-            let durable = flush(&*engine, &*log)?;
-            groups.tell_blocking(Input::Durable(durable));
+            if let Some(durable) = flush(&*engine, &*log, budget_bytes)? {
+                groups.tell_blocking(Input::Durable(durable));
+            }
             Ok(())
         });
         match flushed.await {

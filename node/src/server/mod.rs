@@ -243,6 +243,7 @@ impl Node {
             // An answer to another node is in memory twice while it is encoded.
             answer_bytes_max: metrics.client_memory.bytes_max() / 2,
             write_bytes_max: memory.writing_bytes,
+            log_budget_bytes: settings.log_budget_bytes,
             evict_above_bytes: settings.evict_above_bytes,
             blocking: |work| tokio::task::block_in_place(work),
             seed: rand::random(),

@@ -72,7 +72,7 @@ impl EntryLocations {
     }
 
     /// The locations of all entries, once the log is replayed.
-    pub fn iter(&self) -> impl Iterator<Item = &EntryLocation> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &EntryLocation> {
         debug_assert_eq!(self.checkpointed, 0, "the log is replayed");
         self.appended.iter()
     }

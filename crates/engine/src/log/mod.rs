@@ -228,7 +228,15 @@ impl<D: Disk> Log for SharedLog<D> {
         self.index().segments_bytes() + self.pool.size_bytes()
     }
 
+    fn reclaim_within(&self, bytes_max: u64) -> Result<(), LogError> {
+        self.reclaim_segments(bytes_max)
+    }
+
+    fn older_than(&self, kept_bytes: u64) -> Vec<(GroupId, LogIndex)> {
+        self.index().older_than(kept_bytes)
+    }
+
     fn reclaim(&self) -> Result<(), LogError> {
-        self.reclaim_segments()
+        self.reclaim_segments(self.budget_bytes)
     }
 }

@@ -44,15 +44,14 @@ struct Run<F> {
 }
 
 impl<D: Disk> SharedLog<D> {
-    pub(super) fn reclaim_segments(&self) -> Result<(), LogError> {
+    pub(super) fn reclaim_segments(&self, budget_bytes: u64) -> Result<(), LogError> {
         self.check()?;
         // Entries that this call moves itself are not moved again.
         let newest = self.writer().active.sequence;
         loop {
-            self.drop_dead_segments()?;
+            self.drop_dead_segments(budget_bytes)?;
             let free_bytes = self.pool.size_bytes();
-            let Some(limit) = self.index().worth_moving(newest, self.budget_bytes, free_bytes)
-            else {
+            let Some(limit) = self.index().worth_moving(newest, budget_bytes, free_bytes) else {
                 return Ok(());
             };
             self.move_entries(limit)?;
@@ -60,7 +59,7 @@ impl<D: Disk> SharedLog<D> {
     }
 
     /// Drops the oldest segments as long as they have no live entries.
-    fn drop_dead_segments(&self) -> Result<(), LogError> {
+    fn drop_dead_segments(&self, budget_bytes: u64) -> Result<(), LogError> {
         let dead = {
             let writer = self.writer();
             // The records that made the entries dead must be durable before the entries are gone.
@@ -70,7 +69,7 @@ impl<D: Disk> SharedLog<D> {
         if dead.is_empty() {
             return Ok(());
         }
-        let free_bytes_max = self.budget_bytes.saturating_sub(self.index().segments_bytes());
+        let free_bytes_max = budget_bytes.saturating_sub(self.index().segments_bytes());
         self.pool.retire(dead, free_bytes_max).map_err(|source| {
             let act = format!("recycle or remove old log segments in {}", self.dir.display());
             self.stop(LogError::Disk { act, source })
@@ -119,6 +118,22 @@ impl<D: Disk> SharedLog<D> {
 }
 
 impl<F> Index<F> {
+    /// The last entry of each group that is not in the newest segments of at most `kept_bytes`.
+    pub(super) fn older_than(&self, kept_bytes: u64) -> Vec<(GroupId, LogIndex)> {
+        let mut bytes = 0;
+        let newest_old = self.segments.iter().rfind(|(_, usage)| {
+            bytes += usage.segment.length;
+            bytes > kept_bytes
+        });
+        let Some((limit, _)) = newest_old else { return Vec::new() };
+        let old = self.groups.iter().filter_map(|(id, group)| {
+            // Entries that were moved are in newer segments than later ones, so a binary search would not do.
+            let newer = group.locations.iter().rev().position(|entry| entry.segment <= *limit)?;
+            Some((*id, LogIndex(group.metadata.last.0 - newer as u64)))
+        });
+        old.collect()
+    }
+
     /// Takes out the oldest segments without live entries, but never the newest segment.
     fn take_dead_segments(&mut self) -> Vec<Arc<Segment<F>>> {
         let mut dead = Vec::new();

@@ -1,5 +1,6 @@
 //! The raft store of one node, run step by step.
 
+mod catch_up;
 mod follower_reads;
 mod power;
 mod routing;

@@ -11,7 +11,6 @@ use flin_engine::memtable::MemtableEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_groups::Input;
 use flin_groups::completion::{ReplySender, completion};
-use flin_groups::log_compaction::flush;
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
 use flin_state::engine::Engine;
 use flin_state::ids::{GroupId, NodeId};
@@ -34,8 +33,6 @@ const MEMTABLE_BYTES: usize = 64 << 10;
 /// The only member of its cluster.
 struct Node {
     node: TestNode,
-    log: Arc<dyn Log>,
-    engine: Arc<dyn Engine>,
 }
 
 impl Node {
@@ -52,10 +49,10 @@ impl Node {
         let engine = RocksEngine::open(folder.join("state"), options).expect("open the engine");
         let engine = MemtableEngine::new(engine, MEMTABLE_BYTES / 8);
         let (log, engine): (Arc<dyn Log>, Arc<dyn Engine>) = (Arc::new(log), Arc::new(engine));
-        let mut node = TestNode::with(NodeId(1), 1, log.clone(), engine.clone());
+        let mut node = TestNode::with(NodeId(1), 1, log, engine);
         node.tell(Input::Cluster(node.state().into()));
         node.run_seconds(3);
-        Node { node, log, engine }
+        Node { node }
     }
 
     /// The reply to one request.
@@ -89,13 +86,6 @@ impl Node {
         let all = numbers.iter().enumerate().all(fits);
         if all { Ok(last) } else { Err(format!("the writes {numbers:?}")) }
     }
-
-    /// What a node does when its log is over its budget.
-    fn shorten_log(&mut self) {
-        let durable = flush(&*self.engine, &*self.log).expect("flush");
-        self.node.tell(Input::Durable(durable));
-        self.node.turn();
-    }
 }
 
 fn key(write: usize) -> Bytes {
@@ -119,8 +109,8 @@ fn recorded_process_writes_to_a_node() {
         step_begun(write);
         node.write(write);
         step_durable(write);
-        if node.log.size_bytes() > LOG_BUDGET_BYTES {
-            node.shorten_log();
+        if node.node.log.size_bytes() > LOG_BUDGET_BYTES {
+            node.node.compact_log();
         }
     }
 }
@@ -150,14 +140,14 @@ fn node_does_not_start_without_a_flush_that_its_log_was_shortened_after() {
     let folder = scratch_dir();
     let mut node = Node::open(folder.path());
     node.write(1);
-    node.shorten_log();
+    node.node.compact_log();
     let db = folder.path().join("state/db");
     let current = fs::read_to_string(db.join("CURRENT")).expect("read");
     let manifest = OpenOptions::new().write(true).open(db.join(current.trim_end()));
     let manifest = manifest.expect("open the MANIFEST");
     let len = manifest.metadata().expect("its length").len();
     node.write(2);
-    node.shorten_log();
+    node.node.compact_log();
     drop(node);
     // RocksDB's list of files loses the second flush.
     manifest.set_len(len).expect("cut it");

@@ -15,6 +15,7 @@ use flin_engine::record_cache::CachedEngine;
 use flin_groups::clock::{Clock, Sleep};
 use flin_groups::cluster_view::{ClusterView, DiskSpace};
 use flin_groups::forward::{Forward, Forwarded};
+use flin_groups::log_compaction::flush;
 use flin_groups::metrics::RaftMetrics;
 use flin_groups::requests::RequestError;
 use flin_groups::router::Router;
@@ -31,6 +32,8 @@ use flin_state::operation::{Read, Reply, Write};
 
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };
+
+pub const LOG_BUDGET_BYTES: u64 = 8 << 20;
 
 /// A clock that only moves when a test advances it.
 #[derive(Default)]
@@ -99,6 +102,7 @@ pub struct TestNode {
     pub groups: Groups,
     pub log: Arc<dyn Log>,
     pub engine: Arc<dyn Engine>,
+    log_budget_bytes: u64,
     outbox: MemoryOutbox,
     cluster_view: Arc<ClusterView>,
     clock: Arc<ManualClock>,
@@ -109,30 +113,14 @@ pub struct TestNode {
 impl TestNode {
     /// Node `node` of a cluster of `members` nodes with one partition.
     pub fn member_of(node: NodeId, members: u64) -> Self {
-        let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), LogOptions::default());
-        let log = Arc::new(log.expect("an empty disk"));
-        Self::with(node, members, log, Arc::new(MemoryEngine::new()))
+        Self::configured(node, members, |_| {})
     }
 
-    /// A single node that evicts keys when it has more than `bytes`.
-    pub fn cache_of(bytes: u64) -> Self {
-        let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), LogOptions::default());
-        let engine = CachedEngine::new(MemoryEngine::new(), 1 << 20);
-        let log = Arc::new(log.expect("an empty disk"));
-        Self::begin(NodeId(1), 1, log, Arc::new(engine), Some(bytes))
-    }
-
-    /// The same, restored from `log` and `engine`.
-    pub fn with(node: NodeId, members: u64, log: Arc<dyn Log>, engine: Arc<dyn Engine>) -> Self {
-        Self::begin(node, members, log, engine, None)
-    }
-
-    fn begin(
+    /// The same, with other dependencies.
+    pub fn configured(
         node: NodeId,
         members: u64,
-        log: Arc<dyn Log>,
-        engine: Arc<dyn Engine>,
-        evict_above_bytes: Option<u64>,
+        configure: impl FnOnce(&mut Dependencies),
     ) -> Self {
         let member = |number: u64| GenesisMember {
             name: format!("m{number}"),
@@ -150,9 +138,15 @@ impl TestNode {
         let (mailbox, cluster_view) = (Mailbox::new(), ClusterView::new(node));
         let clock = Arc::new(ManualClock::default());
         let (groups, outbox) = (mailbox.groups.clone(), MemoryOutbox::default());
-        let deps = Dependencies {
-            log: log.clone(),
-            engine: engine.clone(),
+        let options = LogOptions {
+            segment_bytes: LOG_BUDGET_BYTES / 16,
+            prefill: false,
+            ..LogOptions::default()
+        };
+        let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), options);
+        let mut deps = Dependencies {
+            log: Arc::new(log.expect("an empty disk")),
+            engine: Arc::new(MemoryEngine::new()),
             clock: clock.clone(),
             outbox: Box::new(outbox.clone()),
             cluster_view: cluster_view.clone(),
@@ -160,13 +154,52 @@ impl TestNode {
             timing: TIMING,
             answer_bytes_max: u64::MAX,
             write_bytes_max: 1 << 20,
-            evict_above_bytes,
+            log_budget_bytes: LOG_BUDGET_BYTES,
+            evict_above_bytes: None,
             blocking: |work| work(),
             seed: 1,
             build: Build::current(),
         };
+        configure(&mut deps);
+        let (log, engine, log_budget_bytes) =
+            (deps.log.clone(), deps.engine.clone(), deps.log_budget_bytes);
         let stepper = RaftStore::open(deps, mailbox).expect("log and engine fit").stepper();
-        TestNode { groups, log, engine, outbox, cluster_view, clock, stepper, genesis }
+        TestNode {
+            groups,
+            log,
+            engine,
+            log_budget_bytes,
+            outbox,
+            cluster_view,
+            clock,
+            stepper,
+            genesis,
+        }
+    }
+
+    /// A single node that evicts keys when it has more than `bytes`.
+    pub fn cache_of(bytes: u64) -> Self {
+        Self::configured(NodeId(1), 1, |deps| {
+            deps.engine = Arc::new(CachedEngine::new(MemoryEngine::new(), 1 << 20));
+            deps.evict_above_bytes = Some(bytes);
+        })
+    }
+
+    /// A node that is restored from `log` and `engine`, and whose compactions keep nothing of the log.
+    pub fn with(node: NodeId, members: u64, log: Arc<dyn Log>, engine: Arc<dyn Engine>) -> Self {
+        Self::configured(node, members, |deps| {
+            (deps.log, deps.engine, deps.log_budget_bytes) = (log, engine, 0)
+        })
+    }
+
+    /// What a node does every second to keep its log within its budget.
+    pub fn compact_log(&mut self) {
+        if let Some(durable) =
+            flush(&*self.engine, &*self.log, self.log_budget_bytes).expect("flush")
+        {
+            self.tell(Input::Durable(durable));
+            self.turn();
+        }
     }
 
     /// The first state of the cluster.

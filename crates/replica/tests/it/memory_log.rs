@@ -210,6 +210,14 @@ impl Log for MemoryLog {
         0
     }
 
+    fn reclaim_within(&self, _bytes_max: u64) -> Result<(), LogError> {
+        Ok(())
+    }
+
+    fn older_than(&self, _kept_bytes: u64) -> Vec<(GroupId, LogIndex)> {
+        Vec::new()
+    }
+
     fn reclaim(&self) -> Result<(), LogError> {
         Ok(())
     }

@@ -212,6 +212,12 @@ async fn a_follower_that_the_log_no_longer_reaches_gets_a_snapshot() {
     // The log is looked at once in a second: 300 values may well be written before that.
     for node in [0, 1] {
         cluster.wait_for_log(node, "compacted the log").await;
+        // A leader keeps twice its budget for a follower that is down.
+        let deadline = std::time::Instant::now() + TIMEOUT;
+        while fs::read_dir(cluster.data(node).join("log")).expect("the log").count() > 12 {
+            assert!(std::time::Instant::now() < deadline, "{}", cluster.log(node));
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     }
     cluster.launch(2);
     cluster.ready().await;
