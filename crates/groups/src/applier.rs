@@ -42,6 +42,7 @@ use crate::cluster_view::ClusterView;
 use crate::completion::ReplySender;
 use crate::decoding::{AppliedConfigurations, decode_entry};
 use crate::error::Fatal;
+use crate::flow_control::BACKLOG_TASKS_MAX;
 use crate::group::Waiter;
 use crate::in_flight::{InFlightBytes, InFlightGuard};
 use crate::key_notifier::AddedItems;
@@ -50,8 +51,9 @@ use crate::metrics::RaftMetrics;
 use crate::requests::RequestError;
 use crate::snapshot::stage_name;
 
-/// The length of the queue to the applier; the worker blocks when it is full.
-pub(crate) const APPLY_TASKS_MAX: usize = 1_024;
+/// The length of the queue to the applier; the worker blocks when it is full. It has room for a full backlog, and
+/// for what is committed or read meanwhile.
+pub(crate) const APPLY_TASKS_MAX: usize = 4 * BACKLOG_TASKS_MAX as usize;
 /// The most tasks whose entries are written in one batch.
 const TASKS_PER_BATCH: usize = 256;
 
@@ -59,7 +61,7 @@ const TASKS_PER_BATCH: usize = 256;
 pub(crate) enum ApplyTask {
     /// Apply committed entries, the next ones of their group, and answer the requests that wait for them.
     Commit { group: GroupId, entries: Vec<Entry>, waiters: Vec<(LogIndex, Vec<Waiter>)> },
-    /// ReplySender reads once the group has applied `index`.
+    /// Answer reads once the group has applied `index`.
     Read {
         group: GroupId,
         index: LogIndex,
@@ -152,10 +154,11 @@ impl Applier {
         tasks: impl IntoIterator<Item = ApplyTask>,
     ) -> Result<(), Fatal> {
         let mut commits: BTreeMap<GroupId, Commits> = BTreeMap::new();
-        let mut reads = Vec::new();
+        let (mut reads, mut bytes) = (Vec::new(), 0);
         for task in tasks {
             match task {
                 ApplyTask::Commit { group, entries, waiters } => {
+                    bytes += self.apply_progress.backlog.bytes_of(&entries);
                     let commits = commits.entry(group).or_default();
                     commits.entries.extend(entries);
                     commits.waiters.extend(waiters);
@@ -167,6 +170,7 @@ impl Applier {
                     self.apply_and_read(mem::take(&mut commits))?;
                     let state = self.install_snapshot(group)?;
                     let _ = done.send(state);
+                    self.worker.tell(Input::Applied);
                 }
                 ApplyTask::AddGroup { group, state } => {
                     self.groups.insert(group, StateMachine::new(state));
@@ -175,11 +179,15 @@ impl Applier {
                     self.apply_and_read(mem::take(&mut commits))?;
                     self.remove_group(group)?;
                     let _ = done.send(());
+                    self.worker.tell(Input::Applied);
                 }
                 ApplyTask::Sweep { groups } => self.sweep(&groups)?,
             }
         }
         self.apply_and_read(commits)?;
+        if self.apply_progress.backlog.remove(bytes) {
+            self.worker.tell(Input::Applied);
+        }
         reads.into_iter().try_for_each(|(group, reads)| self.read(group, reads))
     }
 

@@ -9,9 +9,12 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use flin_state::ids::{GroupId, LogIndex};
 use flin_state::membership::Configuration;
 
+use crate::flow_control::ApplyBacklog;
+
 /// The progress of every group that applied something since the worker last took it.
-#[derive(Default)]
 pub(crate) struct ApplyProgress {
+    /// What is left to apply.
+    pub(crate) backlog: ApplyBacklog,
     groups: Mutex<BTreeMap<GroupId, GroupProgress>>,
     /// Whether `groups` may hold something, so that the worker need not take the lock each time it looks.
     is_changed: AtomicBool,
@@ -27,6 +30,11 @@ pub(crate) struct GroupProgress {
 }
 
 impl ApplyProgress {
+    pub(crate) fn new(backlog_bytes_max: u64) -> Self {
+        let backlog = ApplyBacklog::new(backlog_bytes_max);
+        ApplyProgress { backlog, groups: Mutex::default(), is_changed: AtomicBool::new(false) }
+    }
+
     /// Takes what was recorded since the last call.
     pub(crate) fn take(&self) -> BTreeMap<GroupId, GroupProgress> {
         if !self.is_changed.swap(false, Acquire) {

@@ -4,11 +4,10 @@
 //! and only when it is told to.
 
 use std::collections::VecDeque;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex};
 
 use flin_state::ids::GroupId;
-use flin_state::keys::GroupState;
 use flin_state::log::Entry;
 
 use crate::applier::{Applier, ApplyTask};
@@ -21,28 +20,6 @@ pub(crate) trait ApplyQueue: Send {
 
     /// Adds a task that can be left out: it is dropped when the queue is full.
     fn try_push(&self, task: ApplyTask);
-
-    /// Runs everything in the queue if the applier has no thread of its own; without it nobody would.
-    fn run_queued(&self) -> Result<(), Fatal>;
-}
-
-/// Replaces a group's state by its staged snapshot, waits until that is done, and returns the new state.
-pub(crate) fn install_snapshot(
-    apply_queue: &dyn ApplyQueue,
-    group: GroupId,
-) -> Result<GroupState, Fatal> {
-    let (done, installed) = sync_channel(1);
-    apply_queue.push(ApplyTask::InstallSnapshot { group, done })?;
-    apply_queue.run_queued()?;
-    installed.recv().map_err(|_| Fatal::ApplierGone)
-}
-
-/// Deletes the state of a group whose replica was removed from this node, and waits until that is done.
-pub(crate) fn remove_group(apply_queue: &dyn ApplyQueue, group: GroupId) -> Result<(), Fatal> {
-    let (done, removed) = sync_channel(1);
-    apply_queue.push(ApplyTask::RemoveGroup { group, done })?;
-    apply_queue.run_queued()?;
-    removed.recv().map_err(|_| Fatal::ApplierGone)
 }
 
 /// To an applier on another thread. That one never waits for the worker, so the two cannot deadlock.
@@ -53,10 +30,6 @@ impl ApplyQueue for SyncSender<ApplyTask> {
 
     fn try_push(&self, task: ApplyTask) {
         let _ = self.try_send(task);
-    }
-
-    fn run_queued(&self) -> Result<(), Fatal> {
-        Ok(())
     }
 }
 
@@ -107,10 +80,6 @@ impl ApplyQueue for LocalApplyQueue {
 
     fn try_push(&self, task: ApplyTask) {
         self.0.lock().expect(POISON).tasks.push_back(task);
-    }
-
-    fn run_queued(&self) -> Result<(), Fatal> {
-        self.run(usize::MAX)
     }
 }
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_replica::Message;
+use flin_replica::{CatchUpWindow, Message};
 use flin_state::engine::Engine;
 use flin_state::ids::NodeId;
 use flin_state::log::Log;
@@ -36,6 +36,10 @@ pub struct Dependencies {
     /// The most bytes of large writes that are proposed and not applied yet: each is in memory several times
     /// meanwhile.
     pub write_bytes_max: u64,
+    /// The bytes of entries that may wait for the applier before the node takes no new ones.
+    pub apply_bytes_max: u64,
+    /// Limits the old entries that all leaders of the node have in flight to followers.
+    pub catch_up_window: CatchUpWindow,
     /// The size above which the log is compacted, unless followers need it.
     pub log_budget_bytes: u64,
     /// The live data of all partitions together, in bytes, above which keys with a time to live are evicted.

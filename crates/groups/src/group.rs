@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::mpsc::Receiver;
 
 use flin_proto::peer::{GroupMember, JobReport};
-use flin_replica::{Replica, Status};
+use flin_replica::{Ready, Replica, Status};
 use flin_state::cluster::Change;
 use flin_state::ids::{LogIndex, NodeId, ReplicaId};
+use flin_state::keys::GroupState;
 use flin_state::membership::Configuration;
 use flin_state::operation::{Read, Write};
 use tokio::sync::oneshot;
@@ -47,6 +49,24 @@ pub(crate) struct Group {
     pub(crate) job: Option<JobReport>,
     /// The check that precedes the report of a finished job.
     pub(crate) leadership_check: Option<LeadershipCheck>,
+}
+
+/// A group that takes no part in rounds while the applier works on its state, see [`crate::suspension`].
+pub(crate) enum Suspended {
+    /// Its state is being replaced by a snapshot.
+    Installing(Box<Installation>),
+    /// Its replica was removed, and its state is being deleted.
+    Deleting(Receiver<()>),
+}
+
+/// A replica that has accepted a snapshot.
+pub(crate) struct Installation {
+    pub(crate) hosted: Group,
+    /// What raft wants done once the snapshot is installed.
+    pub(crate) ready: Ready,
+    pub(crate) installed: Receiver<GroupState>,
+    /// Tells the receiver of the snapshot that the staged data are not needed any more.
+    pub(crate) done: Option<oneshot::Sender<()>>,
 }
 
 /// A finished job, to be reported once a read index confirms that this replica still leads. A deposed leader
@@ -155,6 +175,12 @@ impl Group {
     /// Whether this replica leads the group, as far as it knows.
     pub(crate) fn is_leader(&self) -> bool {
         self.replica.leading()
+    }
+
+    /// Whether a round would have something to do for this group.
+    pub(crate) fn has_work(&self) -> bool {
+        let proposes = !self.writes.is_empty() && !self.gathers_writes();
+        proposes || !self.reads.is_empty() || !self.changes.is_empty() || self.replica.has_ready()
     }
 
     /// The state machine has reached `index`, by entries or by a snapshot.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flin_replica::{Options, Replica, repair_log};
+use flin_replica::{CatchUpWindow, Options, Replica, repair_log};
 use flin_state::cluster::ClusterState;
 use flin_state::engine::{Engine, WriteBatch};
 use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId};
@@ -130,8 +130,8 @@ pub(crate) fn add_replicas(
     new_replicas: &[NewReplica],
 ) -> Result<Vec<(GroupId, Group)>, Fatal> {
     let states = create_replicas(&*deps.engine, &*deps.log, new_replicas)?;
-    let Dependencies { log, timing, seed, .. } = deps;
-    let factory = ReplicaFactory { log, timing: *timing, seed: *seed, leases };
+    let Dependencies { log, timing, seed, catch_up_window, .. } = deps;
+    let factory = ReplicaFactory { log, timing: *timing, seed: *seed, leases, catch_up_window };
     let mut created = Vec::with_capacity(new_replicas.len());
     for (new_replica, state) in new_replicas.iter().zip(states) {
         let mut group = factory.restore(new_replica.group, new_replica.replica, &state)?;
@@ -164,8 +164,9 @@ pub(crate) fn restore(
     timing: Timing,
     seed: u64,
     leases: &Leases,
+    catch_up_window: &CatchUpWindow,
 ) -> Result<RestoredGroups, HostError> {
-    let factory = ReplicaFactory { log, timing, seed, leases };
+    let factory = ReplicaFactory { log, timing, seed, leases, catch_up_window };
     let mut restored = RestoredGroups { groups: BTreeMap::new(), states: BTreeMap::new() };
     for (group, record) in log.groups() {
         let GroupRecord::Hosted(replica) = record else {
@@ -206,6 +207,7 @@ struct ReplicaFactory<'a> {
     timing: Timing,
     seed: u64,
     leases: &'a Leases,
+    catch_up_window: &'a CatchUpWindow,
 }
 
 impl ReplicaFactory<'_> {
@@ -219,6 +221,7 @@ impl ReplicaFactory<'_> {
         let options = Options {
             election_ticks: self.timing.election_ticks,
             heartbeat_ticks: self.timing.heartbeat_ticks,
+            catch_up_window: self.catch_up_window.clone(),
             ..Options::new(
                 group,
                 replica,
@@ -261,7 +264,10 @@ mod tests {
     }
 
     fn restored(engine: &MemoryEngine, log: &Arc<dyn Log>) -> Option<GroupState> {
-        restore(engine, log, TIMING, 7, &Leases::new()).unwrap().states.remove(&GROUP)
+        restore(engine, log, TIMING, 7, &Leases::new(), &CatchUpWindow::new(u64::MAX))
+            .unwrap()
+            .states
+            .remove(&GROUP)
     }
 
     #[test]

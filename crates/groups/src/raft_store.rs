@@ -39,7 +39,14 @@ impl RaftStore {
     pub fn open(deps: Dependencies, mailbox: Mailbox) -> Result<RaftStore, Fatal> {
         let Mailbox { groups, inputs } = mailbox;
         let (engine, log) = (&*deps.engine, &deps.log);
-        let restored = hosting::restore(engine, log, deps.timing, deps.seed, &groups.leases)?;
+        let restored = hosting::restore(
+            engine,
+            log,
+            deps.timing,
+            deps.seed,
+            &groups.leases,
+            &deps.catch_up_window,
+        )?;
         let cluster = ClusterState::load(engine)?;
         Ok(RaftStore { deps, groups, inputs, restored, cluster })
     }
@@ -77,7 +84,7 @@ impl RaftStore {
         connect: impl FnOnce(Applier) -> (Box<dyn ApplyQueue>, A),
     ) -> (Worker, Receiver<Input>, A) {
         let RaftStore { deps, groups, inputs, restored, cluster } = self;
-        let apply_progress = Arc::new(ApplyProgress::default());
+        let apply_progress = Arc::new(ApplyProgress::new(deps.apply_bytes_max));
         let leases = groups.leases.clone();
         let unsent_replies = InFlightBytes::new(deps.answer_bytes_max);
         leases.set_reader(LocalReader {
@@ -164,7 +171,7 @@ impl Stepper {
         let summary = |(group, hosted): (&GroupId, &Group)| {
             (*group, hosted.id, hosted.replica.term(), hosted.is_leader())
         };
-        self.worker.groups.iter().map(summary)
+        self.worker.replicas().map(summary)
     }
 
     /// The raft status of this node's replica of a group, for messages.

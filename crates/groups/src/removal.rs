@@ -18,7 +18,6 @@ use flin_state::ids::GroupId;
 use flin_state::log::LogEdit;
 use tracing::info;
 
-use crate::apply_queue;
 use crate::error::Fatal;
 use crate::group::Group;
 use crate::hosting;
@@ -72,7 +71,7 @@ impl Worker {
         self.deps.log.sync()?;
         for tombstone in tombstones {
             let LogEdit::Remove { group, .. } = tombstone else { continue };
-            apply_queue::remove_group(&*self.apply_queue, group)?;
+            self.begin_deletion(group)?;
         }
         self.report_due = true;
         Ok(())

@@ -56,7 +56,7 @@ fn offline_applier(
         engine: engine.clone(),
         clock: Arc::new(StoppedClock),
         cluster_view: ClusterView::new(NodeId(0)),
-        apply_progress: Arc::new(ApplyProgress::default()),
+        apply_progress: Arc::new(ApplyProgress::new(u64::MAX)),
         worker: Groups::disconnected(),
         metrics: RaftMetrics::unregistered(),
         cluster: ClusterState::load(&**engine)?,

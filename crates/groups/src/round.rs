@@ -17,20 +17,15 @@
 //! has returned.** It holds because raft messages are sent nowhere else.
 
 use flin_mutant::{Bug, is_active};
-use flin_replica::{Message, Ready, RoleChange, SnapshotHead};
+use flin_replica::{Message, Ready, RoleChange};
 use flin_state::ids::{GroupId, LogIndex};
-use flin_state::keys::GroupState;
 use flin_state::log::{Entry, LogEdit};
-use tokio::sync::oneshot;
-use tracing::{debug, info};
+use tracing::debug;
 
 use crate::applier::ApplyTask;
-use crate::apply_queue;
 use crate::error::Fatal;
 use crate::group::{CatchUp, Group};
 use crate::lease;
-use crate::requests::RequestError;
-use crate::snapshot::stage_name;
 use crate::worker::Worker;
 
 impl Worker {
@@ -41,7 +36,6 @@ impl Worker {
         }
         let dirty = std::mem::take(&mut self.dirty);
         let mut readies = Vec::with_capacity(dirty.len());
-        let (mut edits, mut must_sync) = (Vec::new(), false);
         for group in dirty {
             self.submit_requests(group);
             let Some(hosted) = self.groups.get_mut(&group) else { continue };
@@ -52,16 +46,22 @@ impl Worker {
                 hosted.lease.revoke();
             }
             self.queue_messages(group, std::mem::take(&mut ready.messages));
-            if let Some(head) = &ready.snapshot {
-                self.install_snapshot(group, head)?;
+            if ready.snapshot.is_some() {
+                self.begin_install(group, ready)?;
+                continue;
             }
-            edits.append(&mut ready.edits);
-            must_sync |= ready.must_sync;
             readies.push((group, ready));
         }
         self.flush_messages();
+        self.finish_round(readies)
+    }
+
+    /// Persists what groups have ready with one record, and carries out what had to wait for that.
+    pub(crate) fn finish_round(&mut self, mut readies: Vec<(GroupId, Ready)>) -> Result<(), Fatal> {
+        let edits: Vec<_> =
+            readies.iter_mut().flat_map(|(_, ready)| ready.edits.drain(..)).collect();
         if !edits.is_empty() {
-            self.persist(&edits, must_sync)?;
+            self.persist(&edits, readies.iter().any(|(_, ready)| ready.must_sync))?;
         }
         for (group, ready) in readies {
             self.finish_ready(group, ready)?;
@@ -79,7 +79,9 @@ impl Worker {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         if !hosted.writes.is_empty() && !hosted.gathers_writes() {
             let waiting = hosted.writes.len();
-            hosted.propose_writes(now, &self.unapplied_writes);
+            if !self.apply_progress.backlog.is_full() {
+                hosted.propose_writes(now, &self.unapplied_writes);
+            }
             self.deps.metrics.proposals.inc_by((waiting - hosted.writes.len()) as u64);
             if !hosted.writes.is_empty() {
                 self.throttled.insert(group);
@@ -121,8 +123,6 @@ impl Worker {
             .map_err(|source| Fatal::Replica { group, source })?;
         messages.extend(advanced.messages);
         committed.extend(advanced.committed);
-        // Raft may have another `Ready` already.
-        self.dirty.insert(group);
         if let Some(change) = ready.role_changed {
             self.on_role_change(group, change);
         }
@@ -132,6 +132,13 @@ impl Worker {
         }
         for read in read_states {
             self.on_read_index(group, read.context, read.index)?;
+        }
+        // Raft may have more, such as the next page of committed entries.
+        if self.groups.get(&group).is_some_and(Group::has_work) {
+            match self.apply_progress.backlog.is_full() {
+                true => self.throttled.insert(group),
+                false => self.dirty.insert(group),
+            };
         }
         Ok(())
     }
@@ -152,6 +159,7 @@ impl Worker {
             }
         }
         self.deps.metrics.entries_committed.inc_by(entries.len() as u64);
+        self.apply_progress.backlog.add(&entries);
         self.apply_queue.push(ApplyTask::Commit { group, entries, waiters })
     }
 
@@ -213,57 +221,5 @@ impl Worker {
                 self.deps.metrics.messages_dropped.inc_by(count);
             }
         }
-    }
-
-    /// Gives raft the message of a snapshot whose content is staged in the engine. Raft may ignore it, for
-    /// example when the log has caught up meanwhile; else the snapshot is installed in the round that follows
-    /// at once.
-    pub(crate) fn step_snapshot(
-        &mut self,
-        message: Message,
-        done: oneshot::Sender<()>,
-    ) -> Result<(), Fatal> {
-        let group = message.group;
-        if let Some(hosted) = self.groups.get_mut(&group) {
-            if let Err(error) = hosted.replica.step(message) {
-                info!(%group, %error, "ignored a snapshot");
-            }
-            self.dirty.insert(group);
-            self.round()?;
-        }
-        // After an install there is nothing left to discard.
-        self.deps.engine.discard_stage(&stage_name(group))?;
-        let _ = done.send(());
-        Ok(())
-    }
-
-    /// Replaces a group's state by the staged snapshot, first in the engine and then, with this round's record,
-    /// in the log. After a crash between the two the engine is ahead of the log, which
-    /// [`flin_replica::repair_log`] mends at start.
-    fn install_snapshot(&mut self, group: GroupId, head: &SnapshotHead) -> Result<(), Fatal> {
-        if let Some(hosted) = self.groups.get(&group) {
-            hosted.lease.invalidate();
-        }
-        let state = apply_queue::install_snapshot(&*self.apply_queue, group)?;
-        if (state.applied, state.applied_term) != (head.index, head.term) {
-            let what =
-                format!("the staged snapshot is of {}, raft took {}", state.applied, head.index);
-            return Err(Fatal::Entry { group, index: head.index, what });
-        }
-        let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
-        info!(%group, index = %state.applied, "installed a snapshot");
-        self.deps.metrics.snapshots_installed.inc();
-        continue_from_snapshot(hosted, &state);
-        Ok(())
-    }
-}
-
-fn continue_from_snapshot(hosted: &mut Group, state: &GroupState) {
-    hosted.set_applied(state.applied);
-    hosted.configuration = state.configuration.clone();
-    for waiter in hosted.pending.skip(state.applied) {
-        waiter.fail(RequestError::Unknown(
-            "the leader changed, and a snapshot hides whether this write took effect".into(),
-        ));
     }
 }

@@ -20,20 +20,20 @@ impl Worker {
     /// Lets one raft tick pass in all groups, and does what is due.
     pub(crate) fn tick(&mut self) -> Result<(), Fatal> {
         self.tick += 1;
-        let groups: Vec<GroupId> = self.groups.keys().copied().collect();
-        for group in &groups {
-            let context = self.next_context();
-            let Some(hosted) = self.groups.get_mut(group) else { continue };
+        // One context is enough for all groups: each replica has its own requests.
+        let context = self.next_context();
+        for hosted in self.groups.values_mut() {
             hosted.replica.tick();
             hosted.expire_reads(self.tick);
             hosted.request_catch_up(context, self.tick);
         }
         self.renew_leases();
         self.refresh_followers();
-        for group in &groups {
+        for group in self.groups.keys() {
             self.publish_leader(*group);
         }
-        self.dirty.extend(groups);
+        let busy = self.groups.iter().filter(|(_, hosted)| hosted.has_work());
+        self.dirty.extend(busy.map(|(group, _)| *group));
         self.publish_readiness();
         self.drive_moves();
         if self.stepping_down {
@@ -92,18 +92,19 @@ impl Worker {
     /// Publishes whether this node is ready, which Kubernetes asks, or why not.
     fn publish_readiness(&self) {
         let is_behind = |hosted: &&Group| !hosted.is_removed() && hosted.catch_up != CatchUp::Done;
-        let behind = self.groups.values().filter(is_behind).count();
+        let behind = self.replicas().map(|(_, hosted)| hosted).filter(is_behind).count();
+        let replicas = self.replicas().count();
         let reason = match &self.cluster {
             None => Some("the cluster's state is not known here yet".to_owned()),
             Some(state) if !state.formed => Some("the cluster is still forming".to_owned()),
             Some(_) if behind > 0 => {
-                Some(format!("{behind} of {} replicas have yet to catch up", self.groups.len()))
+                Some(format!("{behind} of {replicas} replicas have yet to catch up"))
             }
             Some(_) if self.stepping_down => Some("leaderships are being handed over".to_owned()),
             Some(_) => None,
         };
         self.deps.cluster_view.set_ready(reason);
-        self.deps.cluster_view.set_replicas(self.groups.len());
+        self.deps.cluster_view.set_replicas(replicas);
     }
 
     /// Reports to the peers, and to this node's own view, which groups this node leads and how they are.
@@ -115,7 +116,7 @@ impl Worker {
             led.map(|(group, hosted)| self.led_group(*group, hosted, &live)).collect();
         let metrics = &self.deps.metrics;
         metrics.leaders.set(i64::try_from(led.len()).unwrap_or(i64::MAX));
-        metrics.replicas.set(i64::try_from(self.groups.len()).unwrap_or(i64::MAX));
+        metrics.replicas.set(i64::try_from(self.replicas().count()).unwrap_or(i64::MAX));
         metrics.log_bytes.set(i64::try_from(self.deps.log.size_bytes()).unwrap_or(i64::MAX));
         let disk = cluster_view.disk(cluster_view.node());
         let report = LeaderReport {

@@ -13,9 +13,9 @@
 //!
 //! Nobody else touches a [`Replica`](flin_replica::Replica) or writes the log while the worker runs, so none of
 //! this needs a lock. The price: whatever blocks the worker blocks all groups, and after an election timeout the
-//! node loses its leaderships. So it waits for the log's disk, and leaves everything else to others. There are
-//! two exceptions: it waits for the applier when that installs a snapshot or deletes a group, and when its queue
-//! is full.
+//! node loses its leaderships. So it waits for the log's disk, and leaves everything else to others. While the
+//! applier is busy, only new entries ([`flow_control`](crate::flow_control)) or one group
+//! ([`suspension`](crate::suspension)) wait for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +32,8 @@ use crate::apply_progress::{ApplyProgress, GroupProgress};
 use crate::apply_queue::ApplyQueue;
 use crate::dependencies::{Dependencies, Timing};
 use crate::error::Fatal;
-use crate::group::{Group, ReadBatch};
+use crate::flow_control::DeferredAppends;
+use crate::group::{Group, ReadBatch, Suspended};
 use crate::hosting;
 use crate::in_flight::InFlightBytes;
 use crate::lease::Leases;
@@ -45,15 +46,18 @@ const INPUTS_PER_TURN: usize = 4_096;
 /// All raft groups of a node, and the thread's state.
 pub(crate) struct Worker {
     pub(crate) deps: Dependencies,
-    apply_progress: Arc<ApplyProgress>,
+    pub(crate) apply_progress: Arc<ApplyProgress>,
     pub(crate) apply_queue: Box<dyn ApplyQueue>,
     leases: Arc<Leases>,
     pub(crate) groups: BTreeMap<GroupId, Group>,
+    /// Groups that wait for the applier; they are not in `groups` meanwhile.
+    pub(crate) suspended: BTreeMap<GroupId, Suspended>,
+    deferred: DeferredAppends,
     /// Groups that may have requests or a raft `Ready` for the next round.
     pub(crate) dirty: BTreeSet<GroupId>,
     /// The bytes of writes that were proposed here and are not applied yet.
     pub(crate) unapplied_writes: InFlightBytes,
-    /// Groups whose writes wait until there is room in `unapplied_writes`.
+    /// Groups that wait until there is room in `unapplied_writes`, or in the applier's backlog.
     pub(crate) throttled: BTreeSet<GroupId>,
     /// The meta group's state: members, placement, jobs. `None` until this node has heard of it.
     pub(crate) cluster: Option<Arc<ClusterState>>,
@@ -92,6 +96,8 @@ impl Worker {
             apply_queue,
             leases,
             groups,
+            suspended: BTreeMap::new(),
+            deferred: DeferredAppends::default(),
             dirty,
             unapplied_writes,
             throttled: BTreeSet::new(),
@@ -126,18 +132,22 @@ impl Worker {
     pub(crate) fn turn(&mut self, inputs: impl Iterator<Item = Input>) -> Result<(), Fatal> {
         inputs.take(INPUTS_PER_TURN).try_for_each(|input| self.handle(input))?;
         self.take_apply_progress();
+        self.resume_groups()?;
+        self.step_appends()?;
         let now_ms = self.deps.clock.monotonic_ms();
         if now_ms >= self.next_tick_ms {
             // One tick per turn: a burst of ticks after a pause would make healthy leaders step down.
             self.next_tick_ms = now_ms + tick_ms(self.deps.timing);
             self.tick()?;
         }
+        self.deferred.end_round();
         self.round()
     }
 
-    /// When the next turn is due if no input comes before, by the monotonic clock; 0 while groups are dirty.
+    /// When the next turn is due if no input comes before, by the monotonic clock; 0 while there is work.
     pub(crate) fn due_ms(&self) -> u64 {
-        if self.dirty.is_empty() { self.next_tick_ms } else { 0 }
+        let takes_appends = !self.deferred.is_empty() && !self.apply_progress.backlog.is_full();
+        if self.dirty.is_empty() && !takes_appends { self.next_tick_ms } else { 0 }
     }
 
     /// A new context for a read index request. Contexts ascend, so that an answer belongs to one request only.
@@ -149,7 +159,7 @@ impl Worker {
     fn handle(&mut self, input: Input) -> Result<(), Fatal> {
         match input {
             Input::Messages(messages) => {
-                messages.into_iter().try_for_each(|message| self.step(message))?;
+                messages.into_iter().try_for_each(|message| self.receive(message))?;
             }
             Input::Batches(inputs) => {
                 inputs.into_iter().try_for_each(|input| self.handle(input))?
@@ -172,8 +182,8 @@ impl Worker {
                 Ok(hosted) => hosted.changes.push((change, answer)),
                 Err(error) => drop(answer.send(Err(error))),
             },
-            // It only wakes the worker: every turn takes over what was applied.
-            Input::Applied => {}
+            // Every turn takes over what was applied.
+            Input::Applied => self.dirty.append(&mut self.throttled),
             Input::Staged { message, done } => self.step_snapshot(message, done)?,
             Input::SnapshotSent { group, to, delivered } => {
                 if delivered {
@@ -193,6 +203,35 @@ impl Worker {
             Input::Stop => self.stopped = true,
         }
         Ok(())
+    }
+
+    fn receive(&mut self, message: Message) -> Result<(), Fatal> {
+        if !message.is_append() {
+            return self.step(message);
+        }
+        if !self.deferred.push(message) {
+            self.deps.metrics.messages_dropped.inc();
+        }
+        self.step_appends()
+    }
+
+    /// Gives raft the append messages that the next round and the applier have room for.
+    fn step_appends(&mut self) -> Result<(), Fatal> {
+        while !self.apply_progress.backlog.is_full()
+            && let Some(message) = self.deferred.pop()
+        {
+            self.step(message)?;
+        }
+        Ok(())
+    }
+
+    /// All replicas of this node, also those that install a snapshot.
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = (&GroupId, &Group)> {
+        let installing = self.suspended.iter().filter_map(|(group, suspended)| match suspended {
+            Suspended::Installing(installation) => Some((group, &installation.hosted)),
+            Suspended::Deleting(_) => None,
+        });
+        self.groups.iter().chain(installing)
     }
 
     /// Gives raft a message of a peer. Messages that raft may not see are dropped, as if they had been lost.
@@ -267,7 +306,9 @@ impl Worker {
             }
             hosted.set_applied(applied);
             hosted.replica.applied(applied);
-            self.dirty.insert(group);
+            if hosted.has_work() {
+                self.dirty.insert(group);
+            }
         }
     }
 
@@ -301,7 +342,8 @@ impl Worker {
         self.remove_stale_replicas()?;
         let Some(state) = self.cluster.clone() else { return Ok(()) };
         let node = self.deps.cluster_view.node();
-        let missing = hosting::missing_replicas(&state, node, &self.groups, &*self.deps.log);
+        let mut missing = hosting::missing_replicas(&state, node, &self.groups, &*self.deps.log);
+        missing.retain(|replica| !self.suspended.contains_key(&replica.group));
         if missing.is_empty() {
             return Ok(());
         }

@@ -80,6 +80,7 @@
 //!   becomes leader without an election, and must not replicate entries in a term that it could forget.
 //! - raft-rs does not batch appends, since its batches ignore the limit for the size of messages.
 
+mod catch_up;
 mod conf_change;
 mod conf_change_tracker;
 mod convert;
@@ -95,6 +96,7 @@ mod storage;
 mod timeout;
 mod validation;
 
+pub use catch_up::CatchUpWindow;
 pub use conf_change::configuration_change;
 pub use error::{Error, Malformed, ProposeError, ReadIndexError, StepError};
 pub use message::{Message, SnapshotHead, snapshot_message};

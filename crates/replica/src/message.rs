@@ -51,6 +51,11 @@ impl Message {
         self.bytes.get(1) == Some(&(MessageType::MsgSnapshot as u8))
     }
 
+    /// Whether it is a leader's request to append entries.
+    pub fn is_append(&self) -> bool {
+        self.bytes.get(1) == Some(&(MessageType::MsgAppend as u8))
+    }
+
     /// The kind of message, for logs and metrics.
     pub fn kind(&self) -> &'static str {
         let kind = self.bytes.get(1).and_then(|kind| MessageType::from_i32(i32::from(*kind)));

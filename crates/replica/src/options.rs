@@ -2,6 +2,8 @@
 
 use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
 
+use crate::catch_up::CatchUpWindow;
+
 /// The most read index requests that wait at a leader; more are refused. One request serves a whole batch of
 /// reads, so this is never reached in practice.
 pub const READS_PENDING_MAX: usize = 1024;
@@ -33,6 +35,8 @@ pub struct Options {
     pub message_bytes_max: u64,
     /// The most append messages in flight to one peer.
     pub inflight_max: usize,
+    /// Limits the old entries in flight, together with the other replicas that have this window.
+    pub catch_up_window: CatchUpWindow,
     /// The most bytes of proposals that are not committed yet; more are refused with
     /// [`crate::ProposeError::Busy`], except if there is no other. Not less than `message_bytes_max`.
     pub uncommitted_bytes_max: u64,
@@ -55,6 +59,7 @@ impl Options {
             heartbeat_ticks: 2,
             message_bytes_max: 1 << 20,
             inflight_max: 256,
+            catch_up_window: CatchUpWindow::new(u64::MAX),
             uncommitted_bytes_max: 64 << 20,
             committed_page_bytes_max: 4 << 20,
             seed,

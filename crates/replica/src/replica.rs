@@ -13,6 +13,7 @@ use bytes::Bytes;
 use flin_state::ids::{LogIndex, ReplicaId};
 use flin_state::log::{HardState, Log};
 use flin_state::membership::Configuration;
+use raft::eraftpb::{self, MessageType};
 use raft::{RawNode, SnapshotStatus};
 
 use self::leader_stickiness::LeaderStickiness;
@@ -91,7 +92,7 @@ impl Replica {
         let conf_changes = restore::conf_changes(&options, &*log, applied, persisted.commit)?;
         let leader_stickiness = LeaderStickiness::after_start(state.term, options.election_ticks);
         let state = convert::hard_state_to_raft(&state);
-        let storage = GroupLog::new(group, log, state, applied, configuration);
+        let storage = GroupLog::new(&options, log, state, applied, configuration);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raft = RawNode::new(&config, storage, &logger).map_err(impossible)?;
         let timeouts = Timeouts {
@@ -139,6 +140,13 @@ impl Replica {
         if known && inner.term >= self.raft.raft.term {
             self.last_contact.insert(message.from, self.ticks);
         }
+        if let Some(matched) = self.matched_by_responder(&inner) {
+            self.raft.mut_store().catch_up.get_mut().answered(&inner, matched);
+            // A late rejection would make raft-rs 0.7 send what the follower has, or a snapshot (tikv/raft-rs#557).
+            if inner.reject && inner.reject_hint < matched {
+                return Ok(());
+            }
+        }
         // After validation, raft-rs only refuses responses of replicas that are not in the configuration.
         let stepped = self.raft.step(inner).map_err(|_| StepError::NotMember(message.from));
         self.reset_election_timeout();
@@ -152,6 +160,7 @@ impl Replica {
             return;
         }
         self.ticks += 1;
+        self.raft.mut_store().catch_up.get_mut().tick(self.options.election_ticks);
         let leading = self.leading();
         if !leading && self.must_persist_before_election() {
             return;
@@ -259,6 +268,14 @@ impl Replica {
 }
 
 impl Replica {
+    /// What the sender of `message` has acknowledged so far, if it responds to an append of this leader.
+    fn matched_by_responder(&self, message: &eraftpb::Message) -> Option<u64> {
+        let raft = &self.raft.raft;
+        let responds =
+            message.msg_type() == MessageType::MsgAppendResponse && message.term == raft.term;
+        (responds && self.leading()).then(|| Some(raft.prs().get(message.from)?.matched))?
+    }
+
     /// Whether this replica is the only voter and has entries that are not persisted. It would win an election
     /// at once, but raft-rs asserts that a new leader's log is persisted. With more voters it always is, since
     /// vote requests wait for the sync.

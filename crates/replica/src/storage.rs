@@ -3,6 +3,7 @@
 //! raft-rs panics if its storage fails. So when the log fails, this returns something harmless and keeps the
 //! error. The replica checks for it before it returns anything that raft has decided since.
 
+use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
 
 use flin_state::ids::{GroupId, LogIndex};
@@ -11,8 +12,13 @@ use flin_state::membership::Configuration;
 use raft::eraftpb;
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
+use crate::catch_up::CatchUpMessages;
 use crate::convert;
 use crate::message::{self, SnapshotHead};
+use crate::options::Options;
+
+/// The bytes of entries that are in memory at a time while raft looks for configuration changes.
+const PAGE_BYTES: u64 = 1 << 20;
 
 /// One group of the shared log as a storage of raft-rs.
 pub(crate) struct GroupLog {
@@ -24,23 +30,59 @@ pub(crate) struct GroupLog {
     pub applied: LogIndex,
     /// The configuration at `applied`.
     pub configuration: Configuration,
+    /// The messages with old entries that are in flight.
+    pub catch_up: RefCell<CatchUpMessages>,
     /// The first failure of the log.
     failure: OnceLock<Arc<LogError>>,
 }
 
 impl GroupLog {
     pub fn new(
-        group: GroupId,
+        options: &Options,
         log: Arc<dyn Log>,
         hard_state: eraftpb::HardState,
         applied: LogIndex,
         configuration: Configuration,
     ) -> Self {
-        GroupLog { group, log, hard_state, applied, configuration, failure: OnceLock::new() }
+        let catch_up = RefCell::new(CatchUpMessages::new(options.catch_up_window.clone()));
+        GroupLog {
+            group: options.group,
+            catch_up,
+            log,
+            hard_state,
+            applied,
+            configuration,
+            failure: OnceLock::new(),
+        }
     }
 
     pub fn failure(&self) -> Option<&Arc<LogError>> {
         self.failure.get()
+    }
+
+    /// The entries `low..high` that fit into `bytes_max`, but at least one.
+    fn page(&self, low: u64, high: u64, bytes_max: u64) -> Result<Vec<eraftpb::Entry>, LogError> {
+        let entries = self.log.entries(self.group, LogIndex(low), LogIndex(high), bytes_max)?;
+        // The log may return one entry more than the limit allows, but a message has a maximum size.
+        let mut bytes = 0;
+        let fits = entries.into_iter().enumerate().take_while(|(position, entry)| {
+            bytes += entry.data.len() as u64;
+            *position == 0 || bytes <= bytes_max
+        });
+        Ok(fits.map(|(_, entry)| convert::entry_to_raft(entry)).collect())
+    }
+
+    /// The entries `low..high` without their data. Before an election raft-rs 0.7 reads all unapplied entries at once,
+    /// only to look at their types (tikv/raft-rs#530). It gives a limit for every other read.
+    fn headers(&self, mut low: u64, high: u64) -> Result<Vec<eraftpb::Entry>, LogError> {
+        let mut headers = Vec::new();
+        while low < high {
+            let page = self.page(low, high, PAGE_BYTES)?;
+            low = page.last().map_or(high, |entry| entry.index + 1);
+            headers
+                .extend(page.into_iter().map(|entry| eraftpb::Entry { data: Vec::new(), ..entry }));
+        }
+        Ok(headers)
     }
 
     /// Keeps the first failure, the cause of all later ones.
@@ -61,17 +103,21 @@ impl Storage for GroupLog {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> raft::Result<Vec<eraftpb::Entry>> {
-        let bytes_max = max_size.into().unwrap_or(u64::MAX);
-        match self.log.entries(self.group, LogIndex(low), LogIndex(high), bytes_max) {
-            Ok(entries) => {
-                // The log may return one entry more than the limit allows, but a message has a maximum size.
-                let mut bytes = 0;
-                let fits = entries.into_iter().enumerate().take_while(|(position, entry)| {
-                    bytes += entry.data.len() as u64;
-                    *position == 0 || bytes <= bytes_max
-                });
-                Ok(fits.map(|(_, entry)| convert::entry_to_raft(entry)).collect())
+        // Only reads for a message to a follower can wait.
+        let is_catch_up = context.can_async() && low <= self.applied.0;
+        let entries = match max_size.into() {
+            None => self.headers(low, high),
+            Some(bytes_max) if is_catch_up => {
+                let mut catch_up = self.catch_up.borrow_mut();
+                let allowed =
+                    catch_up.allowed_bytes().ok_or(StorageError::LogTemporarilyUnavailable)?;
+                self.page(low, high, bytes_max.min(allowed))
+                    .inspect(|entries| catch_up.sent(entries))
             }
+            Some(bytes_max) => self.page(low, high, bytes_max),
+        };
+        match entries {
+            Ok(entries) => Ok(entries),
             Err(LogError::Compacted { .. }) => Err(StorageError::Compacted.into()),
             Err(error) => {
                 self.fail(error);

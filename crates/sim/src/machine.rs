@@ -17,7 +17,8 @@ use flin_groups::metrics::RaftMetrics;
 use flin_groups::router::Router;
 use flin_groups::snapshot::Staging;
 use flin_groups::{
-    Build, Dependencies, Fatal, Groups, HostError, Mailbox, RaftStore, Stepper, Timing,
+    Build, CatchUpWindow, Dependencies, Fatal, Groups, HostError, Mailbox, RaftStore, Stepper,
+    Timing,
 };
 use flin_proto::peer::{LeaderReport, SnapshotFrame};
 use flin_replica::Message;
@@ -43,6 +44,9 @@ const HOT_RECORDS_BYTES: usize = 32 << 10;
 
 /// Small, so that a memtable is drained every few writes.
 const MEMTABLE_BYTES: usize = 4 << 10;
+
+/// Small, so that followers that catch up are slowed down.
+const FLOW_CONTROL_BYTES: u64 = 4 << 10;
 
 /// A machine.
 pub struct Machine {
@@ -260,6 +264,8 @@ impl Machine {
             timing: TIMING,
             answer_bytes_max: u64::MAX,
             write_bytes_max: u64::MAX,
+            apply_bytes_max: FLOW_CONTROL_BYTES,
+            catch_up_window: CatchUpWindow::new(FLOW_CONTROL_BYTES),
             log_budget_bytes: log_size.budget_bytes,
             evict_above_bytes: None,
             blocking: |work| work(),

@@ -19,7 +19,9 @@ use flin_groups::cluster_view::ClusterView;
 use flin_groups::form::form;
 use flin_groups::rebalance::rebalance;
 use flin_groups::router::Router;
-use flin_groups::{Build, Dependencies, Fatal, Groups, Input, Mailbox, RaftStore, Timing};
+use flin_groups::{
+    Build, CatchUpWindow, Dependencies, Fatal, Groups, Input, Mailbox, RaftStore, Timing,
+};
 use flin_state::cluster::RemovalReason;
 use flin_state::engine::EngineError;
 use flin_state::ids::NodeId;
@@ -46,6 +48,9 @@ use outbox::PeerOutbox;
 use ports::Ports;
 use readiness::Readiness;
 use shutdown::Signals;
+
+/// The bytes of old entries in flight to followers: 200 MB/s if a follower takes 20 ms to acknowledge them.
+const CATCH_UP_BYTES: u64 = 4 << 20;
 
 /// Why a node stopped without being told to.
 #[derive(Debug, thiserror::Error)]
@@ -243,6 +248,8 @@ impl Node {
             // An answer to another node is in memory twice while it is encoded.
             answer_bytes_max: metrics.client_memory.bytes_max() / 2,
             write_bytes_max: memory.writing_bytes,
+            apply_bytes_max: memory.writing_bytes / 4,
+            catch_up_window: CatchUpWindow::new(CATCH_UP_BYTES),
             log_budget_bytes: settings.log_budget_bytes,
             evict_above_bytes: settings.evict_above_bytes,
             blocking: |work| tokio::task::block_in_place(work),

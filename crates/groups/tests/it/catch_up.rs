@@ -1,10 +1,14 @@
 //! A follower that was away catches up.
 
+use flin_groups::Input;
+use flin_groups::snapshot::{Staging, StagingProgress, read_frames, read_head};
+use flin_replica::Message;
 use flin_state::operation::{Expiry, Write};
+use tokio::sync::oneshot;
 
 use crate::GROUP;
 use crate::test_cluster::TestCluster;
-use crate::test_node::LOG_BUDGET_BYTES;
+use crate::test_node::{FLOW_CONTROL_BYTES, LOG_BUDGET_BYTES, TestNode};
 
 const VALUE_BYTES: u64 = 60 << 10;
 
@@ -63,4 +67,64 @@ fn log_is_kept_longer_for_a_snapshot_than_for_a_follower_that_is_down() {
     let snapshot_index = log.last_index(GROUP);
     write_bytes(&mut cluster, leader, 3 * LOG_BUDGET_BYTES);
     assert!(log.first_index(GROUP) <= snapshot_index);
+}
+
+#[test]
+fn leader_sends_old_entries_one_window_at_a_time() {
+    let (mut cluster, leader, follower) = cluster_with_lag(10 * FLOW_CONTROL_BYTES);
+    assert_catches_up(&mut cluster, leader, follower);
+    assert!(cluster.burst_bytes as u64 <= 2 * FLOW_CONTROL_BYTES, "{}", cluster.burst_bytes);
+}
+
+#[test]
+fn follower_takes_entries_no_faster_than_it_applies_them() {
+    let (mut cluster, leader, follower) = cluster_with_lag(10 * FLOW_CONTROL_BYTES);
+    cluster.nodes[follower].is_applier_paused = true;
+    (0..20).for_each(|_| cluster.run_tick());
+    let taken = cluster.nodes[follower].log.size_bytes();
+    assert!((FLOW_CONTROL_BYTES..4 * FLOW_CONTROL_BYTES).contains(&taken), "{taken}");
+    cluster.nodes[follower].is_applier_paused = false;
+    assert_catches_up(&mut cluster, leader, follower);
+}
+
+/// Stages the snapshot that `sender` began to send at `receiver`, and returns its message.
+fn stage_snapshot(sender: &TestNode, receiver: &TestNode) -> Message {
+    let announced = sender.take_snapshot().expect("the follower needs a snapshot");
+    let mut frames = Vec::new();
+    let mut keep = |frame| {
+        frames.push(frame);
+        true
+    };
+    read_frames(&*sender.engine, &announced, &mut keep).expect("the state is read");
+    let mut frames = frames.into_iter();
+    let message = read_head(frames.next()).expect("the head");
+    let mut staging = Staging::begin(&*receiver.engine, GROUP).expect("a stage");
+    for frame in frames.filter_map(|frame| frame.frame) {
+        match staging.take(frame).expect("a valid frame") {
+            StagingProgress::More(more) => staging = more,
+            StagingProgress::Complete => break,
+        }
+    }
+    message
+}
+
+#[test]
+fn worker_goes_on_while_a_snapshot_is_installed_and_acknowledges_it_afterwards() {
+    let (mut cluster, leader, follower) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
+    (0..4).for_each(|_| cluster.run_tick());
+    let message = stage_snapshot(&cluster.nodes[leader], &cluster.nodes[follower]);
+    let (done, mut decided) = oneshot::channel();
+    let node = &mut cluster.nodes[follower];
+    let (last, replicas) = (node.log.last_index(GROUP), node.replicas());
+    node.is_applier_paused = true;
+    node.tell(Input::Staged { message, done });
+    node.run_seconds(3);
+    let sent = node.take_messages().into_iter().flat_map(|(_, messages)| messages);
+    assert_eq!(sent.filter(|message| message.group == GROUP).count(), 0);
+    assert_eq!((node.log.last_index(GROUP), node.replicas()), (last, replicas));
+    assert_eq!(decided.try_recv(), Err(oneshot::error::TryRecvError::Empty));
+
+    node.is_applier_paused = false;
+    assert_catches_up(&mut cluster, leader, follower);
+    assert_eq!(decided.try_recv(), Ok(()));
 }

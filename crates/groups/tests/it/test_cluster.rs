@@ -20,6 +20,8 @@ pub struct TestCluster {
     pub nodes: Vec<TestNode>,
     /// The node whose messages are lost, to it and from it.
     pub isolated: Option<usize>,
+    /// The most bytes that one node has sent to another at once.
+    pub burst_bytes: usize,
     /// The time since the start.
     pub elapsed: Duration,
 }
@@ -29,7 +31,8 @@ impl TestCluster {
     pub fn start() -> (TestCluster, usize, usize) {
         let nodes: Vec<_> = (1..=3).map(|node| TestNode::member_of(NodeId(node), 3)).collect();
         nodes.iter().for_each(|node| node.tell(Input::Cluster(node.state().into())));
-        let mut cluster = TestCluster { nodes, isolated: None, elapsed: Duration::ZERO };
+        let mut cluster =
+            TestCluster { nodes, isolated: None, burst_bytes: 0, elapsed: Duration::ZERO };
         for _ in 0..TICKS_MAX {
             cluster.run_tick();
             if let Some(leader) = cluster.nodes.iter().position(|node| node.leads(GROUP)) {
@@ -55,6 +58,8 @@ impl TestCluster {
                 self.nodes[at].turn();
                 for (to, messages) in self.nodes[at].take_messages() {
                     let to = usize::try_from(to.0 - 1).expect("one of three");
+                    let bytes = messages.iter().map(|message| message.bytes.len()).sum();
+                    self.burst_bytes = self.burst_bytes.max(bytes);
                     if ![Some(at), Some(to)].contains(&self.isolated) {
                         self.nodes[to].tell(Input::Messages(messages));
                         busy = true;

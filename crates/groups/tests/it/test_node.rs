@@ -20,7 +20,7 @@ use flin_groups::metrics::RaftMetrics;
 use flin_groups::requests::RequestError;
 use flin_groups::router::Router;
 use flin_groups::{
-    Build, Dependencies, Groups, Input, Mailbox, Outbox, RaftStore, Stepper, Timing,
+    Build, CatchUpWindow, Dependencies, Groups, Input, Mailbox, Outbox, RaftStore, Stepper, Timing,
 };
 use flin_proto::peer::LeaderReport;
 use flin_replica::Message;
@@ -33,6 +33,8 @@ use flin_state::operation::{Read, Reply, Write};
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };
 
+/// The window for followers that catch up, and the backlog of the applier.
+pub const FLOW_CONTROL_BYTES: u64 = 1 << 20;
 pub const LOG_BUDGET_BYTES: u64 = 8 << 20;
 
 /// A clock that only moves when a test advances it.
@@ -64,15 +66,20 @@ pub type Outgoing = Vec<(NodeId, Vec<Message>)>;
 
 /// Keeps messages until a test takes them.
 #[derive(Clone, Default)]
-struct MemoryOutbox(Arc<Mutex<Outgoing>>);
+struct MemoryOutbox {
+    messages: Arc<Mutex<Outgoing>>,
+    snapshots: Arc<Mutex<Vec<Message>>>,
+}
 
 impl Outbox for MemoryOutbox {
     fn post(&self, node: NodeId, messages: Vec<Message>) -> bool {
-        self.0.lock().expect(ALONE).push((node, messages));
+        self.messages.lock().expect(ALONE).push((node, messages));
         true
     }
 
-    fn send_snapshot(&self, _node: NodeId, _message: Message) {}
+    fn send_snapshot(&self, _node: NodeId, message: Message) {
+        self.snapshots.lock().expect(ALONE).push(message);
+    }
 }
 
 impl Forward for MemoryOutbox {
@@ -102,6 +109,7 @@ pub struct TestNode {
     pub groups: Groups,
     pub log: Arc<dyn Log>,
     pub engine: Arc<dyn Engine>,
+    pub is_applier_paused: bool,
     log_budget_bytes: u64,
     outbox: MemoryOutbox,
     cluster_view: Arc<ClusterView>,
@@ -154,6 +162,8 @@ impl TestNode {
             timing: TIMING,
             answer_bytes_max: u64::MAX,
             write_bytes_max: 1 << 20,
+            apply_bytes_max: FLOW_CONTROL_BYTES,
+            catch_up_window: CatchUpWindow::new(FLOW_CONTROL_BYTES),
             log_budget_bytes: LOG_BUDGET_BYTES,
             evict_above_bytes: None,
             blocking: |work| work(),
@@ -234,17 +244,26 @@ impl TestNode {
     /// One turn of the worker, and all tasks of the applier.
     pub fn turn(&mut self) {
         self.stepper.turn().expect("nothing fails in memory");
-        self.stepper.apply(usize::MAX).expect("nothing fails in memory");
+        if !self.is_applier_paused {
+            self.stepper.apply(usize::MAX).expect("nothing fails in memory");
+        }
     }
 
     /// Whether there is something to do before the next tick.
     pub fn is_busy(&mut self) -> bool {
-        self.stepper.has_inputs() || self.stepper.due_ms() == 0 || self.stepper.to_apply() > 0
+        self.stepper.has_inputs()
+            || self.stepper.due_ms() == 0
+            || (self.stepper.to_apply() > 0 && !self.is_applier_paused)
     }
 
     /// Takes the messages to other nodes.
     pub fn take_messages(&self) -> Outgoing {
-        std::mem::take(&mut self.outbox.0.lock().expect(ALONE))
+        std::mem::take(&mut self.outbox.messages.lock().expect(ALONE))
+    }
+
+    /// Takes the message of the last snapshot that the node began to send.
+    pub fn take_snapshot(&self) -> Option<Message> {
+        self.outbox.snapshots.lock().expect(ALONE).pop()
     }
 
     /// Whether it leads a group.

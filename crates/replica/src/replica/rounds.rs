@@ -16,6 +16,11 @@ use crate::ready::{Advanced, Ready, RoleChange};
 use crate::status::Role;
 
 impl Replica {
+    /// Whether [`Replica::ready`] would return something to do, or an error.
+    pub fn has_ready(&self) -> bool {
+        self.stopped() || self.raft.has_ready() || self.must_persist_commit()
+    }
+
     /// What there is to do, if anything. Has to be followed by [`Replica::advance`].
     ///
     /// # Errors
@@ -23,7 +28,7 @@ impl Replica {
     pub fn ready(&mut self) -> Result<Option<Ready>, Error> {
         self.begin_call();
         self.check_log()?;
-        if !self.raft.has_ready() && !self.must_persist_commit() {
+        if !self.has_ready() {
             return Ok(None);
         }
         let mut ready = self.raft.ready();

@@ -60,6 +60,18 @@ fn impossible(result: Result<(), StepError>) -> bool {
 }
 
 #[test]
+fn late_rejection_does_not_send_a_snapshot_to_a_follower_that_has_everything() {
+    let (mut cluster, leader) = (led(), ReplicaId(1));
+    cluster.compact(leader, 0);
+    cluster.replica(leader).report_unreachable(ReplicaId(2));
+    let response = message(MessageType::MsgAppendResponse, 2, 1);
+    step(&mut cluster, &eraftpb::Message { reject: true, index: 7, reject_hint: 5, ..response })
+        .unwrap();
+    cluster.run_ready_loop(leader, None);
+    assert!(!cluster.network.iter().any(|in_flight| in_flight.message.is_snapshot()));
+}
+
+#[test]
 fn message_for_another_group_or_replica_is_dropped() {
     let mut cluster = led();
     let mut other = encoded(&message(MessageType::MsgHeartbeat, 1, 2));

@@ -86,7 +86,13 @@ impl SnapshotReceiver {
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Self {
-        let submit = move |message, done| groups.tell_blocking(Input::Staged { message, done });
+        let flushed = engine.clone();
+        let submit = move |message, done| {
+            // An install flushes the engine while the writes of all groups wait, so most of that is done here. If it fails,
+            // the install fails too.
+            let _ = flushed.flush();
+            groups.tell_blocking(Input::Staged { message, done })
+        };
         SnapshotReceiver::with_submit(engine, Arc::new(submit), limits, tasks, stop)
     }
 
@@ -398,4 +404,4 @@ fn refusal(error: StageError) -> Status {
     }
 }
 
-const POISON: &str = "no thread panics while it holds the desks";
+const POISON: &str = "no thread panics while it holds the receivers";

@@ -1,0 +1,91 @@
+//! Limits the bytes of old entries that are on their way to followers, for all leaders of a node together.
+//!
+//! raft-rs limits messages for each follower of each group, and sends until that window is full. When a node comes
+//! back, all groups would read, copy and encode hundreds of megabytes at once. Here a message with entries that the
+//! leader has applied already counts against one window until it is answered. New entries are never held back.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use raft::eraftpb;
+
+/// A full window allows each group one message of this size, so that a follower that lacks little does not wait for
+/// others that lack much.
+const SMALL_MESSAGE_BYTES: u64 = 16 << 10;
+
+/// The window of a node. Clones share one count.
+#[derive(Clone, Debug)]
+pub struct CatchUpWindow {
+    bytes_max: u64,
+    bytes: Arc<AtomicU64>,
+}
+
+impl CatchUpWindow {
+    /// Allows about `bytes_max` in flight, and as much again in small messages.
+    pub fn new(bytes_max: u64) -> Self {
+        CatchUpWindow { bytes_max, bytes: Arc::default() }
+    }
+}
+
+/// The messages of one leader that count against the window.
+pub(crate) struct CatchUpMessages {
+    window: CatchUpWindow,
+    in_flight: Vec<InFlight>,
+}
+
+struct InFlight {
+    /// The index before its entries, which a rejection names.
+    previous: u64,
+    /// Its last index, which an acknowledgement names.
+    last: u64,
+    age_ticks: u32,
+    bytes: u64,
+    window: CatchUpWindow,
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        self.window.bytes.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
+impl CatchUpMessages {
+    pub fn new(window: CatchUpWindow) -> Self {
+        CatchUpMessages { window, in_flight: Vec::new() }
+    }
+
+    /// How large the next message may be; `None` if it has to wait. Raft tries again at the follower's next response, at
+    /// the latest that to a heartbeat.
+    pub fn allowed_bytes(&self) -> Option<u64> {
+        let (used, max) = (self.window.bytes.load(Relaxed), self.window.bytes_max);
+        if used < max {
+            return Some((max - used).max(SMALL_MESSAGE_BYTES));
+        }
+        (self.in_flight.is_empty() && used - max < max).then_some(SMALL_MESSAGE_BYTES)
+    }
+
+    /// Counts a message with these entries.
+    pub fn sent(&mut self, entries: &[eraftpb::Entry]) {
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+        let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
+        self.window.bytes.fetch_add(bytes, Relaxed);
+        let (previous, last, window) = (first.index - 1, last.index, self.window.clone());
+        self.in_flight.push(InFlight { previous, last, age_ticks: 0, bytes, window });
+    }
+
+    /// Releases the messages that an append response answers. `matched` is what its sender had acknowledged before.
+    pub fn answered(&mut self, response: &eraftpb::Message, matched: u64) {
+        self.in_flight.retain(|message| match response.reject {
+            true => message.previous != response.index,
+            false => message.last <= matched || message.last > response.index,
+        });
+    }
+
+    /// Lets a tick pass. Messages without an answer after `ticks_max` count as lost.
+    pub fn tick(&mut self, ticks_max: u32) {
+        self.in_flight.retain_mut(|message| {
+            message.age_ticks += 1;
+            message.age_ticks < ticks_max
+        });
+    }
+}
