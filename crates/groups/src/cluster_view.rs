@@ -82,6 +82,8 @@ struct Observed {
     /// The estimated live data of groups that have a replica here.
     bytes: BTreeMap<GroupId, u64>,
     builds: BTreeMap<NodeId, Build>,
+    /// The longest lease that each node allows.
+    lease_us: BTreeMap<NodeId, u64>,
 }
 
 /// The members of a group, as its leader reported them.
@@ -239,6 +241,9 @@ impl ClusterView {
         if observed.builds.get(&node) != Some(&build) {
             observed.builds.insert(node, build);
         }
+        if report.lease_us > 0 {
+            observed.lease_us.insert(node, report.lease_us);
+        }
         if report.leaving {
             observed.leaving.insert(node);
         } else {
@@ -350,6 +355,11 @@ impl ClusterView {
         }
         let observed = self.observed.read().expect(POISON);
         observed.reported_ms.get(&node).map(|at| now_ms.saturating_sub(*at))
+    }
+
+    /// The shortest of the leases that nodes allow, by their last reports.
+    pub(crate) fn shortest_lease_us(&self) -> Option<u64> {
+        self.observed.read().expect(POISON).lease_us.values().copied().min()
     }
 
     /// The program of a node, by its last report; `None` if there was none since this node started.

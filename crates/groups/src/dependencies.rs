@@ -31,6 +31,8 @@ pub struct Dependencies {
     pub metrics: RaftMetrics,
     /// The length of ticks, and the timeouts in ticks.
     pub timing: Timing,
+    /// Whether leaders answer reads under a lease; else each read waits for a majority.
+    pub lease_reads: bool,
     /// The most bytes of large values that may be in memory between the engine and the clients that read them.
     pub answer_bytes_max: u64,
     /// The most bytes of large writes that are proposed and not applied yet: each is in memory several times

@@ -14,7 +14,8 @@
 //! - **The lease counts from before the request left**, not from when the answers came: a follower's timeout
 //!   may have begun at any time in between.
 //! - **It is shorter than the election timeout**, by a tick, because a follower may tick right after it has
-//!   heard the leader, and by a quarter, because clocks do not run at the same speed ([`length_us`]).
+//!   heard the leader, and by a quarter, because clocks do not run at the same speed ([`length_us`]). Nodes report
+//!   what their timeouts allow, and the shortest counts.
 //! - **It counts on [`Clock::boot_us`]**, which goes on while the machine is suspended.
 //! - **It is revoked** when this node stops leading, begins to transfer the leadership, or applies a change of
 //!   the voters.

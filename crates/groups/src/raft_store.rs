@@ -113,6 +113,8 @@ impl RaftStore {
         };
         let (apply_queue, rest) = connect(applier);
         let worker = Worker::new(deps, apply_progress, apply_queue, leases, restored.groups);
+        // Peers learn how long a lease may be before they get an answer that grants one.
+        worker.report();
         (worker, inputs, rest)
     }
 }

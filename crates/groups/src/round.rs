@@ -25,7 +25,6 @@ use tracing::debug;
 use crate::applier::ApplyTask;
 use crate::error::Fatal;
 use crate::group::{CatchUp, Group};
-use crate::lease;
 use crate::worker::Worker;
 
 impl Worker {
@@ -173,6 +172,7 @@ impl Worker {
         index: LogIndex,
     ) -> Result<(), Fatal> {
         self.on_leadership_confirmed(group, context);
+        let lease_us = self.lease_us();
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         if matches!(hosted.catch_up, CatchUp::Requested { context: own, .. } if own == context) {
             let is_applied = hosted.applied >= index;
@@ -181,7 +181,7 @@ impl Worker {
         hosted.on_freshness_index(context, index);
         let Some(request) = hosted.read_index_requests.remove(&context) else { return Ok(()) };
         if let Some(from_us) = request.lease_from_us.filter(|_| hosted.replica.may_lease()) {
-            hosted.lease.grant(from_us.saturating_add(lease::length_us(self.deps.timing)));
+            hosted.lease.grant(from_us.saturating_add(lease_us));
         }
         if request.batches.is_empty() {
             return Ok(());

@@ -62,10 +62,16 @@ impl Worker {
         Ok(())
     }
 
+    /// How long a lease of this node lasts: no longer than the election timeout of any node allows.
+    pub(crate) fn lease_us(&self) -> u64 {
+        let own = if self.deps.lease_reads { lease::length_us(self.deps.timing) } else { 0 };
+        self.deps.cluster_view.shortest_lease_us().map_or(own, |shortest| shortest.min(own))
+    }
+
     /// Requests a read index in each group whose lease is in use and ends soon.
     fn renew_leases(&mut self) {
         let now_us = self.deps.clock.boot_us();
-        let margin_us = lease::length_us(self.deps.timing) / 2;
+        let margin_us = self.lease_us() / 2;
         let is_due =
             |hosted: &Group| hosted.is_leader() && hosted.lease.needs_renewal(now_us, margin_us);
         let groups: Vec<GroupId> = self
@@ -129,6 +135,7 @@ impl Worker {
             disk_is_short: disk.is_short,
             version: self.deps.build.version.clone(),
             feature_level: self.deps.build.feature_level.0,
+            lease_us: lease::length_us(self.deps.timing),
         };
         cluster_view.report(report, self.deps.clock.monotonic_ms());
     }

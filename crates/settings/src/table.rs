@@ -199,6 +199,10 @@ settings! {
     election_ticks: u32 = Some("8"), Kind::Number { min: 2, max: 1_000 };
     /// The time between two heartbeats of a leader in ticks, less than `election_ticks`.
     heartbeat_ticks: u32 = Some("2"), Kind::Number { min: 1, max: 500 };
+    /// Whether a leader answers reads alone for about half a second after a majority confirmed it.
+    /// Turn it off if machines can be paused without their clocks counting the pause, as some
+    /// hypervisors do. Every read then costs a round trip between nodes.
+    lease_reads: bool = Some("true"), Kind::Flag, in_spec;
     /// The longest time in milliseconds that a node takes to stop: it hands its leaderships over
     /// and answers the requests that it accepted.
     shutdown_grace_ms: u64 = Some("20000"), Kind::Number { min: 0, max: 600_000 };

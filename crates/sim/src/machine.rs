@@ -262,6 +262,7 @@ impl Machine {
             cluster_view: cluster_view.clone(),
             metrics: RaftMetrics::unregistered(),
             timing: TIMING,
+            lease_reads: true,
             answer_bytes_max: u64::MAX,
             write_bytes_max: u64::MAX,
             apply_bytes_max: FLOW_CONTROL_BYTES,

@@ -245,6 +245,7 @@ impl Node {
             cluster_view: cluster_view.clone(),
             metrics: metrics.core.clone(),
             timing,
+            lease_reads: settings.lease_reads,
             // An answer to another node is in memory twice while it is encoded.
             answer_bytes_max: metrics.client_memory.bytes_max() / 2,
             write_bytes_max: memory.writing_bytes,

@@ -81,7 +81,9 @@ async fn stream(
     reports.mark_changed();
     loop {
         let mut batch = RaftBatch::default();
+        // The first report precedes all messages: it says how long a lease their answers allow.
         tokio::select! {
+            biased;
             () = context.stop.cancelled() => return None,
             end = &mut call => return Some(ended(end.err())),
             Ok(()) = reports.changed() => batch.report = Some(reports.borrow_and_update().clone()),

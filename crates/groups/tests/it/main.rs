@@ -182,3 +182,27 @@ fn lease_from_an_empty_queue_writes_nothing_to_the_log() {
     let leased = ask(&mut node, Write::Queue { key: "jobs".into(), write });
     assert_eq!((leased, node.log.last_index(GROUP)), (Ok(Reply::Array(Vec::new())), last));
 }
+
+/// Whether a leader answers a read alone so long after it was confirmed.
+fn has_lease_after(node: &mut TestNode, time: Duration) -> bool {
+    node.tell(Input::Cluster(node.state().into()));
+    node.run_seconds(3);
+    node.read_now(GROUP, "a");
+    node.turn();
+    node.advance_clock(time);
+    node.read_now(GROUP, "a").is_some()
+}
+
+#[test]
+fn lease_is_as_short_as_the_election_timeout_of_another_node_demands() {
+    let mut node = TestNode::member_of(NodeId(1), 1);
+    node.apply_report(&LeaderReport { node_id: 2, lease_us: 50_000, ..LeaderReport::default() });
+    assert!(has_lease_after(&mut node, Duration::from_millis(49)));
+    assert!(!has_lease_after(&mut node, Duration::from_millis(50)));
+}
+
+#[test]
+fn leader_without_lease_reads_does_not_trust_a_clock_that_stands_still() {
+    let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.lease_reads = false);
+    assert!(!has_lease_after(&mut node, Duration::ZERO));
+}

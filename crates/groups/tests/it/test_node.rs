@@ -160,6 +160,7 @@ impl TestNode {
             cluster_view: cluster_view.clone(),
             metrics: RaftMetrics::unregistered(),
             timing: TIMING,
+            lease_reads: true,
             answer_bytes_max: u64::MAX,
             write_bytes_max: 1 << 20,
             apply_bytes_max: FLOW_CONTROL_BYTES,
