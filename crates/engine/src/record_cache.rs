@@ -351,6 +351,10 @@ impl<E: Engine> Engine for CachedEngine<E> {
         self.engine.reclaim(from, to);
     }
 
+    fn set_free_space(&self, bytes: u64) {
+        self.engine.set_free_space(bytes);
+    }
+
     fn stage(&self, name: &str) -> Result<Box<dyn Stage + Send>> {
         self.engine.stage(name)
     }

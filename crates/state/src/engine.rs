@@ -121,6 +121,9 @@ pub trait Engine: Reader + Send + Sync + 'static {
     /// meanwhile; what cannot be compacted now is skipped.
     fn reclaim(&self, from: &[u8], to: &[u8]);
 
+    /// Says how much of the disk is free, so that compactions do not copy more than there is room for.
+    fn set_free_space(&self, _bytes: u64) {}
+
     /// Begins to write the content of a range to a file that is invisible until it is installed. An earlier
     /// stage of the same name is discarded. The name is a file name: `[a-z0-9-]+`.
     fn stage(&self, name: &str) -> Result<Box<dyn Stage + Send>>;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use flin_groups::cluster_view::{ClusterView, DiskSpace};
 use flin_state::engine::Engine;
+use flin_state::ids::GroupId;
 use flin_state::keys::group_range;
 use flin_state::log::{GroupRecord, Log};
 use tokio_util::sync::CancellationToken;
@@ -53,28 +54,31 @@ pub(super) async fn watch_disk(
     let _ = stop.run_until_cancelled(work).await;
 }
 
-/// Reclaims the space of deleted keys, one group after the other, while space is short.
+/// Tells the engine how much space is free, and reclaims that of deleted keys, one group after the other, while space is short.
 pub(super) async fn reclaim_space(
     engine: Arc<dyn Engine>,
     log: Arc<dyn Log>,
     cluster_view: Arc<ClusterView>,
     stop: CancellationToken,
 ) {
-    let is_short = || cluster_view.disk(cluster_view.node()).is_short;
+    let disk = || cluster_view.disk(cluster_view.node());
+    let reclaim = |group: Option<GroupId>| {
+        let (engine, disk) = (engine.clone(), disk());
+        tokio::task::spawn_blocking(move || {
+            if disk.total > 0 {
+                engine.set_free_space(disk.free);
+            }
+            if let Some((from, to)) = group.filter(|_| disk.is_short).map(group_range) {
+                engine.reclaim(&from, &to);
+            }
+        })
+    };
     let work = async {
-        loop {
+        while reclaim(None).await.is_ok() {
             tokio::time::sleep(RECLAIM_PAUSE).await;
-            let groups = if is_short() { log.groups() } else { Vec::new() };
+            let groups = if disk().is_short { log.groups() } else { Vec::new() };
             for (group, record) in groups {
-                if matches!(record, GroupRecord::Removed(_)) || !is_short() {
-                    continue;
-                }
-                let engine = engine.clone();
-                let reclaim = move || {
-                    let (from, to) = group_range(group);
-                    engine.reclaim(&from, &to);
-                };
-                if tokio::task::spawn_blocking(reclaim).await.is_err() {
+                if matches!(record, GroupRecord::Hosted(_)) && reclaim(Some(group)).await.is_err() {
                     return;
                 }
             }
@@ -97,11 +101,20 @@ fn disk_usage(path: &Path) -> io::Result<DiskSpace> {
 /// Decides whether `disk` is short of space. Once it is, a quarter more than the reserve has to be free again: otherwise writes
 /// would be refused and accepted in turns.
 fn check_reserve(disk: DiskSpace, reserve_bytes: Option<u64>, was_short: bool) -> DiskSpace {
-    let (least, most) = RESERVE_BYTES.into_inner();
-    let reserve = (disk.total / 10).clamp(least, most).min(disk.total / 2);
-    let reserve = reserve_bytes.unwrap_or(reserve);
+    let reserve = reserve_of(disk, reserve_bytes);
     let enough = if was_short { reserve.saturating_add(reserve / 4) } else { reserve };
     DiskSpace { is_short: disk.free < enough, ..disk }
+}
+
+/// Whether snapshots may be staged. They may use half of the reserve: a follower that is short of space may need one to
+/// learn what was deleted.
+pub(super) fn has_room_for_snapshots(disk: DiskSpace, reserve_bytes: Option<u64>) -> bool {
+    !disk.is_short || disk.free >= reserve_of(disk, reserve_bytes) / 2
+}
+
+fn reserve_of(disk: DiskSpace, setting: Option<u64>) -> u64 {
+    let (least, most) = RESERVE_BYTES.into_inner();
+    setting.unwrap_or((disk.total / 10).clamp(least, most).min(disk.total / 2))
 }
 
 fn log_change(before: DiskSpace, now: DiskSpace) {

@@ -164,6 +164,9 @@ fn shown_settings(node: &Node) -> Vec<(String, String)> {
 }
 
 fn serve_peers(node: &Node, listener: TcpListener) -> impl Future<Output = ()> + use<> {
+    let (view, reserve) = (node.cluster_view.clone(), node.settings.disk_reserve_bytes);
+    let has_room =
+        move || super::disk_space::has_room_for_snapshots(view.disk(view.node()), reserve);
     let service = PeerService {
         credentials: node.peers.credentials.clone(),
         groups: node.groups.clone(),
@@ -173,6 +176,7 @@ fn serve_peers(node: &Node, listener: TcpListener) -> impl Future<Output = ()> +
         snapshots: Arc::new(SnapshotReceiver::new(
             node.data.engine.clone(),
             node.groups.clone(),
+            Arc::new(has_room),
             snapshot::Limits::default(),
             node.tasks.clone(),
             node.stop.clone(),

@@ -265,6 +265,10 @@ impl<E: Engine> Engine for MemtableEngine<E> {
         self.shared.engine.reclaim(from, to);
     }
 
+    fn set_free_space(&self, bytes: u64) {
+        self.shared.engine.set_free_space(bytes);
+    }
+
     fn stage(&self, name: &str) -> Result<Box<dyn Stage + Send>> {
         self.shared.engine.stage(name)
     }

@@ -10,6 +10,7 @@
 //! <path>/stages/<name>/  ranges that are being staged or installed
 //! ```
 
+mod blob_gc;
 mod manifest;
 mod stage;
 
@@ -26,10 +27,12 @@ use flin_state::engine::{
 };
 use flin_state::merge::Direction;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, CompactOptions, DB, DBCompressionType,
-    DBRawIterator, ErrorKind, LogLevel, Options, ReadOptions, ReadTier, Snapshot, WriteBatch,
-    WriteOptions,
+    BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB,
+    DBCompressionType, DBRawIterator, ErrorKind, LogLevel, Options, ReadOptions, ReadTier,
+    Snapshot, WriteBatch, WriteOptions,
 };
+
+use self::blob_gc::{BlobGc, property};
 
 /// Bits of the bloom filter for each key: one in a hundred reads of an absent key reads a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
@@ -59,15 +62,8 @@ const RATE_LIMIT_FAIRNESS: i32 = 10;
 
 /// The size of a blob file.
 const BLOB_FILE_BYTES: u64 = 64 << 20;
-/// The part of the blob files, from the oldest on, whose live values are copied to new files by
-/// compactions.
-const BLOB_GC_AGE_CUTOFF: f64 = 0.25;
-/// The part of their bytes that must be dead before RocksDB starts compactions only to collect them.
+/// The part of the oldest blob files that must be dead before RocksDB starts compactions only to collect them.
 const BLOB_GC_FORCE_THRESHOLD: f64 = 0.5;
-
-/// The name of the option for [`BLOB_GC_AGE_CUTOFF`], which [`Engine::reclaim`] changes for as long
-/// as it runs.
-const BLOB_GC_AGE_CUTOFF_OPTION: &str = "blob_garbage_collection_age_cutoff";
 
 /// The memory, threads and files that RocksDB may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,6 +103,7 @@ pub struct RocksEngine {
     db: DB,
     options: Arc<Options>,
     stages: PathBuf,
+    blob_gc: BlobGc,
 }
 
 impl fmt::Debug for RocksEngine {
@@ -136,7 +133,7 @@ impl RocksEngine {
             let synced = File::open(dir).and_then(|dir| dir.sync_all());
             synced.map_err(|e| EngineError::new(act(), e))?;
         }
-        let engine = RocksEngine { db, options: Arc::new(options), stages };
+        let engine = RocksEngine { db, options: Arc::new(options), stages, blob_gc: BlobGc::new() };
         engine.recover_stages()?;
         Ok(engine)
     }
@@ -144,8 +141,7 @@ impl RocksEngine {
     /// The size of all SST and blob files.
     pub fn size_bytes(&self) -> u64 {
         let properties = ["rocksdb.total-sst-files-size", "rocksdb.total-blob-file-size"];
-        let size = |name| self.db.property_int_value(name).ok().flatten().unwrap_or(0);
-        properties.into_iter().map(size).sum()
+        properties.into_iter().map(|name| property(&self.db, name)).sum()
     }
 }
 
@@ -185,7 +181,7 @@ pub(crate) fn db_options(options: &RocksOptions) -> Options {
     db.set_blob_file_size(BLOB_FILE_BYTES);
     db.set_blob_compression_type(DBCompressionType::Lz4);
     db.set_enable_blob_gc(true);
-    db.set_blob_gc_age_cutoff(BLOB_GC_AGE_CUTOFF);
+    db.set_blob_gc_age_cutoff(blob_gc::AGE_CUTOFF);
     db.set_blob_gc_force_threshold(BLOB_GC_FORCE_THRESHOLD);
     db.set_stats_dump_period_sec(0);
     db.set_log_level(LogLevel::Warn);
@@ -368,12 +364,16 @@ impl Engine for RocksEngine {
         let mut options = CompactOptions::default();
         // Automatic compactions go on, because writes may wait for them.
         options.set_exclusive_manual_compaction(false);
-        // Garbage is collected in all blob files, not only in the oldest ones. If the option cannot
-        // be set, the compaction still frees space in the SST files.
-        let _ = self.db.set_options(&[(BLOB_GC_AGE_CUTOFF_OPTION, "1.0")]);
+        if blob_gc::has_garbage(&self.db) {
+            options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        }
+        self.blob_gc.set_cutoff(&self.db, 1.0);
         self.db.compact_range_opt(Some(from), Some(to), &options);
-        let _ =
-            self.db.set_options(&[(BLOB_GC_AGE_CUTOFF_OPTION, &BLOB_GC_AGE_CUTOFF.to_string())]);
+        self.blob_gc.set_cutoff(&self.db, blob_gc::AGE_CUTOFF);
+    }
+
+    fn set_free_space(&self, bytes: u64) {
+        self.blob_gc.set_free_space(&self.db, bytes);
     }
 
     fn stage(&self, name: &str) -> Result<Box<dyn Stage + Send>> {

@@ -282,20 +282,58 @@ mod rocks {
         }
     }
 
+    /// 64 KiB that cannot be compressed.
+    fn large_value(number: usize) -> Bytes {
+        let mut noise = number as u64;
+        let mut byte = || {
+            noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (noise >> 56) as u8
+        };
+        Bytes::from((0..64 << 10).map(|_| byte()).collect::<Vec<u8>>())
+    }
+
+    #[test]
+    fn reclaim_needs_no_more_space_than_is_free() {
+        const VALUES: usize = 480;
+        const FREE_BYTES: u64 = 8 << 20;
+        let dir = tempfile::tempdir().expect("a directory");
+        let options = RocksOptions { write_buffer_bytes: 1 << 20, ..RocksOptions::default() };
+        let engine = RocksEngine::open(dir.path(), options).expect("open");
+        let key = |number: usize| Bytes::from(format!("k{number:03}"));
+        for number in 0..VALUES {
+            engine.set_free_space(0);
+            write(&engine, &[Edit::Put { key: key(number), value: large_value(number) }]);
+        }
+        engine.reclaim(b"", b"~");
+        let full = engine.size_bytes();
+        let deleted = (0..VALUES).step_by(3).map(|number| Edit::Delete { key: key(number) });
+        write(&engine, &deleted.collect::<Vec<_>>());
+        let blob_files = || {
+            let files = std::fs::read_dir(dir.path().join("db")).expect("list").flatten();
+            let files =
+                files.filter(|file| file.path().extension().is_some_and(|end| end == "blob"));
+            files
+                .filter_map(|file| Some((file.path(), file.metadata().ok()?.len())))
+                .collect::<Vec<_>>()
+        };
+        for _ in 0..40 {
+            let (before, free) = (blob_files(), full + FREE_BYTES - engine.size_bytes());
+            engine.set_free_space(free);
+            engine.reclaim(b"", b"~");
+            let new = blob_files().into_iter().filter(|file| !before.contains(file));
+            let written: u64 = new.map(|(_, bytes)| bytes).sum();
+            assert!(written <= free, "{written} of {free}");
+        }
+        assert!(engine.size_bytes() < full / 4 * 3, "{} of {full}", engine.size_bytes());
+    }
+
     #[test]
     fn reclaim_frees_the_space_of_large_values() {
         const VALUES: usize = 200;
         let dir = tempfile::tempdir().expect("a directory");
         let options = RocksOptions { write_buffer_bytes: 1 << 20, ..RocksOptions::default() };
         let engine = RocksEngine::open(dir.path(), options).expect("open");
-        let value = |number: usize| {
-            let mut noise = number as u64;
-            let mut byte = || {
-                noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                (noise >> 56) as u8
-            };
-            Bytes::from((0..64 << 10).map(|_| byte()).collect::<Vec<u8>>())
-        };
+        let value = large_value;
         let key = |number: usize| Bytes::from(format!("k{number:03}"));
         for number in 0..VALUES {
             let put = Edit::Put { key: key(number), value: value(number) };

@@ -43,6 +43,9 @@ pub(crate) type Answers = ReceiverStream<Answer>;
 /// Passes the message of a complete snapshot to raft, blocking; returns false once the raft worker has stopped.
 pub(super) type Submit = dyn Fn(Message, oneshot::Sender<()>) -> bool + Send + Sync;
 
+/// Whether the disk has room for more staged data.
+pub(crate) type HasRoom = dyn Fn() -> bool + Send + Sync;
+
 /// Receives the snapshots of all groups.
 pub(crate) struct SnapshotReceiver {
     context: ReceiverContext,
@@ -58,6 +61,7 @@ type GroupReceivers = Arc<Mutex<BTreeMap<GroupId, mpsc::Sender<Connection>>>>;
 struct ReceiverContext {
     engine: Arc<dyn Engine>,
     submit: Arc<Submit>,
+    has_room: Arc<HasRoom>,
     limits: Limits,
     /// A permit for each unfinished stage that is kept without a connection.
     held: Arc<Semaphore>,
@@ -82,6 +86,7 @@ impl SnapshotReceiver {
     pub(crate) fn new(
         engine: Arc<dyn Engine>,
         groups: Groups,
+        has_room: Arc<HasRoom>,
         limits: Limits,
         tasks: TaskTracker,
         stop: CancellationToken,
@@ -93,18 +98,19 @@ impl SnapshotReceiver {
             let _ = flushed.flush();
             groups.tell_blocking(Input::Staged { message, done })
         };
-        SnapshotReceiver::with_submit(engine, Arc::new(submit), limits, tasks, stop)
+        SnapshotReceiver::with_submit(engine, Arc::new(submit), has_room, limits, tasks, stop)
     }
 
     pub(super) fn with_submit(
         engine: Arc<dyn Engine>,
         submit: Arc<Submit>,
+        has_room: Arc<HasRoom>,
         limits: Limits,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Self {
         let held = Arc::new(Semaphore::new(limits.held_max));
-        let context = ReceiverContext { engine, submit, limits, held, stop };
+        let context = ReceiverContext { engine, submit, has_room, limits, held, stop };
         SnapshotReceiver { context, receivers: GroupReceivers::default(), tasks }
     }
 
@@ -309,7 +315,10 @@ impl GroupReceiver {
             // The sender disconnected, or the connection broke: it may reconnect.
             let Some(Ok(frame)) = frame else { return Ok((Retained::Unfinished(incoming), None)) };
             let sequence = frame.sequence;
-            let step = run_blocking(move || incoming.take(frame)).await;
+            let step = match (self.context.has_room)() {
+                true => run_blocking(move || incoming.take(frame)).await,
+                false => Err(no_room()),
+            };
             if step.is_err() {
                 self.discard().await;
             }
@@ -377,6 +386,10 @@ fn decided() -> SnapshotResult {
 
 fn unknown() -> Status {
     Status::not_found("the transfer is not known here any more")
+}
+
+fn no_room() -> Status {
+    Status::resource_exhausted("the receiver's disk is nearly full: give it a larger one")
 }
 
 fn stopping() -> Status {

@@ -53,6 +53,8 @@ struct Network {
     /// Those of the next connections; the ones after work.
     fates: Mutex<VecDeque<Fate>>,
     opened: AtomicUsize,
+    /// The frames that the receiver's disk has room for.
+    room: Arc<AtomicUsize>,
 }
 
 impl Network {
@@ -74,15 +76,18 @@ impl Network {
             raft(done);
             true
         };
+        let room = Arc::new(AtomicUsize::new(usize::MAX));
+        let left = room.clone();
         let receiver = SnapshotReceiver::with_submit(
             Arc::new(engine.clone()),
             Arc::new(submit),
+            Arc::new(move || left.fetch_sub(1, Ordering::Relaxed) > 0),
             limits.clone(),
             tasks.clone(),
             stop.clone(),
         );
         let fates = Mutex::new(fates.into_iter().collect());
-        Network { engine, receiver, tasks, stop, limits, fates, opened: AtomicUsize::new(0) }
+        Network { engine, receiver, tasks, stop, limits, fates, room, opened: AtomicUsize::new(0) }
     }
 
     /// Sends a state of `frames` full frames of a group.
@@ -390,4 +395,13 @@ async fn receiver_that_keeps_an_unfinished_stage_ends_when_it_is_told_to() {
         () = stop => {}
     }
     assert_eq!(network.installed(GroupId(3)), None);
+}
+
+#[tokio::test]
+async fn snapshot_is_refused_and_discarded_when_the_disk_runs_out_of_room() {
+    let network = Network::new(Limits::default(), []);
+    network.room.store(3, Ordering::Relaxed);
+    let (outcome, _) = network.send(GroupId(1), 1, 8).await;
+    assert!(format!("{outcome:?}").contains("nearly full"), "{outcome:?}");
+    assert_eq!(network.installed(GroupId(1)), None);
 }
