@@ -60,13 +60,13 @@ pub(crate) struct PeerService {
     pub(crate) tasks: TaskTracker,
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type RpcStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Peer for PeerService {
-    type ForwardStream = Answers<ForwardResults>;
-    type InstallSnapshotStream = snapshot::Answers;
-    type WatchClusterStream = Answers<WireState>;
+    type ForwardStream = RpcStream<ForwardResults>;
+    type InstallSnapshotStream = snapshot::ResponseStream;
+    type WatchClusterStream = RpcStream<WireState>;
 
     async fn raft(
         &self,

@@ -26,7 +26,7 @@ use crate::transport::connecting::ConnectError;
 use crate::transport::rate_limiter::RateLimiter;
 
 /// The answers of a receiver on one connection.
-pub(super) type Answers = BoxStream<'static, Result<SnapshotResult, Status>>;
+pub(super) type Responses = BoxStream<'static, Result<SnapshotResult, Status>>;
 
 /// Connects to a receiver.
 pub(super) trait Connector {
@@ -34,7 +34,7 @@ pub(super) trait Connector {
     fn open(
         &self,
         frames: ReceiverStream<SnapshotFrame>,
-    ) -> impl Future<Output = Result<Answers, OpenError>> + Send;
+    ) -> impl Future<Output = Result<Responses, OpenError>> + Send;
 }
 
 /// Why there is no connection.

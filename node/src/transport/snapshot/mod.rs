@@ -19,7 +19,7 @@ mod tests;
 
 use std::time::Duration;
 
-pub(crate) use receive::{Answers, SnapshotReceiver};
+pub(crate) use receive::{ResponseStream, SnapshotReceiver};
 pub(crate) use send::SnapshotSender;
 
 /// Limits of memory and time for snapshots. A transfer takes at most `stall_time`, the time that all bytes take at the least

@@ -37,9 +37,9 @@ const ANSWERS_MAX: usize = 8;
 /// The frames on one connection.
 pub(super) type Frames = BoxStream<'static, Result<SnapshotFrame, Status>>;
 /// The answer to one frame.
-type Answer = Result<SnapshotResult, Status>;
+type FrameResponse = Result<SnapshotResult, Status>;
 /// The answers on one connection.
-pub(crate) type Answers = ReceiverStream<Answer>;
+pub(crate) type ResponseStream = ReceiverStream<FrameResponse>;
 /// Passes the message of a complete snapshot to raft, blocking; returns false once the raft worker has stopped.
 pub(super) type Submit = dyn Fn(Message, oneshot::Sender<()>) -> bool + Send + Sync;
 
@@ -79,7 +79,7 @@ struct SenderHandle {
     identity: TransferIdentity,
     /// Whether it continues a transfer, and cannot start it again.
     resumed: bool,
-    answers: mpsc::Sender<Answer>,
+    answers: mpsc::Sender<FrameResponse>,
 }
 
 impl SnapshotReceiver {
@@ -122,7 +122,7 @@ impl SnapshotReceiver {
         &self,
         sender: NodeId,
         frames: impl futures::Stream<Item = Result<SnapshotFrame, Status>> + Send + 'static,
-    ) -> Result<Answers, Status> {
+    ) -> Result<ResponseStream, Status> {
         let mut frames = frames.boxed();
         let first = tokio::select! {
             first = frames.next() => first.transpose()?,
@@ -270,7 +270,7 @@ impl GroupReceiver {
         &self,
         sender_handle: &SenderHandle,
         retained: Retained,
-    ) -> Result<Incoming, (Retained, Answer)> {
+    ) -> Result<Incoming, (Retained, FrameResponse)> {
         match retained {
             Retained::Unfinished(incoming) if incoming.identity() == &sender_handle.identity => {
                 Ok(incoming)
@@ -371,7 +371,7 @@ impl GroupReceiver {
 
 impl SenderHandle {
     /// Answers the sender, if it is still connected.
-    async fn answer(&self, answer: Answer) {
+    async fn answer(&self, answer: FrameResponse) {
         let _ = self.answers.send(answer).await;
     }
 }

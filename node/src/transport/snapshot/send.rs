@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::{info, warn};
 
 use super::Limits;
-use super::delivery::{Answers, Connector, Delivery, OpenError, SendError};
+use super::delivery::{Connector, Delivery, OpenError, Responses, SendError};
 use super::slots::{Slot, Slots};
 use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::peers::Peers;
@@ -128,7 +128,7 @@ struct PeerConnector {
 }
 
 impl Connector for PeerConnector {
-    async fn open(&self, frames: ReceiverStream<SnapshotFrame>) -> Result<Answers, OpenError> {
+    async fn open(&self, frames: ReceiverStream<SnapshotFrame>) -> Result<Responses, OpenError> {
         let peer = self.peers.get(self.node).ok_or(OpenError::UnknownPeer)?;
         let channel = peer.address.connect().await?;
         let mut client = PeerClient::new(channel).max_encoding_message_size(MESSAGE_BYTES_MAX);

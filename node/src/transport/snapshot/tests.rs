@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Status;
 
-use super::delivery::{Answers, Connector, Delivery, OpenError, SendError};
+use super::delivery::{Connector, Delivery, OpenError, Responses, SendError};
 use super::*;
 use crate::transport::rate_limiter::RateLimiter;
 
@@ -32,7 +32,7 @@ const FRAME_BYTES: u64 = 256 << 10;
 
 /// What becomes of one connection.
 #[derive(Clone, Copy)]
-enum Fate {
+enum Fault {
     /// Nobody is there.
     Unreachable,
     /// It breaks after so many frames, the head included.
@@ -51,7 +51,7 @@ struct Network {
     stop: CancellationToken,
     limits: Limits,
     /// Those of the next connections; the ones after work.
-    fates: Mutex<VecDeque<Fate>>,
+    faults: Mutex<VecDeque<Fault>>,
     opened: AtomicUsize,
     /// The frames that the receiver's disk has room for.
     room: Arc<AtomicUsize>,
@@ -59,15 +59,15 @@ struct Network {
 
 impl Network {
     /// A network where raft decides at once.
-    fn new(limits: Limits, fates: impl IntoIterator<Item = Fate>) -> Self {
-        Network::with_raft(limits, fates, |done| {
+    fn new(limits: Limits, faults: impl IntoIterator<Item = Fault>) -> Self {
+        Network::with_raft(limits, faults, |done| {
             let _ = done.send(());
         })
     }
 
     fn with_raft(
         limits: Limits,
-        fates: impl IntoIterator<Item = Fate>,
+        faults: impl IntoIterator<Item = Fault>,
         raft: impl Fn(oneshot::Sender<()>) + Send + Sync + 'static,
     ) -> Self {
         let (engine, tasks, stop) =
@@ -86,8 +86,8 @@ impl Network {
             tasks.clone(),
             stop.clone(),
         );
-        let fates = Mutex::new(fates.into_iter().collect());
-        Network { engine, receiver, tasks, stop, limits, fates, room, opened: AtomicUsize::new(0) }
+        let faults = Mutex::new(faults.into_iter().collect());
+        Network { engine, receiver, tasks, stop, limits, faults, room, opened: AtomicUsize::new(0) }
     }
 
     /// Sends a state of `frames` full frames of a group.
@@ -143,15 +143,15 @@ struct Sent {
 }
 
 impl Connector for &Network {
-    async fn open(&self, frames: ReceiverStream<SnapshotFrame>) -> Result<Answers, OpenError> {
+    async fn open(&self, frames: ReceiverStream<SnapshotFrame>) -> Result<Responses, OpenError> {
         self.opened.fetch_add(1, Ordering::Relaxed);
-        let fate = self.fates.lock().unwrap().pop_front();
+        let fault = self.faults.lock().unwrap().pop_front();
         let broken = CancellationToken::new();
         let frames = frames.map(Ok);
-        let frames = match fate {
-            Some(Fate::Unreachable) => return Err(OpenError::Call(reset())),
+        let frames = match fault {
+            Some(Fault::Unreachable) => return Err(OpenError::Call(reset())),
             None => frames.boxed(),
-            Some(Fate::Breaks(after)) => {
+            Some(Fault::Breaks(after)) => {
                 let (broken, mut passed) = (broken.clone(), 0);
                 let passing = frames.take(after).inspect(move |_| {
                     passed += 1;
@@ -161,8 +161,8 @@ impl Connector for &Network {
                 });
                 passing.chain(stream::once(async { Err(reset()) })).boxed()
             }
-            Some(Fate::StandsStill(after)) => frames.take(after).chain(stream::pending()).boxed(),
-            Some(Fate::Trickles(pause)) => frames
+            Some(Fault::StandsStill(after)) => frames.take(after).chain(stream::pending()).boxed(),
+            Some(Fault::Trickles(pause)) => frames
                 .then(move |frame| async move {
                     sleep(pause).await;
                     frame
@@ -201,8 +201,8 @@ fn message(group: GroupId) -> Message {
 
 #[tokio::test(start_paused = true)]
 async fn transfer_whose_connection_breaks_goes_on_from_what_arrived() {
-    let fates = [Fate::Breaks(20), Fate::Unreachable, Fate::Breaks(12), Fate::Breaks(9)];
-    let network = Network::new(Limits::default(), fates);
+    let faults = [Fault::Breaks(20), Fault::Unreachable, Fault::Breaks(12), Fault::Breaks(9)];
+    let network = Network::new(Limits::default(), faults);
     let (outcome, sent) = network.send(GroupId(3), 7, 60).await;
     outcome.unwrap();
     assert_eq!(network.installed(GroupId(3)), Some(60));
@@ -221,7 +221,7 @@ async fn receiver_that_forgot_the_transfer_says_so_and_keeps_nothing_of_it() {
         reconnect_delay: Duration::from_secs(2),
         ..Limits::default()
     };
-    let network = Network::new(limits, [Fate::Breaks(20)]);
+    let network = Network::new(limits, [Fault::Breaks(20)]);
     let (outcome, _) = network.send(GroupId(3), 7, 60).await;
     let Err(SendError::Refused(status)) = outcome else { panic!("{outcome:?}") };
     assert_eq!(status.code(), tonic::Code::NotFound);
@@ -233,7 +233,7 @@ async fn receiver_that_forgot_the_transfer_says_so_and_keeps_nothing_of_it() {
 
 #[tokio::test(start_paused = true)]
 async fn break_before_the_receiver_knows_the_transfer_ends_it_at_once() {
-    let network = Network::new(Limits::default(), [Fate::Unreachable]);
+    let network = Network::new(Limits::default(), [Fault::Unreachable]);
     let (outcome, sent) = network.send(GroupId(3), 7, 4).await;
     assert!(matches!(outcome, Err(SendError::Open(_))), "{outcome:?}");
     assert_eq!((sent.time, sent.bytes), (Duration::ZERO, 0));
@@ -241,8 +241,8 @@ async fn break_before_the_receiver_knows_the_transfer_ends_it_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn peer_that_stays_away_is_given_up() {
-    let away = std::iter::repeat_n(Fate::Unreachable, 1_000);
-    let network = Network::new(Limits::default(), std::iter::once(Fate::Breaks(20)).chain(away));
+    let away = std::iter::repeat_n(Fault::Unreachable, 1_000);
+    let network = Network::new(Limits::default(), std::iter::once(Fault::Breaks(20)).chain(away));
     let (outcome, sent) = network.send(GroupId(3), 7, 60).await;
     assert!(matches!(outcome, Err(SendError::Cut { .. })), "{outcome:?}");
     let limit = network.limits.reconnect_time;
@@ -251,17 +251,17 @@ async fn peer_that_stays_away_is_given_up() {
 
 #[tokio::test(start_paused = true)]
 async fn connections_that_never_get_it_on_do_not_keep_a_transfer_alive() {
-    let flapping = std::iter::repeat_n(Fate::Breaks(1), 1_000);
+    let flapping = std::iter::repeat_n(Fault::Breaks(1), 1_000);
     let network =
-        Network::new(Limits::default(), std::iter::once(Fate::Breaks(20)).chain(flapping));
+        Network::new(Limits::default(), std::iter::once(Fault::Breaks(20)).chain(flapping));
     let (outcome, sent) = network.send(GroupId(3), 7, 60).await;
     assert!(matches!(outcome, Err(SendError::Cut { .. })), "{outcome:?}");
     assert!(sent.time <= network.limits.reconnect_time, "{:?}", sent.time);
 }
 
 /// How long a receiver is borne with that never gets to the end.
-async fn borne_with(fate: Fate) -> Duration {
-    let network = Network::new(Limits::default(), [fate]);
+async fn borne_with(fault: Fault) -> Duration {
+    let network = Network::new(Limits::default(), [fault]);
     let (outcome, sent) = network.send(GroupId(3), 7, 200).await;
     assert!(matches!(outcome, Err(SendError::TooSlow { .. })), "{outcome:?}");
     sent.time
@@ -270,20 +270,20 @@ async fn borne_with(fate: Fate) -> Duration {
 #[tokio::test(start_paused = true)]
 async fn receiver_that_stands_still_is_given_up() {
     let limit = Limits::default().stall_time + Duration::from_secs(18);
-    let time = borne_with(Fate::StandsStill(20)).await;
+    let time = borne_with(Fault::StandsStill(20)).await;
     assert!(time <= limit, "{time:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn receiver_that_trickles_is_given_up_though_it_never_stands_still() {
     // A tenth of the least rate: no frame takes as long as a receiver may stand still.
-    let time = borne_with(Fate::Trickles(Duration::from_secs(10))).await;
+    let time = borne_with(Fault::Trickles(Duration::from_secs(10))).await;
     assert!(time <= Duration::from_secs(60), "{time:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn receiver_at_the_least_rate_gets_everything_however_long_it_takes() {
-    let network = Network::new(Limits::default(), [Fate::Trickles(Duration::from_millis(950))]);
+    let network = Network::new(Limits::default(), [Fault::Trickles(Duration::from_millis(950))]);
     let (outcome, sent) = network.send(GroupId(3), 7, 200).await;
     outcome.unwrap();
     assert!(sent.time > Duration::from_secs(180), "{:?}", sent.time);
@@ -308,7 +308,7 @@ async fn sender_whose_connection_breaks_while_raft_decides_hears_the_decision() 
         // The head, four frames, one without pairs, and the end.
         let limits = Limits::default();
         let longer_than_reconnecting = limits.reconnect_time * 2;
-        let network = Network::with_raft(limits, [Fate::Breaks(7)], raft);
+        let network = Network::with_raft(limits, [Fault::Breaks(7)], raft);
         let decide = async {
             let done: oneshot::Sender<()> = waiting.recv().await.unwrap();
             if !decided_early {
@@ -324,7 +324,7 @@ async fn sender_whose_connection_breaks_while_raft_decides_hears_the_decision() 
 
 #[tokio::test(start_paused = true)]
 async fn newer_transfer_takes_the_place_of_one_that_is_under_way() {
-    let network = Network::new(Limits::default(), [Fate::StandsStill(5)]);
+    let network = Network::new(Limits::default(), [Fault::StandsStill(5)]);
     let newer = async {
         while network.opened.load(Ordering::Relaxed) == 0 {
             sleep(Duration::from_millis(10)).await;
@@ -352,7 +352,7 @@ fn resuming(
 
 #[tokio::test(start_paused = true)]
 async fn sender_with_a_forgotten_transfer_does_not_disturb_another() {
-    let network = Network::new(Limits::default(), [Fate::Trickles(Duration::from_millis(100))]);
+    let network = Network::new(Limits::default(), [Fault::Trickles(Duration::from_millis(100))]);
     let stale = async {
         while network.opened.load(Ordering::Relaxed) == 0 {
             sleep(Duration::from_millis(10)).await;
@@ -369,7 +369,7 @@ async fn sender_with_a_forgotten_transfer_does_not_disturb_another() {
 #[tokio::test(start_paused = true)]
 async fn unfinished_stages_without_a_connection_are_bounded() {
     let limits = Limits { held_max: 1, ..Limits::default() };
-    let network = Network::new(limits, [Fate::Breaks(5); 3]);
+    let network = Network::new(limits, [Fault::Breaks(5); 3]);
     let sends = (1..=3).map(|group| network.send(GroupId(group), 7, 30));
     let outcomes = futures::future::join_all(sends).await;
     let delivered = outcomes.iter().filter(|(outcome, _)| outcome.is_ok()).count();
@@ -382,7 +382,7 @@ async fn unfinished_stages_without_a_connection_are_bounded() {
 
 #[tokio::test(start_paused = true)]
 async fn receiver_that_keeps_an_unfinished_stage_ends_when_it_is_told_to() {
-    let network = Network::new(Limits::default(), [Fate::StandsStill(5)]);
+    let network = Network::new(Limits::default(), [Fault::StandsStill(5)]);
     let sending = network.send(GroupId(3), 7, 60);
     let stop = async {
         sleep(Duration::from_secs(1)).await;
