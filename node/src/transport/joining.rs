@@ -49,7 +49,7 @@ pub(super) async fn admit(
         feature_level: state.allows(FeatureLevel(2)).then_some(FeatureLevel(feature_level)),
     };
     router.change(change).await.map_err(|error| match error {
-        RequestError::Refused(words) => Status::failed_precondition(words),
+        RequestError::Refused(words) => Status::failed_precondition(state.with_node_names(&words)),
         error => Status::unavailable(error.to_string()),
     })?;
     let mut states = cluster_view.cluster();

@@ -27,7 +27,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "node",
         &[
             "state", "replica", "groups", "engine", "proto", "resp", "check", "client", "batch",
-            "settings",
+            "settings", "load",
         ],
     ),
     ("sim", &["state", "replica", "groups", "engine", "proto", "check", "mutant", "batch"]),

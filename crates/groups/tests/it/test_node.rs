@@ -176,6 +176,7 @@ impl TestNode {
             (deps.log.clone(), deps.engine.clone(), deps.log_budget_bytes);
         let stepper = RaftStore::open(deps, mailbox).expect("log and engine fit").stepper();
         TestNode {
+            is_applier_paused: false,
             groups,
             log,
             engine,

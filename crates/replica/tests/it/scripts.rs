@@ -21,7 +21,7 @@ macro_rules! scripts {
             #[test]
             fn $name() -> std::io::Result<()> {
                 let path = concat!("tests/scripts/", stringify!($name));
-                goldenscript::run(&mut Story::default(), path)
+                goldenscript::run(&mut ScriptRunner::default(), path)
             }
         )*
     };
@@ -142,13 +142,13 @@ enum Command {
 }
 
 #[derive(Default)]
-struct Story {
+struct ScriptRunner {
     cluster: Option<Cluster>,
     isolated: Vec<ReplicaId>,
     parted: Vec<ReplicaId>,
 }
 
-impl goldenscript::Runner for Story {
+impl goldenscript::Runner for ScriptRunner {
     type Command = Command;
 
     fn run(
@@ -275,7 +275,7 @@ impl goldenscript::Runner for Story {
     }
 }
 
-impl Story {
+impl ScriptRunner {
     fn cluster(&mut self) -> &mut Cluster {
         self.cluster.as_mut().expect("the script begins with `cluster`")
     }
@@ -408,7 +408,7 @@ impl Story {
     }
 }
 
-impl Story {
+impl ScriptRunner {
     fn members(&mut self, out: &mut String) -> Result<(), Box<dyn Error>> {
         for member in self.cluster().members.values() {
             let Some(replica) = &member.replica else {

@@ -81,3 +81,23 @@ fn every_kind_of_fault_is_planned_for_every_role() {
     }
     assert_eq!(kinds.len(), Fault::KINDS * Role::ALL.len());
 }
+
+#[test]
+#[ignore = "long: the largest cluster that the operator allows"]
+fn cluster_of_100_nodes_and_1024_partitions_serves_without_elections() {
+    let size = PlanSize { operations: 2_000, faults: 0 };
+    let plan = Plan {
+        initial_members: 100,
+        machines: 100,
+        partitions: 1_024,
+        mixes_versions: false,
+        ..Plan::from_seed(6, size)
+    };
+    let outcome = run(&plan, false);
+    assert_eq!(outcome.violations, [""; 0]);
+    assert_eq!((outcome.unknown(), outcome.counts.elections), (0, outcome.initial_elections));
+    let per_second = outcome.counts.messages * 1_000_000 / outcome.duration_us / 100;
+    println!("each node sent {per_second} raft messages a second");
+    // Heartbeats and their answers are 5/s * 2 * 2 followers * 1,025 groups / 100 nodes.
+    assert!(per_second < 2 * 205, "{per_second}");
+}

@@ -11,6 +11,7 @@ mod recovery;
 mod rejoin;
 mod scale;
 mod snapshots;
+mod soak;
 pub mod version;
 mod waiting;
 

@@ -58,7 +58,7 @@ async fn clients(redis: &mut MultiplexedConnection) -> usize {
 
 /// What all workers together have done.
 #[derive(Default)]
-struct Books {
+struct Ledger {
     taken: HashSet<String>,
     acknowledged: HashSet<String>,
 }
@@ -70,12 +70,12 @@ async fn workers_lose_nothing_when_a_node_is_killed() {
     const WORKERS: usize = 4;
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
-    let books = Arc::new(Mutex::new(Books::default()));
+    let ledger = Arc::new(Mutex::new(Ledger::default()));
     let mut workers = JoinSet::new();
     for worker in 0..WORKERS {
         // The node that is killed serves none of them, but leads partitions.
         let redis = cluster.redis(worker % 2).await;
-        workers.spawn(work(redis, books.clone(), MESSAGES));
+        workers.spawn(work(redis, ledger.clone(), MESSAGES));
     }
     let pushing = cluster.redis(0).await;
     for number in 0..MESSAGES {
@@ -96,14 +96,14 @@ async fn workers_lose_nothing_when_a_node_is_killed() {
     while let Some(ended) = workers.join_next().await {
         ended.expect("a worker saw a message again that it had acknowledged");
     }
-    assert_eq!(books.lock().expect("whole").taken.len(), MESSAGES);
+    assert_eq!(ledger.lock().expect("whole").taken.len(), MESSAGES);
 }
 
 /// Takes and acknowledges until everything has been taken.
-async fn work(redis: MultiplexedConnection, books: Arc<Mutex<Books>>, messages: usize) {
+async fn work(redis: MultiplexedConnection, ledger: Arc<Mutex<Ledger>>, messages: usize) {
     type Taken = Vec<(u64, String, String, u64, Vec<String>)>;
     let mut turn = 0;
-    while books.lock().expect("whole").taken.len() < messages {
+    while ledger.lock().expect("whole").taken.len() < messages {
         turn += 1;
         let queue = format!("jobs{}", turn % 4);
         let mut connection = redis.clone();
@@ -115,9 +115,9 @@ async fn work(redis: MultiplexedConnection, books: Arc<Mutex<Books>>, messages: 
         let taken: RedisResult<Taken> = take.query_async(&mut connection).await;
         for (_, receipt, payload, ..) in taken.unwrap_or_default() {
             {
-                let mut books = books.lock().expect("whole");
-                assert!(!books.acknowledged.contains(&payload), "{payload} again");
-                books.taken.insert(payload.clone());
+                let mut ledger = ledger.lock().expect("whole");
+                assert!(!ledger.acknowledged.contains(&payload), "{payload} again");
+                ledger.taken.insert(payload.clone());
             }
             let acknowledge = || async {
                 let mut redis = redis.clone();
@@ -125,7 +125,7 @@ async fn work(redis: MultiplexedConnection, books: Arc<Mutex<Books>>, messages: 
                 command.query_async::<u64>(&mut redis).await
             };
             if retried(acknowledge).await == 1 {
-                books.lock().expect("whole").acknowledged.insert(payload);
+                ledger.lock().expect("whole").acknowledged.insert(payload);
             }
         }
     }
