@@ -129,8 +129,12 @@ spec:
                     minimum: 1048576.0
                     nullable: true
                     type: integer
+                  leaseReads:
+                    description: Whether a leader answers reads alone for about half a second after a majority confirmed it. Turn it off if machines can be paused without their clocks counting the pause, as some hypervisors do. Every read then costs a round trip between nodes.
+                    nullable: true
+                    type: boolean
                   logBudgetBytes:
-                    description: The disk space for the raft log, at least four times `log_segment_bytes`. Above it the log is truncated, and followers that still need the removed entries get a snapshot. In bytes.
+                    description: The disk space for the raft log, at least four times `log_segment_bytes`. Above it the oldest quarter is removed. While the disk has room, the log grows to twice this size for a follower that is down, and to eight times for one that catches up. Followers that need removed entries get a snapshot. In bytes.
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 67108864.0
