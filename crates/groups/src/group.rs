@@ -30,6 +30,8 @@ pub(crate) struct Group {
     pub(crate) preferred_leader: Option<ReplicaId>,
     /// The last index that the applier has applied.
     pub(crate) applied: LogIndex,
+    /// What `applied` was at the last two ticks, the earlier one first.
+    pub(crate) applied_at_ticks: [LogIndex; 2],
     /// Batches of writes that are not proposed yet.
     pub(crate) writes: Vec<(Vec<Write>, ReplySender)>,
     /// Changes of the meta state that are not proposed yet.
@@ -159,6 +161,7 @@ impl Group {
             configuration,
             preferred_leader: None,
             applied,
+            applied_at_ticks: [applied; 2],
             writes: Vec::new(),
             changes: Vec::new(),
             reads: Vec::new(),

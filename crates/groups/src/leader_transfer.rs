@@ -61,7 +61,11 @@ impl Worker {
             let status = hosted.replica.status();
             let can_lead =
                 can_take_over(&status, &hosted.configuration, preferred, &self.leaving_peers);
-            if status.transferring_to.is_none() && can_lead {
+            // Writes wait until the next leader has the whole log, so it may be a tick behind, however few entries that are.
+            let is_close = status.peers.iter().any(|peer| {
+                peer.replica == preferred && peer.matched >= hosted.applied_at_ticks[0]
+            });
+            if status.transferring_to.is_none() && can_lead && is_close {
                 hosted.transfer_leader(preferred);
                 self.dirty.insert(*group);
                 transfers += 1;

@@ -25,6 +25,9 @@ use crate::worker::Worker;
 /// The most bytes of the log whose effects are not flushed: what a restart has to apply again.
 const UNFLUSHED_BYTES_MAX: u64 = 128 << 20;
 
+/// A log with more entries does not grow beyond its budget: each takes 24 bytes of memory.
+const ENTRIES_MAX: u64 = 2 << 20;
+
 /// A follower that needs the oldest entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lagging {
@@ -75,7 +78,10 @@ impl Worker {
         let lagging = old.iter().filter_map(|(group, index)| self.lagging(*group, *index)).max();
         let disk = self.deps.cluster_view.disk(self.deps.cluster_view.node());
         let before = log.size_bytes();
-        let limit = limit_bytes(budget, lagging, before, disk);
+        let count = |group: &GroupId| log.last_index(*group).next().0 - log.first_index(*group).0;
+        let entries: u64 = self.groups.keys().map(count).sum();
+        let indexable = (before / entries.max(1)).saturating_mul(ENTRIES_MAX).max(budget);
+        let limit = limit_bytes(budget, lagging, before, disk).min(indexable);
         if before <= limit {
             return Ok(());
         }

@@ -78,7 +78,7 @@ impl Worker {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         if !hosted.writes.is_empty() && !hosted.gathers_writes() {
             let waiting = hosted.writes.len();
-            if !self.apply_progress.backlog.is_full() {
+            if !self.apply_progress.backlog.is_full() || !hosted.is_leader() {
                 hosted.propose_writes(now, &self.unapplied_writes);
             }
             self.deps.metrics.proposals.inc_by((waiting - hosted.writes.len()) as u64);

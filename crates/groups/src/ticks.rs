@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use flin_proto::peer::{LeaderReport, LedGroup};
 use flin_state::ids::{GroupId, NodeId};
+use tracing::warn;
 
 use crate::applier::ApplyTask;
 use crate::error::Fatal;
 use crate::group::{CatchUp, Group};
 use crate::lease;
+use crate::requests::RequestError;
 use crate::worker::Worker;
 
 /// Ticks between two reports to the peers, and between two checks of placement and preferred leaders.
@@ -24,6 +26,7 @@ impl Worker {
         let context = self.next_context();
         for hosted in self.groups.values_mut() {
             hosted.replica.tick();
+            hosted.applied_at_ticks = [hosted.applied_at_ticks[1], hosted.applied];
             hosted.expire_reads(self.tick);
             hosted.request_catch_up(context, self.tick);
         }
@@ -36,6 +39,7 @@ impl Worker {
         self.dirty.extend(busy.map(|(group, _)| *group));
         self.publish_readiness();
         self.drive_moves();
+        self.check_applier();
         if self.stepping_down {
             self.transfer_all_leaders();
         }
@@ -60,6 +64,24 @@ impl Worker {
             self.apply_queue.try_push(ApplyTask::Sweep { groups });
         }
         Ok(())
+    }
+
+    /// An applier that is stuck, as on a failing disk, stops no heartbeats. So after two election timeouts the node gives
+    /// its leaderships away, and the writes that wait here look for the next leader.
+    fn check_applier(&mut self) {
+        let is_full = self.apply_progress.backlog.is_full();
+        self.stalled_ticks = if is_full { self.stalled_ticks.saturating_add(1) } else { 0 };
+        let Some(overdue) = self.stalled_ticks.checked_sub(2 * self.deps.timing.election_ticks)
+        else {
+            return;
+        };
+        if overdue == 0 {
+            warn!("the engine takes no writes: transferring all leaderships to other nodes");
+        }
+        self.transfer_all_leaders();
+        for (_, answer) in self.groups.values_mut().flat_map(|hosted| hosted.writes.drain(..)) {
+            let _ = answer.send(Err(RequestError::NotLeader { leader: None }));
+        }
     }
 
     /// How long a lease of this node lasts: no longer than the election timeout of any node allows.

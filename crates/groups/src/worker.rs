@@ -69,6 +69,8 @@ pub(crate) struct Worker {
     pub(crate) outgoing: BTreeMap<NodeId, Vec<Message>>,
     /// Raft ticks since the start.
     pub(crate) tick: u64,
+    /// Ticks in which the applier has applied nothing although its backlog is full.
+    pub(crate) stalled_ticks: u32,
     /// When the next tick is due, in milliseconds of the monotonic clock.
     next_tick_ms: u64,
     /// Whether to send a report to the peers at the next tick, and not only once a second.
@@ -106,6 +108,7 @@ impl Worker {
             stepping_down: false,
             outgoing: BTreeMap::new(),
             tick: 0,
+            stalled_ticks: 0,
             next_tick_ms,
             report_due: true,
             reported_short: false,
@@ -297,6 +300,7 @@ impl Worker {
     fn take_apply_progress(&mut self) {
         let progress = self.apply_progress.take();
         if !progress.is_empty() {
+            self.stalled_ticks = 0;
             self.dirty.append(&mut self.throttled);
         }
         for (group, GroupProgress { applied, configurations }) in progress {

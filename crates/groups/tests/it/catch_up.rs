@@ -1,9 +1,10 @@
 //! A follower that was away catches up.
 
 use flin_groups::Input;
+use flin_groups::requests::RequestError;
 use flin_groups::snapshot::{Staging, StagingProgress, read_frames, read_head};
 use flin_replica::Message;
-use flin_state::operation::{Expiry, Write};
+use flin_state::operation::{Expiry, Reply, Write};
 use tokio::sync::oneshot;
 
 use crate::GROUP;
@@ -127,4 +128,25 @@ fn worker_goes_on_while_a_snapshot_is_installed_and_acknowledges_it_afterwards()
     node.is_applier_paused = false;
     assert_catches_up(&mut cluster, leader, follower);
     assert_eq!(decided.try_recv(), Ok(()));
+}
+
+#[test]
+fn leader_whose_applier_is_stuck_hands_over_and_leads_again_once_it_has_caught_up() {
+    let (mut cluster, leader, _) = TestCluster::start();
+    cluster.write(leader, "a", "1", Expiry::None);
+    cluster.nodes[leader].is_applier_paused = true;
+    let large = Write::set("large", vec![b'x'; FLOW_CONTROL_BYTES as usize]);
+    let committed = cluster.nodes[leader].write(GROUP, large);
+    cluster.settle();
+    let waiting = cluster.nodes[leader].write(GROUP, Write::set("a", "2"));
+    assert_eq!(cluster.wait(waiting), Err(RequestError::NotLeader { leader: None }));
+    (0..30).for_each(|_| cluster.run_tick());
+    let next = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
+    assert_ne!(next, leader);
+    cluster.write(next, "a", "3", Expiry::None);
+
+    cluster.nodes[leader].is_applier_paused = false;
+    assert_eq!(cluster.wait(committed), Ok(Reply::Ok));
+    (0..30).for_each(|_| cluster.run_tick());
+    assert!(cluster.nodes[leader].leads(GROUP));
 }
