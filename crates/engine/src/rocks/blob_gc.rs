@@ -43,11 +43,14 @@ impl BlobGc {
             state.cutoff = cutoff;
         }
     }
-}
 
-/// Whether so much of the blob files is dead that it is worth copying values which no compaction would meet.
-pub(super) fn has_garbage(db: &DB) -> bool {
-    property(db, "rocksdb.live-blob-file-garbage-size") > file_bytes(db) / 16
+    /// Whether it is worth compacting files only for the values that they refer to: enough of the blob files is dead, and
+    /// there is room to collect at least one.
+    pub(super) fn is_worth_forcing(&self, db: &DB) -> bool {
+        let files = property(db, "rocksdb.num-blob-files") as f64;
+        files * self.0.lock().expect(POISONED).cutoff >= 1.0
+            && property(db, "rocksdb.live-blob-file-garbage-size") > file_bytes(db) / 16
+    }
 }
 
 fn file_bytes(db: &DB) -> u64 {

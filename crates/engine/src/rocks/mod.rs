@@ -364,10 +364,10 @@ impl Engine for RocksEngine {
         let mut options = CompactOptions::default();
         // Automatic compactions go on, because writes may wait for them.
         options.set_exclusive_manual_compaction(false);
-        if blob_gc::has_garbage(&self.db) {
+        self.blob_gc.set_cutoff(&self.db, 1.0);
+        if self.blob_gc.is_worth_forcing(&self.db) {
             options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         }
-        self.blob_gc.set_cutoff(&self.db, 1.0);
         self.db.compact_range_opt(Some(from), Some(to), &options);
         self.blob_gc.set_cutoff(&self.db, blob_gc::AGE_CUTOFF);
     }

@@ -44,6 +44,8 @@ pub(crate) struct Limits {
     pub(crate) reconnect_delay: Duration,
     /// The longest of these pauses.
     pub(crate) reconnect_delay_max: Duration,
+    /// The pause before the next snapshot for a receiver whose disk had no room.
+    pub(crate) no_room_delay: Duration,
     /// How long a receiver keeps the staged data of a transfer without a connection. Longer than `reconnect_time`: the sender
     /// may notice the break one keep-alive later.
     pub(crate) hold_time: Duration,
@@ -63,6 +65,7 @@ impl Default for Limits {
             reconnect_time: Duration::from_secs(30),
             reconnect_delay: Duration::from_millis(100),
             reconnect_delay_max: Duration::from_secs(2),
+            no_room_delay: Duration::from_secs(10),
             hold_time: Duration::from_secs(60),
             held_max: 8,
         }

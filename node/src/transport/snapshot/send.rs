@@ -14,6 +14,7 @@ use flin_state::ids::{GroupId, NodeId, ReplicaId};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Code;
 use tracing::{info, warn};
 
 use super::Limits;
@@ -73,6 +74,11 @@ impl SnapshotSender {
             Err(error) => {
                 warn!(%group, %node, error = error as &dyn std::error::Error, "snapshot not delivered")
             }
+        }
+        if matches!(&sent, Err(SendError::Refused(status)) if status.code() == Code::ResourceExhausted)
+        {
+            // Raft sends the next snapshot as soon as it has the report.
+            tokio::time::sleep(self.limits.no_room_delay).await;
         }
         self.report(group, to, sent.is_ok()).await;
     }
