@@ -19,8 +19,9 @@ use tonic::{Request, Response, Status};
 
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve};
-use crate::keyspace::queues::{DeadMessageCursor, ShardCounts, receipts_by_shard};
+use crate::keyspace::queues::{DeadMessageCursor, receipts_by_shard};
 use crate::keyspace::reply::{number, numbers};
+use crate::keyspace::shard_counts::ShardCounts;
 
 /// `flin.v1.Queues` over [`Requests`].
 pub(super) struct QueuesService<R> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod queues;
 pub(crate) mod reply;
+pub(crate) mod shard_counts;
 pub(crate) mod topics;
 mod wait;
 

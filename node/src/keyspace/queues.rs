@@ -4,29 +4,26 @@
 //! `jobs[1]`, `jobs[2]` and so on. A node that does not know of them yet works at the first one alone, which is slow but not wrong.
 //! So a node may cache the number of shards for a while, and a queue with one costs no extra read.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use flin_groups::requests::{RequestError, Requests};
+use flin_state::feature_level::FeatureLevel;
 use flin_state::operation::{
     MESSAGES_MAX, Message, QUEUE_SHARDS_MAX, QueueRead, QueueSetting, QueueWrite, RUN_REPLY_BYTES,
     Read, Receipt, Refusal, Reply, TtlUnit, WaitFor, Write, shard_key,
 };
-use futures::future::{join_all, try_join_all};
-use tokio::time::{Instant, sleep, timeout};
+use futures::future::{FutureExt as _, join_all, try_join_all};
+use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::reply::{array, number, parts, unexpected};
+use super::shard_counts::ShardCounts;
 use super::{Deadline, Keyspace, OperationError, all_writes};
-
-/// How long it is remembered how many shards a queue has, and of how many queues.
-const KNOWN_TIME: Duration = Duration::from_secs(5);
-const KNOWN_MAX: usize = 10_000;
 
 /// How long each of several shards is asked to wait at a time. While one client waits at all of them, each may wake this client
 /// and no other for a new message, though it has taken one elsewhere.
@@ -39,38 +36,6 @@ const LAST_GRACE: Duration = Duration::from_secs(1);
 
 /// How long to wait after a look that failed.
 const PAUSE: Duration = Duration::from_millis(50);
-
-/// A cache of the number of shards of each queue.
-#[derive(Debug, Default)]
-pub(crate) struct ShardCounts(Mutex<HashMap<Bytes, (u32, Instant)>>);
-
-impl ShardCounts {
-    /// The number of shards of `queue`, if it was read lately.
-    pub(crate) fn shards(&self, queue: &Bytes) -> Option<u32> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (shards, until) = known.get(queue)?;
-        (Instant::now() < *until).then_some(*shards)
-    }
-
-    /// The number that was read last, however long ago.
-    fn stale(&self, queue: &Bytes) -> Option<u32> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(queue).map(|(shards, _)| *shards)
-    }
-
-    fn note(&self, queue: &Bytes, shards: u32) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= KNOWN_MAX {
-            known.clear();
-        }
-        // The name is a part of the request that it came with, which is not to be kept.
-        known.insert(Bytes::copy_from_slice(queue), (shards, Instant::now() + KNOWN_TIME));
-    }
-
-    fn forget(&self, queue: &Bytes) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(queue);
-    }
-}
 
 /// The queues of a cluster.
 pub(crate) struct Queues<'a, R> {
@@ -290,10 +255,13 @@ impl<R: Requests> Queues<'_, R> {
         let deadline = Deadline::after(Some(wait));
         let mut gone = pin!(gone);
         let mut shards = self.shards(queue).await?;
-        if shards == 1 {
+        if shards == 1 && self.leaders_look_first() {
+            if gone.as_mut().now_or_never().is_some() {
+                return Ok(Reply::Array(Vec::new()));
+            }
             // One request: the leader looks for a message and leases it.
             let taken = array(self.write_shard(queue, 0, lease.clone()).await?)?;
-            if !taken.is_empty() {
+            if !taken.is_empty() || deadline.has_passed() {
                 return Ok(Reply::Array(taken));
             }
         }
@@ -335,6 +303,12 @@ impl<R: Requests> Queues<'_, R> {
             let slice_max = if shards > 1 { SLICE_OF_SEVERAL } else { Duration::MAX };
             (among, slice) = (0..shards, deadline.next_slice().min(slice_max));
         }
+    }
+
+    /// Whether leaders answer a lease from an empty queue without a log entry. Those of version 0.1.0 do not.
+    fn leaders_look_first(&self) -> bool {
+        let topology = self.keyspace.requests.topology();
+        topology.cluster.as_ref().is_some_and(|cluster| cluster.allows(FeatureLevel(2)))
     }
 
     /// The first of some shards that has a message within `time`. A shard that does not reply within `time_limit` counts as

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Mode;
 use crate::keyspace::Keyspace;
-use crate::keyspace::queues::ShardCounts;
+use crate::keyspace::shard_counts::ShardCounts;
 
 /// The surroundings of a running command.
 pub(super) struct Context<'a, R> {

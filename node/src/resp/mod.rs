@@ -41,7 +41,7 @@ use tracing::{debug, warn};
 pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
 use crate::client_memory::ClientMemory;
-use crate::keyspace::queues::ShardCounts;
+use crate::keyspace::shard_counts::ShardCounts;
 use crate::settings::Secret;
 use clients::Connections;
 

@@ -26,7 +26,7 @@ use super::reply::value;
 use super::transaction::{self, PlannedTransaction, TransactionReply};
 use crate::client_memory::MemoryReservation;
 use crate::keyspace::Keyspace;
-use crate::keyspace::queues::ShardCounts;
+use crate::keyspace::shard_counts::ShardCounts;
 
 /// A batch of writes becomes one log entry; it takes no more writes once it has this many bytes.
 const BATCH_BYTES_MAX: usize = 1 << 20;
