@@ -4,7 +4,7 @@ use redis::RedisResult;
 use redis::aio::MultiplexedConnection;
 
 use super::cluster::{Cluster, TIMEOUT};
-use super::retried;
+use super::{retried, settled};
 
 async fn get(mut redis: MultiplexedConnection) -> RedisResult<Option<String>> {
     redis::cmd("GET").arg("a").query_async(&mut redis).await
@@ -14,6 +14,7 @@ async fn get(mut redis: MultiplexedConnection) -> RedisResult<Option<String>> {
 async fn every_replica_answers_after_readonly_and_only_the_leader_after_readwrite() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
+    cluster.wait_for(0, |answer| settled(answer, 3)).await;
     let mut redis = cluster.redis(0).await;
     redis::cmd("SET").arg("a").arg("1").query_async::<()>(&mut redis).await.expect("acknowledged");
     let mut followers = 0;

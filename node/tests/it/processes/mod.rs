@@ -207,7 +207,8 @@ async fn a_follower_that_the_log_no_longer_reaches_gets_a_snapshot() {
     cluster.kill(2);
     let value = vec![b'x'; 64 << 10];
     for i in 0..300 {
-        redis.set::<_, _, ()>(format!("big-{i}"), &value).await.expect("a majority is there");
+        // The first ones may be forwarded to the node that was killed.
+        retried(|| async { redis.clone().set::<_, _, ()>(format!("big-{i}"), &value).await }).await;
     }
     write_keys(&mut redis, "late", 100).await;
     // The log is looked at once in a second: 300 values may well be written before that.
