@@ -346,6 +346,8 @@ mod tests {
             let dir = tempfile::tempdir().expect("a directory");
             let engine = RocksEngine::open(dir.path().join("a"), RocksOptions::default());
             let engine = engine.expect("open");
+            // A compaction would replace files while they are copied, which no crash does.
+            engine.db.set_options(&[("disable_auto_compactions", "true")]).expect("an option");
             for (key, value) in [("a1", "old"), ("b1", "old"), ("b2", "old"), ("c1", "old")] {
                 put(&engine, key, value);
             }

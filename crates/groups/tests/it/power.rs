@@ -1,6 +1,6 @@
 //! A node's log and engine, on real files, when the power fails: nothing that was acknowledged is lost.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -141,15 +141,18 @@ fn node_does_not_start_without_a_flush_that_its_log_was_shortened_after() {
     let mut node = Node::open(folder.path());
     node.write(1);
     node.node.compact_log();
-    let db = folder.path().join("state/db");
-    let current = fs::read_to_string(db.join("CURRENT")).expect("read");
-    let manifest = OpenOptions::new().write(true).open(db.join(current.trim_end()));
-    let manifest = manifest.expect("open the MANIFEST");
-    let len = manifest.metadata().expect("its length").len();
+    // The engine is closed, so that no compaction replaces files while they are copied.
+    drop(node);
+    let (db, earlier) = (folder.path().join("state/db"), folder.path().join("earlier"));
+    fs::create_dir(&earlier).expect("a folder");
+    for file in fs::read_dir(&db).expect("list").flatten() {
+        fs::copy(file.path(), earlier.join(file.file_name())).expect("copy");
+    }
+    let mut node = Node::open(folder.path());
     node.write(2);
     node.node.compact_log();
     drop(node);
-    // RocksDB's list of files loses the second flush.
-    manifest.set_len(len).expect("cut it");
+    // RocksDB loses the second flush.
+    fs::remove_dir_all(&db).and_then(|()| fs::rename(earlier, db)).expect("replace");
     Node::open(folder.path());
 }
