@@ -14,7 +14,7 @@ use flin_state::ids::{LogIndex, ReplicaId};
 use flin_state::log::{HardState, Log};
 use flin_state::membership::Configuration;
 use raft::eraftpb::{self, MessageType};
-use raft::{RawNode, SnapshotStatus};
+use raft::{ProgressState, RawNode, SnapshotStatus};
 
 use self::leader_stickiness::LeaderStickiness;
 use self::read_contexts::ReadContexts;
@@ -142,8 +142,7 @@ impl Replica {
         }
         if let Some(matched) = self.matched_by_responder(&inner) {
             self.raft.mut_store().catch_up.get_mut().answered(&inner, matched);
-            // A late rejection would make raft-rs 0.7 send what the follower has, or a snapshot (tikv/raft-rs#557).
-            if inner.reject && inner.reject_hint < matched {
+            if self.handle_late_rejection(&inner) {
                 return Ok(());
             }
         }
@@ -274,6 +273,21 @@ impl Replica {
         let responds =
             message.msg_type() == MessageType::MsgAppendResponse && message.term == raft.term;
         (responds && self.leading()).then(|| Some(raft.prs().get(message.from)?.matched))?
+    }
+
+    /// Handles the rejection of a probe whose hint is below what the follower has acknowledged since, and returns whether
+    /// `response` is one. raft-rs 0.7 would go back to the hint, or send a snapshot (tikv/raft-rs#557).
+    fn handle_late_rejection(&mut self, response: &eraftpb::Message) -> bool {
+        let Some(progress) = self.raft.raft.mut_prs().get_mut(response.from) else { return false };
+        let is_late = response.reject
+            && progress.state == ProgressState::Probe
+            && response.index + 1 == progress.next_idx
+            && response.reject_hint < progress.matched;
+        if is_late {
+            progress.become_probe();
+            self.raft.raft.send_append(response.from);
+        }
+        is_late
     }
 
     /// Whether this replica is the only voter and has entries that are not persisted. It would win an election
