@@ -25,6 +25,9 @@ use crate::validate::{RecordedProgress, ValidatedCluster};
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval at which its remaining leaderships are queried.
 const HAND_OVER_POLL: Duration = Duration::from_millis(250);
+/// How long a Service may send clients to a node that has handed over: two readiness probes have to
+/// fail, and kube-proxy changes its rules once a second.
+const ENDPOINT_REMOVAL_TIME: Duration = Duration::from_secs(6);
 
 /// Sends the planned commands to the nodes. Returns whether all of them took effect: `observed` is
 /// updated then, and the caller plans again. Commands that the nodes reject are noted in the plan;
@@ -188,6 +191,9 @@ pub(super) async fn act_on_pod(
     match action {
         PodAction::Restart(target) => {
             hand_over(context, target, password).await;
+            if observed.report.as_ref().is_some_and(|report| stops_too_soon(report, &target.pod)) {
+                sleep(ENDPOINT_REMOVAL_TIME).await;
+            }
             delete(context, cluster, target).await?;
             status.step = Some(RolloutStep::Restarting);
             status.message = Some(format!("waiting for {} to restart", target.pod));
@@ -205,6 +211,14 @@ pub(super) async fn act_on_pod(
         }
     }
     Ok(())
+}
+
+/// Whether a node runs version 0.1.0, which closes its ports before the Service knows that its pod
+/// is deleted. A report of that version has no versions of members.
+fn stops_too_soon(report: &Report, pod: &str) -> bool {
+    let member = report.members.iter().find(|member| member.name == pod);
+    let version = member.map(|member| &member.version).filter(|version| !version.is_empty());
+    version.unwrap_or(&report.version) == "0.1.0"
 }
 
 /// Tells a node to hand its leaderships over, and waits until it has none or the timeout is

@@ -47,7 +47,7 @@ pub async fn expect_restart(test: &TestCluster, ordinal: usize) {
     assert_eq!(rollout(test).current, Some(format!("demo-{ordinal}")));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn changed_image_restarts_one_node_at_a_time_from_the_highest() {
     let test = with_new_image().await;
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(1));
@@ -95,7 +95,7 @@ async fn changed_image_restarts_one_node_at_a_time_from_the_highest() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn restarting_node_is_not_replaced() {
     let test = with_new_image().await;
     test.passes(2).await;
@@ -111,7 +111,7 @@ async fn restarting_node_is_not_replaced() {
     assert_eq!(test.commands().last(), Some(&AdminCommand::SetRebalance(default_rebalance())));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn settings_and_resources_reach_the_pods() {
     let test = with_change(|spec| spec["config"] = json!({"maxConnections": 7})).await;
     test.passes(1).await;
@@ -123,7 +123,7 @@ async fn settings_and_resources_reach_the_pods() {
     expect_restart(&test, 2).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn broken_image_blocks_at_the_first_node_until_it_is_reverted() {
     let test = with_new_image().await;
     expect_restart(&test, 2).await;
@@ -171,7 +171,7 @@ async fn broken_image_blocks_at_the_first_node_until_it_is_reverted() {
     assert_eq!(events, story);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reverting_the_spec_cancels_the_restart() {
     let test = with_new_image().await;
     test.passes(1).await;
@@ -185,7 +185,7 @@ async fn reverting_the_spec_cancels_the_restart() {
     assert_eq!(rollout(&test).phase, RolloutPhase::Idle);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_node_is_restarted_while_another_is_missing() {
     let test = TestCluster::running().await;
     test.put_pod(0, json!({"ready": false}));
@@ -202,7 +202,7 @@ async fn no_node_is_restarted_while_another_is_missing() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn scaling_and_rollout_wait_for_each_other() {
     let test = with_new_image().await;
     test.passes(1).await;
@@ -227,7 +227,7 @@ async fn scaling_and_rollout_wait_for_each_other() {
     assert!(!exists(&test, 4), "the scale has ended");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn image_that_cannot_be_pulled_is_corrected_while_nodes_join() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| spec["replicas"] = json!(4));
@@ -239,7 +239,7 @@ async fn image_that_cannot_be_pulled_is_corrected_while_nodes_join() {
     assert!((0..3).all(|ordinal| exists(&test, ordinal)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn mistyped_image_of_a_new_cluster_can_be_corrected() {
     let test =
         TestCluster::with_spec(json!({"storage": {"size": "2Gi"}, "image": "flin-node:typo"}));
@@ -256,4 +256,15 @@ async fn mistyped_image_of_a_new_cluster_can_be_corrected() {
     test.passes(4).await;
     assert_eq!(test.status().phase, Some(Phase::Running));
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_node_of_the_first_release_leaves_the_service_before_its_pod_is_deleted() {
+    for (version, seconds) in [("0.1.0", 6), ("0.2.0", 0)] {
+        let test = with_new_image().await;
+        test.run_versions(["0.1.0", "0.1.0", version]);
+        let begin = tokio::time::Instant::now();
+        expect_restart(&test, 2).await;
+        assert_eq!(begin.elapsed().as_secs(), seconds, "{version}");
+    }
 }

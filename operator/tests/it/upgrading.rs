@@ -75,7 +75,7 @@ async fn expect_blocked(test: &TestCluster, exit_code: i32, message: &str) {
     assert_eq!(test.condition_summary("Progressing"), "False RolloutBlocked");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn upgrade_becomes_final_after_a_day_even_if_the_operator_restarts() {
     let mut test = upgraded().await;
     let events = test.api.events();
@@ -108,7 +108,7 @@ async fn upgrade_becomes_final_after_a_day_even_if_the_operator_restarts() {
     assert_eq!(upgrade(&test), expected);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn upgrade_is_not_finalized_while_a_node_is_missing() {
     let test = upgraded().await;
     test.change_report(|report| report.members[1].alive = false);
@@ -119,7 +119,7 @@ async fn upgrade_is_not_finalized_while_a_node_is_missing() {
     assert!(message.contains("waiting until they are healthy"), "{message}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn refusal_to_finalize_is_in_the_status_and_rejects_nothing() {
     let test = upgraded().await;
     let reason = "demo-1 does not respond; bring it back, or remove it from the cluster";
@@ -134,7 +134,7 @@ async fn refusal_to_finalize_is_in_the_status_and_rejects_nothing() {
     assert_eq!(test.api.writes(), Vec::<String>::new());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn half_of_an_upgrade_is_undone_through_the_same_gates() {
     let test = TestCluster::running().await;
     set_image(&test, NEW);
@@ -152,7 +152,7 @@ async fn half_of_an_upgrade_is_undone_through_the_same_gates() {
     assert_eq!(upgrade(&test).versions, Vec::<String>::new());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn whole_upgrade_is_undone_before_it_is_final() {
     let test = upgraded().await;
     set_image(&test, OLD);
@@ -170,7 +170,7 @@ async fn whole_upgrade_is_undone_before_it_is_final() {
     assert!(!test.commands().contains(&AdminCommand::FinalizeUpgrade));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn version_that_cannot_read_the_data_touches_no_pod() {
     let test = finalized().await;
     let pods = || (0..3).map(|ordinal| test.api.get(&pod_path(ordinal))).collect::<Vec<_>>();
@@ -194,7 +194,7 @@ async fn version_that_cannot_read_the_data_touches_no_pod() {
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn too_old_image_without_a_version_stops_at_the_first_node() {
     let test = finalized().await;
     set_image(&test, "flin-node:stable");
@@ -216,7 +216,7 @@ async fn too_old_image_without_a_version_stops_at_the_first_node() {
     assert!(!exists(&test, 2), "it is restarted at once with the image that works");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn setting_that_nodes_do_not_know_stops_at_the_first_node() {
     let test = TestCluster::running().await;
     test.change_spec(|spec| spec["config"] = json!({"maxConnections": 7}));
