@@ -25,6 +25,14 @@ impl Direction {
         }
     }
 
+    /// The items of `ascending` in this direction.
+    pub fn order<I: DoubleEndedIterator>(self, mut ascending: I) -> impl Iterator<Item = I::Item> {
+        std::iter::from_fn(move || match self {
+            Direction::Ascending => ascending.next(),
+            Direction::Descending => ascending.next_back(),
+        })
+    }
+
     fn precedes(self, one: &[u8], other: &[u8]) -> bool {
         match self {
             Direction::Ascending => one < other,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_state::engine::{Reader, Result, Visit};
 use flin_state::merge::{Direction, merge};
 
-use super::table::{Sequence, Table, directed};
+use super::table::{Sequence, Table};
 
 /// What `below` holds, changed by the edits of `table` before `as_of`.
 pub(super) struct Overlay<'a> {
@@ -24,7 +24,7 @@ impl Overlay<'_> {
         // A deleted range may have millions of keys below, so the scan leaves it out.
         let scan_below = |visit: Visit<'_>| {
             let mut flow = ControlFlow::Continue(());
-            for (from, to) in directed(subtract(from, to, &mut deleted).into_iter(), direction) {
+            for (from, to) in direction.order(subtract(from, to, &mut deleted).into_iter()) {
                 direction.scan(self.below, from, to, &mut |key, value| {
                     flow = visit(key, value);
                     flow

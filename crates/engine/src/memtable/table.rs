@@ -208,10 +208,10 @@ impl Content {
             Bound::Unbounded => 0,
         };
         let mut keys = Vec::new();
-        for (_, space) in directed(self.spaces.range(first..=prefix_of(to)), direction) {
+        for (_, space) in direction.order(self.spaces.range(first..=prefix_of(to))) {
             let KeySpace { sorted, unsorted } = &mut *space.lock().expect(POISONED);
             sorted.extend(unsorted.drain(..));
-            let found = directed(sorted.range::<[u8], _>((from, Bound::Excluded(to))), direction);
+            let found = direction.order(sorted.range::<[u8], _>((from, Bound::Excluded(to))));
             keys.extend(found.take(PAGE_KEYS - keys.len()).cloned());
             if keys.len() == PAGE_KEYS {
                 break;
@@ -219,16 +219,6 @@ impl Content {
         }
         keys
     }
-}
-
-pub(super) fn directed<I: DoubleEndedIterator>(
-    mut ascending: I,
-    direction: Direction,
-) -> impl Iterator<Item = I::Item> {
-    iter::from_fn(move || match direction {
-        Direction::Ascending => ascending.next(),
-        Direction::Descending => ascending.next_back(),
-    })
 }
 
 /// The first 16 bytes of a key, filled with zeros if it is shorter. Heads have the order of their keys.

@@ -111,11 +111,7 @@ impl MergedElements<'_> {
         }
         let range = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
         let changed = self.changes.map(|changes| changes.changed.range::<[u8], _>(range));
-        let changed = changed.into_iter().flatten();
-        let changed: Box<dyn Iterator<Item = _>> = match direction {
-            Direction::Ascending => Box::new(changed),
-            Direction::Descending => Box::new(changed.rev()),
-        };
+        let changed = direction.order(changed.into_iter().flatten());
         let scan_stored = |visit: Visit<'_>| {
             if self.cleared {
                 return Ok(());
