@@ -1,0 +1,242 @@
+//! `cjson.decode`.
+
+use mlua::{Error, Lua, Result, Table, Value};
+
+use super::{DEPTH_MAX, Settings};
+use crate::errors::message;
+use crate::limits::Meter;
+
+pub(super) fn decode(lua: &Lua, text: &[u8], settings: &Settings) -> Result<Value> {
+    if matches!(text, [0, _, ..] | [_, 0, ..]) {
+        return Err(message("JSON parser does not support UTF-16 or UTF-32"));
+    }
+    let mut lexer = Lexer { text, at: 0, start: 0, lenient: settings.decode_invalid_numbers };
+    let depth_max = settings.decode_depth.min(DEPTH_MAX);
+    let mut parser = Parser { lua, token: lexer.token(), lexer, depth_max, meter: Meter::new(lua) };
+    let value = parser.value(1)?;
+    if parser.token == Token::End { Ok(value) } else { Err(parser.expected("the end")) }
+}
+
+#[derive(PartialEq)]
+enum Token {
+    Punctuation(u8),
+    String(Vec<u8>),
+    Number(f64),
+    Boolean(bool),
+    Null,
+    End,
+    Invalid(&'static str),
+}
+
+impl Token {
+    /// Its name in the errors of Redis.
+    fn name(&self) -> &'static str {
+        match self {
+            Token::Punctuation(b'{') => "T_OBJ_BEGIN",
+            Token::Punctuation(b'}') => "T_OBJ_END",
+            Token::Punctuation(b'[') => "T_ARR_BEGIN",
+            Token::Punctuation(b']') => "T_ARR_END",
+            Token::Punctuation(b':') => "T_COLON",
+            Token::Punctuation(_) => "T_COMMA",
+            Token::String(_) => "T_STRING",
+            Token::Number(_) => "T_NUMBER",
+            Token::Boolean(_) => "T_BOOLEAN",
+            Token::Null => "T_NULL",
+            Token::End => "T_END",
+            Token::Invalid(reason) => reason,
+        }
+    }
+}
+
+struct Parser<'a> {
+    lua: &'a Lua,
+    lexer: Lexer<'a>,
+    /// The first token that is not parsed yet.
+    token: Token,
+    depth_max: i64,
+    meter: Meter<'a>,
+}
+
+impl Parser<'_> {
+    fn value(&mut self, depth: i64) -> Result<Value> {
+        let (end, expected) = match self.token {
+            Token::Punctuation(b'[') => (b']', "comma or array end"),
+            Token::Punctuation(b'{') => (b'}', "comma or object end"),
+            _ => return self.scalar(),
+        };
+        let (table, mut count) = (self.open(depth)?, 0);
+        while !self.skip(end) {
+            if count > 0 && !self.skip(b',') {
+                return Err(self.expected(expected));
+            }
+            count += 1;
+            let key = if end == b']' { Value::Integer(count) } else { self.key()? };
+            table.raw_set(key, self.value(depth + 1)?)?;
+        }
+        Ok(Value::Table(table))
+    }
+
+    fn open(&mut self, depth: i64) -> Result<Table> {
+        if depth > self.depth_max {
+            let at = self.lexer.at;
+            return Err(message(format!(
+                "Found too many nested data structures ({depth}) at character {at}"
+            )));
+        }
+        self.meter.work(1)?;
+        self.token = self.lexer.token();
+        self.lua.create_table()
+    }
+
+    fn key(&mut self) -> Result<Value> {
+        let Token::String(_) = self.token else { return Err(self.expected("object key string")) };
+        let key = self.scalar()?;
+        if self.skip(b':') { Ok(key) } else { Err(self.expected("colon")) }
+    }
+
+    fn scalar(&mut self) -> Result<Value> {
+        self.meter.work(self.lexer.at - self.lexer.start)?;
+        let value = match &self.token {
+            Token::String(bytes) => Value::String(self.lua.create_string(bytes)?),
+            Token::Number(number) => Value::Number(*number),
+            Token::Boolean(truth) => Value::Boolean(*truth),
+            Token::Null => Value::NULL,
+            _ => return Err(self.expected("value")),
+        };
+        self.token = self.lexer.token();
+        Ok(value)
+    }
+
+    fn skip(&mut self, punctuation: u8) -> bool {
+        let found = self.token == Token::Punctuation(punctuation);
+        if found {
+            self.token = self.lexer.token();
+        }
+        found
+    }
+
+    fn expected(&self, what: &str) -> Error {
+        let offset =
+            if let Token::Invalid(_) = self.token { self.lexer.at } else { self.lexer.start };
+        message(format!(
+            "Expected {what} but found {} at character {}",
+            self.token.name(),
+            offset + 1
+        ))
+    }
+}
+
+struct Lexer<'a> {
+    text: &'a [u8],
+    at: usize,
+    /// Where the last token begins.
+    start: usize,
+    /// Whether to accept numbers that JSON forbids, such as `+1`, `01`, `0x1` and `nan`.
+    lenient: bool,
+}
+
+impl Lexer<'_> {
+    fn token(&mut self) -> Token {
+        self.at += span(&self.text[self.at..], |byte| b" \t\r\n".contains(byte));
+        self.start = self.at;
+        let rest = &self.text[self.at..];
+        let (token, len) = match rest.first() {
+            None | Some(0) => (Token::End, 0),
+            Some(byte @ (b'{' | b'}' | b'[' | b']' | b':' | b',')) => {
+                (Token::Punctuation(*byte), 1)
+            }
+            Some(b'"') => return self.string().map_or_else(Token::Invalid, Token::String),
+            _ if rest.starts_with(b"true") => (Token::Boolean(true), 4),
+            _ if rest.starts_with(b"false") => (Token::Boolean(false), 5),
+            _ if rest.starts_with(b"null") => (Token::Null, 4),
+            Some(first) => match number(rest).filter(|_| self.lenient || is_strict_number(rest)) {
+                Some((number, len)) => (Token::Number(number), len),
+                None if matches!(first, b'+' | b'-' | b'0'..=b'9') => {
+                    (Token::Invalid("invalid number"), 0)
+                }
+                None => (Token::Invalid("invalid token"), 0),
+            },
+        };
+        self.at += len;
+        token
+    }
+
+    fn string(&mut self) -> std::result::Result<Vec<u8>, &'static str> {
+        let mut bytes = Vec::new();
+        self.at += 1;
+        loop {
+            let rest = &self.text[self.at..];
+            let (plain, rest) =
+                rest.split_at(memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len()));
+            bytes.extend_from_slice(plain);
+            self.at += plain.len();
+            let (character, len) = match rest {
+                [b'"', ..] => break,
+                [b'\\', b'u', ..] => unicode_escape(rest).ok_or("invalid unicode escape code")?,
+                [b'\\', code @ ..] => {
+                    (code.first().and_then(|code| escape(*code)).ok_or("invalid escape code")?, 2)
+                }
+                _ => return Err("unexpected end of string"),
+            };
+            bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+            self.at += len;
+        }
+        self.at += 1;
+        Ok(bytes)
+    }
+}
+
+fn escape(code: u8) -> Option<char> {
+    Some(match code {
+        b'"' | b'\\' | b'/' => code.into(),
+        b'b' => '\x08',
+        b'f' => '\x0c',
+        b'n' => '\n',
+        b'r' => '\r',
+        b't' => '\t',
+        _ => return None,
+    })
+}
+
+/// The character of the `\uXXXX` or the surrogate pair that `text` begins with, and the length of that.
+fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
+    let units = text.chunks_exact(6).map_while(|escape| {
+        let digits = escape.strip_prefix(b"\\u")?;
+        digits.iter().all(u8::is_ascii_hexdigit).then(|| hexadecimal(digits) as u16)
+    });
+    let character = char::decode_utf16(units).next()?.ok()?;
+    Some((character, 6 * character.len_utf16()))
+}
+
+fn is_strict_number(text: &[u8]) -> bool {
+    match text.strip_prefix(b"-").unwrap_or(text) {
+        [b'0', b'x' | b'X' | b'0'..=b'9', ..] => false,
+        digits => digits.first().is_some_and(u8::is_ascii_digit),
+    }
+}
+
+/// The number that `text` begins with, and its length.
+fn number(text: &[u8]) -> Option<(f64, usize)> {
+    let sign = usize::from(matches!(text, [b'+' | b'-', ..]));
+    let len = match &text[sign..] {
+        [b'0', b'x' | b'X', digits @ ..] if digits.first().is_some_and(u8::is_ascii_hexdigit) => {
+            let len = span(digits, u8::is_ascii_hexdigit);
+            let number = hexadecimal(&digits[..len]);
+            return Some((if text[0] == b'-' { -number } else { number }, sign + 2 + len));
+        }
+        digits @ [b'0'..=b'9', ..] => span(digits, |byte| b"0123456789.eE+-".contains(byte)),
+        word => span(word, u8::is_ascii_alphabetic),
+    };
+    Some((str::from_utf8(&text[..sign + len]).ok()?.parse().ok()?, sign + len))
+}
+
+fn hexadecimal(digits: &[u8]) -> f64 {
+    digits
+        .iter()
+        .filter_map(|digit| char::from(*digit).to_digit(16))
+        .fold(0.0, |number, digit| number * 16.0 + f64::from(digit))
+}
+
+fn span(text: &[u8], accepts: impl Fn(&u8) -> bool) -> usize {
+    text.iter().take_while(|byte| accepts(byte)).count()
+}

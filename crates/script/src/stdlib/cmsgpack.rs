@@ -1,0 +1,208 @@
+//! The library `cmsgpack`: MessagePack without its binary and extension types, as in Redis.
+
+use mlua::{Lua, LuaString, MultiValue, Nil, Result, Table, Value};
+
+use super::arguments::{Arguments, define, push_result};
+use crate::errors::message;
+use crate::limits::{Buffer, Meter};
+
+/// Deeper tables are packed as nil, which also ends cycles.
+const PACK_DEPTH_MAX: usize = 16;
+const UNPACK_DEPTH_MAX: usize = 200;
+
+pub(super) fn library(lua: &Lua) -> Result<Table> {
+    let library =
+        lua.create_table_from([("_NAME", "cmsgpack"), ("_VERSION", "lua-cmsgpack 0.4.0")])?;
+    define(lua, &library, "pack", pack)?;
+    define(lua, &library, "unpack", |lua, arguments| unpack(lua, arguments, 0, 0))?;
+    define(lua, &library, "unpack_one", |lua, arguments| {
+        unpack(lua, arguments, 1, arguments.integer_or(2, 0)?)
+    })?;
+    define(lua, &library, "unpack_limit", |lua, arguments| {
+        unpack(lua, arguments, arguments.integer(2)?, arguments.integer_or(3, 0)?)
+    })?;
+    Ok(library)
+}
+
+fn pack(lua: &Lua, arguments: &Arguments<'_>) -> Result<LuaString> {
+    if arguments.len() == 0 {
+        return Err(arguments.bad(0, "MessagePack pack needs input."));
+    }
+    let mut encoder = Encoder(Buffer::new(lua));
+    arguments.iter().try_for_each(|value| encoder.value(value, 0))?;
+    encoder.0.finish()
+}
+
+/// Returns the next offset (-1 at the end) and up to `limit` values. Without limit and offset it returns just all values.
+fn unpack(lua: &Lua, arguments: &Arguments<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
+    let input = arguments.string(1)?.as_bytes();
+    let (Ok(most), Ok(start)) = (usize::try_from(limit), usize::try_from(offset)) else {
+        return Err(message(format!(
+            "Invalid request to unpack with offset of {offset} and limit of {limit}."
+        )));
+    };
+    let rest = input.get(start..).ok_or_else(|| {
+        message(format!("Start offset {start} greater than input length {}.", input.len()))
+    })?;
+    let (mut decoder, mut results) =
+        (Decoder { lua, rest, meter: Meter::new(lua) }, MultiValue::new());
+    let all = most == 0 && start == 0;
+    while !decoder.rest.is_empty() && (all || results.len() < most) {
+        push_result(&mut results, decoder.value(0)?)?;
+    }
+    if !all {
+        let next =
+            if decoder.rest.is_empty() { -1 } else { (input.len() - decoder.rest.len()) as i64 };
+        results.push_front(Value::Integer(next));
+    }
+    Ok(results)
+}
+
+struct Encoder<'a>(Buffer<'a>);
+
+impl Encoder<'_> {
+    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+        match value {
+            Value::Boolean(truth) => self.0.put(&[0xc2 + u8::from(*truth)]),
+            Value::Integer(integer) => self.integer(*integer),
+            Value::Number(0.0) => self.integer(0),
+            Value::Number(number) if f64::from(*number as f32) == *number => {
+                self.marked(0xca, (*number as f32).to_bits().into(), 4)
+            }
+            Value::Number(number) => self.marked(0xcb, number.to_bits(), 8),
+            Value::String(text) => self.string(&text.as_bytes()),
+            Value::Table(table) if depth < PACK_DEPTH_MAX => self.table(table, depth + 1),
+            _ => self.0.put(&[0xc0]),
+        }
+    }
+
+    fn integer(&mut self, integer: i64) -> Result<()> {
+        let (marker, len) = match integer {
+            -0x20..0x80 => (integer as u8, 0),
+            0x80..0x100 => (0xcc, 1),
+            0x100..0x1_0000 => (0xcd, 2),
+            0x1_0000..0x1_0000_0000 => (0xce, 4),
+            0x1_0000_0000.. => (0xcf, 8),
+            -0x80..-0x20 => (0xd0, 1),
+            -0x8000..-0x80 => (0xd1, 2),
+            -0x8000_0000..-0x8000 => (0xd2, 4),
+            _ => (0xd3, 8),
+        };
+        self.marked(marker, integer.cast_unsigned(), len)
+    }
+
+    fn string(&mut self, text: &[u8]) -> Result<()> {
+        let (marker, len) = match text.len() {
+            short @ 0..0x20 => (0xa0 + short as u8, 0),
+            0x20..0x100 => (0xd9, 1),
+            0x100..0x1_0000 => (0xda, 2),
+            _ => (0xdb, 4),
+        };
+        self.marked(marker, text.len() as u64, len)?;
+        self.0.put(text)
+    }
+
+    /// A table with exactly the keys 1 to n is an array, any other a map.
+    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        let (mut count, mut last) = (0, 0);
+        table.for_each(|key: Value, _: Value| {
+            count += 1;
+            last = last.max(if let Value::Integer(index @ 1..) = key {
+                index.cast_unsigned()
+            } else {
+                u64::MAX
+            });
+            self.0.meter.work(1)
+        })?;
+        if count == last {
+            self.header(0x90, 0xdc, count)?;
+            return table.sequence_values().try_for_each(|item| self.value(&item?, depth));
+        }
+        self.header(0x80, 0xde, count)?;
+        table
+            .for_each(|key, value| self.value(&key, depth).and_then(|()| self.value(&value, depth)))
+    }
+
+    fn header(&mut self, short_marker: u8, marker: u8, count: u64) -> Result<()> {
+        match count {
+            0..0x10 => self.0.put(&[short_marker + count as u8]),
+            0x10..0x1_0000 => self.marked(marker, count, 2),
+            _ => self.marked(marker + 1, count, 4),
+        }
+    }
+
+    /// Writes `marker` and the last `len` bytes of `bits`.
+    fn marked(&mut self, marker: u8, bits: u64, len: usize) -> Result<()> {
+        self.0.put(&[marker])?;
+        self.0.put(&bits.to_be_bytes()[8 - len..])
+    }
+}
+
+struct Decoder<'a> {
+    lua: &'a Lua,
+    rest: &'a [u8],
+    meter: Meter<'a>,
+}
+
+impl<'a> Decoder<'a> {
+    fn value(&mut self, depth: usize) -> Result<Value> {
+        if depth > UNPACK_DEPTH_MAX {
+            return Err(message("stack overflow (too many nested data structures)"));
+        }
+        self.meter.work(1)?;
+        let marker = self.take(1)?[0];
+        let bits = self.operand(marker)?;
+        let number = match marker {
+            0x80..=0x8f | 0xde | 0xdf => return self.map(bits, depth + 1),
+            0x90..=0x9f | 0xdc | 0xdd => return self.array(bits, depth + 1),
+            0xa0..=0xbf | 0xd9..=0xdb => {
+                return self.lua.create_string(self.take(bits as usize)?).map(Value::String);
+            }
+            0xc0 => return Ok(Nil),
+            0xc2 | 0xc3 => return Ok(Value::Boolean(marker == 0xc3)),
+            0xca => f32::from_bits(bits as u32).into(),
+            0xcb => f64::from_bits(bits),
+            0x00..=0x7f | 0xcc..=0xcf => bits as f64,
+            0xe0..=0xff | 0xd0 => (bits as i8).into(),
+            0xd1 => (bits as i16).into(),
+            0xd2 => (bits as i32).into(),
+            0xd3 => bits.cast_signed() as f64,
+            _ => return Err(message("Bad data format in input.")),
+        };
+        Ok(Value::Number(number))
+    }
+
+    /// The number or length that is a part of `marker`, or follows it.
+    fn operand(&mut self, marker: u8) -> Result<u64> {
+        let len = match marker {
+            0x80..=0x9f => return Ok((marker & 0x0f).into()),
+            0xa0..=0xbf => return Ok((marker & 0x1f).into()),
+            0xcc | 0xd0 | 0xd9 => 1,
+            0xcd | 0xd1 | 0xda | 0xdc | 0xde => 2,
+            0xca | 0xce | 0xd2 | 0xdb | 0xdd | 0xdf => 4,
+            0xcb | 0xcf | 0xd3 => 8,
+            _ => return Ok(marker.into()),
+        };
+        Ok(self.take(len)?.iter().fold(0, |bits, byte| (bits << 8) | u64::from(*byte)))
+    }
+
+    fn array(&mut self, count: u64, depth: usize) -> Result<Value> {
+        let table = self.lua.create_table()?;
+        for index in 1..=count {
+            table.raw_set(index, self.value(depth)?)?;
+        }
+        Ok(Value::Table(table))
+    }
+
+    fn map(&mut self, count: u64, depth: usize) -> Result<Value> {
+        let table = self.lua.create_table()?;
+        for _ in 0..count {
+            table.raw_set(self.value(depth)?, self.value(depth)?)?;
+        }
+        Ok(Value::Table(table))
+    }
+
+    fn take(&mut self, len: usize) -> Result<&'a [u8]> {
+        self.rest.split_off(..len).ok_or_else(|| message("Missing bytes in input."))
+    }
+}

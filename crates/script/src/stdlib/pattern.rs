@@ -1,0 +1,267 @@
+//! Lua's patterns (section 5.4.1 of its manual).
+//!
+//! Lua's own matcher cannot be interrupted while it backtracks, which can take years, and a long pattern overflows its stack.
+
+use std::ops::Range;
+
+use mlua::{Lua, Result};
+
+use crate::errors::message;
+use crate::limits::Meter;
+
+const CAPTURES_MAX: usize = 32;
+const DEPTH_MAX: usize = 200;
+
+/// What a pair of parentheses has captured, as offsets in the subject.
+#[derive(Clone)]
+pub(super) enum Capture {
+    Open(usize),
+    Position(usize),
+    Text(Range<usize>),
+}
+
+/// Matches patterns against one subject, by backtracking.
+pub(super) struct Matcher<'a> {
+    pub(super) subject: &'a [u8],
+    /// Those of the last match.
+    pub(super) captures: Vec<Capture>,
+    meter: Meter<'a>,
+}
+
+impl<'a> Matcher<'a> {
+    pub(super) fn new(lua: &'a Lua, subject: &'a [u8]) -> Self {
+        Matcher { subject, captures: Vec::new(), meter: Meter::new(lua) }
+    }
+
+    /// The first match that begins at `from` or, unless it is `anchored`, later.
+    pub(super) fn find(
+        &mut self,
+        pattern: &[u8],
+        from: usize,
+        anchored: bool,
+    ) -> Result<Option<Range<usize>>> {
+        self.captures.clear();
+        for start in from..=if anchored { from } else { self.subject.len() } {
+            if let Some(end) = self.matches(pattern, start, 0)? {
+                return Ok(Some(start..end));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The end of the match that begins `at` an offset. Without a match the captures stay as they were.
+    fn matches(
+        &mut self,
+        mut pattern: &[u8],
+        mut at: usize,
+        depth: usize,
+    ) -> Result<Option<usize>> {
+        if depth > DEPTH_MAX {
+            return Err(message("pattern too complex"));
+        }
+        loop {
+            self.meter.work(1)?;
+            let (end, rest) = match pattern {
+                [] => return Ok(Some(at)),
+                [b'$'] => return Ok((at == self.subject.len()).then_some(at)),
+                [b'(', b')', rest @ ..] => {
+                    return self.open(Capture::Position(at), rest, at, depth);
+                }
+                [b'(', rest @ ..] => return self.open(Capture::Open(at), rest, at, depth),
+                [b')', rest @ ..] => return self.close(rest, at, depth),
+                [b'%', b'b', open, close, rest @ ..] => (self.balanced(*open, *close, at)?, rest),
+                [b'%', b'b', ..] => return Err(message("unbalanced pattern")),
+                [b'%', b'f', b'[', ..] => {
+                    let (set, rest) = split_class(&pattern[2..])?;
+                    (self.is_frontier(set, at)?.then_some(at), rest)
+                }
+                [b'%', b'f', ..] => return Err(message("missing '[' after '%f' in pattern")),
+                [b'%', digit @ b'0'..=b'9', rest @ ..] => (self.back_reference(*digit, at)?, rest),
+                _ => match split_class(pattern)? {
+                    (class, [b'?', rest @ ..]) => return self.greedy(class, 0..2, rest, at, depth),
+                    (class, [b'*', rest @ ..]) => {
+                        return self.greedy(class, 0..usize::MAX, rest, at, depth);
+                    }
+                    (class, [b'+', rest @ ..]) => {
+                        return self.greedy(class, 1..usize::MAX, rest, at, depth);
+                    }
+                    (class, [b'-', rest @ ..]) => return self.lazy(class, rest, at, depth),
+                    (class, rest) => (self.accepts(class, at)?.then_some(at + 1), rest),
+                },
+            };
+            let Some(end) = end else { return Ok(None) };
+            (at, pattern) = (end, rest);
+        }
+    }
+
+    fn accepts(&mut self, class: &[u8], at: usize) -> Result<bool> {
+        self.meter.work(class.len())?;
+        Ok(self.subject.get(at).is_some_and(|byte| in_class(class, *byte)))
+    }
+
+    fn greedy(
+        &mut self,
+        class: &[u8],
+        counts: Range<usize>,
+        rest: &[u8],
+        at: usize,
+        depth: usize,
+    ) -> Result<Option<usize>> {
+        let mut most = 0;
+        while most + 1 < counts.end && self.accepts(class, at + most)? {
+            most += 1;
+        }
+        for count in (counts.start..=most).rev() {
+            if let Some(end) = self.matches(rest, at + count, depth + 1)? {
+                return Ok(Some(end));
+            }
+        }
+        Ok(None)
+    }
+
+    fn lazy(
+        &mut self,
+        class: &[u8],
+        rest: &[u8],
+        mut at: usize,
+        depth: usize,
+    ) -> Result<Option<usize>> {
+        loop {
+            let more = self.accepts(class, at)?;
+            let end = self.matches(rest, at, depth + 1)?;
+            if end.is_some() || !more {
+                return Ok(end);
+            }
+            at += 1;
+        }
+    }
+
+    fn open(
+        &mut self,
+        capture: Capture,
+        rest: &[u8],
+        at: usize,
+        depth: usize,
+    ) -> Result<Option<usize>> {
+        if self.captures.len() == CAPTURES_MAX {
+            return Err(message("too many captures"));
+        }
+        self.captures.push(capture);
+        let end = self.matches(rest, at, depth + 1)?;
+        if end.is_none() {
+            self.captures.pop();
+        }
+        Ok(end)
+    }
+
+    fn close(&mut self, rest: &[u8], at: usize, depth: usize) -> Result<Option<usize>> {
+        let innermost =
+            self.captures.iter().enumerate().rev().find_map(|(index, capture)| match capture {
+                Capture::Open(start) => Some((index, *start)),
+                _ => None,
+            });
+        let (index, start) = innermost.ok_or_else(|| message("invalid pattern capture"))?;
+        self.captures[index] = Capture::Text(start..at);
+        let end = self.matches(rest, at, depth + 1)?;
+        if end.is_none() {
+            self.captures[index] = Capture::Open(start);
+        }
+        Ok(end)
+    }
+
+    fn balanced(&mut self, open: u8, close: u8, at: usize) -> Result<Option<usize>> {
+        if self.subject.get(at) != Some(&open) {
+            return Ok(None);
+        }
+        let mut unclosed = 1usize;
+        for (offset, byte) in self.subject.iter().enumerate().skip(at + 1) {
+            self.meter.work(1)?;
+            unclosed =
+                if *byte == close { unclosed - 1 } else { unclosed + usize::from(*byte == open) };
+            if unclosed == 0 {
+                return Ok(Some(offset + 1));
+            }
+        }
+        Ok(None)
+    }
+
+    fn is_frontier(&mut self, set: &[u8], at: usize) -> Result<bool> {
+        self.meter.work(set.len())?;
+        let has = |byte: Option<&u8>| in_class(set, byte.copied().unwrap_or(0));
+        Ok(!has(self.subject[..at].last()) && has(self.subject.get(at)))
+    }
+
+    fn back_reference(&mut self, digit: u8, at: usize) -> Result<Option<usize>> {
+        match digit.checked_sub(b'1').and_then(|index| self.captures.get(usize::from(index))) {
+            Some(Capture::Text(range)) => {
+                self.meter.work(range.len())?;
+                Ok(self.subject[at..]
+                    .starts_with(&self.subject[range.clone()])
+                    .then_some(at + range.len()))
+            }
+            Some(Capture::Position(_)) => Ok(None),
+            Some(Capture::Open(_)) | None => Err(message("invalid capture index")),
+        }
+    }
+}
+
+/// Splits a pattern after its first character class: `x`, `%x` or `[set]`.
+fn split_class(pattern: &[u8]) -> Result<(&[u8], &[u8])> {
+    let mut end = match pattern {
+        [b'%'] => return Err(message("malformed pattern (ends with '%')")),
+        [b'%', ..] => return Ok(pattern.split_at(2)),
+        [b'[', b'^', ..] => 2,
+        [b'[', ..] => 1,
+        _ => return Ok(pattern.split_at(1)),
+    };
+    // The first character of a set may be `]`.
+    while let Some(byte) = pattern.get(end) {
+        end += if *byte == b'%' { 2 } else { 1 };
+        if pattern.get(end) == Some(&b']') {
+            return Ok(pattern.split_at(end + 1));
+        }
+    }
+    Err(message("malformed pattern (missing ']')"))
+}
+
+fn in_class(class: &[u8], byte: u8) -> bool {
+    match class {
+        [b'.'] => true,
+        [b'%', letter] => in_named_class(*letter, byte),
+        [b'[', b'^', set @ .., b']'] => !in_set(set, byte),
+        [b'[', set @ .., b']'] => in_set(set, byte),
+        literal => literal == [byte],
+    }
+}
+
+fn in_set(mut set: &[u8], byte: u8) -> bool {
+    loop {
+        let found;
+        (found, set) = match set {
+            [] => return false,
+            [b'%', letter, rest @ ..] => (in_named_class(*letter, byte), rest),
+            [first, b'-', last, rest @ ..] => ((*first..=*last).contains(&byte), rest),
+            [literal, rest @ ..] => (*literal == byte, rest),
+        };
+        if found {
+            return true;
+        }
+    }
+}
+
+fn in_named_class(letter: u8, byte: u8) -> bool {
+    let found = match letter.to_ascii_lowercase() {
+        b'a' => byte.is_ascii_alphabetic(),
+        b'c' => byte.is_ascii_control(),
+        b'd' => byte.is_ascii_digit(),
+        b'l' => byte.is_ascii_lowercase(),
+        b'p' => byte.is_ascii_punctuation(),
+        b's' => matches!(byte, b' ' | b'\t'..=b'\r'),
+        b'u' => byte.is_ascii_uppercase(),
+        b'w' => byte.is_ascii_alphanumeric(),
+        b'x' => byte.is_ascii_hexdigit(),
+        b'z' => byte == 0,
+        _ => return letter == byte,
+    };
+    found != letter.is_ascii_uppercase()
+}

@@ -1,0 +1,176 @@
+-- Builds the environment of scripts from Lua's globals and the functions in `native`.
+--
+-- Scripts share an interpreter, so they get every shared table as an empty proxy that refuses writes.
+
+local native, environment = ...
+local caught, check = native.caught, native.check
+local error, next, pairs, pcall, select, type, unpack = error, next, pairs, pcall, select, type, unpack
+local insert, sort, resume = table.insert, table.sort, coroutine.resume
+
+local globals = {
+  _G = environment, _VERSION = _VERSION, assert = assert, error = error, gcinfo = gcinfo,
+  getmetatable = getmetatable, ipairs = ipairs, loadstring = native.loadstring, next = next,
+  rawequal = rawequal, select = select, tonumber = tonumber, tostring = tostring, type = type,
+}
+
+-- Read-only tables
+
+local READ_ONLY = "Attempt to modify a readonly table"
+local contents = {} -- of each proxy
+local hidden = {} -- what `getmetatable` returns for a shared value
+
+local function refuse_write() error(READ_ONLY, 2) end
+
+local function read_only(content, proxy)
+  proxy = proxy or {}
+  contents[proxy] = content
+  local metatable = { __index = content, __newindex = refuse_write, __metatable = hidden }
+  return setmetatable(proxy, metatable), metatable
+end
+
+local function strict(content)
+  return setmetatable(content, { __index = function(_, name)
+    error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+  end })
+end
+
+function globals.rawset(t, ...)
+  if contents[t] then error(READ_ONLY, 0) end
+  return rawset(t, ...)
+end
+
+function globals.setmetatable(t, ...)
+  if contents[t] then error(READ_ONLY, 0) end
+  return setmetatable(t, ...)
+end
+
+function globals.rawget(t, ...) return rawget(contents[t] or t, ...) end
+
+function globals.pairs(t)
+  local content = contents[t]
+  if not content then return pairs(t) end
+  return function(_, key) return next(content, key) end, t, nil
+end
+
+function globals.collectgarbage(option)
+  if option == nil or option == "collect" or option == "count" or option == "step" then
+    return collectgarbage(option)
+  end
+  return 0 -- The other options would outlast the script.
+end
+
+-- Functions that catch errors: `caught` raises again if the script has to stop.
+
+local function handled(handler, succeeded, ...)
+  if succeeded then return true, ... end
+  return false, (handler(caught((...))))
+end
+
+local function unchanged(problem) return problem end
+
+local function as_text(problem)
+  local text = type(problem) == "table" and rawget(problem, "err")
+  return type(text) == "string" and text or problem
+end
+
+function globals.pcall(...) return handled(as_text, pcall(...)) end
+
+-- The handler runs after the stack is unwound: while an error of the hook is handled, Lua calls no hook.
+function globals.xpcall(body, handler)
+  return handled(function(problem)
+    return (select(2, handled(unchanged, pcall(handler, problem))))
+  end, pcall(body))
+end
+
+function coroutine.resume(...)
+  check() -- Each coroutine counts its own instructions, and may end before its first hook.
+  return handled(unchanged, resume(...))
+end
+
+local function results(succeeded, ...)
+  if succeeded then return ... end
+  error((...), 0)
+end
+
+function coroutine.wrap(body)
+  local thread = coroutine.create(body)
+  return function(...) return results(coroutine.resume(thread, ...)) end
+end
+
+-- Functions whose C code can loop for long, where no hook is called, or overflow an index.
+
+local INDEX_MAX = 2 ^ 29
+
+local function outside(index, least)
+  index = tonumber(index)
+  return index and not (index >= least and index <= INDEX_MAX)
+end
+
+function globals.unpack(t, first, last)
+  if outside(first, -INDEX_MAX) or outside(last or type(t) == "table" and #t, -INDEX_MAX) then
+    error("too many results to unpack")
+  end
+  return unpack(t, first, last)
+end
+
+function table.insert(t, ...)
+  if contents[t] then error(READ_ONLY, 0) end
+  if select("#", ...) > 1 and outside((...), 0) then
+    error("bad argument #2 to 'insert' (position out of bounds)")
+  end
+  return insert(t, ...)
+end
+
+local function less(a, b) return a < b end
+
+function table.sort(t, before)
+  return sort(t, before and function(a, b) return before(a, b) end or less)
+end
+
+for _, name in ipairs { "foreach", "foreachi" } do
+  local foreach = table[name]
+  table[name] = function(t, visit)
+    return foreach(t, function(key, value) return visit(key, value) end)
+  end
+end
+
+function globals.load(read, name)
+  local pieces = {}
+  for piece in read do
+    if piece == "" then break end
+    pieces[#pieces + 1] = piece
+  end
+  return native.loadstring(table.concat(pieces), name or "=(load)")
+end
+
+-- The environment
+
+for _, name in ipairs { "bit", "cjson", "cmsgpack", "coroutine", "math", "redis", "string", "struct", "table" } do
+  globals[name] = read_only(native[name] or _G[name])
+end
+read_only({}, hidden)
+getmetatable("").__metatable = read_only { __index = globals.string }
+local _, lookup = read_only(strict(globals), environment)
+
+local loading_api = { register_function = native.register_function, log = native.redis.log }
+for name, value in pairs(native.redis) do
+  if name:find("^LOG_") or name:find("^REDIS_") then loading_api[name] = value end
+end
+local loading_globals = strict { redis = read_only(strict(loading_api)) }
+
+-- Returns a function that calls `body` with the globals `visible`. That returns whether `body` succeeded,
+-- its result or error, and the position of the error.
+local function runner(visible)
+  return function(body, keys, arguments)
+    lookup.__index = visible
+    local position
+    local succeeded, result = xpcall(keys and function() return body(keys, arguments) end or body, function(problem)
+      position = native.position()
+      -- An error in this handler would call it again. The caller finds out if the script has to stop.
+      return (select(2, pcall(caught, problem)))
+    end)
+    return succeeded, result, position
+  end
+end
+
+return globals, runner(globals), runner(loading_globals)

@@ -1,0 +1,219 @@
+//! The library `struct`: values to and from the binary layouts of C, on a little-endian machine of 64 bits.
+
+use mlua::{IntoLua, Lua, LuaString, MultiValue, Result, Table, Value};
+
+use super::arguments::{Arguments, define, push_result};
+use crate::convert;
+use crate::errors::message;
+use crate::limits::Buffer;
+
+const INTEGER_BYTES_MAX: usize = 32;
+
+pub(super) fn library(lua: &Lua) -> Result<Table> {
+    let library = lua.create_table()?;
+    define(lua, &library, "pack", pack)?;
+    define(lua, &library, "unpack", unpack)?;
+    define(lua, &library, "size", size)?;
+    Ok(library)
+}
+
+fn pack(lua: &Lua, arguments: &Arguments<'_>) -> Result<LuaString> {
+    let text = arguments.string(1)?.as_bytes();
+    let (mut format, mut out, mut position) = (Format::new(&text, arguments), Buffer::new(lua), 1);
+    while let Some(field) = format.next_field()? {
+        out.put(&[0; INTEGER_BYTES_MAX][..format.padding(field, out.len())])?;
+        position += usize::from(field != Field::Padding);
+        match field {
+            Field::Padding => out.put(&[0])?,
+            Field::Number(kind, len) => {
+                out.put(&format.ordered(&kind.encode(arguments.number(position)?)[..len]))?
+            }
+            Field::Chars(0) => out.put(&arguments.string(position)?.as_bytes())?,
+            Field::Chars(len) => {
+                let text = arguments.string(position)?.as_bytes();
+                out.put(
+                    text.get(..len).ok_or_else(|| arguments.bad(position, "string too short"))?,
+                )?;
+            }
+            Field::Terminated => {
+                out.put(&arguments.string(position)?.as_bytes())?;
+                out.put(&[0])?;
+            }
+        }
+    }
+    out.finish()
+}
+
+fn unpack(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue> {
+    let (text, data) = (arguments.string(1)?.as_bytes(), arguments.string(2)?.as_bytes());
+    let mut at = usize::try_from(arguments.integer_or(3, 1)?.saturating_sub(1))
+        .map_err(|_| arguments.bad(3, "offset must be 1 or greater"))?;
+    let (mut format, mut results) = (Format::new(&text, arguments), MultiValue::new());
+    let too_short = || arguments.bad(2, "data string too short");
+    while let Some(field) = format.next_field()? {
+        at += format.padding(field, at);
+        let rest = data.get(at..).ok_or_else(too_short)?;
+        let len = match field {
+            Field::Padding => 1,
+            Field::Chars(0) => {
+                let len = lua.coerce_number(results.pop_back().unwrap_or(Value::Nil))?;
+                let len = len.ok_or_else(|| message("format 'c0' needs a previous size"))?;
+                usize::try_from(convert::truncate(len)).map_err(|_| too_short())?
+            }
+            Field::Number(_, len) | Field::Chars(len) => len,
+            Field::Terminated => {
+                memchr::memchr(0, rest).ok_or_else(|| message("unfinished string in data"))?
+            }
+        };
+        let bytes = rest.get(..len).ok_or_else(too_short)?;
+        at += len + usize::from(field == Field::Terminated);
+        let value = match field {
+            Field::Padding => continue,
+            Field::Number(kind, _) => Value::Number(kind.decode(&format.ordered(bytes))),
+            Field::Chars(_) | Field::Terminated => Value::String(lua.create_string(bytes)?),
+        };
+        push_result(&mut results, value)?;
+    }
+    results.push_back((at + 1).into_lua(lua)?);
+    Ok(results)
+}
+
+fn size(_: &Lua, arguments: &Arguments<'_>) -> Result<usize> {
+    let text = arguments.string(1)?.as_bytes();
+    let (mut format, mut size) = (Format::new(&text, arguments), 0);
+    while let Some(field) = format.next_field()? {
+        size += format.padding(field, size);
+        size += match field {
+            Field::Terminated => return Err(arguments.bad(1, "option 's' has no fixed size")),
+            Field::Chars(0) => return Err(arguments.bad(1, "option 'c0' has no fixed size")),
+            Field::Number(_, len) | Field::Chars(len) => len,
+            Field::Padding => 1,
+        };
+    }
+    Ok(size)
+}
+
+/// A part of a layout, with its number of bytes.
+#[derive(Clone, Copy, PartialEq)]
+enum Field {
+    Padding,
+    Number(NumberKind, usize),
+    /// With 0 bytes: a whole string, whose length is the field before.
+    Chars(usize),
+    Terminated,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum NumberKind {
+    Signed,
+    Unsigned,
+    Float,
+    Double,
+}
+
+impl NumberKind {
+    /// The bytes of `number`, the least significant first.
+    fn encode(self, number: f64) -> [u8; INTEGER_BYTES_MAX] {
+        let bits = match self {
+            NumberKind::Float => (number as f32).to_bits().into(),
+            NumberKind::Double => number.to_bits(),
+            NumberKind::Signed | NumberKind::Unsigned => number as i128 as u64,
+        };
+        let mut bytes = [0; INTEGER_BYTES_MAX];
+        bytes[..8].copy_from_slice(&bits.to_le_bytes());
+        bytes
+    }
+
+    fn decode(self, bytes: &[u8]) -> f64 {
+        let bits = bytes.iter().rev().fold(0, |bits, byte| (bits << 8) | u64::from(*byte));
+        let unused = 64 - 8 * bytes.len().clamp(1, 8);
+        match self {
+            NumberKind::Signed => ((bits << unused).cast_signed() >> unused) as f64,
+            NumberKind::Unsigned => bits as f64,
+            NumberKind::Float => f32::from_bits(bits as u32).into(),
+            NumberKind::Double => f64::from_bits(bits),
+        }
+    }
+}
+
+/// Reads a format such as `>!4i2c0`.
+struct Format<'a> {
+    rest: &'a [u8],
+    arguments: &'a Arguments<'a>,
+    big_endian: bool,
+    alignment: usize,
+}
+
+impl<'a> Format<'a> {
+    fn new(text: &'a [u8], arguments: &'a Arguments<'a>) -> Self {
+        Format { rest: text, arguments, big_endian: false, alignment: 1 }
+    }
+
+    fn next_field(&mut self) -> Result<Option<Field>> {
+        while let Some(&option) = self.rest.split_off_first() {
+            match option {
+                b' ' => {}
+                b'<' | b'>' => self.big_endian = option == b'>',
+                b'!' => match self.count(8)? {
+                    alignment if alignment.is_power_of_two() => self.alignment = alignment,
+                    other => return Err(message(format!("alignment {other} is not a power of 2"))),
+                },
+                _ => return self.field(option).map(Some),
+            }
+        }
+        Ok(None)
+    }
+
+    fn field(&mut self, option: u8) -> Result<Field> {
+        let integer =
+            if option.is_ascii_lowercase() { NumberKind::Signed } else { NumberKind::Unsigned };
+        Ok(match option {
+            b'b' | b'B' => Field::Number(integer, 1),
+            b'h' | b'H' => Field::Number(integer, 2),
+            b'l' | b'L' | b'T' => Field::Number(integer, 8),
+            b'i' | b'I' => match self.count(4)? {
+                len @ ..=INTEGER_BYTES_MAX => Field::Number(integer, len),
+                len => {
+                    return Err(message(format!(
+                        "integral size {len} is larger than limit of {INTEGER_BYTES_MAX}"
+                    )));
+                }
+            },
+            b'f' => Field::Number(NumberKind::Float, 4),
+            b'd' => Field::Number(NumberKind::Double, 8),
+            b'x' => Field::Padding,
+            b'c' => Field::Chars(self.count(1)?),
+            b's' => Field::Terminated,
+            _ => {
+                return Err(self
+                    .arguments
+                    .bad(1, &format!("invalid format option '{}'", char::from(option))));
+            }
+        })
+    }
+
+    /// The number after an option.
+    fn count(&mut self, default: usize) -> Result<usize> {
+        let digits;
+        (digits, self.rest) =
+            self.rest.split_at(self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count());
+        if digits.is_empty() {
+            return Ok(default);
+        }
+        let count: i32 = String::from_utf8_lossy(digits)
+            .parse()
+            .map_err(|_| message("integral size overflow"))?;
+        Ok(count as usize)
+    }
+
+    /// How many bytes align `field` at `offset`.
+    fn padding(&self, field: Field, offset: usize) -> usize {
+        let Field::Number(_, len @ 1..) = field else { return 0 };
+        offset.next_multiple_of(len.min(self.alignment)) - offset
+    }
+
+    /// Converts between little endian and the byte order of the format.
+    fn ordered(&self, bytes: &[u8]) -> Vec<u8> {
+        if self.big_endian { bytes.iter().rev().copied().collect() } else { bytes.to_vec() }
+    }
+}

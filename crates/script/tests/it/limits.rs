@@ -1,0 +1,83 @@
+//! Scripts that would take too much time, memory or stack.
+
+use flin_resp::Value;
+use flin_script::{Pool, Stopped};
+
+use crate::host::{FakeHost, assert_fails, run};
+
+#[test]
+fn endless_scripts_are_stopped() {
+    let pool = Pool::default();
+    for script in [
+        "spin()",
+        "while true do pcall(spin) end",
+        "while true do xpcall(spin, spin) end",
+        "while true do xpcall(error, spin) end",
+        "while true do coroutine.resume(coroutine.create(spin)) end",
+        "local function f(n) if n > 0 then coroutine.wrap(f)(n - 1) coroutine.wrap(f)(n - 1) end end f(60)",
+        "local function f() while true do pcall(f) end end f()",
+        "while true do load(spin) end",
+        "string.find(('a'):rep(99), ('a*'):rep(50) .. 'b')",
+        "string.gsub('a', 'a', spin)",
+        "table.sort({1, 2}, spin)",
+        "local t = {} t[1] = t t[2] = t return t",
+        "local t = {} for i = 1, 99 do t[i] = t end cmsgpack.pack(t)",
+        "local t = {} for i = 1, 99 do t = {t, t} end cjson.encode(t)",
+    ] {
+        let mut host = FakeHost { stops_at_check: 100, ..FakeHost::default() };
+        let source = format!("local function spin() while true do end end {script}");
+        assert_eq!(host.run(&pool, &source), Err(Stopped::ByHost), "{script}");
+        assert_eq!(run(&pool, "return 1"), Ok(Value::Integer(1)));
+    }
+}
+
+#[test]
+fn scripts_that_need_too_much_memory_are_stopped() {
+    let pool = Pool::default();
+    for script in [
+        "while true do s = s .. s end",
+        "pcall(function() while true do s = s .. s end end)",
+        "coroutine.resume(coroutine.create(function() while true do s = s .. s end end))",
+        "pcall(string.rep, s, 2^62)",
+        "return many",
+        "pcall(cmsgpack.pack, many)",
+        "redis.pcall(unpack(many))",
+        "s:gsub('.', {x = s})",
+        "local function f() local n = 0 s:gsub('.', function() n = n + 1 return n < 50 and s or f() end) end f()",
+    ] {
+        let source = format!(
+            "local s, many = ('x'):rep(2^20), {{}} for i = 1, 999 do many[i] = s end {script}"
+        );
+        assert_eq!(run(&pool, &source), Err(Stopped::OutOfMemory), "{script}");
+        assert_eq!(run(&pool, "return #('x'):rep(2^24)"), Ok(Value::Integer(1 << 24)));
+    }
+}
+
+#[test]
+fn deep_recursion_and_extreme_arguments_are_errors() {
+    let pool = Pool::default();
+    for (script, words) in [
+        ("local function f() string.gsub('a', 'a', f) end f()", "stack overflow"),
+        ("string.find(('a'):rep(1e5), ('a?'):rep(1e5))", "pattern too complex"),
+        ("cjson.decode_max_depth(1e9) cjson.decode(('{\"a\":'):rep(1e5))", "too many nested"),
+        ("cjson.encode_max_depth(1e9) local t = {} t.t = t cjson.encode(t)", "excessive nesting"),
+        (
+            "local function f(n) if n == 0 then local t = {} t.t = t cjson.encode(t) end ('a'):gsub('a', function() f(n - 1) end) end f(32)",
+            "excessive nesting",
+        ),
+        ("cmsgpack.unpack(('\\145'):rep(1e5))", "too many nested"),
+        ("cmsgpack.unpack(('\\144'):rep(1e5))", "too many results"),
+        ("struct.unpack(('c'):rep(1e5), ('a'):rep(1e5))", "too many results"),
+        ("local t = {} for i = 1, 7995 do t[i] = 'k' end redis.call(unpack(t))", "stack"),
+        ("unpack({}, -2^31, 2^31 - 1)", "too many results"),
+        ("table.insert({}, -2^31, 1)", "out of bounds"),
+    ] {
+        assert_fails(&pool, script, words);
+    }
+}
+
+#[test]
+fn an_endless_library_is_refused() {
+    let error = Pool::default().compile_library(b"#!lua name=l\nwhile true do end").unwrap_err();
+    assert_eq!(error, Value::error("ERR Error registering functions: ERR FUNCTION LOAD timeout"));
+}
