@@ -8,6 +8,7 @@ mod cluster;
 mod command;
 mod docker;
 mod flincluster;
+mod frameworks;
 mod generated;
 mod gotools;
 mod images;
@@ -19,11 +20,14 @@ mod packages;
 mod peers;
 mod porcupine;
 mod process_tree;
+mod programs;
 mod progress;
 mod released;
 mod rocksdb;
+mod server;
 mod shell;
 mod stages;
+mod suites;
 mod tidy;
 mod versions;
 mod workspace;
@@ -55,6 +59,11 @@ enum Command {
     Dev(command::dev::Options),
     /// Run client libraries of five languages against Flin and a Redis
     Clients(command::clients::Options),
+    /// Run frameworks such as Celery and Sidekiq against Flin and a Redis
+    Frameworks(command::frameworks::Options),
+    /// Run a program while a new server runs
+    #[command(hide = true)]
+    WithServer(command::with_server::Options),
     /// Run benchmarks of Flin and its peers, in the kind cluster or on loopback
     Bench(command::bench::Options),
     /// Run the fuzz targets of all decoders
@@ -84,6 +93,9 @@ fn act(command: Command) -> Result<ExitCode> {
     match command {
         Command::Dev(options) => command::dev::dev(&workspace, options).map(|()| ExitCode::SUCCESS),
         Command::Tidy(options) => command::tidy::tidy(&workspace, &options),
+        Command::WithServer(options) => {
+            command::with_server::with_server(&workspace, &options).map(|()| ExitCode::SUCCESS)
+        }
         command => {
             let _lock = workspace.lock()?;
             match command {
@@ -98,13 +110,18 @@ fn act(command: Command) -> Result<ExitCode> {
                     command::bench::bench(&workspace, options).map(|()| ExitCode::SUCCESS)
                 }
                 Command::Clients(options) => command::clients::clients(&workspace, options),
+                Command::Frameworks(options) => {
+                    command::frameworks::frameworks(&workspace, &options)
+                }
                 Command::Sim(options) => command::sim::sim(&workspace, &options),
                 Command::Fuzz(options) => command::fuzz::fuzz(&workspace, &options),
                 Command::Generate => {
                     command::generate::generate(&workspace).map(|()| ExitCode::SUCCESS)
                 }
                 Command::Images => command::images::images(&workspace).map(|()| ExitCode::SUCCESS),
-                Command::Dev(_) | Command::Tidy(_) => Ok(ExitCode::SUCCESS),
+                Command::Dev(_) | Command::Tidy(_) | Command::WithServer(_) => {
+                    Ok(ExitCode::SUCCESS)
+                }
             }
         }
     }

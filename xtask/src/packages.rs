@@ -141,6 +141,35 @@ const CLIENTS: &[Requirement] = &[
     },
 ];
 
+/// What frameworks also need.
+const FRAMEWORKS: &[Requirement] = &[
+    Requirement {
+        present: || find("sidekiq").is_some(),
+        package: "ruby-sidekiq",
+        purpose: "the framework Sidekiq",
+    },
+    Requirement {
+        present: || find("php").is_some(),
+        package: "php-cli",
+        purpose: "the framework Laravel",
+    },
+    Requirement {
+        present: || run("php").args(["--ri", "redis"]).succeeds(),
+        package: "php-redis",
+        purpose: "the framework Laravel",
+    },
+    Requirement {
+        present: || Path::new("/usr/share/php/Illuminate/autoload.php").is_file(),
+        package: "php-laravel-framework",
+        purpose: "the framework Laravel",
+    },
+    Requirement {
+        present: || find("ip").is_some(),
+        package: "iproute2",
+        purpose: "isolating the frameworks' test suites",
+    },
+];
+
 /// What a command does, which decides what it needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -152,6 +181,8 @@ pub(crate) enum Purpose {
     CompareMessaging,
     /// Also run client libraries of other languages, against Flin and a Redis.
     Clients,
+    /// Also run frameworks.
+    Frameworks,
     /// Also make a kind cluster.
     Cluster,
     /// Also run every test.
@@ -168,8 +199,9 @@ pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
         Purpose::Compare => &[BUILD, PEERS],
         Purpose::CompareMessaging => &[BUILD, PEERS, MESSAGING],
         Purpose::Clients => &[BUILD, PEERS, CLIENTS],
+        Purpose::Frameworks => &[BUILD, PEERS, CLIENTS, FRAMEWORKS],
         Purpose::Cluster => &[BUILD, CLUSTER],
-        Purpose::Test => &[BUILD, CLUSTER, PEERS, CLIENTS, TEST],
+        Purpose::Test => &[BUILD, CLUSTER, PEERS, CLIENTS, FRAMEWORKS, TEST],
     };
     let requirements = requirements.iter().copied().flatten();
     let missing: Vec<&Requirement> =

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::clients::fetch_jars;
 use crate::gotools::build;
+use crate::programs::fetch_jars;
 use crate::progress::Step;
 use crate::shell::run;
 use crate::workspace::{Key, Workspace, fill_once, remove_older};

@@ -1,12 +1,12 @@
 //! Prints each step with its time, and the last line of its log while it runs.
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::shell;
 use crate::workspace::Workspace;
@@ -34,6 +34,13 @@ impl Step {
     /// Where programs run by this step write.
     pub(crate) fn log(&self) -> &Path {
         &self.log
+    }
+
+    /// Appends whole lines to the log, from any thread.
+    pub(crate) fn append(&self, lines: &str) -> Result<()> {
+        let file = std::fs::File::options().create(true).append(true).open(&self.log);
+        let written = file.and_then(|mut file| file.write_all(lines.as_bytes()));
+        written.with_context(|| format!("write {}", self.log.display()))
     }
 
     /// Adds a note that is printed when the step ends.

@@ -75,10 +75,14 @@ impl Run {
     }
 
     /// Lets everything else on the machine go first.
-    pub(crate) fn low_priority(mut self) -> Self {
-        let program = std::mem::replace(&mut self.program, "nice".into());
-        self.args.insert(0, program);
-        self
+    pub(crate) fn low_priority(self) -> Self {
+        self.through(run("nice"))
+    }
+
+    /// Lets `launcher` start the program, whose command line becomes its last arguments.
+    pub(crate) fn through(self, launcher: Self) -> Self {
+        let Self { program, args, .. } = launcher.arg(&self.program).args(&self.args);
+        Self { program, args, ..self }
     }
 
     /// Kills the program, and fails, when it has not ended after `timeout`.

@@ -4,10 +4,8 @@
 mod library;
 mod reply_matcher;
 mod scenario;
-mod server;
 
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,12 +13,11 @@ use anyhow::{Context, Result, anyhow};
 
 use crate::libtest::Tests;
 use crate::progress::Step;
+use crate::server::{Kind, Server, ServerOptions};
 use crate::workspace::Workspace;
 
-pub(crate) use library::{LIBRARIES, Library, fetch_jars};
+pub(crate) use library::{LIBRARIES, Library};
 use scenario::Scenario;
-pub(crate) use server::Kind;
-use server::Server;
 
 /// A run takes a few seconds. A library without a timeout of its own may wait for ever for a missing answer.
 const RUN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,6 +27,7 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Selection {
     pub(crate) libraries: Vec<&'static Library>,
     pub(crate) servers: Vec<Kind>,
+    pub(crate) options: ServerOptions,
     /// Names of the files of the scenario; all when empty.
     pub(crate) chapters: Vec<String>,
 }
@@ -37,7 +35,12 @@ pub(crate) struct Selection {
 impl Selection {
     pub(crate) fn all() -> Self {
         let servers = vec![Kind::Redis, Kind::Flin];
-        Self { libraries: LIBRARIES.iter().collect(), servers, chapters: Vec::new() }
+        Self {
+            libraries: LIBRARIES.iter().collect(),
+            servers,
+            options: ServerOptions::default(),
+            chapters: Vec::new(),
+        }
     }
 }
 
@@ -71,7 +74,8 @@ pub(crate) fn run(workspace: &Workspace, step: &Step, selection: &Selection) -> 
     let data = workspace.cache.join("clients/data");
     std::fs::remove_dir_all(&data).ok();
     // One after the other: each listens on its free ports before the next one looks for some.
-    let start = |kind: &Kind| Server::start(workspace, *kind, &data.join(kind.name()));
+    let start =
+        |kind: &Kind| Server::start(workspace, *kind, &selection.options, &data.join(kind.name()));
     let servers = selection.servers.iter().map(start).collect::<Result<Vec<_>>>()?;
     // The servers are tested in parallel; on each, one run follows the other because all use the same keys.
     let results: Vec<Result<Tests>> = std::thread::scope(|scope| {
@@ -121,7 +125,7 @@ fn run_all(
                     run_client(workspace, scenario, client_run, running, data)
                         .with_context(|| format!("{client_run} against {}", server.name()))?;
                 let result = format_result(client_run, steps, &mismatches);
-                append(step.log(), &result)?;
+                step.append(&result)?;
                 if mismatches.is_empty() {
                     tests.passed += 1;
                 } else {
@@ -176,11 +180,4 @@ fn format_result(client_run: ClientRun, steps: usize, mismatches: &[String]) -> 
         let _ = writeln!(result, "        {mismatch}");
     }
     result
-}
-
-/// Both threads append whole lines to the same log.
-fn append(log: &Path, text: &str) -> Result<()> {
-    let file = std::fs::File::options().create(true).append(true).open(log);
-    let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.with_context(|| format!("write {}", log.display()))
 }

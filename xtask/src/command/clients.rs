@@ -5,12 +5,11 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Args;
 
-use crate::cargo;
-use crate::clients::{self, Kind, Library, Selection};
+use crate::clients::{self, Library, Selection};
 use crate::libtest::Tests;
 use crate::packages::{self, Purpose};
 use crate::progress::{Progress, Step};
-use crate::rocksdb;
+use crate::server::{Kind, ServerOptions};
 use crate::stages::Stages;
 use crate::workspace::Workspace;
 
@@ -26,19 +25,23 @@ pub(crate) struct Options {
     /// Only against this server
     #[arg(long, value_enum)]
     server: Option<Kind>,
+    #[command(flatten)]
+    servers: ServerOptions,
 }
 
 pub(crate) fn clients(workspace: &Workspace, options: Options) -> Result<ExitCode> {
     let progress = Progress::start(workspace);
-    let mut selection = Selection { chapters: options.chapters, ..Selection::all() };
+    let mut selection =
+        Selection { chapters: options.chapters, options: options.servers, ..Selection::all() };
     if !options.only.is_empty() {
         selection.libraries = options.only;
     }
     selection.servers.retain(|server| options.server.is_none_or(|only| only == *server));
     progress.step("packages", |step| packages::ensure(step, Purpose::Clients))?;
     if selection.servers.contains(&Kind::Flin) {
-        progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
-        progress.step("compile flin-node", |step| cargo::build(workspace, step, &["flin-node"]))?;
+        progress.step("compile flin-node", |step| {
+            selection.options.build(workspace, step, Kind::Flin)
+        })?;
     }
     progress.step("client libraries", |step| clients::install(workspace, step, &selection))?;
     let mut stages = Stages::new(&progress);
@@ -54,7 +57,7 @@ pub(crate) fn clients(workspace: &Workspace, options: Options) -> Result<ExitCod
 /// All libraries, the whole scenario, both servers. Each run of a library counts as a test.
 pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let selection = Selection::all();
-    cargo::build(workspace, step, &["flin-node"])?;
+    selection.options.build(workspace, step, Kind::Flin)?;
     clients::install(workspace, step, &selection)?;
     clients::run(workspace, step, &selection)
 }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Args;
 
-use super::{bench, clients, fuzz, sim, up};
+use super::{bench, clients, frameworks, fuzz, sim, up};
 use crate::cargo::{build_all, cargo, cargo_without_rocksdb};
 use crate::chart;
 use crate::cluster;
@@ -49,7 +49,7 @@ pub(crate) struct Options {
     /// Only what needs no RocksDB and no cluster: seconds
     #[arg(long, conflicts_with = "long")]
     fast: bool,
-    /// Also the soaks and the benchmarks
+    /// Also the frameworks' own suites, the soaks and the benchmarks
     #[arg(long)]
     long: bool,
     /// Only the tests of this package, in the dev profile, which compiles a change soonest
@@ -128,6 +128,11 @@ fn all(workspace: &Workspace, stages: &mut Stages<'_>, progress: &Progress, long
     });
     stages.tests("porcupine", |step| porcupine::compare(workspace, step));
     stages.tests("clients", |step| clients::stage(workspace, step));
+    let every = frameworks::Options::default();
+    stages.tests("frameworks", |step| frameworks::stage(workspace, step, &every));
+    if long {
+        stages.tests("framework suites", |step| frameworks::suites_stage(workspace, step, &every));
+    }
     stages.tests("mutants", |step| sim::mutants(workspace, step));
     stages.tests("fuzz", |step| fuzz::stage(workspace, step, long, seconds));
     stages.check("generated files", |step| generated::compare(workspace, step));

@@ -13,6 +13,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("batch", &[]),
     ("state", &["mutant", "batch"]),
     ("resp", &[]),
+    ("script", &["resp"]),
     ("check", &[]),
     ("proto", &[]),
     ("settings", &[]),
@@ -27,7 +28,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "node",
         &[
             "state", "replica", "groups", "engine", "proto", "resp", "check", "client", "batch",
-            "settings", "load",
+            "settings", "load", "script",
         ],
     ),
     ("sim", &["state", "replica", "groups", "engine", "proto", "check", "mutant", "batch"]),
@@ -42,6 +43,7 @@ const LAYERS: &[(&str, &[&str])] = &[
 const HIDDEN: &[(&str, &[&str])] = &[
     ("rocksdb", &["engine"]),
     ("raft", &["replica"]),
+    ("mlua", &["script"]),
     ("kube", &["crds", "operator", "e2e"]),
     ("kube-runtime", &["operator", "e2e"]),
     ("k8s-openapi", &["crds", "operator", "e2e"]),

@@ -1,15 +1,18 @@
-//! The servers that the libraries connect to, on loopback: a Redis and a Redis Cluster, or Flin.
+//! The servers that client libraries and frameworks connect to, on loopback: a Redis and a Redis Cluster, or Flin.
 
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
+use crate::cargo;
 use crate::packages;
+use crate::progress::Step;
+use crate::rocksdb;
 use crate::shell::{kill_tree, run, tail_of_file};
 use crate::workspace::Workspace;
 
@@ -36,12 +39,42 @@ impl Kind {
     }
 }
 
+/// Which program is tested as Flin, and where servers listen.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct ServerOptions {
+    /// Test this flin-node instead of building one
+    #[arg(long, value_name = "PATH", value_parser = |path: &str| fs::canonicalize(path))]
+    node: Option<PathBuf>,
+    /// The servers take free ports from this one on [default: 21000]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..i64::from(LAST_PORT)))]
+    first_port: Option<u16>,
+}
+
+impl ServerOptions {
+    /// Builds the program of this kind of server, if it needs that.
+    pub(crate) fn build(&self, workspace: &Workspace, step: &Step, kind: Kind) -> Result<()> {
+        if kind == Kind::Redis || self.node.is_some() {
+            return Ok(());
+        }
+        rocksdb::ensure(workspace, step)?;
+        cargo::build(workspace, step, &["flin-node"])
+    }
+
+    pub(crate) fn node(&self, workspace: &Workspace) -> PathBuf {
+        self.node.clone().unwrap_or_else(|| workspace.binary("flin-node"))
+    }
+}
+
 /// Servers that run, until this is dropped.
 #[derive(Debug)]
-pub(super) struct Server {
+pub(crate) struct Server {
     processes: Vec<Child>,
-    /// The ports for clients with and without support for Redis Cluster.
-    plain: u16,
+    log: PathBuf,
+    /// The port for clients without support for Redis Cluster.
+    pub(crate) port: u16,
+    /// The same on a second node, if there is one.
+    pub(crate) other_port: u16,
+    /// The port for clients of Redis Cluster.
     cluster: u16,
     /// The ports on which `FLUSHALL` has to be called to remove every key.
     flush_ports: Vec<u16>,
@@ -49,20 +82,37 @@ pub(super) struct Server {
 
 impl Server {
     /// Starts servers without data, and returns when all are ready.
-    pub(super) fn start(workspace: &Workspace, kind: Kind, data: &Path) -> Result<Self> {
+    pub(crate) fn start(
+        workspace: &Workspace,
+        kind: Kind,
+        options: &ServerOptions,
+        data: &Path,
+    ) -> Result<Self> {
         fs::create_dir_all(data).with_context(|| format!("make {}", data.display()))?;
+        let lowest_port = options.first_port.unwrap_or(FIRST_PORT);
         match kind {
-            Kind::Redis => redis(data),
-            Kind::Flin => flin(workspace, data),
+            Kind::Redis => redis(lowest_port, data),
+            Kind::Flin => flin(&options.node(workspace), lowest_port, data),
         }
     }
 
-    pub(super) fn address(&self, mode: &str) -> String {
-        format!("127.0.0.1:{}", if mode == "cluster" { self.cluster } else { self.plain })
+    pub(crate) fn address(&self, mode: &str) -> String {
+        format!("127.0.0.1:{}", if mode == "cluster" { self.cluster } else { self.port })
+    }
+
+    /// Kills the third node of Flin with `SIGKILL` while it leads partitions, and waits until all have a leader again.
+    pub(crate) fn kill_last_node(&self) -> Result<()> {
+        wait_until(self.cluster + 20, &["cluster", "nodes"], leads_partitions, &self.log)?;
+        let info = ask(self.port + 20, &["info", "server"])?;
+        let process = info.lines().find_map(|line| line.strip_prefix("process_id:")?.parse().ok());
+        kill_tree(process.context("INFO lacks `process_id`")?);
+        ensure!(ask(self.port + 20, &["ping"]).is_err(), "the killed node still replies");
+        // Counting keys takes the leader of every partition.
+        wait_for(self.port, &["--no-raw", "dbsize"], "(integer)", &self.log)
     }
 
     /// Removes every key.
-    pub(super) fn flush_all(&self) -> Result<()> {
+    pub(crate) fn flush_all(&self) -> Result<()> {
         self.flush_ports.iter().try_for_each(|port| match ask(*port, &["flushall"])?.as_str() {
             "OK" => Ok(()),
             refused => bail!("remove all keys: {refused}"),
@@ -79,17 +129,19 @@ impl Drop for Server {
     }
 }
 
-fn redis(data: &Path) -> Result<Server> {
+fn redis(lowest_port: u16, data: &Path) -> Result<Server> {
     // Debian's program acts as the server when it is called by this name.
     let program = data.join("redis-server");
     let installed = packages::redis_server().context("a Redis server was there a moment ago")?;
     symlink(&installed, &program).with_context(|| format!("link {}", installed.display()))?;
     // For each member its own port and that of the cluster's bus.
-    let first = free_ports(&[0, 1, 2, 3, 11, 12, 13])?;
+    let first = free_ports(lowest_port, &[0, 1, 2, 3, 11, 12, 13])?;
     let cluster = [first + 1, first + 2, first + 3];
     let mut server = Server {
         processes: Vec::new(),
-        plain: first,
+        log: data.join(first.to_string()).join("log"),
+        port: first,
+        other_port: first,
         cluster: cluster[0],
         flush_ports: Vec::new(),
     };
@@ -127,31 +179,33 @@ fn redis(data: &Path) -> Result<Server> {
     Ok(server)
 }
 
-fn flin(workspace: &Workspace, data: &Path) -> Result<Server> {
+fn flin(program: &Path, lowest_port: u16, data: &Path) -> Result<Server> {
     // Three nodes with five ports each, the next one's ten higher.
-    let first = free_ports(&[0, 1, 2, 3, 4, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24])?;
+    let first = free_ports(lowest_port, &[0, 1, 2, 3, 4, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24])?;
     let log = data.join("log");
-    let process = run(workspace.binary("flin-node"))
+    let process = run(program)
         .args(["dev", "--nodes", "3", "--base-port", &first.to_string(), "--data"])
         .arg(data.join("nodes"))
         .background(&log)?;
     let server = Server {
         processes: vec![process],
-        plain: first,
+        log: log.clone(),
+        port: first,
+        other_port: first + 10,
         cluster: first + 4,
         flush_ports: vec![first],
     };
     for node in [first, first + 10, first + 20] {
-        wait_for(node, &["set", "ready", "yes"], "OK", &log)?;
+        wait_for(node, &["--no-raw", "del", "ready"], "(integer)", &log)?;
         wait_for(node + 4, &["cluster", "info"], "cluster_state:ok", &log)?;
     }
     Ok(server)
 }
 
 /// A port from which on all these others are free too.
-fn free_ports(offsets: &[u16]) -> Result<u16> {
+fn free_ports(lowest: u16, offsets: &[u16]) -> Result<u16> {
     let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let mut candidates = (FIRST_PORT..LAST_PORT).step_by(50);
+    let mut candidates = (lowest..LAST_PORT).step_by(50);
     let found = candidates.find(|first| offsets.iter().all(|offset| free(first + offset)));
     found.context("no free ports on loopback")
 }
@@ -161,10 +215,24 @@ fn ask(port: u16, command: &[&str]) -> Result<String> {
 }
 
 fn wait_for(port: u16, command: &[&str], answer: &str, log: &Path) -> Result<()> {
+    wait_until(port, command, |said| said.contains(answer), log)
+}
+
+/// Whether a node's own line of `CLUSTER NODES` has slots, which follow its eight other fields.
+fn leads_partitions(nodes: &str) -> bool {
+    nodes.lines().any(|line| line.contains("myself") && line.split_whitespace().count() > 8)
+}
+
+fn wait_until(
+    port: u16,
+    command: &[&str],
+    is_ready: impl Fn(&str) -> bool,
+    log: &Path,
+) -> Result<()> {
     let deadline = Instant::now() + START_TIME;
     loop {
         let said = ask(port, command);
-        if said.as_ref().is_ok_and(|said| said.contains(answer)) {
+        if said.as_ref().is_ok_and(|said| is_ready(said)) {
             return Ok(());
         }
         if Instant::now() > deadline {

@@ -1,0 +1,37 @@
+// Prints how many BullMQ jobs are added and completed per second.
+//
+//     node bullmq-throughput.js PORT [SECONDS] [CONCURRENCY]
+//
+// CONCURRENCY producers add jobs of 100 bytes, each its next one when its last one is completed, so no backlog grows.
+
+const { setTimeout: sleep } = require("node:timers/promises");
+const { Queue, Worker } = require("bullmq");
+
+const WARM_UP_MS = 2000;
+
+function fail(error) {
+  console.error(error);
+  process.exit(1);
+}
+
+async function measure(port, seconds = 10, concurrency = 64) {
+  if (![port, seconds, concurrency].every((number) => number > 0)) {
+    fail("usage: node bullmq-throughput.js PORT [SECONDS] [CONCURRENCY]");
+  }
+  const connection = { host: "127.0.0.1", port };
+  const queue = new Queue(`throughput-${process.pid}`, { connection }).on("error", fail);
+  const add = () => queue.add("job", { text: "x".repeat(100) }, { removeOnComplete: true }).catch(fail);
+  const worker = new Worker(queue.name, async () => {}, { connection, concurrency }).on("error", fail);
+  worker.on("completed", add);
+  await Promise.all(Array.from({ length: concurrency }, add));
+  await sleep(WARM_UP_MS);
+
+  let completed = 0;
+  worker.on("completed", () => completed++);
+  const start = performance.now();
+  await sleep(seconds * 1000);
+  console.log(Math.round((completed * 1000) / (performance.now() - start)));
+  process.exit(0);
+}
+
+measure(...process.argv.slice(2).map(Number));

@@ -1,0 +1,62 @@
+// What all programs for Node.js share. ../README.md describes how they are run.
+
+const fs = require("node:fs");
+const { setTimeout: sleep } = require("node:timers/promises");
+
+const TIMEOUT_MS = 90_000;
+const PAUSE_MS = 100;
+const STEPS_AFTER_STOP = 5;
+
+const server = { host: "127.0.0.1", port: Number(process.env.REDIS_PORT) };
+const otherServer = { ...server, port: Number(process.env.REDIS_OTHER_PORT) };
+
+/** Waits until the condition holds. */
+async function until(what, condition) {
+  const deadline = Date.now() + TIMEOUT_MS;
+  while (!(await condition())) {
+    if (Date.now() > deadline) throw new Error(`timed out waiting until ${what}`);
+    await sleep(PAUSE_MS);
+  }
+}
+
+/** Whether the error is one of those that the loss of a node causes. */
+function isFailover(error) {
+  return Boolean(process.env.FAILOVER) && /UNKNOWNOUTCOME|TRYAGAIN/.test(error.message);
+}
+
+/** Calls the idempotent `step` with 0, 1, 2... until it is told to stop. Returns these numbers. */
+async function keepWorking(step) {
+  const done = [];
+  for (let left = STEPS_AFTER_STOP; left > 0; await sleep(PAUSE_MS)) {
+    try {
+      await step(done.length);
+    } catch (error) {
+      if (!isFailover(error)) throw error;
+      console.log(`repeating: ${error.message}`);
+      continue;
+    }
+    if (done.push(done.length) === 1) console.log("working");
+    if (fs.existsSync(process.env.STOP_FILE)) left--;
+  }
+  return done;
+}
+
+/** Runs the checks in order and ends the process. */
+async function run(...checks) {
+  // Frameworks send some requests in the background without handling their errors.
+  process.on("unhandledRejection", (error) => {
+    if (!isFailover(error)) throw error;
+  });
+  try {
+    for (const check of checks) {
+      await check();
+      console.log(`ok ${check.name}`);
+    }
+  } catch (error) {
+    console.error(error);
+    process.exit(1);
+  }
+  process.exit(0);
+}
+
+module.exports = { server, otherServer, until, keepWorking, run };

@@ -1,0 +1,51 @@
+<?php
+// What a program for PHP needs to be run as ../README.md describes.
+
+const TIMEOUT_SECONDS = 90;
+const PAUSE_MICROSECONDS = 100_000;
+const STEPS_AFTER_STOP = 5;
+
+function check(string $name, callable $body): void
+{
+    $body();
+    echo "ok $name\n";
+}
+
+function expect(mixed $found, mixed $expected): void
+{
+    if ($found !== $expected) {
+        throw new AssertionError('expected ' . json_encode($expected) . ', found ' . json_encode($found));
+    }
+}
+
+/** Waits until the condition holds. */
+function until(string $what, callable $condition): void
+{
+    for ($deadline = time() + TIMEOUT_SECONDS; !$condition(); usleep(PAUSE_MICROSECONDS)) {
+        if (time() > $deadline) {
+            throw new AssertionError("timed out waiting until $what");
+        }
+    }
+}
+
+/** Calls the idempotent step with 0, 1, 2... until it is told to stop. Returns these numbers. */
+function keepWorking(callable $step): array
+{
+    $done = 0;
+    for ($left = STEPS_AFTER_STOP; $left > 0; usleep(PAUSE_MICROSECONDS)) {
+        try {
+            $step($done);
+        } catch (RedisException $error) {
+            if (!getenv('FAILOVER') || !preg_match('/UNKNOWNOUTCOME|TRYAGAIN/', $error->getMessage())) {
+                throw $error;
+            }
+            echo "repeating: {$error->getMessage()}\n";
+            continue;
+        }
+        if (++$done === 1) {
+            echo "working\n";
+        }
+        $left -= (int) file_exists(getenv('STOP_FILE'));
+    }
+    return range(0, $done - 1);
+}

@@ -1,0 +1,101 @@
+"""What all programs for Python share. ../README.md describes how they are run."""
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import redis
+
+TIMEOUT_SECONDS = 90
+PAUSE_SECONDS = 0.1
+STEPS_AFTER_STOP = 5
+LOST_JOBS_MAX = 5
+
+FAILOVER = "FAILOVER" in os.environ
+URL = f"redis://127.0.0.1:{os.environ['REDIS_PORT']}"
+
+# Where jobs record that they have run.
+records = redis.Redis.from_url(URL, decode_responses=True, socket_timeout=TIMEOUT_SECONDS)
+
+
+def until(what: str, condition: Callable[[], object]) -> None:
+    """Waits until the condition holds."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out waiting until {what}"
+        time.sleep(PAUSE_SECONDS)
+
+
+def expect(found: object, expected: object) -> None:
+    assert found == expected, f"expected {expected!r}, found {found!r}"
+
+
+def expect_records(key: str, expected: list[str]) -> None:
+    """Waits until jobs have appended these values to a list."""
+    until(f"{key} is {expected}", lambda: records.llen(key) >= len(expected))
+    expect(records.lrange(key, 0, len(expected) - 1), expected)
+
+
+def keep_working(step: Callable[[int], object]) -> range:
+    """Calls the idempotent `step` with 0, 1, 2... until it is told to stop. Returns these numbers."""
+    done, left = 0, STEPS_AFTER_STOP
+    while left:
+        time.sleep(PAUSE_SECONDS)
+        try:
+            step(done)
+        except Exception as error:
+            if not FAILOVER or not re.search("UNKNOWNOUTCOME|TRYAGAIN|TryAgain", repr(error)):
+                raise
+            print(f"repeating: {error!r}")
+            continue
+        done += 1
+        if done == 1:
+            print("working")
+        left -= Path(os.environ["STOP_FILE"]).exists()
+    return range(done)
+
+
+def keep_enqueuing(key: str, enqueue: Callable[[str, str], object]) -> None:
+    """Keeps a single worker busy with jobs that append a value to the list `key`, and expects all of them to run."""
+    enqueue(key, "first")
+    expect_records(key, ["first"])
+    values = [str(n) for n in keep_working(lambda n: enqueue(key, str(n)))]
+
+    def missing() -> set[str]:
+        return set(values) - set(records.lrange(key, 0, -1))
+
+    if FAILOVER:
+        # A worker drops the job that it has popped if the outcome of a request is unknown.
+        until("the last job has run", lambda: values[-1] not in missing())
+        lost = missing()
+        assert len(lost) <= LOST_JOBS_MAX, f"lost jobs: {lost}"
+        for value in lost:
+            print(f"repeating: job {value}")
+            enqueue(key, value)
+    until("all jobs have run", lambda: not missing())
+
+
+@contextlib.contextmanager
+def worker(arguments: str) -> Iterator[None]:
+    """Runs `python -m ARGUMENTS`. If a node is to be killed, restarts it when it exits, as a supervisor would."""
+    command = [sys.executable, "-m", *arguments.split()]
+    if FAILOVER:
+        command = ["sh", "-c", 'while :; do "$@"; echo "repeating: the worker has exited"; done', "sh", *command]
+    with subprocess.Popen(command, start_new_session=True) as process:
+        try:
+            yield
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+
+
+def run(*checks: Callable[[], None]) -> None:
+    """Runs the checks in order."""
+    for check in checks:
+        check()
+        print(f"ok {check.__name__}")

@@ -1,0 +1,63 @@
+# Sidekiq: jobs with delays, retries and priorities, and the API behind its web page.
+
+require_relative "harness"
+require_relative "jobs"
+require "sidekiq/api"
+
+LOST_JOBS_MAX = 5
+
+def records(name)
+  Sidekiq.redis { |redis| redis.lrange("sidekiq:#{name}", 0, -1) }
+end
+
+def expect_records(name, expected)
+  wait_until("the jobs for #{name} have run") { records(name).size >= expected.size }
+  expect records(name), expected
+end
+
+%w[low high default].each { |queue| RecordJob.set(queue: queue).perform_async("order", queue) }
+worker = spawn("sidekiq", "-r", File.join(__dir__, "jobs.rb"), *%w[-c 1 -q high -q default -q low])
+at_exit { Process.kill("KILL", worker) }
+
+check "priorities" do
+  expect_records "order", %w[high default low]
+end
+
+check "steady work" do
+  jobs = keep_working { |n| RecordJob.perform_async("steady", n) }.to_a
+  missing = -> { jobs - records("steady").map(&:to_i) }
+  if FAILOVER
+    # A job is lost if the outcome of the worker's BRPOP is unknown.
+    wait_until("the last job has run") { !missing.call.include?(jobs.last) }
+    lost = missing.call
+    raise "lost jobs: #{lost}" if lost.size > LOST_JOBS_MAX
+    lost.each do |n|
+      puts "repeating: job #{n}"
+      RecordJob.perform_async("steady", n)
+    end
+  end
+  wait_until("all jobs have run") { missing.call.empty? }
+end
+
+check "delays" do
+  # A scheduled job is one member of a sorted set, however large it is.
+  large = "x" * 200_000
+  tomorrow = RecordJob.perform_in(86_400, "delayed", "tomorrow")
+  RecordJob.perform_in(1, "delayed", large)
+  expect_records "delayed", [large]
+  expect Sidekiq::ScheduledSet.new.map(&:jid), [tomorrow]
+end
+
+check "retries" do
+  id = FailingJob.perform_async
+  wait_until("the job awaits its retry") { Sidekiq::RetrySet.new.find_job(id) }
+  Sidekiq::RetrySet.new.find_job(id).reschedule(Time.now)
+  wait_until("the job is dead") { Sidekiq::DeadSet.new.find_job(id) }
+  expect Sidekiq::DeadSet.new.find_job(id).item.values_at("error_message", "retry_count"), ["broken", 1]
+end
+
+check "statistics" do
+  wait_until("the process has reported") { Sidekiq::ProcessSet.new.map { |process| process["pid"] } == [worker] }
+  stats = Sidekiq::Stats.new
+  expect [stats.scheduled_size, stats.dead_size, stats.queues.keys.sort], [1, 1, %w[default high low]]
+end

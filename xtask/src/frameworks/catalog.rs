@@ -1,0 +1,54 @@
+//! The frameworks, and the program in `e2e/frameworks` that uses each.
+
+use anyhow::{Context, Result};
+
+use crate::programs::Language::{self, Go, Java, Node, Php, Python, Ruby};
+use crate::programs::Programs;
+use crate::workspace::Workspace;
+
+/// A framework that keeps its data in Redis.
+#[derive(Debug)]
+pub(crate) struct Framework {
+    pub(super) name: &'static str,
+    language: Language,
+    pub(super) program: &'static str,
+}
+
+const FRAMEWORKS: [Framework; 16] = [
+    Framework { name: "asynq", language: Go, program: "frameworks" },
+    Framework { name: "bull", language: Node, program: "bull.js" },
+    Framework { name: "bullmq", language: Node, program: "bullmq.js" },
+    Framework { name: "celery", language: Python, program: "celery_app.py" },
+    Framework { name: "connect-redis", language: Node, program: "connect-redis.js" },
+    Framework { name: "django-redis", language: Python, program: "django_app.py" },
+    Framework { name: "dramatiq", language: Python, program: "dramatiq_app.py" },
+    Framework { name: "huey", language: Python, program: "huey_app.py" },
+    Framework { name: "laravel", language: Php, program: "laravel.php" },
+    Framework { name: "redisson", language: Java, program: "RedissonApp" },
+    Framework { name: "redlock", language: Node, program: "redlock.js" },
+    Framework { name: "rq", language: Python, program: "rq_app.py" },
+    Framework { name: "sidekiq", language: Ruby, program: "sidekiq_app.rb" },
+    Framework { name: "socket.io", language: Node, program: "socket-io.js" },
+    Framework { name: "spring-data", language: Java, program: "SpringDataApp" },
+    Framework { name: "spring-session", language: Java, program: "SpringSessionApp" },
+];
+
+impl Framework {
+    /// The frameworks with these names, or all if there are no names.
+    pub(crate) fn select(names: &[String]) -> Result<Vec<&'static Self>> {
+        if names.is_empty() {
+            return Ok(FRAMEWORKS.iter().collect());
+        }
+        let known = FRAMEWORKS.map(|framework| framework.name).join(", ");
+        let named = |name: &String| {
+            let found = FRAMEWORKS.iter().find(|framework| framework.name == name);
+            found.with_context(|| format!("no framework is called `{name}`; there is: {known}"))
+        };
+        names.iter().map(named).collect()
+    }
+
+    /// The programs of its language.
+    pub(super) fn programs<'a>(&self, workspace: &'a Workspace) -> Result<Programs<'a>> {
+        Programs::new(workspace, "frameworks", self.language)
+    }
+}

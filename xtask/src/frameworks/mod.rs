@@ -1,0 +1,112 @@
+//! Runs programs that use frameworks such as Celery and Sidekiq. The same checks must pass on Redis, on Flin, and on Flin
+//! when it loses a node.
+
+mod catalog;
+mod process;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use crate::libtest::Tests;
+use crate::progress::{Step, error_chain};
+use crate::server::{Kind, Server, ServerOptions};
+use crate::workspace::Workspace;
+
+pub(crate) use catalog::Framework;
+use process::Process;
+
+/// For the start of all programs, and again for their end. Longer than their own timeouts, which say what is missing.
+const TIMEOUT: Duration = Duration::from_secs(240);
+
+/// What the programs run against.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Setup {
+    /// One Redis
+    Redis,
+    /// Three nodes of Flin
+    Flin,
+    /// Three nodes of Flin, of which one is killed during the work
+    Failover,
+}
+
+impl Setup {
+    pub(crate) const ALL: [Self; 3] = [Self::Redis, Self::Flin, Self::Failover];
+
+    pub(crate) fn kind(self) -> Kind {
+        if self == Self::Redis { Kind::Redis } else { Kind::Flin }
+    }
+
+    fn name(self) -> &'static str {
+        if self == Self::Failover { "failover" } else { self.kind().name() }
+    }
+}
+
+/// Installs the frameworks in their pinned versions and compiles their programs.
+pub(crate) fn install(workspace: &Workspace, step: &Step, frameworks: &[&Framework]) -> Result<()> {
+    for framework in frameworks {
+        framework.programs(workspace)?.install(step)?;
+    }
+    Ok(())
+}
+
+/// Runs all programs at the same time against new servers. Each counts as a test.
+pub(crate) fn run(
+    workspace: &Workspace,
+    step: &Step,
+    frameworks: &[&Framework],
+    setup: Setup,
+    options: &ServerOptions,
+) -> Result<Tests> {
+    let data = workspace.cache.join("frameworks/data").join(setup.name());
+    std::fs::remove_dir_all(&data).ok();
+    let server = Server::start(workspace, setup.kind(), options, &data)?;
+    let stop_file = data.join("stop");
+    let start = |framework: &&Framework| {
+        // The programs must not starve the nodes, or those elect new leaders without a reason.
+        let mut command = (framework.programs(workspace)?.command(framework.program))
+            .low_priority()
+            .dir(&data)
+            .env("REDIS_PORT", server.port.to_string())
+            .env("REDIS_OTHER_PORT", server.other_port.to_string())
+            .env("STOP_FILE", &stop_file);
+        if setup == Setup::Failover {
+            command = command.env("FAILOVER", "1");
+        }
+        Process::start(command, data.join(format!("{}.log", framework.name)))
+    };
+    let processes = wait_until_working(frameworks.iter().map(start).collect::<Result<_>>()?);
+    if setup == Setup::Failover {
+        server.kill_last_node()?;
+    }
+    std::fs::write(&stop_file, "").with_context(|| format!("write {}", stop_file.display()))?;
+
+    let deadline = Instant::now() + TIMEOUT;
+    let mut tests = Tests::default();
+    for (framework, process) in frameworks.iter().zip(processes) {
+        let outcome = process.and_then(|process| process.finish(deadline));
+        tests += &report(step, format!("{} against {}", framework.name, setup.name()), outcome)?;
+    }
+    Ok(tests)
+}
+
+fn wait_until_working(processes: Vec<Process>) -> Vec<Result<Process>> {
+    let deadline = Instant::now() + TIMEOUT;
+    let wait = |mut process: Process| process.wait_until_working(deadline).map(|()| process);
+    processes.into_iter().map(wait).collect()
+}
+
+fn report(step: &Step, name: String, outcome: Result<String>) -> Result<Tests> {
+    let tests = Tests { programs: 1, ..Tests::default() };
+    match outcome {
+        Ok(summary) => {
+            step.append(&format!("ok      {name}: {summary}\n"))?;
+            Ok(Tests { passed: 1, ..tests })
+        }
+        Err(error) => {
+            println!("FAILED  {name}: {}", error_chain(&error));
+            step.append(&format!("FAILED  {name}\n"))?;
+            Ok(Tests { failed: 1, failures: vec![name], ..tests })
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The running program of a framework. `e2e/frameworks/README.md` describes what it prints.
+
+use std::path::PathBuf;
+use std::process::Child;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+
+use crate::shell::{Run, kill_tree, tail_of_file};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A program that runs until it ends or this is dropped.
+#[derive(Debug)]
+pub(super) struct Process {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Process {
+    pub(super) fn start(command: Run, log: PathBuf) -> Result<Self> {
+        Ok(Self { child: command.background(&log)?, log })
+    }
+
+    /// Waits until the program has begun its steady work.
+    pub(super) fn wait_until_working(&mut self, deadline: Instant) -> Result<()> {
+        while !self.output().lines().any(|line| line == "working") {
+            ensure!(self.child.try_wait()?.is_none(), self.failure("ended early"));
+            ensure!(Instant::now() < deadline, self.failure("did not begin its work in time"));
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Waits until the program has succeeded, and returns a summary of what it did.
+    pub(super) fn finish(mut self, deadline: Instant) -> Result<String> {
+        loop {
+            match self.child.try_wait()? {
+                Some(status) if status.success() => return Ok(summary(&self.output())),
+                Some(status) => bail!(self.failure(&format!("ended with {status}"))),
+                None => ensure!(Instant::now() < deadline, self.failure("did not end in time")),
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn output(&self) -> String {
+        String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+
+    fn failure(&self, reason: &str) -> String {
+        format!("{reason}; the end of {}:\n{}", self.log.display(), tail_of_file(&self.log))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if matches!(self.child.try_wait(), Ok(None)) {
+            kill_tree(self.child.id());
+            self.child.wait().ok();
+        }
+    }
+}
+
+fn summary(output: &str) -> String {
+    let count = |prefix| output.lines().filter(|line| line.starts_with(prefix)).count();
+    match (count("ok "), count("repeating: ")) {
+        (checks, 0) => format!("{checks} checks"),
+        (checks, repeated) => format!("{checks} checks, {repeated} repeated after the failover"),
+    }
+}

@@ -1,0 +1,118 @@
+//! Runs the frameworks' own test suites, and compares their failures with the expected ones.
+//!
+//! The suites have fixed addresses and delete what they find there. So each runs in a network namespace of its own, in which
+//! there is nothing but its server.
+
+mod report;
+mod suite;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::libtest::Tests;
+use crate::progress::{Step, error_chain};
+use crate::server::{Kind, ServerOptions};
+use crate::shell::{self, tail_of_file};
+use crate::workspace::Workspace;
+
+use report::Report;
+pub(crate) use suite::Suite;
+
+const TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// Runs suites against one kind of server.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Runner<'a> {
+    pub(crate) workspace: &'a Workspace,
+    pub(crate) step: &'a Step,
+    pub(crate) server: Kind,
+    pub(crate) options: &'a ServerOptions,
+}
+
+impl Runner<'_> {
+    /// Expected failures count as ignored, and a suite that cannot run counts as one failure.
+    pub(crate) fn run(self, suites: &[Suite]) -> Tests {
+        let mut all = Tests::default();
+        for suite in suites {
+            all += &self.check(suite).unwrap_or_else(|error| {
+                println!("FAILED  {}: {}", suite.name, error_chain(&error));
+                Tests { failed: 1, failures: vec![suite.name.clone()], ..Tests::default() }
+            });
+        }
+        all
+    }
+
+    fn check(self, suite: &Suite) -> Result<Tests> {
+        suite.install(self.workspace, self.step)?;
+        let report = self.execute(suite, &[])?;
+        let is_expected = |test: &String| suite.expected_failures().any(|n| n == short_name(test));
+        let (expected, unexpected): (Vec<_>, Vec<_>) =
+            report.failed.into_iter().partition(is_expected);
+        let (passed, ignored, failed) = (report.passed.len(), expected.len(), unexpected.len());
+        println!("{}: {passed} passed, {ignored} failed as expected, {failed} failed", suite.name);
+        let mut on_redis = Report::default();
+        if self.server == Kind::Flin {
+            let has_failed = |name: &str| expected.iter().any(|test| short_name(test) == name);
+            for name in suite.expected_failures().filter(|name| !has_failed(name)) {
+                println!("{}: {name} is expected to fail, but did not", suite.name);
+            }
+            if failed > 0 {
+                on_redis = Self { server: Kind::Redis, ..self }.execute(suite, &unexpected)?;
+            }
+        }
+        let describe = |test: &String| {
+            let remark = if on_redis.failed.contains(test) { " (fails on Redis too)" } else { "" };
+            format!("{}: {test}{remark}", suite.name)
+        };
+        let failures = unexpected.iter().map(describe).collect();
+        Ok(Tests { passed, failed, ignored, failures, programs: 1 })
+    }
+
+    /// Runs the tests in `only`, or all, against a new server on port 6379.
+    fn execute(self, suite: &Suite, only: &[String]) -> Result<Report> {
+        let name = format!("{}-{}", suite.name, self.server.name());
+        let data = self.workspace.cache.join(suite::GROUP).join("data").join(name);
+        std::fs::remove_dir_all(&data).ok();
+        // With the namespace of processes end all workers that a test has left behind.
+        let isolation = shell::run("unshare")
+            .args(["--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"])
+            .args(["sh", "-c", r#"PATH="$PATH:/sbin" ip link set lo up && "$@"; exit"#, "sh"])
+            .arg(std::env::current_exe()?)
+            .args(["with-server", self.server.name(), "--first-port", "6379", "--node"])
+            .arg(self.options.node(self.workspace))
+            .arg("--data")
+            .arg(&data)
+            .arg("--");
+        let log = data.join("tests.log");
+        let command = suite.command(self.workspace, only)?.through(isolation);
+        let status = command.timeout(TIMEOUT).status_logged(&log)?;
+        let output = std::fs::read(&log).with_context(|| format!("read {}", log.display()))?;
+        let report = Report::parse(&String::from_utf8_lossy(&output));
+        let results = if status.success() { &report.passed } else { &report.failed };
+        ensure!(
+            !report.aborted && !results.is_empty(),
+            "the tests did not run to their end; the end of {}:\n{}",
+            log.display(),
+            tail_of_file(&log)
+        );
+        Ok(report)
+    }
+}
+
+/// The name of a test without its file, class and parameters.
+fn short_name(test: &str) -> &str {
+    let path = test.split_once('[').map_or(test, |(path, _)| path);
+    path.rsplit_once("::").map_or(path, |(_, name)| name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_name_has_no_file_class_or_parameters() {
+        assert_eq!(short_name("tests/a.py::TestA::test_b[::1]"), "test_b");
+        assert_eq!(short_name("TestEnqueue"), "TestEnqueue");
+    }
+}

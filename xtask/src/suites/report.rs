@@ -1,0 +1,59 @@
+//! Reads the results of tests from the output of `pytest -rpfE` and of `go test -v`.
+
+use std::collections::BTreeSet;
+
+/// The names of the tests that ran.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    pub(super) passed: BTreeSet<String>,
+    pub(super) failed: BTreeSet<String>,
+    /// Whether a program ended before its last test.
+    pub(super) aborted: bool,
+}
+
+impl Report {
+    pub(super) fn parse(output: &str) -> Self {
+        let mut report = Self::default();
+        for line in output.lines() {
+            let (word, rest) = line.trim_start_matches("--- ").split_once(' ').unwrap_or_default();
+            let before = |end| rest.split(end).next().unwrap_or_default().to_owned();
+            match word {
+                "PASSED" => report.passed.extend([rest.to_owned()]),
+                "FAILED" | "ERROR" if before(" ").contains(".py") => {
+                    report.failed.extend([before(" - ")]);
+                }
+                "PASS:" => report.passed.extend([before(" ")]),
+                "FAIL:" => report.failed.extend([before(" ")]),
+                "panic:" | "INTERNALERROR>" => report.aborted = true,
+                _ => report.aborted |= word.starts_with("!!!") || line.ends_with(" failed]"),
+            }
+        }
+        // A test whose teardown fails is listed twice.
+        report.passed.retain(|test| !report.failed.contains(test));
+        report
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_of_pytest_are_read_without_messages_and_logs() {
+        let report = Report::parse(
+            "ERROR    rq:worker.py:7 logged\nPASSED a.py::one\nPASSED a.py::two\n\
+             ERROR a.py::two - teardown\nFAILED a.py::three[x y] - assert 1 - 2",
+        );
+        assert_eq!(Vec::from_iter(report.passed), ["a.py::one"]);
+        assert_eq!(Vec::from_iter(report.failed), ["a.py::three[x y]", "a.py::two"]);
+        assert!(!report.aborted);
+    }
+
+    #[test]
+    fn panic_of_a_go_test_aborts_the_run() {
+        let report = Report::parse("--- PASS: TestA (0.1s)\n--- FAIL: TestB (1s)\npanic: nil map");
+        assert_eq!(Vec::from_iter(report.passed), ["TestA"]);
+        assert_eq!(Vec::from_iter(report.failed), ["TestB"]);
+        assert!(report.aborted);
+    }
+}
