@@ -43,7 +43,7 @@ impl Kind {
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct ServerOptions {
     /// Test this flin-node instead of building one
-    #[arg(long, value_name = "PATH", value_parser = |path: &str| fs::canonicalize(path))]
+    #[arg(long, value_name = "PATH", value_parser = |path: &str| std::path::absolute(path))]
     node: Option<PathBuf>,
     /// The servers take free ports from this one on [default: 21000]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..i64::from(LAST_PORT)))]

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 from harness import TIMEOUT_SECONDS, URL, expect, expect_records, keep_enqueuing, records, run, until, worker
 from redis import Redis
-from rq import Queue, Repeat, Retry, SimpleWorker
+from rq import Queue, Repeat, Retry
 from rq.job import Job
 
 connection = Redis.from_url(URL, socket_timeout=TIMEOUT_SECONDS)
@@ -55,8 +55,8 @@ def priorities() -> None:
     low.enqueue("rq_app.record", "rq:order", "low")
     high.enqueue("rq_app.record", "rq:order", "high")
     high.enqueue("rq_app.record", "rq:order", "front", at_front=True)
-    SimpleWorker([high, low], connection=connection).work(burst=True)
-    expect_records("rq:order", ["front", "high", "low"])
+    with worker(f"rq.cli worker --url {URL} --quiet high low"):
+        expect_records("rq:order", ["front", "high", "low"])
 
 
 def repeated_jobs() -> None:
