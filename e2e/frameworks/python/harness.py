@@ -12,7 +12,8 @@ from pathlib import Path
 
 import redis
 
-TIMEOUT_SECONDS = 90
+# A worker of RQ may take a minute to exit.
+TIMEOUT_SECONDS = 150
 PAUSE_SECONDS = 0.1
 STEPS_AFTER_STOP = 5
 LOST_JOBS_MAX = 5
