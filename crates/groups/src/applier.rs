@@ -34,6 +34,7 @@ use flin_state::keys::{GroupState, group_deletion, group_range};
 use flin_state::log::Entry;
 use flin_state::operation::{Read, Reply};
 use flin_state::read::{ReadOutcome, read_all};
+use flin_state::transaction::is_locked;
 use tokio::sync::oneshot;
 
 use crate::apply_progress::{ApplyProgress, GroupProgress};
@@ -216,7 +217,7 @@ impl Applier {
                 let engine = &*self.engine;
                 apply_writes(engine, group, machine, commits, &mut configurations, &mut effects)?;
             }
-            self.worker.leases.of(group).set_last_time(machine.state.last_time);
+            self.worker.leases.of(group).announce(&machine.state);
             let (applied, configurations) = (machine.state.applied, configurations.applied);
             progress.push((group, GroupProgress { applied, configurations }));
         }
@@ -228,6 +229,9 @@ impl Applier {
                 .try_for_each(|batch| self.engine.write(batch))?;
         } else {
             self.engine.write(batch)?;
+        }
+        for (group, _) in &progress {
+            self.worker.leases.of(*group).publish(&self.groups[group].state);
         }
         if let Some(cluster) = &self.cluster {
             self.publish(cluster);
@@ -269,15 +273,22 @@ impl Applier {
         }
     }
 
-    /// Answers reads, or lets them wait until the group has applied their index.
+    /// Answers reads, or lets them wait until the group has applied their index and transactions have released their keys.
     fn read(&mut self, group: GroupId, reads: WaitingReads) -> Result<(), Fatal> {
         let Some(machine) = self.groups.get_mut(&group) else { return Ok(()) };
         if machine.state.applied < reads.index {
             machine.waiting_reads.push(reads);
             return Ok(());
         }
-        for (batch, answer) in reads.batches {
-            self.answer(group, batch, answer, reads.is_leader)?;
+        let WaitingReads { index, mut batches, is_leader } = reads;
+        let locked = batches
+            .extract_if(.., |(batch, _)| is_locked(&machine.state.transactions, batch, index));
+        let locked: Vec<_> = locked.filter(|(_, answer)| !answer.is_closed()).collect();
+        if !locked.is_empty() {
+            machine.waiting_reads.push(WaitingReads { index, batches: locked, is_leader });
+        }
+        for (batch, answer) in batches {
+            self.answer(group, batch, answer, is_leader)?;
         }
         Ok(())
     }
@@ -346,7 +357,7 @@ impl Applier {
                 self.publish(cluster);
             }
         }
-        self.worker.leases.of(group).set_last_time(state.last_time);
+        self.worker.leases.of(group).publish(&state);
         self.groups.insert(group, StateMachine::new(state.clone()));
         Ok(state)
     }
@@ -374,6 +385,11 @@ fn apply_writes(
             command.writes.iter().for_each(|write| write.each_filled(&mut note));
         }
         let mut replies = apply.entry(entry)?.into_iter();
+        added.extend(apply.take_installed().into_iter().map(|key| AddedItems {
+            group,
+            key,
+            count: usize::MAX,
+        }));
         if let Some((_, waiters)) = waiters.next_if(|(waited, _)| *waited == index) {
             pending.extend(waiters.into_iter().map(|waiter| match waiter {
                 Waiter::Writes { count, answer, guard } => {

@@ -7,7 +7,7 @@ use std::sync::mpsc::Receiver;
 use flin_proto::peer::{GroupMember, JobReport};
 use flin_replica::{Ready, Replica, Status};
 use flin_state::cluster::Change;
-use flin_state::ids::{LogIndex, NodeId, ReplicaId};
+use flin_state::ids::{LogIndex, NodeId, ReplicaId, Timestamp};
 use flin_state::keys::GroupState;
 use flin_state::membership::Configuration;
 use flin_state::operation::{Read, Write};
@@ -32,6 +32,8 @@ pub(crate) struct Group {
     pub(crate) applied: LogIndex,
     /// What `applied` was at the last two ticks, the earlier one first.
     pub(crate) applied_at_ticks: [LogIndex; 2],
+    /// When a step of a transaction was last proposed.
+    pub(crate) last_transaction: Option<Timestamp>,
     /// Batches of writes that are not proposed yet.
     pub(crate) writes: Vec<(Vec<Write>, ReplySender)>,
     /// Changes of the meta state that are not proposed yet.
@@ -162,6 +164,7 @@ impl Group {
             preferred_leader: None,
             applied,
             applied_at_ticks: [applied; 2],
+            last_transaction: None,
             writes: Vec::new(),
             changes: Vec::new(),
             reads: Vec::new(),

@@ -34,6 +34,7 @@ use flin_state::ids::{GroupId, Timestamp};
 use flin_state::keys::GroupState;
 use flin_state::operation::{Read, Reply};
 use flin_state::slot::PARTITIONS_MAX;
+use flin_state::transaction::TransactionTable;
 
 use crate::clock::Clock;
 use crate::dependencies::Timing;
@@ -56,6 +57,10 @@ pub(crate) struct Lease {
     revocations: AtomicU64,
     /// The time of the group's last command, see [`GroupState::last_time`].
     last_time: AtomicU64,
+    /// Whether transactions have locked keys. Readers then need the whole record of the group.
+    has_locks: AtomicBool,
+    /// Whether the table of transactions has entries.
+    has_transactions: AtomicBool,
     /// Whether somebody has read since the worker last looked.
     is_used: AtomicBool,
     /// How stale the replica is while it follows.
@@ -80,9 +85,17 @@ impl Lease {
         self.revoke();
     }
 
-    /// Sets the time of the group's last command, before anybody gets a reply to it.
-    pub(crate) fn set_last_time(&self, last_time: Timestamp) {
-        self.last_time.store(last_time.0, Ordering::Release);
+    /// Tells readers of a state, before anybody gets a reply that rests on it.
+    pub(crate) fn publish(&self, state: &GroupState) {
+        self.last_time.store(state.last_time.0, Ordering::Release);
+        self.has_locks.store(state.transactions.has_locks(), Ordering::Release);
+        self.has_transactions.store(!state.transactions.entries.is_empty(), Ordering::Release);
+    }
+
+    /// Tells readers of a state that the engine is about to get. Locks that it releases still count.
+    pub(crate) fn announce(&self, state: &GroupState) {
+        self.last_time.store(state.last_time.0, Ordering::Release);
+        self.has_locks.fetch_or(state.transactions.has_locks(), Ordering::AcqRel);
     }
 
     fn mark_used(&self) {
@@ -133,6 +146,15 @@ impl Leases {
         &self.leases[usize::from(group.0)]
     }
 
+    /// The transactions in this node's replica of `group`; `None` if it has none.
+    pub(crate) fn transactions(&self, group: GroupId) -> Option<TransactionTable> {
+        let reader = self
+            .reader
+            .get()
+            .filter(|_| self.of(group).has_transactions.load(Ordering::Acquire))?;
+        Some(GroupState::load(&*reader.engine, group).ok()??.transactions)
+    }
+
     /// Ends all leases and all reads from followers: the worker is gone, and with it whoever could revoke them.
     pub(crate) fn invalidate_all(&self) {
         self.leases.iter().for_each(|lease| lease.invalidate());
@@ -152,7 +174,7 @@ impl Leases {
     pub(crate) fn read_now(&self, group: GroupId, read: &Read) -> Option<Reply> {
         self.leases.get(usize::from(group.0))?.mark_used();
         self.read_while(group, Lease::is_valid, |reader, state| {
-            reader.read_from_memory(group, state, read)
+            reader.read_from_memory(group, state?, read)
         })
     }
 
@@ -172,7 +194,7 @@ impl Leases {
         &self,
         group: GroupId,
         is_allowed: impl Fn(&Lease, u64) -> bool,
-        read: impl FnOnce(&LocalReader, &GroupState) -> Option<T>,
+        read: impl FnOnce(&LocalReader, Option<&GroupState>) -> Option<T>,
     ) -> Option<T> {
         let lease = self.leases.get(usize::from(group.0))?;
         let reader = self.reader.get()?;
@@ -181,9 +203,9 @@ impl Leases {
             return None;
         }
         let last_time = Timestamp(lease.last_time.load(Ordering::Acquire));
-        // Reads of keys use nothing else of the group's state.
+        // Without locks, reads of keys use nothing else of the group's state.
         let state = GroupState { last_time, ..GroupState::blank() };
-        let found = read(reader, &state);
+        let found = read(reader, Some(&state).filter(|_| !lease.has_locks.load(Ordering::Acquire)));
         // If the replica was removed meanwhile, a part of the records may have been missing.
         fence(Ordering::Acquire);
         found.filter(|_| lease.revocations.load(Ordering::Relaxed) == revocations)

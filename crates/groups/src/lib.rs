@@ -49,6 +49,7 @@ mod key_notifier;
 mod leader_transfer;
 mod lease;
 mod local_reads;
+mod locked_writes;
 pub mod log_compaction;
 mod mailbox;
 pub mod metrics;
@@ -66,6 +67,7 @@ pub mod snapshot;
 mod suspension;
 mod sweep;
 mod ticks;
+pub mod transaction;
 pub mod wire;
 mod worker;
 

@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_state::engine::{Engine, EngineError, Reader, Result as EngineResult, Visit};
-use flin_state::ids::GroupId;
+use flin_state::ids::{GroupId, LogIndex};
 use flin_state::keys::GroupState;
 use flin_state::operation::{Read, Reply, VALUE_BYTES_MAX};
 use flin_state::read::{ReadOutcome, read_all, read_partition};
+use flin_state::transaction::is_locked;
 use tokio::sync::Semaphore;
 
 use crate::clock::Clock;
@@ -35,29 +36,37 @@ pub(crate) struct LocalReader {
 }
 
 impl LocalReader {
-    /// Answers reads of keys, from disk if need be. `None` if they are for the applier.
+    /// Answers reads of keys, from disk if need be. `None` if they are for the applier. Without a `state` the group's record
+    /// is read with them.
     pub(crate) fn read(
         &self,
         group: GroupId,
-        state: &GroupState,
+        state: Option<&GroupState>,
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         let keys = count_keys(reads).filter(|keys| *keys <= KEYS_MAX)?;
         let now = self.clock.now();
+        let state =
+            state.filter(|_| !reads.iter().any(|read| matches!(read, Read::Transaction(_))));
         let mut outcome = None;
         let mut read = |reader: &dyn Reader| -> EngineResult<()> {
-            outcome = Some(read_all(reader, group, state, now, reads)?);
+            let stored = if state.is_none() { GroupState::load(reader, group)? } else { None };
+            let state = state
+                .or(stored.as_ref())
+                .filter(|state| !is_locked(&state.transactions, reads, LogIndex(u64::MAX)));
+            outcome = state.map(|state| read_all(reader, group, state, now, reads)).transpose()?;
             Ok(())
         };
         // Several keys have to be read as of one moment, which takes a consistent view of the engine.
-        let mut is_done = (keys == 1 && read(&MemoryReader(&*self.engine)).is_ok())
-            || self.engine.with_memory(&mut read).is_ok_and(|complete| complete);
+        let mut is_done =
+            (keys == 1 && state.is_some() && read(&MemoryReader(&*self.engine)).is_ok())
+                || self.engine.with_memory(&mut read).is_ok_and(|complete| complete);
         let mut permit = None;
         if !is_done {
             permit = Some(self.disk_reads.try_acquire().ok()?);
             (self.blocking)(&mut || is_done = self.engine.with_snapshot(&mut read).is_ok());
         }
-        // The rest is for the applier: it removes expired keys with a command, and stops the node when the
+        // The rest is for the applier: it waits for locks, removes expired keys with a command, and stops the node when the
         // engine fails.
         let Some(ReadOutcome::Reply(replies)) = outcome.filter(|_| is_done) else { return None };
         let answer = self.unsent_replies.track_replies(replies);
@@ -115,20 +124,7 @@ fn not_in_memory() -> EngineError {
 /// How many keys are read; `None` if anything but keys is.
 fn count_keys(reads: &[Read]) -> Option<usize> {
     reads.iter().try_fold(0, |sum, read| match read {
-        Read::Get { .. }
-        | Read::GetWithTtl { .. }
-        | Read::Length { .. }
-        | Read::GetRange { .. }
-        | Read::Ttl { .. }
-        | Read::Type { .. }
-        | Read::Mark { .. }
-        | Read::Members { .. }
-        | Read::List { .. }
-        | Read::Queue { .. }
-        | Read::Stream { .. }
-        | Read::Topic { .. }
-        | Read::Await { ms: 0, .. } => Some(sum + 1),
-        Read::GetMany { keys } | Read::Exists { keys } => Some(sum + keys.len()),
-        Read::Count | Read::ScanByHash { .. } | Read::ScanRange { .. } | Read::Await { .. } => None,
+        Read::Await { ms: 0, .. } | Read::Transaction(_) => Some(sum + read.keys().len()),
+        read => read.names_its_keys().then(|| sum + read.keys().len()),
     })
 }

@@ -98,7 +98,8 @@ impl Groups {
                 return Ok(vec![Reply::Array(Vec::new())]);
             }
         }
-        self.run(group, Operations::Writes(writes)).await
+        let replies = self.run(group, Operations::Writes(writes.clone())).await?;
+        self.retry_locked(group, &writes, replies).await
     }
 
     /// Hands batches to the worker as one message.
@@ -120,7 +121,7 @@ impl Groups {
         Ok(completion)
     }
 
-    async fn run(&self, group: GroupId, operations: Operations) -> BatchResult {
+    pub(crate) async fn run(&self, group: GroupId, operations: Operations) -> BatchResult {
         let are_writes = operations.are_writes();
         let mut completion = self.submit(vec![(group, operations)])?;
         (&mut completion).await;

@@ -9,6 +9,7 @@ use flin_replica::ProposeError;
 use flin_state::command::Command;
 use flin_state::ids::Timestamp;
 use flin_state::operation::Write;
+use flin_state::transaction::TransactionWrite;
 use tracing::debug;
 
 use crate::group::{CatchUp, Group, ReadBatch, ReadIndexRequest, Waiter};
@@ -24,6 +25,9 @@ const BATCHES_GATHERED_MAX: usize = 256;
 /// Read index requests without an answer expire after this many ticks. Raft drops them silently, for example
 /// when the leader changes.
 pub(crate) const READ_INDEX_TICKS_MAX: u64 = 10;
+
+/// For so long after a step of a transaction, a leader tells its followers at once what is committed: coordinators read there.
+pub(crate) const EAGER_COMMIT_MS: u64 = 1_000;
 
 impl Group {
     /// Whether waiting writes should wait for more of them: while an entry is not committed, the next one is
@@ -51,9 +55,24 @@ impl Group {
             if waiters.is_empty() {
                 break;
             }
+            self.choose_eager_commit(now, &writes);
             self.propose(Command { stamp: now, writes }.encode(), waiters);
         }
         self.writes = batches.collect();
+    }
+
+    fn choose_eager_commit(&mut self, now: Timestamp, writes: &[Write]) {
+        if writes.iter().any(|write| matches!(write, Write::Transaction { .. })) {
+            self.last_transaction = Some(now);
+        }
+        let is_recent =
+            self.last_transaction.is_some_and(|last| now.0.abs_diff(last.0) < EAGER_COMMIT_MS);
+        // `Finish` follows at once, and tells them.
+        let is_followed = matches!(
+            writes.last(),
+            Some(Write::Transaction { write: TransactionWrite::Prepare(prepare), .. }) if prepare.participants.len() > 1
+        );
+        self.replica.set_eager_commit(is_recent && !is_followed);
     }
 
     /// Proposes the waiting changes of the meta state, one entry each.

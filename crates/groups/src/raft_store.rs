@@ -95,7 +95,7 @@ impl RaftStore {
             disk_reads: disk_read_permits(deps.answer_bytes_max),
         });
         for (group, state) in &restored.states {
-            leases.of(*group).set_last_time(state.last_time);
+            leases.of(*group).publish(state);
         }
         let states = restored.states.into_iter();
         let applier = Applier {

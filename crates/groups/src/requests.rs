@@ -140,6 +140,11 @@ pub trait Requests: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Executes a read on this node's follower of the partition, if that can answer without asking the leader. It may wait for a disk.
+    fn read_stale_now(&self, _partition: PartitionId, _read: &Read) -> Option<Reply> {
+        None
+    }
+
     /// What this node knows of the cluster; cheap.
     fn topology(&self) -> Arc<Topology>;
 

@@ -13,12 +13,14 @@ use flin_state::cluster::Change;
 use flin_state::feature_level::FeatureLevel;
 use flin_state::ids::{GroupId, NodeId, PartitionId};
 use flin_state::operation::{Read, Reply, Write};
+use flin_state::transaction::TransactionTable;
 use futures::future::{join, join_all};
 use tokio::sync::oneshot;
 
 use crate::clock::{Clock, within};
 use crate::cluster_view::ClusterView;
 use crate::forward::{Forward, Forwarded, Lost, Run};
+use crate::locked_writes::has_met_lock;
 use crate::mailbox::{Groups, stopped};
 use crate::requests::{Batch, BatchResult, Operations, RequestError, Requests, Route, Topology};
 
@@ -126,7 +128,7 @@ impl Requests for Router {
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             batches.into_iter().enumerate().partition(|(_, batch)| {
                 !batch.route.stale_reads
-                    && batch.operations.feature_level() == FeatureLevel::FIRST
+                    && self.check_feature_level(&batch.operations).is_ok()
                     && self.leader_of(batch.partition.group()) == Some(self.cluster_view.node())
             });
         let run = |(position, batch): (usize, Batch)| async move {
@@ -141,6 +143,12 @@ impl Requests for Router {
 
     fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
         self.groups.read_now(partition.group(), read)
+    }
+
+    fn read_stale_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
+        let reads = std::slice::from_ref(read);
+        self.follows(partition)
+            .then(|| self.groups.leases.read_replica(partition.group(), reads)?.ok()?.pop())?
     }
 
     fn topology(&self) -> Arc<Topology> {
@@ -182,10 +190,35 @@ impl Router {
         within(&*self.clock, REPLICA_TIME, work).await?
     }
 
+    /// The transactions of the partitions that this node leads, as far as it has applied them.
+    pub(crate) fn transactions(&self) -> Vec<(PartitionId, TransactionTable)> {
+        let topology = self.cluster_view.topology();
+        let led = (0..)
+            .map(PartitionId)
+            .zip(&topology.leaders)
+            .filter(|(_, leader)| **leader == Some(topology.node));
+        led.filter_map(|(partition, _)| {
+            Some((partition, self.groups.leases.transactions(partition.group())?))
+        })
+        .collect()
+    }
+
+    /// Completes a batch that this node has not executed, or that has met a lock and got `replies` so far.
+    async fn resume(&self, batch: Batch, replies: Option<Vec<Reply>>) -> BatchResult {
+        if let (Operations::Writes(writes), Some(replies)) = (&batch.operations, replies) {
+            let work = self.groups.retry_locked(batch.partition.group(), writes, replies);
+            match within(&*self.clock, OUTCOME_TIME, work).await {
+                Some(Err(RequestError::NotLeader { .. })) => {}
+                result => return result.unwrap_or_else(|| Err(lost(false, TOO_LATE))),
+            }
+        }
+        self.run(batch.partition, batch.operations, batch.route).await
+    }
+
     /// Executes batches of partitions that this node leads, which reach the worker as one message.
     async fn run_together(&self, batches: Vec<(usize, Batch)>) -> Vec<(usize, BatchResult)> {
-        let again = |(position, batch): (usize, Batch)| async move {
-            (position, self.run(batch.partition, batch.operations, batch.route).await)
+        let resume = |(position, batch, replies)| async move {
+            (position, self.resume(batch, replies).await)
         };
         if let Err(error) = self.check_serving() {
             let refused = |(position, _)| (position, Err(error.clone()));
@@ -218,11 +251,16 @@ impl Router {
             }
         };
         let is_complete = within(&*self.clock, OUTCOME_TIME, &mut completion).await.is_some();
-        let mut moved = Vec::new();
+        let mut unfinished = Vec::new();
         for ((position, batch), result) in sent.into_iter().zip(completion.take_results()) {
             match result {
                 // The leadership has moved since: this batch looks for the leader like any other.
-                Some(Err(RequestError::NotLeader { .. })) => moved.push((position, batch)),
+                Some(Err(RequestError::NotLeader { .. })) => {
+                    unfinished.push((position, batch, None))
+                }
+                Some(Ok(replies)) if has_met_lock(&replies) => {
+                    unfinished.push((position, batch, Some(replies)))
+                }
                 Some(result) => results.push((position, result)),
                 None if is_complete => {
                     results.push((position, Err(stopped(batch.operations.are_writes()))));
@@ -232,7 +270,7 @@ impl Router {
                 }
             }
         }
-        results.extend(join_all(moved.into_iter().map(again)).await);
+        results.extend(join_all(unfinished.into_iter().map(resume)).await);
         results
     }
 

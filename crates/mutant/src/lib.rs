@@ -63,6 +63,18 @@ pub enum Bug {
     IgnoreFeatureLevel,
     /// The cluster state is stored with a field that the older nodes drop.
     StoreFieldEarly,
+    /// A transaction prepares although keys that it read have changed.
+    SkipValidation,
+    /// A prepared transaction does not lock the keys that it only read.
+    LockOnlyChangedKeys,
+    /// Reads do not wait for prepared transactions.
+    ReadThroughLocks,
+    /// Writes do not wait for prepared transactions.
+    WriteThroughLocks,
+    /// A transaction can still prepare after somebody was told that it had not.
+    InquireWithoutFence,
+    /// A partition drops the outcome of a transaction before all others have finished it.
+    ForgetOutcomeEarly,
 }
 
 #[cfg(feature = "deliberate")]

@@ -206,6 +206,11 @@ impl Replica {
         Ok(LogIndex(self.raft.raft.raft_log.last_index()))
     }
 
+    /// Whether followers are told of each commit at once, and not only with the next append or heartbeat.
+    pub fn set_eager_commit(&mut self, is_eager: bool) {
+        self.raft.skip_bcast_commit(!is_eager);
+    }
+
     /// Requests a read index: an index that is at least what was committed when this was called. The leader
     /// confirms its leadership with a round of heartbeats; a follower forwards the request to it.
     ///

@@ -76,6 +76,14 @@ pub enum Edit {
 }
 
 impl Edit {
+    /// Sets `key` to `value`, or removes it if there is none.
+    pub(crate) fn of(key: Bytes, value: Option<Bytes>) -> Edit {
+        match value {
+            Some(value) => Edit::Put { key, value },
+            None => Edit::Delete { key },
+        }
+    }
+
     /// The bytes of its keys and its value.
     pub fn size_bytes(&self) -> usize {
         match self {

@@ -32,6 +32,8 @@ pub const LEVELS: [Level; 2] = [
 impl FeatureLevel {
     /// The level of every cluster at first, and of the first release.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
+    /// The level of transactions over partitions, sorted sets and databases.
+    pub const SECOND: FeatureLevel = FeatureLevel(2);
     /// The newest level that this version knows.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
 

@@ -15,6 +15,7 @@ pub mod cluster;
 mod codec;
 mod collection;
 pub mod command;
+pub mod database;
 pub mod engine;
 pub mod feature_level;
 mod glob;
@@ -35,6 +36,7 @@ pub mod slot;
 mod stream;
 mod string;
 mod topic;
+pub mod transaction;
 
 pub use codec::Malformed;
 pub use reply::UnexpectedReply;

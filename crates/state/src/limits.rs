@@ -31,6 +31,12 @@ pub const RUN_REPLY_BYTES: usize = 4 * 1024 * 1024;
 /// bounds what a batch of small appends to large values can cost.
 pub const COMMAND_BYTES_MAX: usize = 128 * 1024 * 1024;
 
+/// The most bytes that a transaction keeps in memory on its coordinator.
+pub const TRANSACTION_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// The most bytes that a transaction changes in one partition.
+pub const PREPARE_BYTES_MAX: usize = 64 * 1024 * 1024;
+
 /// The most shards of a topic, and the most members of a group.
 pub const SHARDS_MAX: u32 = 256;
 

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use crate::engine::{Reader, Result, Visit};
 
 /// The direction of a scan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Direction {
     /// From the least key to the greatest.
     Ascending,

@@ -104,6 +104,11 @@ pub enum UnexpectedReply {
 
 /// The content of a reply whose form follows from its operation. Any other form is an [`UnexpectedReply`].
 impl Reply {
+    /// The reply, unless it is a refusal.
+    pub fn accepted(self) -> Result<Reply, Refusal> {
+        if let Reply::Refused(refusal) = self { Err(refusal) } else { Ok(self) }
+    }
+
     /// The number.
     pub fn to_integer(&self) -> Result<i64, UnexpectedReply> {
         match self {

@@ -1,5 +1,7 @@
 //! All partitions as one keyspace: the operations on keys, queues and topics that RESP and gRPC share.
 
+pub(crate) mod atomic_reads;
+pub(crate) mod executor;
 pub(crate) mod queues;
 pub(crate) mod reply;
 pub(crate) mod shard_counts;
@@ -142,11 +144,7 @@ pub(crate) fn checked(
 }
 
 fn only(mut replies: Vec<Reply>) -> Result<Reply, OperationError> {
-    match replies.pop() {
-        Some(Reply::Refused(refusal)) => Err(refusal.into()),
-        Some(reply) => Ok(reply),
-        None => Err(reply::unexpected()),
-    }
+    Ok(replies.pop().ok_or_else(reply::unexpected)?.accepted()?)
 }
 
 /// The replies to writes that are parts of one request, or the error of the whole request.

@@ -13,6 +13,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::timeout;
 
 use super::Mode;
+use super::atomic::{Atomic, Stop};
 use super::context::Context;
 use super::errors;
 use super::operation::Operation;
@@ -104,6 +105,28 @@ impl BlockingCommand {
             }
             _ => self.nothing(command),
         }
+    }
+
+    /// Does it in a transaction, where nothing is waited for.
+    pub(super) fn run_atomic(
+        &self,
+        atomic: &mut Atomic<'_, '_>,
+        command: &'static Command,
+    ) -> Result<Value, Stop> {
+        let mut found = Vec::new();
+        for source in &self.sources {
+            let reply = atomic.execute(source.operation.clone())?;
+            if source.is_something(&reply) {
+                let (key, value) =
+                    (Value::Bulk(source.key.clone()), value(reply, self.format, command));
+                match self.reply {
+                    BlockingReply::First => return Ok(value),
+                    BlockingReply::FirstWithKey => return Ok(Value::Array(vec![key, value])),
+                    BlockingReply::AllWithKeys => found.push((key, value)),
+                }
+            }
+        }
+        Ok(if found.is_empty() { self.nothing(command) } else { Value::Named(found) })
     }
 
     /// The reply when the time is over.

@@ -27,10 +27,11 @@ use super::clients::ConnectionInfo;
 use super::commands::local;
 use super::context::Client;
 use super::errors::{self, NOAUTH};
-use super::pipeline::Pipeline;
+use super::exec::{Exec, Step};
+use super::pipeline::{Pipeline, Request};
 use super::session::Session;
 use super::stats::Latency;
-use super::transaction::{self, PlannedTransaction, QueuedRequests, TransactionReply};
+use super::transaction::QueuedRequests;
 use super::{INPUT_BYTES_MIN, Port};
 use crate::client_memory::{MemoryReservation, progress_timeout};
 
@@ -206,11 +207,8 @@ impl<R: Requests> Connection<'_, R> {
     /// Takes requests off the input until there is no whole one left or a bound is met.
     fn decode(&mut self) -> (Pipeline, Flow) {
         let options = &self.port.options;
-        let mut pipeline = Pipeline::new(
-            options.mode,
-            self.port.requests.topology(),
-            self.port.shard_counts.clone(),
-        );
+        let mut pipeline =
+            Pipeline::new(options.mode, self.port.requests.topology(), self.port.services.clone());
         let mut bytes = 0;
         while pipeline.len() < PIPELINE_REQUESTS_MAX
             && pipeline.reads() < self.reads_max
@@ -303,15 +301,11 @@ impl<R: Requests> Connection<'_, R> {
             Some(value) => pipeline.push_reply(position, self.session.protocol, value),
             None => {
                 let stale_reads = self.session.stale_reads.admits(command, self.port.options.mode);
-                let requests = &self.port.requests;
-                pipeline.push_request(
-                    requests,
-                    position,
-                    command,
-                    protocol,
-                    arguments,
-                    stale_reads,
-                );
+                let request =
+                    Request { command, arguments, database: self.session.database, stale_reads };
+                if !pipeline.push_request(&self.port.requests, position, protocol, request) {
+                    return Flow::Alone;
+                }
             }
         }
         if command.name == "quit" { Flow::Close } else { Flow::Go }
@@ -326,26 +320,18 @@ impl<R: Requests> Connection<'_, R> {
         queued: QueuedRequests,
     ) {
         let QueuedRequests { requests, watched } = queued;
-        let mut transaction = PlannedTransaction { watched, ..PlannedTransaction::default() };
-        for arguments in &requests {
+        let mut steps = Vec::with_capacity(requests.len());
+        for arguments in requests {
             let Some(command) = commands::find(&arguments[0]) else { continue };
-            transaction.keys.extend(command.keys(arguments).cloned());
             // A transaction is executed by the leader, but it may write.
             self.session.stale_reads.admits(command, self.port.options.mode);
             let (session, topology) = (&mut self.session, pipeline.topology());
-            let operation = match local::reply(self.port, session, topology, command, arguments) {
-                Some(reply) => Err(reply),
-                None => transaction::operation(command, arguments),
-            };
-            transaction.replies.push(match operation {
-                Err(reply) => TransactionReply::Known(reply),
-                Ok((operation, format)) => {
-                    transaction.operations.push(operation);
-                    TransactionReply::Operation(command, format)
-                }
+            steps.push(match local::reply(self.port, session, topology, command, &arguments) {
+                Some(reply) => Step::Known(reply),
+                None => Step::Request { command, database: session.database, arguments },
             });
         }
-        pipeline.push_transaction(position, exec, self.session.protocol, transaction);
+        pipeline.push_exec(position, exec, self.session.protocol, Exec { steps, watched });
     }
 
     /// Runs a pipeline and encodes its replies. Many are sent at once, the last ones by the caller.

@@ -1,5 +1,6 @@
 //! What a command with several steps works with.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::requests::Topology;
@@ -9,9 +10,8 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::Mode;
+use super::{Mode, Services};
 use crate::keyspace::Keyspace;
-use crate::keyspace::shard_counts::ShardCounts;
 
 /// The surroundings of a running command.
 pub(super) struct Context<'a, R> {
@@ -23,7 +23,7 @@ pub(super) struct Context<'a, R> {
     /// Whether a follower may execute the reads.
     pub(super) stale_reads: bool,
     pub(super) topology: &'a Topology,
-    pub(super) shard_counts: &'a ShardCounts,
+    pub(super) services: &'a Arc<Services>,
 }
 
 /// The client of a running command.

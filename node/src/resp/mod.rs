@@ -6,12 +6,14 @@
 //!
 //! Nothing here repeats a write or guesses its outcome; [`errors`] maps what the cluster reports to error codes.
 
+mod atomic;
 mod blocking;
 mod clients;
 mod commands;
 mod connection;
 mod context;
 mod errors;
+mod exec;
 mod execution;
 mod operation;
 mod pending;
@@ -41,6 +43,8 @@ use tracing::{debug, warn};
 pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
 use crate::client_memory::ClientMemory;
+use crate::keyspace::atomic_reads::CommitCounts;
+use crate::keyspace::executor::Executor;
 use crate::keyspace::shard_counts::ShardCounts;
 use crate::settings::Secret;
 use clients::Connections;
@@ -87,8 +91,16 @@ struct Port<R> {
     /// Cancelled when the node stops.
     shutdown: CancellationToken,
     started: Instant,
+    services: Arc<Services>,
+}
+
+/// What running commands use of a port.
+struct Services {
+    options: RespOptions,
+    executor: Executor,
     /// How many shards queues have.
-    shard_counts: Arc<ShardCounts>,
+    shard_counts: ShardCounts,
+    commit_counts: CommitCounts,
 }
 
 /// The least room made for a read. Every connection has so much for requests, and for replies, without borrowing it.
@@ -121,15 +133,21 @@ pub async fn serve<R: Requests>(
 ) -> io::Result<()> {
     let address = listener.local_addr()?;
     let connections = Connections::default();
-    let (started, shard_counts) = (Instant::now(), Arc::default());
+    let services = Arc::new(Services {
+        options: options.clone(),
+        executor: Executor::start(requests.clone(), options.clock.clone()),
+        shard_counts: ShardCounts::default(),
+        commit_counts: CommitCounts::default(),
+    });
+    let transactions_ended = services.executor.ended();
     let port = Arc::new(Port {
         requests,
         options,
         connections,
         address,
         shutdown: shutdown.clone(),
-        started,
-        shard_counts,
+        started: Instant::now(),
+        services,
     });
     let mut connections = JoinSet::new();
     let mut refusals = JoinSet::new();
@@ -166,6 +184,8 @@ pub async fn serve<R: Requests>(
     while let Some(ended) = connections.join_next().await {
         report_panic(ended);
     }
+    drop(port);
+    transactions_ended.await;
     Ok(())
 }
 

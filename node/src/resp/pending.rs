@@ -9,10 +9,11 @@ use flin_resp::{Protocol, Value};
 use flin_state::operation::Reply;
 
 use super::Mode;
+use super::atomic::AtomicRequest;
 use super::commands::{Merge, Procedure};
 use super::errors;
+use super::exec::StepReply;
 use super::reply::{Format, value};
-use super::transaction::TransactionReply;
 use crate::keyspace::{OperationError, all_writes};
 
 /// A reply that waits for its operations.
@@ -51,8 +52,10 @@ pub(super) enum ReplySource {
         slot: u16,
         operations: Range<usize>,
         is_atomic: bool,
-        replies: Vec<TransactionReply>,
+        replies: Vec<StepReply>,
     },
+    /// A transaction. Those of a pipeline run together, after its operations.
+    Atomic(AtomicRequest),
     /// The last of its pipeline, because it begins after everything before it.
     Procedure {
         command: &'static Command,
@@ -133,16 +136,16 @@ impl ReplySource {
                     (Err(error), _) => {
                         errors::operation(&error, command, Some(slot), mode, topology)
                     }
-                    (Ok(found), false) => TransactionReply::collect(replies, found),
+                    (Ok(found), false) => StepReply::collect(replies, found),
                     (Ok(mut found), true) => match found.pop() {
-                        Some(Reply::Array(found)) => TransactionReply::collect(replies, found),
+                        Some(Reply::Array(found)) => StepReply::collect(replies, found),
                         Some(Reply::Refused(refusal)) => errors::refused(refusal, command),
                         // A watched key has changed.
                         _ => Value::NullArray,
                     },
                 }
             }
-            ReplySource::Procedure { .. } => {
+            ReplySource::Procedure { .. } | ReplySource::Atomic(_) => {
                 errors::constant("ERR this command must be the last of its pipeline")
             }
         }

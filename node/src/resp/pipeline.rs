@@ -7,29 +7,33 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_groups::requests::{Operations, Requests, Route, Topology};
+use flin_groups::requests::{Operations, RequestError, Requests, Route, Topology};
 use flin_resp::commands::{Command, Scope};
 use flin_resp::{Protocol, Value};
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Reply, Write};
+use flin_state::database::Database;
+use flin_state::ids::{FeatureLevel, PartitionId};
+use flin_state::operation::{Read, Reply};
 use flin_state::slot::{partition_of, partition_of_key, slot_of};
 
-use super::INPUT_BYTES_MIN;
-use super::Mode;
-use super::commands::{Plan, Procedure};
+use super::atomic::{self, AtomicRequest, Body};
+use super::commands::multi_read::MultiRead;
+use super::commands::{Plan, Procedure, in_database};
 use super::context::{Client, Context};
 use super::errors::{self, CROSSSLOT};
+use super::exec::{Exec, StepReply};
 use super::execution::{PendingBatch, execute};
 use super::operation::Operation;
 use super::pending::{FinishedReply, PendingReply, ReplySource, Results};
 use super::reply::value;
-use super::transaction::{self, PlannedTransaction, TransactionReply};
+use super::{INPUT_BYTES_MIN, Mode, Services};
 use crate::client_memory::MemoryReservation;
 use crate::keyspace::Keyspace;
-use crate::keyspace::shard_counts::ShardCounts;
 
 /// A batch of writes becomes one log entry; it takes no more writes once it has this many bytes.
 const BATCH_BYTES_MAX: usize = 1 << 20;
+
+/// The most transactions of a pipeline: those of other clients wait for them.
+const TRANSACTIONS_MAX: usize = 256;
 
 /// The requests of one client that are executed together.
 pub(super) struct Pipeline {
@@ -44,11 +48,30 @@ pub(super) struct Pipeline {
     reads: usize,
     /// The size of the replies that were in memory.
     read_bytes: usize,
-    shard_counts: Arc<ShardCounts>,
+    /// How many requests are transactions. Only others of these can follow them.
+    transactions: usize,
+    services: Arc<Services>,
+}
+
+/// A request on keys.
+#[derive(Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub(super) command: &'static Command,
+    /// As the client has sent them, the name first.
+    pub(super) arguments: &'a [Bytes],
+    pub(super) database: Database,
+    /// Whether a follower may execute it.
+    pub(super) stale_reads: bool,
+}
+
+impl Request<'_> {
+    fn keys(&self) -> Vec<Bytes> {
+        self.command.keys(self.arguments).map(|key| self.database.key(key)).collect()
+    }
 }
 
 impl Pipeline {
-    pub(super) fn new(mode: Mode, topology: Arc<Topology>, shard_counts: Arc<ShardCounts>) -> Self {
+    pub(super) fn new(mode: Mode, topology: Arc<Topology>, services: Arc<Services>) -> Self {
         Pipeline {
             mode,
             topology,
@@ -57,7 +80,8 @@ impl Pipeline {
             replies: Vec::new(),
             reads: 0,
             read_bytes: 0,
-            shard_counts,
+            transactions: 0,
+            services,
         }
     }
 
@@ -82,10 +106,11 @@ impl Pipeline {
 
     /// Whether no other request may follow.
     pub(super) fn is_closed(&self) -> bool {
-        matches!(
-            self.replies.last().map(|reply| &reply.source),
-            Some(ReplySource::Procedure { .. } | ReplySource::Watch { .. })
-        )
+        self.transactions >= TRANSACTIONS_MAX
+            || matches!(
+                self.replies.last().map(|reply| &reply.source),
+                Some(ReplySource::Procedure { .. } | ReplySource::Watch { .. })
+            )
     }
 
     /// Appends a reply that is known already.
@@ -93,58 +118,65 @@ impl Pipeline {
         self.replies.push(PendingReply { command, protocol, source: ReplySource::Ready(value) });
     }
 
-    /// Appends a request on keys. `position` is that of the command in the command table, and `stale_reads` whether a follower
-    /// may execute it. What `requests` has in memory is read at once.
+    /// Appends a request on keys; returns false if it has to wait for the next pipeline. `position` is that of the command in the
+    /// command table. What `requests` has in memory is read at once.
     pub(super) fn push_request(
         &mut self,
         requests: &impl Requests,
         position: Option<usize>,
-        command: &'static Command,
         protocol: Protocol,
-        arguments: &[Bytes],
-        stale_reads: bool,
-    ) {
-        let source = self.plan(requests, command, arguments, stale_reads);
-        let source = source.unwrap_or_else(ReplySource::Ready);
-        self.replies.push(PendingReply { command: position, protocol, source });
+        request: Request<'_>,
+    ) -> bool {
+        let source = match self.plan(request) {
+            Ok(plan) if self.transactions > 0 && !matches!(plan, Plan::Atomic(_)) => return false,
+            Ok(plan) => self.push_plan(requests, request, plan),
+            Err(error) => Err(error),
+        };
+        self.replies.push(PendingReply {
+            command: position,
+            protocol,
+            source: source.unwrap_or_else(ReplySource::Ready),
+        });
+        true
     }
 
-    /// Appends a transaction: operations that are executed atomically, unless a watched key has another version now.
-    pub(super) fn push_transaction(
+    /// Appends EXEC.
+    pub(super) fn push_exec(
         &mut self,
         position: Option<usize>,
-        exec: &'static Command,
+        command: &'static Command,
         protocol: Protocol,
-        transaction: PlannedTransaction,
+        exec: Exec,
     ) {
-        let source = self.plan_transaction(exec, transaction).unwrap_or_else(ReplySource::Ready);
+        let source = self.plan_exec(command, exec).unwrap_or_else(ReplySource::Ready);
         self.replies.push(PendingReply { command: position, protocol, source });
     }
 
-    fn plan_transaction(
-        &mut self,
-        command: &'static Command,
-        transaction: PlannedTransaction,
-    ) -> Result<ReplySource, Value> {
-        let PlannedTransaction { operations, replies, mut keys, watched } = transaction;
-        keys.extend(watched.iter().map(|(key, _)| key.clone()));
-        let slot = self.shared_slot(&keys)?;
-        let (Some(partitions), Some(slot)) = (self.partitions(), slot) else {
-            // None of its requests is about a key.
-            return Err(TransactionReply::collect(replies, Vec::new()));
+    fn plan_exec(&mut self, command: &'static Command, exec: Exec) -> Result<ReplySource, Value> {
+        let (keys, partitions) = (exec.keys(), self.partitions().unwrap_or(1));
+        let slot = self.slot(keys.iter())?;
+        let partition = partition_of(slot.unwrap_or(0), partitions);
+        let is_one_partition =
+            keys.iter().all(|key| partition_of_key(key, partitions) == partition);
+        if !is_one_partition && !self.allows_transactions() {
+            return Err(CROSSSLOT);
+        }
+        let operations =
+            if is_one_partition && self.transactions == 0 { exec.operations() } else { None };
+        let Some((operations, replies)) = operations else {
+            return self.atomic(
+                command,
+                Database::DEFAULT,
+                keys,
+                Box::new(move |atomic| exec.run(atomic)),
+            );
         };
-        let partition = partition_of(slot, partitions);
-        let route = self.route(false);
-        let first = self.operations;
+        let Some(slot) = slot else { return Err(StepReply::collect(replies, Vec::new())) };
+        let (route, first) = (self.route(false), self.operations);
         let only_reads = operations.iter().all(|operation| matches!(operation, Operation::Read(_)));
-        let is_atomic = !(only_reads && watched.is_empty());
+        let is_atomic = !(only_reads && exec.watched.is_empty());
         if is_atomic {
-            let writes = transaction::writes(operations);
-            let write = match watched.is_empty() {
-                true => Write::Atomic(writes),
-                false => Write::IfUnchanged { marks: watched, writes },
-            };
-            self.push(partition, route, Operation::Write(write));
+            self.push(partition, route, Operation::Write(exec.into_write(operations)));
         } else {
             // Reads that follow each other are executed on the state of one moment.
             self.reads += operations.len();
@@ -156,38 +188,98 @@ impl Pipeline {
         Ok(ReplySource::Transaction { command, slot, operations, is_atomic, replies })
     }
 
-    fn plan(
+    fn atomic(
         &mut self,
-        requests: &impl Requests,
         command: &'static Command,
-        arguments: &[Bytes],
-        stale_reads: bool,
+        database: Database,
+        keys: Vec<Bytes>,
+        body: Body,
     ) -> Result<ReplySource, Value> {
+        // Any node could do it. But a client that knows the cluster is told where the keys are.
+        if let (Mode::Redirect, Some(slot), Some(partitions)) =
+            (self.mode, self.slot(keys.iter())?, self.partitions())
+            && let Some(leader @ Some(_)) =
+                self.topology.leaders.get(usize::from(partition_of(slot, partitions).0)).copied()
+            && leader != Some(self.topology.node)
+        {
+            return Err(errors::failed(
+                &RequestError::NotLeader { leader },
+                true,
+                Some(slot),
+                self.mode,
+                &self.topology,
+            ));
+        }
+        self.transactions += 1;
+        Ok(ReplySource::Atomic(AtomicRequest { command, database, keys, body }))
+    }
+
+    fn plan(&self, request: Request<'_>) -> Result<Plan, Value> {
+        let Request { command, arguments, database, stale_reads } = request;
         let Some(partitions) = self.partitions() else {
             return Err(errors::constant("LOADING this node does not know its cluster yet"));
         };
-        let plan = match super::commands::plan(command, arguments, partitions)? {
-            // A queue that surely has one shard is like any other key.
-            Plan::Procedure(Procedure::Queue(queue))
-                if queue.may_be_single() && self.shard_counts.shards(queue.queue()) == Some(1) =>
-            {
-                match queue.single() {
-                    Ok((operation, format)) => {
-                        operation.check().map_err(|refusal| errors::refused(refusal, command))?;
-                        Plan::One(operation, format)
+        Ok(
+            match super::commands::plan(
+                command,
+                &in_database(command, arguments, database),
+                partitions,
+                database,
+            )? {
+                // A queue that surely has one shard is like any other key.
+                Plan::Procedure(Procedure::Queue(queue))
+                    if queue.may_be_single()
+                        && self.services.shard_counts.shards(queue.queue()) == Some(1) =>
+                {
+                    match queue.single() {
+                        Ok((operation, format)) => {
+                            operation
+                                .check()
+                                .map_err(|refusal| errors::refused(refusal, command))?;
+                            Plan::One(operation, format)
+                        }
+                        Err(queue) => Plan::Procedure(Procedure::Queue(*queue)),
                     }
-                    Err(queue) => Plan::Procedure(Procedure::Queue(*queue)),
                 }
-            }
-            plan => plan,
-        };
-        let slot = self.slot(command, arguments)?;
+                Plan::ByPartition(operations, merge)
+                    if operations.len() > 1
+                        && command.scope == Scope::Partition
+                        && !stale_reads
+                        && self.allows_transactions() =>
+                {
+                    let read = |(partition, operation)| match operation {
+                        Operation::Read(read) => Some((partition, read)),
+                        Operation::Write(_) => None,
+                    };
+                    match operations.into_iter().map(read).collect() {
+                        Some(reads) => {
+                            Plan::Procedure(Procedure::MultiRead(MultiRead { reads, merge }))
+                        }
+                        None => {
+                            let arguments = arguments.to_vec();
+                            Plan::Atomic(Box::new(move |atomic| atomic.call(command, &arguments)))
+                        }
+                    }
+                }
+                plan => plan,
+            },
+        )
+    }
+
+    fn push_plan(
+        &mut self,
+        requests: &impl Requests,
+        request: Request<'_>,
+        plan: Plan,
+    ) -> Result<ReplySource, Value> {
+        let Request { command, arguments, database, stale_reads } = request;
+        let partitions = self.partitions().unwrap_or(1);
+        let slot = self.slot(command.keys(&in_database(command, arguments, database)))?;
         let (route, first) = (self.route(stale_reads), self.operations);
         let (operations, merge) = match plan {
             Plan::One(operation, format) => {
                 let slot = slot.expect("a command with one operation has a key");
                 let partition = partition_of(slot, partitions);
-                self.check_partition(command, arguments, partition)?;
                 if let Operation::Read(read) = &operation {
                     if let Some(reply) = self.read_now(requests, partition, read) {
                         return Err(value(reply, format, command));
@@ -197,15 +289,12 @@ impl Pipeline {
                 let operation = self.push(partition, route, operation);
                 return Ok(ReplySource::One { command, slot, operation, format });
             }
+            Plan::Atomic(body) => return self.atomic(command, database, request.keys(), body),
             Plan::Procedure(procedure) => {
-                if let (Procedure::Blocking(_), Some(slot)) = (&procedure, slot) {
-                    let partition = partition_of(slot, partitions);
-                    self.check_partition(command, arguments, partition)?;
-                }
                 return Ok(ReplySource::Procedure { command, stale_reads, procedure });
             }
             Plan::Watch(keys) => {
-                let slot = self.shared_slot(&keys)?.expect("WATCH has a key");
+                let slot = slot.expect("WATCH has a key");
                 let route = self.route(false);
                 for key in &keys {
                     let read = Operation::Read(Read::Mark { key: key.clone() });
@@ -249,39 +338,19 @@ impl Pipeline {
             == Some(self.topology.node)
     }
 
-    /// The slot of the first key, if all are in one partition; on port 6384 in one slot.
-    fn shared_slot(&self, keys: &[Bytes]) -> Result<Option<u16>, Value> {
-        let partitions = self.partitions().unwrap_or(1);
-        let place = |key: &Bytes| match (self.mode, slot_of(key)) {
-            (Mode::Proxy, slot) => partition_of(slot, partitions).0,
-            (Mode::Redirect, slot) => slot,
-        };
-        let Some(first) = keys.first() else { return Ok(None) };
-        let together = keys.iter().all(|key| place(key) == place(first));
-        if together { Ok(Some(slot_of(first))) } else { Err(CROSSSLOT) }
+    /// Whether the upgrade to a version with transactions over partitions is finalized.
+    fn allows_transactions(&self) -> bool {
+        self.topology.cluster.as_ref().is_some_and(|cluster| cluster.allows(FeatureLevel::SECOND))
     }
 
-    /// The slot of a command's first key; on port 6384 all keys must share it.
-    fn slot(&self, command: &Command, arguments: &[Bytes]) -> Result<Option<u16>, Value> {
-        let mut keys = command.keys(arguments);
-        let Some(first) = keys.next().map(|key| slot_of(key)) else { return Ok(None) };
-        if self.mode == Mode::Redirect && keys.any(|key| slot_of(key) != first) {
+    /// The slot of the first key; on port 6384 all keys must share it.
+    fn slot(&self, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<Option<u16>, Value> {
+        let mut slots = keys.map(|key| slot_of(key.as_ref()));
+        let Some(first) = slots.next() else { return Ok(None) };
+        if self.mode == Mode::Redirect && slots.any(|slot| slot != first) {
             return Err(CROSSSLOT);
         }
         Ok(Some(first))
-    }
-
-    /// Whether the keys of a command are in `partition`, if they have to be in one.
-    fn check_partition(
-        &self,
-        command: &Command,
-        arguments: &[Bytes],
-        partition: PartitionId,
-    ) -> Result<(), Value> {
-        let partitions = self.partitions().unwrap_or(1);
-        let together = command.scope != Scope::Partition
-            || command.keys(arguments).all(|key| partition_of_key(key, partitions) == partition);
-        if together { Ok(()) } else { Err(CROSSSLOT) }
     }
 
     /// The reply to a read, if the record is in memory and no earlier operation concerns the same partition.
@@ -350,20 +419,48 @@ impl Pipeline {
         number
     }
 
+    /// Replaces the transactions among the replies by their results.
+    async fn run_transactions(&mut self, reservation: &MemoryReservation) {
+        let (mut requests, mut sources) = (Vec::new(), Vec::new());
+        for PendingReply { source, .. } in &mut self.replies {
+            match std::mem::replace(source, ReplySource::Ready(Value::Null)) {
+                ReplySource::Atomic(request) => {
+                    requests.push(request);
+                    sources.push(source);
+                }
+                other => *source = other,
+            }
+        }
+        let values = match atomic::run_all(&self.services, requests).await {
+            Ok(values) => values,
+            Err(error) => {
+                vec![errors::failed(&error, true, None, self.mode, &self.topology); sources.len()]
+            }
+        };
+        for (source, value) in sources.into_iter().zip(values) {
+            reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
+            *source = ReplySource::Ready(value);
+        }
+    }
+
     /// Executes everything and returns the replies in the order of the requests. `reservation` grows with them.
     pub(super) async fn run<R: Requests>(
-        self,
+        mut self,
         requests: &R,
         reservation: &MemoryReservation,
         client: Client<'_>,
     ) -> impl Iterator<Item = FinishedReply> + use<R> {
-        let Pipeline { mode, topology, batches, operations, mut replies, shard_counts, .. } = self;
-        let mut results = Results((0..operations).map(|_| None).collect());
+        let batches = std::mem::take(&mut self.batches);
+        let mut results = Results((0..self.operations).map(|_| None).collect());
         if !batches.is_empty() {
             for (number, result) in execute(requests, reservation, batches).await {
                 results.0[number] = Some(result);
             }
         }
+        if self.transactions > 0 {
+            self.run_transactions(reservation).await;
+        }
+        let Pipeline { mode, topology, mut replies, services, .. } = self;
         if let Some(last) = replies.last_mut()
             && let ReplySource::Procedure { .. } = last.source
             && let ReplySource::Procedure { command, stale_reads, procedure } =
@@ -371,10 +468,10 @@ impl Pipeline {
         {
             let partitions = topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
             let keyspace = Keyspace::new(requests, partitions);
-            let shard_counts = &shard_counts;
+            let services = &services;
             let topology = &topology;
             let context =
-                Context { command, keyspace, client, mode, stale_reads, topology, shard_counts };
+                Context { command, keyspace, client, mode, stale_reads, topology, services };
             let value = procedure.run(context).await;
             // Its effects are there, so the reply is sent whatever the memory.
             reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use flin_resp::commands::Flag;
 use flin_resp::{Limits, Protocol, Value};
+use flin_state::database::Database;
 
 use super::clients::{ConnectionInfo, Labels};
 use super::errors::{self, WRONGPASS};
@@ -22,6 +23,7 @@ const LABEL_BYTES_MAX: usize = 256;
 /// The state of one connection.
 pub(super) struct Session {
     pub(super) protocol: Protocol,
+    pub(super) database: Database,
     pub(super) info: Arc<ConnectionInfo>,
     pub(super) stale_reads: StaleReads,
     pub(super) transaction: Transaction,
@@ -33,7 +35,14 @@ impl Session {
         let (stale_reads, authenticated) = (StaleReads::default(), options.password.is_none());
         let transaction =
             Transaction::new(options.memory.reservation_above(INPUT_BYTES_MIN as u64));
-        Session { protocol: Protocol::Resp2, info, stale_reads, transaction, authenticated }
+        Session {
+            protocol: Protocol::Resp2,
+            database: Database::DEFAULT,
+            info,
+            stale_reads,
+            transaction,
+            authenticated,
+        }
     }
 
     /// The limits of the next request.
@@ -137,6 +146,7 @@ impl Session {
         self.speak(Protocol::Resp2);
         self.stale_reads.allow(false);
         self.transaction.end();
+        self.database = Database::DEFAULT;
         self.authenticated = options.password.is_none();
         *self.info.labels() = Labels::default();
         Value::Simple("RESET".into())

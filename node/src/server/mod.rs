@@ -19,6 +19,7 @@ use flin_groups::cluster_view::ClusterView;
 use flin_groups::form::form;
 use flin_groups::rebalance::rebalance;
 use flin_groups::router::Router;
+use flin_groups::transaction::resolve_abandoned;
 use flin_groups::{
     Build, CatchUpWindow, Dependencies, Fatal, Groups, Input, Mailbox, RaftStore, Timing,
 };
@@ -376,6 +377,7 @@ impl Node {
             self.metrics.rebalance.clone(),
             stop(),
         ));
+        self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
         let (data_dir, reserve) =
             (self.settings.data_dir.clone(), self.settings.disk_reserve_bytes);
         self.tasks.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view(), stop()));

@@ -17,7 +17,7 @@ Commands with several keys depend on the partitions of these keys, which the col
 |---|---|---|
 | key | one key, linearizable | the same, or `MOVED` |
 | partition | atomic for the keys in each partition, not across partitions | the same; `CROSSSLOT` unless all keys share a slot |
-| one partition | `CROSSSLOT` unless all keys are in one partition | `CROSSSLOT` unless all keys share a slot |
+| atomic | any keys, as a [transaction](TRANSACTIONS.md) | the same; `CROSSSLOT` unless all keys share a slot |
 | partitions | all partitions, one after the other | the partitions that the node leads |
 | cluster | all partitions, atomic in each | the same |
 
@@ -60,6 +60,12 @@ pub fn markdown() -> String {
         (Group::Hash, "Hashes"),
         (Group::Set, "Sets"),
         (Group::List, "Lists"),
+        (Group::SortedSet, "Sorted sets"),
+        (Group::Geo, "Geospatial indexes"),
+        (Group::Bitmap, "Bitmaps"),
+        (Group::HyperLogLog, "HyperLogLog"),
+        (Group::Scripting, "Scripts and functions"),
+        (Group::PubSub, "Publish and subscribe"),
         (Group::Queue, "Queues"),
         (Group::Stream, "Streams"),
         (Group::Topic, "Topics"),
@@ -98,7 +104,7 @@ fn scope(scope: Scope) -> &'static str {
     match scope {
         Scope::Connection => "",
         Scope::Key => "key",
-        Scope::Partition => "one partition",
+        Scope::Partition => "atomic",
         Scope::PartitionEach => "partition",
         Scope::Partitions => "partitions",
         Scope::Cluster => "cluster",

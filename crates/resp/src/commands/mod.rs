@@ -10,7 +10,7 @@ pub use syntax::{Argument, ArgumentKind};
 use bytes::Bytes;
 
 /// One command.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
     /// Its name in lower case.
     pub name: &'static str,
@@ -91,6 +91,13 @@ pub enum Keys {
     },
     /// The first half of what follows the word `STREAMS`.
     BehindStreams,
+    /// As many as the argument before them says.
+    Counted {
+        /// The argument with their number.
+        at: usize,
+        /// Whether the first argument is a key too.
+        destination: bool,
+    },
 }
 
 /// Which keys a command affects atomically, and what it returns for keys of several slots.
@@ -100,7 +107,7 @@ pub enum Scope {
     Connection,
     /// One key, linearizable.
     Key,
-    /// Several keys that must be of one partition, at one moment; else the answer is CROSSSLOT. Port 6384 wants one slot.
+    /// Several keys at one moment, fastest if they are of one partition. Port 6384 answers CROSSSLOT unless all share a slot.
     Partition,
     /// Several keys: the part in each partition is atomic, the whole is not. Port 6384 answers CROSSSLOT
     /// unless all keys share a slot.
@@ -122,6 +129,18 @@ pub enum Group {
     Set,
     /// Lists.
     List,
+    /// Sorted sets.
+    SortedSet,
+    /// Geospatial indexes.
+    Geo,
+    /// Bitmaps.
+    Bitmap,
+    /// HyperLogLog.
+    HyperLogLog,
+    /// Scripts and functions.
+    Scripting,
+    /// Publish and subscribe.
+    PubSub,
     /// Queues.
     Queue,
     /// Streams.
@@ -148,6 +167,12 @@ impl Group {
             Group::Hash => "hash",
             Group::Set => "set",
             Group::List => "list",
+            Group::SortedSet => "sorted-set",
+            Group::Geo => "geo",
+            Group::Bitmap => "bitmap",
+            Group::HyperLogLog => "hyperloglog",
+            Group::Scripting => "scripting",
+            Group::PubSub => "pubsub",
             Group::Queue => "queue",
             Group::Stream => "stream",
             Group::Topic => "topic",
@@ -162,7 +187,7 @@ impl Group {
 
 /// Every command, ordered by name.
 pub fn all() -> &'static [Command] {
-    table::COMMANDS
+    &table::COMMANDS
 }
 
 /// The command called `name`, in any case of letters.
@@ -172,7 +197,7 @@ pub fn find(name: &[u8]) -> Option<&'static Command> {
 
 /// Where [`all`] has the command called `name`, for counters kept in an array.
 pub fn position(name: &[u8]) -> Option<usize> {
-    const NAME_BYTES_MAX: usize = 16;
+    const NAME_BYTES_MAX: usize = 24;
     let mut lower = [0_u8; NAME_BYTES_MAX];
     let lower = lower.get_mut(..name.len())?;
     lower.copy_from_slice(name);
@@ -204,7 +229,18 @@ impl Command {
 
     /// The keys among `arguments`, which begin with the command's name.
     pub fn keys<'a>(&self, arguments: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
+        self.key_positions(arguments).map(|position| &arguments[position])
+    }
+
+    /// Where [`Command::keys`] are.
+    pub fn key_positions(&self, arguments: &[Bytes]) -> impl Iterator<Item = usize> + use<> {
         let (range, step) = match self.keys {
+            Keys::Counted { at, .. } => {
+                let count =
+                    arguments.get(at).and_then(|count| str::from_utf8(count).ok()?.parse().ok());
+                let count = count.filter(|count| *count < arguments.len() - at).unwrap_or(0);
+                (at + 1..at + 1 + count, 1)
+            }
             Keys::None => (0..0, 1),
             Keys::Range { first, last, step } => {
                 let end = match usize::try_from(last) {
@@ -219,7 +255,9 @@ impl Command {
                 (first..first + (arguments.len() - first) / 2, 1)
             }
         };
-        arguments[range].iter().step_by(step)
+        let has_destination =
+            matches!(self.keys, Keys::Counted { destination: true, .. }) && arguments.len() > 1;
+        has_destination.then_some(1).into_iter().chain(range.step_by(step))
     }
 }
 

@@ -25,7 +25,8 @@ pub(crate) struct Collection<'o> {
     pub extent: Extent,
     /// What the data type keeps in the record, behind the extent.
     pub metadata: Bytes,
-    log_index: LogIndex,
+    /// The version that a change gives it, if it has one.
+    version: Option<LogIndex>,
     is_changed: bool,
 }
 
@@ -43,7 +44,7 @@ impl WriteBuffer<'_> {
         kind: Kind,
         now: Timestamp,
     ) -> Result<Option<Collection<'_>>> {
-        let (reader, group, log_index) = (self.reader(), self.group(), self.log_index());
+        let (reader, group, version) = (self.reader(), self.group(), self.version_of(kind));
         let entry = self.entry(key, now)?;
         let (extent, metadata) = match entry.record() {
             None => Default::default(),
@@ -54,7 +55,7 @@ impl WriteBuffer<'_> {
         };
         let (key, is_changed) = (key.clone(), false);
         let collection =
-            Collection { entry, reader, group, key, kind, extent, metadata, log_index, is_changed };
+            Collection { entry, reader, group, key, kind, extent, metadata, version, is_changed };
         Ok(Some(collection))
     }
 }
@@ -132,16 +133,25 @@ impl Collection<'_> {
         self.extent.bytes = self.extent.bytes.saturating_sub(bytes as u64);
     }
 
+    /// Gives it a new version.
+    pub fn touch(mut self) {
+        self.is_changed = true;
+        self.finish();
+    }
+
     /// Updates the record. A collection without elements is removed, unless its data type has metadata to keep.
     pub fn finish(mut self) {
+        let version = self.version.filter(|_| self.is_changed);
         if keeps_last_change(self.kind) {
             if self.extent.count == 0 {
                 self.metadata = Bytes::new();
-            } else if self.is_changed {
+            } else if let Some(version) = version {
                 let mut log_index = Vec::new();
-                put_varint(&mut log_index, self.log_index.0);
+                put_varint(&mut log_index, version.0);
                 self.metadata = log_index.into();
             }
+        } else if let Some(version) = version {
+            self.extent.first = version.0;
         }
         if self.extent.count == 0 && self.metadata.is_empty() {
             // The elements were removed one by one or all at once. Removing the record would clear them again, which costs a scan.

@@ -10,22 +10,30 @@ use crate::ids::{GroupId, LogIndex, Timestamp};
 use crate::keys::{GroupState, Kind};
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::queue::state::has_several_shards;
+use crate::transaction::intents::Intents;
 
 /// The partition while a run of entries is applied.
 pub(crate) struct ApplyContext<'a> {
     pub group: GroupId,
     pub state: &'a mut GroupState,
     pub buffer: WriteBuffer<'a>,
+    pub intents: Intents<'a>,
+    /// The keys that transactions have changed.
+    pub installed: Vec<Bytes>,
     /// Bytes of values that the current command keeps in memory beyond its own size.
     command_bytes: usize,
     /// How many ids the current command has given.
-    ids_given: u64,
+    pub ids_given: u64,
 }
 
 impl<'a> ApplyContext<'a> {
     pub fn new(reader: &'a dyn Reader, group: GroupId, state: &'a mut GroupState) -> Self {
-        let buffer = WriteBuffer::new(reader, group, state.keys);
-        ApplyContext { group, state, buffer, command_bytes: 0, ids_given: 0 }
+        let mut buffer = WriteBuffer::new(reader, group, state.keys);
+        if state.transactions.is_used() {
+            buffer.version_all_kinds();
+        }
+        let (intents, installed) = (Intents::new(reader, group), Vec::new());
+        ApplyContext { group, state, buffer, intents, installed, command_bytes: 0, ids_given: 0 }
     }
 
     /// Begins a command: the entry at `index`, proposed at `timestamp`.

@@ -15,7 +15,7 @@ const ELEMENTS_DELETED_MAX: usize = 64;
 
 /// What a run has changed about the elements of a key.
 #[derive(Default)]
-pub(super) struct ElementChanges {
+pub(crate) struct ElementChanges {
     /// Whether the engine's elements are removed.
     cleared: bool,
     /// Elements that the run has put (`Some`) or removed (`None`).
@@ -38,6 +38,11 @@ impl ElementChanges {
         self.changed.insert(element, value);
     }
 
+    /// The elements that are put or removed.
+    pub fn into_changed(self) -> Vec<(Bytes, Option<Bytes>)> {
+        self.changed.into_iter().collect()
+    }
+
     /// Adds the edits that bring the engine up to date; `stored` says whether the engine has a collection at `key`.
     pub fn write(
         self,
@@ -51,11 +56,7 @@ impl ElementChanges {
             delete_all(key, reader, group, out)?;
         }
         let edits = self.changed.into_iter().map(|(element, value)| {
-            let key = EngineKey::Element(key, &element).to_bytes(group);
-            match value {
-                Some(value) => Edit::Put { key, value },
-                None => Edit::Delete { key },
-            }
+            Edit::of(EngineKey::Element(key, &element).to_bytes(group), value)
         });
         out.edits.extend(edits);
         Ok(())
@@ -79,7 +80,7 @@ fn delete_all(key: &[u8], reader: &dyn Reader, group: GroupId, out: &mut WriteBa
 }
 
 /// The elements of a key as a run sees them: its changes merged with what the engine holds.
-pub(super) struct MergedElements<'a> {
+pub(crate) struct MergedElements<'a> {
     pub reader: &'a dyn Reader,
     pub group: GroupId,
     pub key: &'a [u8],

@@ -11,13 +11,15 @@
 pub(crate) mod buffered_key;
 pub(crate) mod collection;
 pub(crate) mod context;
-mod element_changes;
+pub(crate) mod element_changes;
 pub(crate) mod expiry;
+mod install;
 mod keys;
 mod record_edits;
 pub(crate) mod unique_ids;
 pub(crate) mod write_buffer;
 
+use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
@@ -29,7 +31,7 @@ use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_partition};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::{list, members, queue, stream, string, topic};
+use crate::{list, members, queue, stream, string, topic, transaction};
 
 /// A run that keeps more than this in memory is full: finish it and begin another.
 pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -60,7 +62,7 @@ pub fn apply_partition(
 /// A run of entries being applied. Nothing is visible before the batch of [`Apply::finish`] is
 /// written, and `reader` must not change until then.
 pub struct Apply<'a> {
-    context: ApplyContext<'a>,
+    pub(crate) context: ApplyContext<'a>,
 }
 
 impl<'a> Apply<'a> {
@@ -82,7 +84,7 @@ impl<'a> Apply<'a> {
             }
             Content::Command(command) => {
                 self.context.begin_command(entry.index, command.stamp);
-                command.writes.into_iter().map(|write| self.write(write)).collect::<Result<_>>()?
+                self.writes(command.writes)?
             }
         };
         let ApplyContext { state, buffer, .. } = &mut self.context;
@@ -90,6 +92,11 @@ impl<'a> Apply<'a> {
         state.applied_term = entry.term;
         state.keys = buffer.key_count();
         Ok(replies)
+    }
+
+    /// The keys that transactions have changed since the last call.
+    pub fn take_installed(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.context.installed)
     }
 
     /// Whether the run keeps more than [`RUN_BYTES_MAX`] in memory.
@@ -102,16 +109,45 @@ impl<'a> Apply<'a> {
     /// # Errors
     /// Those of the engine; `out` is then of no use.
     pub fn finish(self, out: &mut WriteBatch) -> Result<()> {
-        let ApplyContext { group, state, buffer, .. } = self.context;
+        let ApplyContext { group, state, buffer, intents, .. } = self.context;
         buffer.finish(out)?;
+        intents.finish(out);
         if !(is_active(Bug::LoseAppliedIndex) && state.applied.0.is_multiple_of(2)) {
             state.save(group, out);
         }
         Ok(())
     }
 
-    fn write(&mut self, write: Write) -> Result<Reply> {
+    /// Applies the writes of a command. After one that meets a lock the others are refused too: they may be of the same client,
+    /// and must not overtake it.
+    fn writes(&mut self, writes: Vec<Write>) -> Result<Vec<Reply>> {
+        let mut has_met_lock = false;
+        let apply = |write| {
+            if !matches!(write, Write::Transaction { .. } | Write::ExpireDue { .. }) {
+                has_met_lock = has_met_lock || self.is_locked(&write);
+                if has_met_lock {
+                    return Ok(Refusal::Locked.into());
+                }
+            }
+            self.write(write)
+        };
+        writes.into_iter().map(apply).collect()
+    }
+
+    fn is_locked(&self, write: &Write) -> bool {
+        let table = &self.context.state.transactions;
+        if !table.has_locks() || is_active(Bug::WriteThroughLocks) {
+            return false;
+        }
+        let keys = write.keys();
+        keys.is_empty() || keys.iter().any(|key| table.is_locked(key))
+    }
+
+    pub(crate) fn write(&mut self, write: Write) -> Result<Reply> {
         match write {
+            Write::Transaction { id, write } => {
+                transaction::apply::apply(&mut self.context, id, write)
+            }
             Write::Atomic(writes) => self.batch(writes),
             Write::IfUnchanged { marks, writes } => {
                 let now = self.context.now();
@@ -176,7 +212,9 @@ impl<'a> Apply<'a> {
             Write::Expire { key, at, condition } => keys::expire(context, &key, at, condition),
             Write::Persist { key } => keys::persist(context, &key),
             Write::Ask(read) => read_in_transaction(context, &read),
-            Write::Atomic(_) | Write::IfUnchanged { .. } => Ok(Refusal::NestedBatch.into()),
+            Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. } => {
+                Ok(Refusal::NestedBatch.into())
+            }
             Write::Flush => {
                 context.buffer.flush();
                 Ok(Reply::Ok)
@@ -184,7 +222,8 @@ impl<'a> Apply<'a> {
             Write::ExpireDue { limit } => {
                 let limit = limit.min(EXPIRE_DUE_MAX) as usize;
                 let (from, now) = (context.state.due_from, context.now());
-                let (removed, due_from) = context.buffer.remove_due(from, now, limit)?;
+                let (removed, due_from) =
+                    context.buffer.remove_due(from, now, limit, &context.state.transactions)?;
                 context.state.due_from = due_from;
                 Ok(Reply::of_size(removed))
             }

@@ -16,6 +16,8 @@ use crate::keys::{
     space_range, unreadable_record,
 };
 use crate::merge::Direction;
+use crate::transaction::change::KeyChange;
+use crate::transaction::table::TransactionTable;
 
 /// About the memory that a buffered key takes besides its key and value.
 const KEY_OVERHEAD_BYTES: usize = 160;
@@ -36,6 +38,33 @@ pub(crate) struct WriteBuffer<'a> {
     scratch: Vec<u8>,
     /// The log entry that is being applied.
     log_index: LogIndex,
+    /// See [`Kind::is_always_versioned`].
+    versions_all_kinds: bool,
+}
+
+/// The content of a write buffer, which a transaction keeps between its operations.
+#[derive(Default)]
+pub(crate) struct BufferedKeys {
+    keys: BTreeMap<Bytes, BufferedKey>,
+    memory_bytes: usize,
+}
+
+impl BufferedKeys {
+    pub fn names(&self) -> impl Iterator<Item = &Bytes> {
+        self.keys.keys()
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    pub fn into_changes(self) -> Vec<KeyChange> {
+        let change = |(key, BufferedKey { current: record, changed, element_changes, .. })| {
+            let (clears, elements) = (element_changes.is_cleared(), element_changes.into_changed());
+            (changed || !elements.is_empty()).then_some(KeyChange { key, record, clears, elements })
+        };
+        self.keys.into_iter().filter_map(change).collect()
+    }
 }
 
 impl<'a> WriteBuffer<'a> {
@@ -50,7 +79,24 @@ impl<'a> WriteBuffer<'a> {
             memory_bytes: 0,
             scratch: Vec::new(),
             log_index: LogIndex(0),
+            versions_all_kinds: false,
         }
+    }
+
+    /// Exchanges the content with `other`.
+    pub fn swap_keys(&mut self, other: &mut BufferedKeys) {
+        std::mem::swap(&mut self.keys, &mut other.keys);
+        std::mem::swap(&mut self.memory_bytes, &mut other.memory_bytes);
+    }
+
+    /// From now on every change of a collection changes its record.
+    pub fn version_all_kinds(&mut self) {
+        self.versions_all_kinds = true;
+    }
+
+    /// The version of a collection that is changed now, if it has one.
+    pub fn version_of(&self, kind: Kind) -> Option<LogIndex> {
+        (self.versions_all_kinds || kind.is_always_versioned()).then_some(self.log_index)
     }
 
     /// Attributes the following changes to this log entry.
@@ -149,12 +195,13 @@ impl<'a> WriteBuffer<'a> {
     }
 
     /// Removes at most `limit` of the records that have expired at `now`, the earliest first. No record expires before `from`.
-    /// Returns how many were removed, and the new value of `from`.
+    /// Locked keys stay. Returns how many were removed, and the new value of `from`.
     pub fn remove_due(
         &mut self,
         from: Timestamp,
         now: Timestamp,
         limit: usize,
+        transactions: &TransactionTable,
     ) -> Result<(usize, Timestamp)> {
         let mut due: Vec<(Timestamp, Bytes, Kind)> = Vec::new();
         for (key, buffered) in &self.keys {
@@ -173,6 +220,8 @@ impl<'a> WriteBuffer<'a> {
             // Whatever is written from now on expires later than now.
             _ => Timestamp(now.0.saturating_add(1)),
         };
+        let locked = due.extract_if(.., |(_, key, _)| transactions.is_locked(key));
+        let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
         for (expires, key, kind) in &due {
             self.remove_known(key, RecordHeader { kind: *kind, expires: Some(*expires) });
         }
@@ -284,11 +333,7 @@ impl Reader for WriteBuffer<'_> {
         match EngineKey::parse(engine_key) {
             Some((_, EngineKey::Data(key))) => match self.keys.get(key) {
                 Some(BufferedKey { without_value: false, current, .. }) => {
-                    Ok(current.as_ref().map(|record| {
-                        let mut bytes = Vec::with_capacity(record.size_bytes());
-                        record.write(&mut bytes);
-                        bytes.into()
-                    }))
+                    Ok(current.as_ref().map(Record::encode))
                 }
                 None if self.flushed => Ok(None),
                 _ => self.reader.get(engine_key),

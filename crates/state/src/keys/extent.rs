@@ -23,7 +23,8 @@ pub struct Extent {
     pub count: u64,
     /// The bytes of their keys within the collection and of their values.
     pub bytes: u64,
-    /// The position of a list's first element; the others follow it without a gap.
+    /// The position of a list's first element; the others follow it without a gap. Data types with metadata of their own keep
+    /// their version here: the index of the log entry that changed them last.
     pub first: u64,
 }
 

@@ -10,9 +10,11 @@ use crate::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term, Timestamp};
 use crate::keys::{EngineKey, group_range};
 use crate::log::{INITIAL_INDEX, INITIAL_TERM};
 use crate::membership::Configuration;
+use crate::transaction::table::TransactionTable;
 
-/// The version of the record that this build writes. It reads the one before too, which has no [`GroupState::due_from`].
-const VERSION: u8 = 2;
+/// The newest version of the record. Version 1 has no [`GroupState::due_from`]. Version 2 is that of feature level 1, and is
+/// written as long as it can hold everything.
+const VERSION: u8 = 3;
 
 /// The persisted state of a group besides its data. It is written in the same batch as the effects of the applied entries, so
 /// that a crash keeps both or neither.
@@ -30,6 +32,8 @@ pub struct GroupState {
     pub keys: u64,
     /// No key expires before this time, so that a search for expired keys can skip the tombstones of removed ones.
     pub due_from: Timestamp,
+    /// The transactions that the partition takes part in.
+    pub transactions: TransactionTable,
 }
 
 impl GroupState {
@@ -42,6 +46,7 @@ impl GroupState {
             last_time: Timestamp(0),
             keys: 0,
             due_from: Timestamp(0),
+            transactions: TransactionTable::default(),
         }
     }
 
@@ -90,7 +95,8 @@ impl GroupState {
     /// The persisted form.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(64);
-        out.push(VERSION);
+        let version = if self.transactions == TransactionTable::default() { 2 } else { VERSION };
+        out.push(version);
         for number in [self.applied.0, self.applied_term.0, self.last_time.0, self.keys] {
             put_varint(&mut out, number);
         }
@@ -106,6 +112,9 @@ impl GroupState {
             put_varint(&mut out, node.0);
         }
         put_varint(&mut out, self.due_from.0);
+        if version >= 3 {
+            self.transactions.put(&mut out);
+        }
         Bytes::from(out)
     }
 
@@ -136,8 +145,21 @@ impl GroupState {
                 .collect::<BTreeMap<_, _>>(),
         };
         let due_from = Timestamp(if version >= 2 { input.varint()? } else { 0 });
+        let transactions = if version >= 3 {
+            TransactionTable::take(&mut input)?
+        } else {
+            TransactionTable::default()
+        };
         input.end()?;
-        Ok(GroupState { applied, applied_term, configuration, last_time, keys, due_from })
+        Ok(GroupState {
+            applied,
+            applied_term,
+            configuration,
+            last_time,
+            keys,
+            due_from,
+            transactions,
+        })
     }
 }
 

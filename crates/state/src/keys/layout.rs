@@ -38,6 +38,8 @@ pub enum Space {
     Hash = b'H',
     /// The group's own record.
     Meta = b'M',
+    /// The changes of prepared transactions.
+    Intent = b'P',
     /// User keys by expiry.
     Expiry = b'T',
 }
@@ -55,6 +57,8 @@ pub enum EngineKey<'a> {
     Hash(u64, &'a [u8]),
     /// The group's own record.
     Meta,
+    /// A row with changes of a prepared transaction.
+    Intent(&'a [u8]),
     /// The expiry of a user key, and the key.
     Expiry(Timestamp, &'a [u8]),
 }
@@ -77,6 +81,7 @@ impl<'a> EngineKey<'a> {
                 EngineKey::Hash(hash, key)
             }
             b'M' if rest.is_empty() => EngineKey::Meta,
+            b'P' => EngineKey::Intent(rest),
             b'T' => {
                 let (moment, key) = split_moment(rest)?;
                 EngineKey::Expiry(moment, key)
@@ -107,6 +112,10 @@ impl<'a> EngineKey<'a> {
                 out.put_slice(key);
             }
             EngineKey::Meta => out.put_u8(Space::Meta as u8),
+            EngineKey::Intent(row) => {
+                out.put_u8(Space::Intent as u8);
+                out.put_slice(row);
+            }
             EngineKey::Expiry(moment, key) => {
                 out.put_u8(Space::Expiry as u8);
                 out.put_u64(moment.0);
@@ -120,7 +129,7 @@ impl<'a> EngineKey<'a> {
         PREFIX_BYTES
             + match self {
                 EngineKey::Cluster | EngineKey::Meta => 0,
-                EngineKey::Data(key) => key.len(),
+                EngineKey::Data(key) | EngineKey::Intent(key) => key.len(),
                 EngineKey::Element(key, element) => LENGTH_BYTES + key.len() + element.len(),
                 EngineKey::Hash(_, key) => HASH_BYTES + key.len(),
                 EngineKey::Expiry(_, key) => MOMENT_BYTES + key.len(),

@@ -7,6 +7,7 @@
 //!   E  elements:      length (3 bytes, big endian) user key element -> value; only of collections
 //!   H  hash index:    hash (6 bytes, big endian) user key -> record without value; in the order of SCAN
 //!   M  the group's own record                             -> GroupState
+//!   P  intents:       transaction, number of the row      -> a part of its changes, while it is prepared
 //!   T  expiry index:  expiry (8 bytes, big endian) user key -> nothing; for a collection as `H`
 //! ```
 //!

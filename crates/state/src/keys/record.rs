@@ -57,6 +57,12 @@ impl Kind {
         matches!(self, Kind::Hash | Kind::Set)
     }
 
+    /// Whether every change of such a value changes its record. The others do so only from a partition's first transaction on,
+    /// because version 0.1.0 stores them without a version.
+    pub(crate) fn is_always_versioned(self) -> bool {
+        !matches!(self, Kind::Queue | Kind::Stream | Kind::Topic)
+    }
+
     /// Whether the value consists of elements, each with an engine key of its own.
     pub fn is_collection(self) -> bool {
         self != Kind::String
@@ -149,9 +155,14 @@ impl Record {
 
     /// A hash of the record, by which WATCH notices changes; never 0.
     pub(crate) fn mark(&self) -> u64 {
+        xxh3_64(&self.encode()).max(1)
+    }
+
+    /// The persisted form, see [`Record::write`].
+    pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(self.size_bytes());
         self.write(&mut bytes);
-        xxh3_64(&bytes).max(1)
+        bytes.into()
     }
 
     /// The number of bytes that [`Record::write`] appends.

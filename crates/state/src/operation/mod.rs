@@ -4,6 +4,7 @@
 //! Everything here is persisted in logs and sent between nodes: numbers of variants are never reused.
 
 mod awaited;
+mod keys;
 mod read;
 mod wire;
 mod write;

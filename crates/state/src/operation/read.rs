@@ -16,6 +16,7 @@ use crate::queue::operation::QueueRead;
 use crate::refusal::{Refusal, check_key};
 use crate::stream::operation::StreamRead;
 use crate::topic::operation::TopicRead;
+use crate::transaction::operation::TransactionRead;
 
 /// The unit of a time to live or an expiry in a reply. Seconds are rounded to the nearest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,6 +155,8 @@ pub enum Read {
         /// The read, which defines the reply.
         read: TopicRead,
     },
+    /// A read for the coordinator of a transaction.
+    Transaction(TransactionRead),
 }
 
 impl Read {
@@ -178,6 +181,7 @@ impl Read {
             | Read::List { .. }
             | Read::Stream { .. }
             | Read::Topic { .. } => FeatureLevel::FIRST,
+            Read::Transaction(_) => FeatureLevel::SECOND,
         }
     }
 
@@ -198,7 +202,11 @@ impl Read {
     pub fn names_its_keys(&self) -> bool {
         !matches!(
             self,
-            Read::Count | Read::ScanByHash { .. } | Read::ScanRange { .. } | Read::Await { .. }
+            Read::Count
+                | Read::ScanByHash { .. }
+                | Read::ScanRange { .. }
+                | Read::Await { .. }
+                | Read::Transaction(_)
         )
     }
 
@@ -232,6 +240,7 @@ impl Read {
                 check_key(from)?;
                 to.as_ref().map_or(Ok(()), check_key)
             }
+            Read::Transaction(read) => read.keys().iter().try_for_each(check_key),
             Read::ScanByHash { .. } | Read::Count => Ok(()),
         }
     }
@@ -281,6 +290,10 @@ impl Wire for Read {
             Read::Mark { key } => {
                 out.push(18);
                 put_bytes(out, key);
+            }
+            Read::Transaction(read) => {
+                out.push(20);
+                read.put(out);
             }
             Read::Count => out.push(9),
             Read::ScanByHash { position, count, pattern, kind } => {
@@ -372,6 +385,7 @@ impl Wire for Read {
             17 => Read::Stream { key: input.bytes()?, read: StreamRead::take(input)? },
             18 => Read::Mark { key: input.bytes()? },
             19 => Read::Topic { key: input.bytes()?, read: TopicRead::take(input)? },
+            20 => Read::Transaction(TransactionRead::take(input)?),
             _ => return Err(error),
         })
     }
@@ -395,6 +409,7 @@ impl Wire for Read {
             | Read::Queue { key, .. }
             | Read::Topic { key, .. }
             | Read::Await { key, .. } => key.len() + 20,
+            Read::Transaction(read) => read.keys().iter().map(|key| key.len() + 32).sum(),
             Read::Count => 0,
             Read::ScanByHash { pattern, .. } => length(pattern),
             Read::ScanRange { from, to, .. } => from.len() + length(to),

@@ -14,6 +14,8 @@ use crate::queue::operation::QueueWrite;
 use crate::stream::operation::StreamWrite;
 use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 use crate::topic::operation::TopicWrite;
+use crate::transaction::operation::TransactionWrite;
+use crate::transaction::table::TransactionId;
 
 /// About the most bytes that a variant needs besides keys and values.
 const OVERHEAD_BYTES: usize = 16;
@@ -104,6 +106,11 @@ impl Wire for Write {
                 out.push(20);
                 read.put(out, depth);
             }
+            Write::Transaction { id, write } => {
+                out.push(22);
+                id.put(out);
+                write.put(out);
+            }
             Write::Flush => out.push(13),
             Write::ExpireDue { limit } => {
                 out.push(14);
@@ -186,6 +193,10 @@ impl Wire for Write {
                 Write::IfUnchanged { marks, writes: input.list(depth)? }
             }
             20 => Write::Ask(Read::take(input, depth)?),
+            22 => Write::Transaction {
+                id: TransactionId::take(input)?,
+                write: TransactionWrite::take(input)?,
+            },
             _ => return Err(error),
         })
     }
@@ -207,6 +218,7 @@ impl Wire for Write {
                 marks + writes.iter().map(Write::size_hint).sum::<usize>()
             }
             Write::Ask(read) => read.size_hint(),
+            Write::Transaction { write, .. } => write.size_hint(),
             Write::Members { key, write, .. } => key.len() + write.size_hint(),
             Write::List { key, write } => key.len() + write.size_hint(),
             Write::Queue { key, write } => key.len() + write.size_hint(),

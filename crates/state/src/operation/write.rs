@@ -13,6 +13,8 @@ use crate::refusal::{Refusal, check_key, check_pair};
 use crate::stream::operation::StreamWrite;
 use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 use crate::topic::operation::TopicWrite;
+use crate::transaction::operation::TransactionWrite;
+use crate::transaction::table::TransactionId;
 
 /// A write of a partition. Expired keys are absent to all of them. Writes that depend on the value of a string
 /// are refused if the key holds another data type.
@@ -152,6 +154,13 @@ pub enum Write {
         /// The write, which defines the reply.
         write: TopicWrite,
     },
+    /// A step of a transaction's commit.
+    Transaction {
+        /// The transaction.
+        id: TransactionId,
+        /// The step, which defines the reply.
+        write: TransactionWrite,
+    },
     /// Removes every key. Returns `Ok`.
     Flush,
     /// Removes expired keys, the earliest first. Returns `Int`: how many.
@@ -193,6 +202,7 @@ impl Write {
                 writes.iter().map(Write::feature_level).max().unwrap_or(FeatureLevel::FIRST)
             }
             Write::Ask(read) => read.feature_level(),
+            Write::Transaction { .. } => FeatureLevel::SECOND,
             Write::Set { .. }
             | Write::SetMany { .. }
             | Write::GetDel { .. }
@@ -272,6 +282,7 @@ impl Write {
             Write::Queue { write, .. } => write.grows(),
             Write::Stream { write, .. } => write.grows(),
             Write::Topic { write, .. } => write.grows(),
+            Write::Transaction { write, .. } => write.grows(),
             Write::GetDel { .. }
             | Write::GetEx { .. }
             | Write::Delete { .. }
@@ -316,13 +327,13 @@ impl Write {
             | Write::Increment { key, .. }
             | Write::Expire { key, .. }
             | Write::Persist { key } => check_key(key),
-            Write::Flush | Write::ExpireDue { .. } => Ok(()),
+            Write::Flush | Write::ExpireDue { .. } | Write::Transaction { .. } => Ok(()),
         }
     }
 
     /// Whether it contains other writes.
     pub(crate) fn is_batch(&self) -> bool {
-        matches!(self, Write::Atomic(_) | Write::IfUnchanged { .. })
+        matches!(self, Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. })
     }
 
     fn check_in_batch(&self) -> Result<(), Refusal> {

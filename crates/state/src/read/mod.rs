@@ -20,7 +20,7 @@ use crate::operation::{Read, TtlUnit, WaitFor};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::{list, members, queue, stream, string, topic};
+use crate::{list, members, queue, stream, string, topic, transaction};
 
 /// The outcome of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,6 +104,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
         Read::Queue { key, read } => queue::read::read(view, key, read)?,
         Read::Stream { key, read } => stream::read::read(view, key, read)?,
         Read::Topic { key, read } => topic::read::read(view, key, read)?,
+        Read::Transaction(read) => transaction::read::read(view, read)?,
         Read::Exists { keys } => {
             let mut existing = 0;
             for key in keys {

@@ -14,6 +14,7 @@ pub(super) fn plan(
     command: &'static Command,
     arguments: &[Bytes],
     partitions: u16,
+    _database: flin_state::database::Database,
 ) -> Result<Plan, Value> {
     let each = |operation: fn(Vec<Bytes>) -> Operation| {
         let parts = by_partition(arguments.iter().cloned(), partitions, |key| key);

@@ -4,6 +4,7 @@
 //! Everything about a request that does not depend on state is checked here, so that an invalid one never reaches a log.
 
 mod arguments;
+mod call;
 mod client;
 mod cluster;
 mod consumer_groups;
@@ -11,6 +12,7 @@ mod generic;
 mod hashes;
 mod lists;
 pub(super) mod local;
+pub(super) mod multi_read;
 mod queues;
 mod scan;
 mod server;
@@ -22,16 +24,19 @@ mod strings;
 mod table;
 mod topics;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use flin_groups::requests::Requests;
 use flin_resp::Value;
 use flin_resp::commands::{Command, Group};
+use flin_state::database::Database;
 use flin_state::ids::PartitionId;
 use flin_state::operation::{Read, Refusal, Reply, Write};
 use flin_state::slot::partition_of_key;
 
+use super::atomic::{Atomic, Body, Stop};
 use super::blocking::BlockingCommand;
 use super::context::Context;
 use super::errors;
@@ -50,6 +55,8 @@ pub(super) enum Plan {
     /// The same operation on every partition. On port 6384 a client adds up the replies of all nodes, so that a read
     /// concerns only those that this node leads.
     Everywhere(Operation, Merge),
+    /// Operations on any keys that depend on each other, as one transaction.
+    Atomic(Body),
     /// Remembers the versions of keys until EXEC.
     Watch(Vec<Bytes>),
     /// Several steps, which begin after everything before them in the pipeline.
@@ -59,6 +66,7 @@ pub(super) enum Plan {
 /// A command whose steps depend on each other.
 pub(super) enum Procedure {
     Scan(scan::Scan),
+    MultiRead(multi_read::MultiRead),
     Blocking(BlockingCommand),
     Queue(queues::QueueCommand),
     Topic(topics::TopicCommand),
@@ -68,6 +76,7 @@ impl Procedure {
     pub(super) async fn run<R: Requests>(self, context: Context<'_, R>) -> Value {
         match self {
             Procedure::Scan(scan) => scan.run(&context).await,
+            Procedure::MultiRead(reads) => reads.run(&context).await,
             Procedure::Blocking(command) => command.run(&context).await,
             Procedure::Queue(command) => command.run(context).await,
             Procedure::Topic(command) => command.run(context).await,
@@ -79,13 +88,13 @@ impl Procedure {
             Procedure::Scan(scan) => scan.check(),
             Procedure::Blocking(command) => command.check(),
             // Their operations are checked by the keyspace.
-            Procedure::Queue(_) | Procedure::Topic(_) => Ok(()),
+            Procedure::Queue(_) | Procedure::Topic(_) | Procedure::MultiRead(_) => Ok(()),
         }
     }
 }
 
 /// What `command` does with its `arguments` (the name first, their number already checked), in a cluster of so many
-/// `partitions`.
+/// `partitions`. The keys among them are [those in `database`](in_database).
 ///
 /// # Errors
 /// The error reply to an invalid request.
@@ -93,6 +102,7 @@ pub(super) fn plan(
     command: &'static Command,
     arguments: &[Bytes],
     partitions: u16,
+    database: Database,
 ) -> Result<Plan, Value> {
     let rest = &arguments[1..];
     let plan = match command.group {
@@ -103,10 +113,25 @@ pub(super) fn plan(
         Group::Stream => streams::plan(command, rest)?,
         Group::String => strings::plan(command, rest, partitions)?,
         Group::Topic => topics::plan(command, rest)?,
-        _ => generic::plan(command, rest, partitions)?,
+        _ => generic::plan(command, rest, partitions, database)?,
     };
     check(&plan).map_err(|refusal| errors::refused(refusal, command))?;
     Ok(plan)
+}
+
+/// A request with its keys as `database` stores them. Scripts get the names, and pass them on to their own commands.
+pub(super) fn in_database<'a>(
+    command: &Command,
+    arguments: &'a [Bytes],
+    database: Database,
+) -> Cow<'a, [Bytes]> {
+    let mut stored = Cow::Borrowed(arguments);
+    if database != Database::DEFAULT && !matches!(command.group, Group::Scripting | Group::PubSub) {
+        for position in command.key_positions(arguments) {
+            stored.to_mut()[position] = database.key(&arguments[position]);
+        }
+    }
+    stored
 }
 
 /// The limits of keys and values.
@@ -120,7 +145,12 @@ fn check(plan: &Plan) -> Result<(), Refusal> {
             keys.iter().try_for_each(|key| Read::Mark { key: key.clone() }.check())
         }
         Plan::Procedure(procedure) => procedure.check(),
+        Plan::Atomic(_) => Ok(()),
     }
+}
+
+fn atomic(body: impl Fn(&mut Atomic<'_, '_>) -> Result<Value, Stop> + Send + 'static) -> Plan {
+    Plan::Atomic(Box::new(body))
 }
 
 fn write(write: Write) -> Plan {
@@ -179,7 +209,7 @@ mod tests {
             request.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         let command = commands::find(&arguments[0]).expect("the command exists");
         assert!(command.accepts(arguments.len()), "{request}");
-        match plan(command, &arguments, 1)? {
+        match plan(command, &arguments, 1, Database::DEFAULT)? {
             Plan::One(operation, _) => Ok(operation),
             _ => panic!("{request} has other operations"),
         }
@@ -199,7 +229,7 @@ mod tests {
             let mut arguments = vec![Bytes::from_static(b"1"); count];
             arguments[0] = Bytes::from_static(command.name.as_bytes());
             // Some want a word where others want a number, and say so.
-            let error = plan(command, &arguments, 1).err();
+            let error = plan(command, &arguments, 1, Database::DEFAULT).err();
             let wants_a_word = matches!(&error, Some(Value::Error(words))
                 if ["syntax error", "malformed receipt", "LZ4"].iter().any(|it| words.contains(it)));
             let names = [

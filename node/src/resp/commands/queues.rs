@@ -84,8 +84,7 @@ impl QueueCommand {
     }
 
     pub(super) async fn run<R: Requests>(self, context: Context<'_, R>) -> Value {
-        let Context { command, keyspace, client, mode, stale_reads, topology, shard_counts } =
-            context;
+        let Context { command, keyspace, client, mode, stale_reads, topology, services } = context;
         let slot = slot_of(&self.queue);
         let partition = partition_of(slot, keyspace.partitions);
         let leader = topology.leaders.get(usize::from(partition.0)).copied().flatten();
@@ -94,7 +93,8 @@ impl QueueCommand {
             let error = RequestError::NotLeader { leader };
             return errors::failed(&error, true, Some(slot), mode, topology);
         }
-        let (queue, queues) = (&self.queue, Queues { keyspace, shard_counts });
+        let (queue, queues) =
+            (&self.queue, Queues { keyspace, shard_counts: &services.shard_counts });
         let reply = match self.action {
             Action::Write(write) => queues.write(queue, write).await,
             Action::Read(read) => queues.read(queue, read).await,

@@ -132,7 +132,8 @@ fn map(fields: Vec<(&'static str, Value)>) -> Value {
 /// The ten fields that Redis 7 answers for a command.
 fn entry(command: &'static Command, container: Option<&'static Command>) -> Value {
     let (first, last, step) = match command.keys {
-        Keys::None | Keys::BehindStreams => (0, 0, 0),
+        Keys::Counted { destination: true, .. } => (1, 1, 1),
+        Keys::None | Keys::BehindStreams | Keys::Counted { .. } => (0, 0, 0),
         Keys::Range { first, last, step } => (signed(first), last as i64, signed(step)),
     };
     let simple = |text: &'static str| Value::Simple(text.into());
@@ -163,6 +164,12 @@ fn categories(command: &Command) -> Vec<&'static str> {
         Group::Hash => vec!["@hash"],
         Group::Set => vec!["@set"],
         Group::List => vec!["@list"],
+        Group::SortedSet => vec!["@sortedset"],
+        Group::Geo => vec!["@geo"],
+        Group::Bitmap => vec!["@bitmap"],
+        Group::HyperLogLog => vec!["@hyperloglog"],
+        Group::Scripting => vec!["@scripting"],
+        Group::PubSub => vec!["@pubsub"],
         // Redis has no category for them.
         Group::Queue | Group::Topic => vec![],
         Group::Stream => vec!["@stream"],
@@ -186,31 +193,37 @@ fn categories(command: &Command) -> Vec<&'static str> {
 }
 
 fn key_specifications(command: &Command) -> Vec<Value> {
-    let (search, last, step, limit) = match command.keys {
-        Keys::None => return Vec::new(),
+    let step = |kind, spec| map(vec![("type", Value::text(kind)), ("spec", map(spec))]);
+    let numbers = |kind, spec: &[(&'static str, i64)]| {
+        step(kind, spec.iter().map(|(name, number)| (*name, Value::Integer(*number))).collect())
+    };
+    let index = |at| numbers("index", &[("index", signed(at))]);
+    let range = |last, step, limit| {
+        numbers("range", &[("lastkey", last), ("keystep", step), ("limit", limit)])
+    };
+    let access = if command.has(Flag::ReadOnly) { "RO" } else { "RW" };
+    let specification = |begin, find| {
+        let flags = Value::Set(vec![Value::Simple(access.into())]);
+        map(vec![("flags", flags), ("begin_search", begin), ("find_keys", find)])
+    };
+    match command.keys {
+        Keys::None => Vec::new(),
         Keys::Range { first, last, step } => {
-            let index = map(vec![("index", Value::Integer(signed(first)))]);
             // In a specification the last key is counted from the first one.
             let last = if last < 0 { last as i64 } else { last as i64 - signed(first) };
-            (("index", index), last, signed(step), 0)
+            vec![specification(index(first), range(last, signed(step), 0))]
         }
         Keys::BehindStreams => {
             let word = vec![("keyword", Value::text("STREAMS")), ("startfrom", Value::Integer(1))];
             // The keys are one half of what follows.
-            (("keyword", map(word)), -1, 1, 2)
+            vec![specification(step("keyword", word), range(-1, 1, 2))]
         }
-    };
-    let access = if command.has(Flag::Write) { "RW" } else { "RO" };
-    let range = map(vec![
-        ("lastkey", Value::Integer(last)),
-        ("keystep", Value::Integer(step)),
-        ("limit", Value::Integer(limit)),
-    ]);
-    vec![map(vec![
-        ("flags", Value::Set(vec![Value::Simple(access.into())])),
-        ("begin_search", map(vec![("type", Value::text(search.0)), ("spec", search.1)])),
-        ("find_keys", map(vec![("type", Value::text("range")), ("spec", range)])),
-    ])]
+        Keys::Counted { at, destination } => {
+            let counted = numbers("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]);
+            let destination = destination.then(|| specification(index(1), range(0, 1, 0)));
+            destination.into_iter().chain([specification(index(at), counted)]).collect()
+        }
+    }
 }
 
 fn signed(number: usize) -> i64 {

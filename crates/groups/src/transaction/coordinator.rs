@@ -1,0 +1,280 @@
+//! Runs a transaction until it commits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_state::ids::PartitionId;
+use flin_state::operation::{KEY_BYTES_MAX, Read, Reply};
+use flin_state::slot::partition_of_key;
+use flin_state::transaction::{
+    Abort, Fetch, Prepare, Status, Transaction, TransactionId, TransactionWrite, Workspace,
+};
+use futures::future::join_all;
+
+use super::participants::{Participants, Statuses, has_committed};
+use super::source::Replicas;
+use crate::clock::Clock;
+use crate::requests::{RequestError, Requests};
+
+/// For so long a transaction is tried again after conflicts.
+const CONFLICTS_TIME_MS: u64 = 10_000;
+/// The pauses while others hold locks, doubled each time.
+const PAUSE_MIN: Duration = Duration::from_micros(500);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// How many records are fetched ahead at a time.
+const PREFETCH_KEYS: usize = 28;
+
+/// Coordinates transactions, any number at a time.
+pub struct Coordinator<R> {
+    participants: Participants<R>,
+    next_nonce: AtomicU64,
+}
+
+/// A transaction that is durable, and visible to everybody who reads from now on.
+#[must_use = "its keys stay locked until `Coordinator::release`"]
+pub struct Committed {
+    id: TransactionId,
+    /// The partitions that know it.
+    partitions: Vec<PartitionId>,
+    has_locks: bool,
+}
+
+/// One attempt to commit.
+struct Attempt {
+    id: TransactionId,
+    partitions: u16,
+    /// Where it may hold locks.
+    locked: BTreeSet<PartitionId>,
+}
+
+/// Why an attempt has not committed.
+enum Failure {
+    Aborted(Abort),
+    /// With [`RequestError::Unknown`] it may have, or may still.
+    Request(RequestError),
+}
+
+impl<R: Requests> Coordinator<R> {
+    /// A coordinator whose ids begin at `seed`, a random number.
+    pub fn new(requests: R, clock: Arc<dyn Clock>, seed: u64) -> Self {
+        Coordinator { participants: Participants::new(requests, clock), next_nonce: seed.into() }
+    }
+
+    /// Runs `body` as a strictly serializable transaction, as often as it takes, and returns the result of the run that committed.
+    ///
+    /// The records of `keys` are fetched ahead. For other keys, and for elements of collections, the body blocks its thread.
+    ///
+    /// # Errors
+    /// After [`RequestError::Unknown`] the transaction may take effect as a whole; after every other error it has none.
+    pub async fn run<T>(
+        &self,
+        mut keys: BTreeSet<Bytes>,
+        mut body: impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
+    ) -> Result<(T, Committed), RequestError> {
+        let Participants { requests, clock, .. } = &self.participants;
+        let partitions = requests.topology().cluster.as_ref().map(|cluster| cluster.partitions);
+        let partitions =
+            partitions.ok_or_else(|| RequestError::TryLater("the node is starting".into()))?;
+        let (started, deadline_ms) = (clock.now(), clock.monotonic_ms() + CONFLICTS_TIME_MS);
+        keys.retain(|key| key.len() <= KEY_BYTES_MAX);
+        let mut conflicts = 0;
+        loop {
+            let id =
+                TransactionId { started, nonce: self.next_nonce.fetch_add(1, Ordering::Relaxed) };
+            let mut attempt = Attempt { id, partitions, locked: BTreeSet::new() };
+            let outcome = async {
+                if conflicts > 0 {
+                    self.lock(&mut attempt, &keys, deadline_ms).await?;
+                }
+                let (output, prepares) = self.execute(&attempt, &mut keys, &mut body).await?;
+                Ok((output, self.commit(&mut attempt, prepares).await?))
+            };
+            let failure = match outcome.await {
+                Ok(committed) => return Ok(committed),
+                Err(Failure::Request(unknown @ RequestError::Unknown(_))) => return Err(unknown),
+                Err(failure) => failure,
+            };
+            self.participants.finish(id, &Vec::from_iter(attempt.locked), false).await;
+            match failure {
+                Failure::Aborted(Abort::Restart) => {}
+                Failure::Aborted(Abort::Conflict) if clock.monotonic_ms() < deadline_ms => {
+                    if conflicts > 0 {
+                        clock.sleep(pause(conflicts)).await;
+                    }
+                    conflicts += 1;
+                }
+                Failure::Aborted(abort @ Abort::TooLarge) => {
+                    return Err(RequestError::Refused(abort.to_string()));
+                }
+                Failure::Aborted(abort) => return Err(RequestError::TryLater(abort.to_string())),
+                Failure::Request(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Tells the participants that a transaction has committed. Its client need not wait for that.
+    pub async fn release(&self, Committed { id, partitions, has_locks }: Committed) {
+        if !has_locks || self.participants.finish(id, &partitions, true).await {
+            self.participants.forget_later(id, &partitions);
+        }
+    }
+
+    /// Locks `keys`, so that neither writes nor younger transactions can starve this one.
+    async fn lock(
+        &self,
+        attempt: &mut Attempt,
+        keys: &BTreeSet<Bytes>,
+        deadline_ms: u64,
+    ) -> Result<(), Failure> {
+        let mut missing: BTreeMap<PartitionId, Vec<Bytes>> = BTreeMap::new();
+        for key in keys {
+            missing.entry(partition_of_key(key, attempt.partitions)).or_default().push(key.clone());
+        }
+        let (clock, mut waits) = (&self.participants.clock, 0);
+        loop {
+            let steps = missing
+                .iter()
+                .map(|(partition, keys)| {
+                    (*partition, TransactionWrite::Lock { keys: keys.clone() })
+                })
+                .collect();
+            let statuses = self.participants.send(attempt.id, steps).await;
+            attempt.note_locks(&statuses);
+            for (partition, status) in statuses {
+                match status {
+                    Ok(Status::Locked) => drop(missing.remove(&partition)),
+                    Ok(Status::Busy) | Err(RequestError::Unknown(_))
+                        if clock.monotonic_ms() < deadline_ms => {}
+                    Ok(_) | Err(RequestError::Unknown(_)) => {
+                        return Err(Failure::Aborted(Abort::Conflict));
+                    }
+                    Err(error) => return Err(Failure::Request(error)),
+                }
+            }
+            if missing.is_empty() {
+                return Ok(());
+            }
+            clock.sleep(pause(waits)).await;
+            waits += 1;
+        }
+    }
+
+    /// Runs the body once, and adds the keys that it used to `keys`.
+    async fn execute<T>(
+        &self,
+        attempt: &Attempt,
+        keys: &mut BTreeSet<Bytes>,
+        body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
+    ) -> Result<(T, BTreeMap<PartitionId, Prepare>), Failure> {
+        let (participants, partitions) = (&self.participants, attempt.partitions);
+        let replicas = Replicas { participants, partitions, error: OnceLock::new() };
+        let failure =
+            |abort| replicas.error.get().cloned().map_or(Failure::Aborted(abort), not_done);
+        let mut workspace = Workspace::new(partitions, participants.clock.now());
+        for keys in Vec::from_iter(keys.iter()).chunks(PREFETCH_KEYS) {
+            let fetches: Vec<_> =
+                keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();
+            for (key, rows) in keys.iter().zip(join_all(fetches).await) {
+                rows.and_then(|rows| workspace.insert((*key).clone(), rows)).map_err(failure)?;
+            }
+        }
+        let output = body(&mut workspace.transaction(&replicas));
+        keys.extend(workspace.keys().cloned());
+        Ok((output.map_err(failure)?, workspace.into_prepares().map_err(failure)?))
+    }
+
+    async fn commit(
+        &self,
+        attempt: &mut Attempt,
+        mut prepares: BTreeMap<PartitionId, Prepare>,
+    ) -> Result<Committed, Failure> {
+        let is_read_only = prepares.values().all(|prepare| prepare.changes.is_empty());
+        if is_read_only
+            && prepares.len() == 1
+            && let Some((partition, prepare)) = prepares.pop_first()
+        {
+            self.validate(partition, prepare).await?;
+        }
+        let statuses = self.prepare(attempt.id, prepares).await;
+        attempt.note_locks(&statuses);
+        if has_committed(&statuses) {
+            let has_locks = !attempt.locked.is_empty();
+            attempt.locked.extend(statuses.into_keys());
+            return Ok(Committed {
+                id: attempt.id,
+                partitions: attempt.locked.iter().copied().collect(),
+                has_locks,
+            });
+        }
+        // One participant that surely has not prepared decides it.
+        let refusal = statuses.into_values().find_map(|status| match status {
+            Ok(Status::Aborted) => Some(Failure::Aborted(Abort::Conflict)),
+            Ok(_) | Err(RequestError::Unknown(_)) => None,
+            Err(error) => Some(Failure::Request(error)),
+        });
+        let unknown =
+            RequestError::Unknown("a partition of the transaction did not confirm it".into());
+        Err(refusal.unwrap_or(if is_read_only {
+            not_done(unknown)
+        } else {
+            Failure::Request(unknown)
+        }))
+    }
+
+    /// Sends each `Prepare` once, and asks for the replies that were lost.
+    async fn prepare(
+        &self,
+        id: TransactionId,
+        prepares: BTreeMap<PartitionId, Prepare>,
+    ) -> Statuses {
+        let (mut steps, mut inquiries) = (BTreeMap::new(), BTreeMap::new());
+        for (partition, prepare) in prepares {
+            inquiries.insert(partition, TransactionWrite::Inquire { after: prepare.read_index });
+            steps.insert(partition, TransactionWrite::Prepare(prepare.into()));
+        }
+        let mut statuses = self.participants.send(id, steps).await;
+        inquiries
+            .retain(|partition, _| matches!(statuses[partition], Err(RequestError::Unknown(_))));
+        let replies = self.participants.send_with_retries(id, inquiries).await;
+        statuses.extend(replies.into_iter().filter(|(_, status)| status.is_ok()));
+        statuses
+    }
+
+    /// What only reads one partition needs no log entry: it takes effect at a moment when all keys are as it read them.
+    async fn validate(&self, partition: PartitionId, prepare: Prepare) -> Result<(), Failure> {
+        let check =
+            |(key, mark): (Bytes, u64)| (Read::Mark { key }, Reply::Int(mark.cast_signed()));
+        let (reads, expected): (_, Vec<Reply>) = prepare.marks.into_iter().map(check).unzip();
+        let found = self.participants.requests.read(partition, reads).await.map_err(not_done)?;
+        if found == expected { Ok(()) } else { Err(Failure::Aborted(Abort::Conflict)) }
+    }
+}
+
+impl Attempt {
+    fn note_locks(&mut self, statuses: &Statuses) {
+        for (partition, status) in statuses {
+            match status {
+                Ok(Status::Locked | Status::Prepared) | Err(RequestError::Unknown(_)) => {
+                    _ = self.locked.insert(*partition)
+                }
+                Ok(_) => _ = self.locked.remove(partition),
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+/// The failure of a step that cannot have changed a key.
+fn not_done(error: RequestError) -> Failure {
+    Failure::Request(match error {
+        RequestError::Unknown(words) => RequestError::TryLater(words),
+        error => error,
+    })
+}
+
+fn pause(earlier_pauses: u32) -> Duration {
+    PAUSE_MIN.saturating_mul(2_u32.saturating_pow(earlier_pauses)).min(PAUSE_MAX)
+}

@@ -1,0 +1,16 @@
+//! The coordinator's side of transactions; [`flin_state::transaction`] has the participants' side and the invariant.
+//!
+//! ```text
+//! run on fetched rows -> Prepare in all partitions -> reply to the client -> Finish -> Forget, with a later step
+//! ```
+//!
+//! After a conflict the transaction runs again, and locks its keys first. If a coordinator fails, [`resolve_abandoned`] on the
+//! participants' leaders ends its transactions.
+
+mod coordinator;
+mod participants;
+mod resolver;
+mod source;
+
+pub use coordinator::{Committed, Coordinator};
+pub use resolver::resolve_abandoned;

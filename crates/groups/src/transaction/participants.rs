@@ -1,0 +1,138 @@
+//! Sends the steps of the commit protocol, and remembers what the replies say about partitions.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use flin_state::ids::{LogIndex, PartitionId};
+use flin_state::operation::Write;
+use flin_state::transaction::{Status, TransactionId, TransactionWrite, Vote};
+
+use crate::clock::Clock;
+use crate::proposals::EAGER_COMMIT_MS;
+use crate::requests::{Batch, Operations, RequestError, Requests, Route};
+
+/// How long a step that may be repeated is sent again, and how often.
+const RETRY_TIME_MS: u64 = 8_000;
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// What each partition replied to a step.
+pub(super) type Statuses = BTreeMap<PartitionId, Result<Status, RequestError>>;
+
+/// The way to all partitions.
+pub(super) struct Participants<R> {
+    pub requests: R,
+    pub clock: Arc<dyn Clock>,
+    known: Mutex<BTreeMap<PartitionId, Known>>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The index of the last step, and when its reply came.
+    last_step: Option<(LogIndex, u64)>,
+    /// Outcomes that the next step tells the partition to drop.
+    finished: Vec<TransactionId>,
+}
+
+impl<R: Requests> Participants<R> {
+    pub fn new(requests: R, clock: Arc<dyn Clock>) -> Self {
+        Participants { requests, clock, known: Mutex::default() }
+    }
+
+    fn known(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Known>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What a follower must have applied to be probably up to date; `None` if there is no telling.
+    pub fn recent_index(&self, partition: PartitionId) -> Option<LogIndex> {
+        let (index, at_ms) = self.known().get(&partition)?.last_step?;
+        (self.clock.monotonic_ms() < at_ms + EAGER_COMMIT_MS).then_some(index)
+    }
+
+    /// Lets the partitions drop an outcome with their next steps.
+    pub fn forget_later(&self, id: TransactionId, partitions: &[PartitionId]) {
+        let mut known = self.known();
+        partitions
+            .iter()
+            .for_each(|partition| known.entry(*partition).or_default().finished.push(id));
+    }
+
+    /// Sends one step to each of some partitions, once.
+    pub async fn send(
+        &self,
+        id: TransactionId,
+        steps: BTreeMap<PartitionId, TransactionWrite>,
+    ) -> Statuses {
+        let partitions: Vec<PartitionId> = steps.keys().copied().collect();
+        let batches =
+            steps.into_iter().map(|(partition, step)| self.batch(partition, id, step)).collect();
+        let results = self.requests.run_all(batches).await;
+        let (mut known, now_ms) = (self.known(), self.clock.monotonic_ms());
+        let mut statuses = Statuses::new();
+        for (partition, result) in partitions.into_iter().zip(results) {
+            let vote = result.and_then(|mut replies| {
+                let vote = replies.pop().and_then(Vote::from_reply);
+                vote.ok_or_else(|| RequestError::Unknown("a partition sent no vote".into()))
+            });
+            if let Ok(vote) = vote {
+                known.entry(partition).or_default().last_step = Some((vote.index, now_ms));
+            }
+            statuses.insert(partition, vote.map(|vote| vote.status));
+        }
+        statuses
+    }
+
+    /// Sends steps that may be repeated, until all partitions have replied or the time is over.
+    pub async fn send_with_retries(
+        &self,
+        id: TransactionId,
+        mut steps: BTreeMap<PartitionId, TransactionWrite>,
+    ) -> Statuses {
+        let deadline_ms = self.clock.monotonic_ms() + RETRY_TIME_MS;
+        let mut statuses = Statuses::new();
+        loop {
+            statuses.extend(self.send(id, steps.clone()).await);
+            steps.retain(|partition, _| statuses[partition].is_err());
+            if steps.is_empty() || self.clock.monotonic_ms() >= deadline_ms {
+                return statuses;
+            }
+            self.clock.sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Tells partitions the outcome; returns whether all of them have it now.
+    pub async fn finish(
+        &self,
+        id: TransactionId,
+        partitions: &[PartitionId],
+        commit: bool,
+    ) -> bool {
+        let steps = for_all(partitions, &TransactionWrite::Finish { commit });
+        self.send_with_retries(id, steps).await.values().all(Result::is_ok)
+    }
+
+    fn batch(&self, partition: PartitionId, id: TransactionId, write: TransactionWrite) -> Batch {
+        let finished = std::mem::take(&mut self.known().entry(partition).or_default().finished);
+        let forget = |id| Write::Transaction {
+            id,
+            write: TransactionWrite::Forget { by_coordinator: true },
+        };
+        let writes =
+            finished.into_iter().map(forget).chain([Write::Transaction { id, write }]).collect();
+        Batch { partition, operations: Operations::Writes(writes), route: Route::LEADER }
+    }
+}
+
+/// The same step for each of `partitions`.
+pub(super) fn for_all(
+    partitions: &[PartitionId],
+    step: &TransactionWrite,
+) -> BTreeMap<PartitionId, TransactionWrite> {
+    partitions.iter().map(|partition| (*partition, step.clone())).collect()
+}
+
+/// Whether the replies of all participants prove that a transaction has committed.
+pub(super) fn has_committed(statuses: &Statuses) -> bool {
+    statuses.values().any(|status| *status == Ok(Status::Committed))
+        || statuses.values().all(|status| *status == Ok(Status::Prepared))
+}

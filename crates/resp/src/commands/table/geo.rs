@@ -1,0 +1,8 @@
+//! Commands on geospatial indexes.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = &[
+
+];

@@ -1,0 +1,22 @@
+//! Commands on hashes.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = &[
+    command("hdel", -3, &[Write, Fast], Hash).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Removes fields and returns how many existed; removes the hash with its last field."),
+    command("hexists", 3, &[ReadOnly, Fast], Hash).over(ONE_KEY, Scope::Key).says("key field", "Returns 1 if a hash has this field, else 0."),
+    command("hget", 3, &[ReadOnly, Fast], Hash).over(ONE_KEY, Scope::Key).says("key field", "Returns the value of a field."),
+    command("hgetall", 2, &[ReadOnly], Hash).over(ONE_KEY, Scope::Key).says("key", "Returns every field with its value."),
+    command("hincrby", 4, &[Write, DenyOom, Fast], Hash).over(ONE_KEY, Scope::Key).says("key field increment", "Adds to a counter in a hash; an absent field counts from zero."),
+    command("hkeys", 2, &[ReadOnly], Hash).over(ONE_KEY, Scope::Key).says("key", "Returns every field."),
+    command("hlen", 2, &[ReadOnly, Fast], Hash).over(ONE_KEY, Scope::Key).says("key", "Counts the fields."),
+    command("hmget", -3, &[ReadOnly, Fast], Hash).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Returns the values of several fields."),
+    command("hmset", -4, &[Write, DenyOom, Fast], Hash).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "The same as `HSET`, but returns OK."),
+    command("hrandfield", -2, &[ReadOnly], Hash).over(ONE_KEY, Scope::Key).says("key [count [WITHVALUES]]", "Returns random fields; with a negative count a field may be repeated."),
+    command("hscan", -3, &[ReadOnly], Hash).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count]", "Iterates over the fields; a field that exists throughout is returned at least once."),
+    command("hset", -4, &[Write, DenyOom, Fast], Hash).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "Sets fields and returns how many are new."),
+    command("hsetnx", 4, &[Write, DenyOom, Fast], Hash).over(ONE_KEY, Scope::Key).says("key field value", "Sets a field if it is absent; returns 1 or 0."),
+    command("hstrlen", 3, &[ReadOnly, Fast], Hash).over(ONE_KEY, Scope::Key).says("key field", "Returns the length of a field's value."),
+    command("hvals", 2, &[ReadOnly], Hash).over(ONE_KEY, Scope::Key).says("key", "Returns every value."),
+];

@@ -1,0 +1,8 @@
+//! Commands on HyperLogLogs.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = &[
+
+];

@@ -1,0 +1,8 @@
+//! Publish and subscribe.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = &[
+
+];

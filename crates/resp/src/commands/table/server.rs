@@ -1,0 +1,38 @@
+//! Commands about the node.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = &[
+    command("command", -1, &[Loading], Server).says("[subcommand]", "Describes the commands of this table.").with(COMMAND),
+    command("config", -2, &[Admin, Loading], Server).says("subcommand", "Returns settings. To change them, use flags, environment or file, and restart.").with(CONFIG),
+    command("info", -1, &[Loading], Server).says("[section ...]", "Returns statistics of the node as text."),
+    command("time", 1, &[Fast, Loading], Server).says("", "Returns the node's clock: Unix seconds and microseconds."),
+];
+
+const COMMAND: &[Command] = &[
+    command("count", 2, &[Loading], Server).says("", "Returns the number of commands."),
+    command("docs", -2, &[Loading], Server)
+        .says("[name ...]", "Returns the documentation of commands."),
+    command("getkeys", -3, &[Loading], Server)
+        .says("command [argument ...]", "Returns which arguments of a command are keys."),
+    command("help", 2, &[Loading], Server).says("", "Returns the subcommands."),
+    command("info", -2, &[Loading], Server)
+        .says("[name ...]", "Returns arity, flags and keys of commands."),
+    command("list", -2, &[Loading], Server)
+        .says("[FILTERBY PATTERN pattern]", "Returns the names of the commands."),
+];
+
+const CONFIG: &[Command] = &[
+    command("get", -3, &[Admin, Loading], Server)
+        .says("pattern [pattern ...]", "Returns the settings whose names match."),
+    command("help", 2, &[Admin, Loading], Server).says("", "Returns the subcommands."),
+    command("resetstat", 2, &[Admin, Loading], Server)
+        .says("", "Refused: counters never go backwards."),
+    command("rewrite", 2, &[Admin, Loading], Server)
+        .says("", "Refused: nodes do not write their configuration."),
+    command("set", -4, &[Admin, Loading], Server).says(
+        "name value [name value ...]",
+        "Refused: change settings with flags, environment or file, and restart.",
+    ),
+];

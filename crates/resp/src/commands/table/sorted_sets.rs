@@ -1,0 +1,8 @@
+//! Commands on sorted sets.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = &[
+
+];

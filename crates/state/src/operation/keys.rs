@@ -1,0 +1,62 @@
+//! The keys that an operation names. Locks and transactions rely on these being all that it touches.
+
+use bytes::Bytes;
+
+use crate::list::operation::ListWrite;
+use crate::operation::{Read, Write};
+
+impl Read {
+    /// Its keys; none if it reads the whole partition.
+    pub fn keys(&self) -> &[Bytes] {
+        match self {
+            Read::Get { key }
+            | Read::GetWithTtl { key }
+            | Read::Length { key }
+            | Read::GetRange { key, .. }
+            | Read::Ttl { key, .. }
+            | Read::Type { key }
+            | Read::Mark { key }
+            | Read::Members { key, .. }
+            | Read::Queue { key, .. }
+            | Read::Await { key, .. }
+            | Read::List { key, .. }
+            | Read::Stream { key, .. }
+            | Read::Topic { key, .. } => std::slice::from_ref(key),
+            Read::GetMany { keys } | Read::Exists { keys } => keys,
+            Read::Transaction(read) => read.keys(),
+            Read::Count | Read::ScanByHash { .. } | Read::ScanRange { .. } => &[],
+        }
+    }
+}
+
+impl Write {
+    /// Its keys; none if it is about the whole partition, or a step of a transaction.
+    pub fn keys(&self) -> Vec<Bytes> {
+        match self {
+            Write::List { key, write: ListWrite::Move { to, .. } } => vec![key.clone(), to.clone()],
+            Write::Set { key, .. }
+            | Write::GetDel { key }
+            | Write::GetEx { key, .. }
+            | Write::Increment { key, .. }
+            | Write::Append { key, .. }
+            | Write::SetRange { key, .. }
+            | Write::Expire { key, .. }
+            | Write::Persist { key }
+            | Write::CompareAndSet { key, .. }
+            | Write::Members { key, .. }
+            | Write::List { key, .. }
+            | Write::Queue { key, .. }
+            | Write::Stream { key, .. }
+            | Write::Topic { key, .. } => vec![key.clone()],
+            Write::SetMany { pairs } => pairs.iter().map(|(key, _)| key.clone()).collect(),
+            Write::Delete { keys } => keys.clone(),
+            Write::Atomic(writes) => writes.iter().flat_map(Write::keys).collect(),
+            Write::IfUnchanged { marks, writes } => {
+                let watched = marks.iter().map(|(key, _)| key.clone());
+                watched.chain(writes.iter().flat_map(Write::keys)).collect()
+            }
+            Write::Ask(read) => read.keys().to_vec(),
+            Write::Flush | Write::ExpireDue { .. } | Write::Transaction { .. } => Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Transactions over any keys: optimistic concurrency control with a parallel commit (ADR-0035).
+//!
+//! A coordinator, which is any node, runs a [`Transaction`] on a [`Workspace`]: the state machine executes its operations there
+//! on rows that it [fetches](Fetch) from replicas. That leaves the versions of the keys that were read, and the changes. Each
+//! partition gets its share in a [`Prepare`], checks the versions, locks the keys and stores the changes.
+//!
+//! The invariant: **a transaction is committed if and only if all its participants have prepared it.** So anybody can find out its
+//! outcome, with [`TransactionWrite::Inquire`], and tell the participants with [`TransactionWrite::Finish`]. Until then nobody
+//! changes its keys, and nobody reads those that it changes.
+
+pub(crate) mod apply;
+pub(crate) mod change;
+pub(crate) mod fetch;
+pub(crate) mod intents;
+pub(crate) mod operation;
+pub(crate) mod read;
+mod remote;
+pub(crate) mod table;
+mod workspace;
+
+pub use change::KeyChange;
+pub use fetch::{Fetch, Rows};
+pub use operation::{Prepare, Status, TransactionRead, TransactionWrite, Vote};
+pub use read::is_locked;
+pub use remote::{Abort, Source};
+pub use table::{Participation, Phase, TransactionId, TransactionTable};
+pub use workspace::{Transaction, Workspace};

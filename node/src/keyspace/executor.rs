@@ -1,0 +1,203 @@
+//! Runs the transactions of a port's clients, many in one commit.
+//!
+//! Job queues and rate limiters send one script after the other to the same few keys. One commit each would allow one script for
+//! each round trip. So all transactions that wait run one after the other in one workspace, and commit together (group commit).
+//!
+//! Transactions block their thread while they compute or fetch rows, so batches run on threads of their own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_groups::clock::Clock;
+use flin_groups::requests::{RequestError, Requests};
+use flin_groups::transaction::Coordinator;
+use flin_state::transaction::{Abort, Transaction};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
+
+/// The most transactions that wait for a batch, and the most in one.
+const WAITING_MAX: usize = 4_096;
+const BATCH_MAX: usize = 256;
+/// The next batch does not wait longer for the one before.
+const BATCH_TIME: Duration = Duration::from_millis(250);
+/// The most batches at a time, and the most transactions that run alone.
+const THREADS_MAX: usize = 16;
+
+/// The handle to the executor: cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Executor {
+    jobs: mpsc::Sender<Box<dyn Job>>,
+    tasks: TaskTracker,
+}
+
+/// Why the body of a transaction ends without a result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interrupt {
+    Aborted(Abort),
+    /// It takes long, and runs again where it holds up nobody.
+    Slow,
+}
+
+impl From<Abort> for Interrupt {
+    fn from(abort: Abort) -> Self {
+        Interrupt::Aborted(abort)
+    }
+}
+
+/// Whether other transactions wait for the one that runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scheduling {
+    Batched,
+    Alone,
+}
+
+/// A transaction of one client.
+trait Job: Send {
+    fn keys(&self) -> &[Bytes];
+    fn run(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        scheduling: Scheduling,
+    ) -> Result<(), Interrupt>;
+    fn reply(self: Box<Self>, outcome: Result<(), RequestError>);
+}
+
+struct Submitted<T, F> {
+    keys: Vec<Bytes>,
+    body: F,
+    /// The result of the last run.
+    output: Option<T>,
+    sender: oneshot::Sender<Result<T, RequestError>>,
+}
+
+impl<T: Send, F> Job for Submitted<T, F>
+where
+    F: FnMut(&mut Transaction<'_>, Scheduling) -> Result<T, Interrupt> + Send,
+{
+    fn keys(&self) -> &[Bytes] {
+        &self.keys
+    }
+
+    fn run(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        scheduling: Scheduling,
+    ) -> Result<(), Interrupt> {
+        self.output = Some((self.body)(transaction, scheduling)?);
+        Ok(())
+    }
+
+    fn reply(self: Box<Self>, outcome: Result<(), RequestError>) {
+        let Submitted { sender, output, .. } = *self;
+        let _ = sender.send(outcome.map(|()| output.expect("what has committed has run")));
+    }
+}
+
+impl Executor {
+    /// Starts an executor, which ends after its last handle.
+    pub(crate) fn start(requests: impl Requests, clock: Arc<dyn Clock>) -> Self {
+        let (jobs, waiting) = mpsc::channel(WAITING_MAX);
+        let tasks = TaskTracker::new();
+        let runner = Runner {
+            coordinator: Coordinator::new(requests, clock, rand::random()),
+            batches: Arc::new(Semaphore::new(THREADS_MAX)),
+            alone: Semaphore::new(THREADS_MAX),
+            tasks: tasks.clone(),
+        };
+        tasks.spawn(Arc::new(runner).dispatch(waiting));
+        tasks.close();
+        Executor { jobs, tasks }
+    }
+
+    /// Resolves when the executor has ended, and has released the locks of its transactions.
+    pub(crate) fn ended(&self) -> impl Future<Output = ()> + use<> {
+        let tasks = self.tasks.clone();
+        async move { tasks.wait().await }
+    }
+
+    /// Runs `body` as a transaction that will probably use `keys`. It may run several times, so it must have no other effects.
+    ///
+    /// # Errors
+    /// Those of [`Coordinator::run`].
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        keys: Vec<Bytes>,
+        body: impl FnMut(&mut Transaction<'_>, Scheduling) -> Result<T, Interrupt> + Send + 'static,
+    ) -> Result<T, RequestError> {
+        let (sender, outcome) = oneshot::channel();
+        if self.jobs.send(Box::new(Submitted { keys, body, output: None, sender })).await.is_err() {
+            return Err(RequestError::TryLater("the node is stopping".into()));
+        }
+        outcome.await.unwrap_or_else(|_| {
+            Err(RequestError::Unknown("the transaction was interrupted".into()))
+        })
+    }
+}
+
+struct Runner<R> {
+    coordinator: Coordinator<R>,
+    batches: Arc<Semaphore>,
+    alone: Semaphore,
+    tasks: TaskTracker,
+}
+
+impl<R: Requests> Runner<R> {
+    async fn dispatch(self: Arc<Self>, mut waiting: mpsc::Receiver<Box<dyn Job>>) {
+        loop {
+            let permit = self.batches.clone().acquire_owned().await;
+            let mut batch = Vec::new();
+            if waiting.recv_many(&mut batch, BATCH_MAX).await == 0 {
+                return;
+            }
+            let runner = self.clone();
+            let running = self.tasks.spawn_blocking(move || {
+                pollster::block_on(runner.run(batch, Scheduling::Batched));
+                drop(permit);
+            });
+            let _ = timeout(BATCH_TIME, running).await;
+        }
+    }
+
+    fn run_alone(self: &Arc<Self>, job: Box<dyn Job>) {
+        let runner = self.clone();
+        self.tasks.spawn(async move {
+            let _permit = runner.alone.acquire().await;
+            let runner = runner.clone();
+            let _ = spawn_blocking(move || {
+                pollster::block_on(runner.run(vec![job], Scheduling::Alone))
+            })
+            .await;
+        });
+    }
+
+    async fn run(self: &Arc<Self>, mut jobs: Vec<Box<dyn Job>>, scheduling: Scheduling) {
+        let keys = jobs.iter().flat_map(|job| job.keys()).cloned().collect();
+        let body = |transaction: &mut Transaction<'_>| {
+            for position in 0..jobs.len() {
+                match jobs[position].run(transaction, scheduling) {
+                    Ok(()) => {}
+                    Err(Interrupt::Aborted(abort)) => return Err(abort),
+                    Err(Interrupt::Slow) => {
+                        self.run_alone(jobs.remove(position));
+                        return Err(Abort::Restart);
+                    }
+                }
+            }
+            Ok(())
+        };
+        match self.coordinator.run(keys, body).await {
+            Ok(((), committed)) => {
+                jobs.into_iter().for_each(|job| job.reply(Ok(())));
+                self.coordinator.release(committed).await;
+            }
+            Err(error) if jobs.len() == 1 || matches!(error, RequestError::Unknown(_)) => {
+                jobs.into_iter().for_each(|job| job.reply(Err(error.clone())));
+            }
+            // Nothing was done, and the cause may concern only one of them.
+            Err(_) => jobs.into_iter().for_each(|job| self.run_alone(job)),
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Commands that run as transactions: scripts, EXEC, and those that read some keys to write others.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_groups::requests::RequestError;
+use flin_resp::Value;
+use flin_resp::commands::Command;
+use flin_state::database::Database;
+use flin_state::operation::{Read, Refusal, Reply, Write};
+use flin_state::transaction::{Abort, Transaction};
+
+use super::operation::Operation;
+use super::{Services, errors};
+use crate::keyspace::executor::{Interrupt, Scheduling};
+
+/// What a command does in a transaction. It may run several times, so all other effects belong in [`Atomic::after_commit`].
+pub(super) type Body = Box<dyn Fn(&mut Atomic<'_, '_>) -> Result<Value, Stop> + Send>;
+
+type Effect = Box<dyn FnOnce() + Send>;
+
+/// What a [`Body`] works with.
+pub(super) struct Atomic<'a, 't> {
+    pub(super) transaction: &'a mut Transaction<'t>,
+    pub(super) services: &'a Arc<Services>,
+    /// The selected database. The keys among a command's arguments are already those in it, except for scripts.
+    pub(super) database: Database,
+    pub(super) scheduling: Scheduling,
+    effects: Vec<Effect>,
+}
+
+/// Why a [`Body`] ends early.
+#[derive(Debug)]
+pub(super) enum Stop {
+    /// With this reply. What it has written stays.
+    Reply(Value),
+    /// The same, with the error for a refused operation.
+    Refused(Refusal),
+    /// With this reply to the whole request, of which nothing takes effect.
+    Rollback(Value),
+    Interrupted(Interrupt),
+}
+
+impl From<Value> for Stop {
+    fn from(reply: Value) -> Self {
+        Stop::Reply(reply)
+    }
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Stop::Refused(refusal)
+    }
+}
+
+impl From<Abort> for Stop {
+    fn from(abort: Abort) -> Self {
+        Stop::Interrupted(abort.into())
+    }
+}
+
+impl Stop {
+    /// The reply of `command`, unless more than that command ends.
+    pub(super) fn into_reply(self, command: &Command) -> Result<Value, Stop> {
+        match self {
+            Stop::Reply(reply) => Ok(reply),
+            Stop::Refused(refusal) => Ok(errors::refused(refusal, command)),
+            stop => Err(stop),
+        }
+    }
+}
+
+impl Atomic<'_, '_> {
+    /// Executes a read of keys of one partition.
+    pub(super) fn read(&mut self, read: Read) -> Result<Reply, Stop> {
+        Ok(self.transaction.read(read)?.accepted()?)
+    }
+
+    /// Executes a write of keys of one partition.
+    pub(super) fn write(&mut self, write: Write) -> Result<Reply, Stop> {
+        Ok(self.transaction.write(write)?.accepted()?)
+    }
+
+    pub(super) fn execute(&mut self, operation: Operation) -> Result<Reply, Stop> {
+        match operation {
+            Operation::Read(read) => self.read(read),
+            Operation::Write(write) => self.write(write),
+        }
+    }
+
+    /// Calls `effect` if this run commits, before the client has its reply.
+    pub(super) fn after_commit(&mut self, effect: impl FnOnce() + Send + 'static) {
+        self.effects.push(Box::new(effect));
+    }
+}
+
+/// A client's request that runs as a transaction.
+pub(super) struct AtomicRequest {
+    pub(super) command: &'static Command,
+    pub(super) database: Database,
+    /// The keys that it names.
+    pub(super) keys: Vec<Bytes>,
+    pub(super) body: Body,
+}
+
+/// Runs requests of one client in their order, with one commit, and returns their replies.
+pub(super) async fn run_all(
+    services: &Arc<Services>,
+    mut requests: Vec<AtomicRequest>,
+) -> Result<Vec<Value>, RequestError> {
+    let keys = requests.iter_mut().flat_map(|request| std::mem::take(&mut request.keys)).collect();
+    let shared = services.clone();
+    let body = move |transaction: &mut Transaction<'_>, scheduling| {
+        let (database, effects) = Default::default();
+        let mut atomic = Atomic { transaction, services: &shared, database, scheduling, effects };
+        let replies = requests
+            .iter_mut()
+            .map(|request| request.run(&mut atomic))
+            .collect::<Result<_, _>>()?;
+        Ok((replies, atomic.effects))
+    };
+    let (replies, effects) = services.executor.run(keys, body).await?;
+    effects.into_iter().for_each(|effect| effect());
+    Ok(replies)
+}
+
+impl AtomicRequest {
+    fn run(&mut self, atomic: &mut Atomic<'_, '_>) -> Result<Value, Interrupt> {
+        atomic.database = self.database;
+        match (self.body)(atomic) {
+            Ok(reply) | Err(Stop::Reply(reply)) => Ok(reply),
+            Err(Stop::Refused(refusal)) => Ok(errors::refused(refusal, self.command)),
+            Err(Stop::Interrupted(interrupt)) => Err(interrupt),
+            Err(Stop::Rollback(reply)) => {
+                self.body = Box::new(move |_| Ok(reply.clone()));
+                Err(Abort::Restart.into())
+            }
+        }
+    }
+}

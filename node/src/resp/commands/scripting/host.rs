@@ -1,0 +1,138 @@
+//! Runs a script in a transaction: which commands it may call, and when it is stopped.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use flin_resp::Value;
+use flin_resp::commands::{self, Command, Flag, Group, Scope};
+use flin_script::{Aborted, Flags, Host, MEMORY_BYTES_MAX, StopCheck, Stopped};
+use flin_state::database::Database;
+
+use super::Request;
+use super::running::{Run, SLOW_TIME};
+use crate::keyspace::executor::{Interrupt, Scheduling};
+use crate::resp::atomic::{Atomic, Stop};
+use crate::resp::commands::arguments::integer;
+use crate::resp::commands::server;
+use crate::resp::errors::{self, constant};
+
+const TIME_MAX: Duration = Duration::from_secs(5);
+/// About the memory of a message that waits for the commit, beside its arguments.
+const MESSAGE_OVERHEAD_BYTES: usize = 128;
+
+const UNKNOWN: Value = constant("ERR Unknown Redis command called from script");
+const WRONG_ARITY: Value = constant("ERR Wrong number of args calling Redis command from script");
+const NOT_ALLOWED: Value = constant("ERR This Redis command is not allowed from script");
+const READ_ONLY: Value = constant("ERR Write commands are not allowed from read-only scripts.");
+const KILLED: Value = constant("ERR Script killed by user with SCRIPT KILL...");
+
+/// Lets `script`, which declares `flags`, call commands. If it is stopped, nothing that it wrote takes effect.
+pub(super) fn run(
+    atomic: &mut Atomic<'_, '_>,
+    request: &Request,
+    flags: Option<Flags>,
+    script: impl FnOnce(&mut dyn Host) -> Result<Value, Stopped>,
+) -> Result<Value, Stop> {
+    let (is_read_only, selected) = (request.is_read_only(flags)?, atomic.database);
+    let alone = (atomic.scheduling == Scheduling::Alone)
+        .then(|| atomic.services.scripting.running.begin(request));
+    let mut host = TransactionHost { atomic, is_read_only, alone, published_bytes: 0, stop: None };
+    let reply = script(&mut host);
+    host.atomic.database = selected;
+    reply.map_err(|stopped| match (host.stop, stopped, host.alone) {
+        (Some(stop), ..) => stop,
+        (None, Stopped::OutOfMemory, _) => out_of_memory(),
+        (None, Stopped::ByHost, None) => Stop::Interrupted(Interrupt::Slow),
+        (None, Stopped::ByHost, Some(run)) if run.is_killed() => Stop::Rollback(KILLED),
+        (None, Stopped::ByHost, Some(_)) => {
+            exceeded(&format!("time limit of {} seconds", TIME_MAX.as_secs()))
+        }
+    })
+}
+
+fn out_of_memory() -> Stop {
+    exceeded(&format!("memory limit of {} MiB", MEMORY_BYTES_MAX >> 20))
+}
+
+fn exceeded(limit: &str) -> Stop {
+    Stop::Rollback(Value::error(format!("ERR Script exceeded the {limit}; nothing was written")))
+}
+
+struct TransactionHost<'h, 'a, 't> {
+    atomic: &'h mut Atomic<'a, 't>,
+    is_read_only: bool,
+    /// `None` while other transactions wait for this one.
+    alone: Option<Arc<Run>>,
+    published_bytes: usize,
+    /// Why a command was aborted.
+    stop: Option<Stop>,
+}
+
+impl Host for TransactionHost<'_, '_, '_> {
+    fn call(&mut self, request: &[Bytes]) -> Result<Value, Aborted> {
+        match self.execute(request) {
+            Ok(reply) | Err(Stop::Reply(reply)) => Ok(reply),
+            Err(stop) => {
+                self.stop = Some(stop);
+                Err(Aborted)
+            }
+        }
+    }
+
+    fn stop_check(&self) -> StopCheck {
+        let began = Instant::now();
+        match self.alone.clone() {
+            Some(run) => Box::new(move || run.is_killed() || began.elapsed() > TIME_MAX),
+            None => Box::new(move || began.elapsed() > SLOW_TIME),
+        }
+    }
+}
+
+impl TransactionHost<'_, '_, '_> {
+    fn execute(&mut self, request: &[Bytes]) -> Result<Value, Stop> {
+        let (command, innermost) = resolve(request)?;
+        match (command.name, &request[1..]) {
+            ("ping", []) => Ok(Value::Simple("PONG".into())),
+            ("ping" | "echo", [message]) => Ok(Value::Bulk(message.clone())),
+            ("ping", _) => Ok(errors::wrong_arity(command, None)),
+            ("time", _) => Ok(server::time(&self.atomic.services.options)),
+            ("select", [number]) => {
+                self.atomic.database = Database::new(integer(number)?)
+                    .ok_or(constant("ERR DB index is out of range"))?;
+                Ok(Value::OK)
+            }
+            ("publish" | "spublish", _) => self.publish(command, request),
+            _ if !is_allowed(command, innermost) => Ok(NOT_ALLOWED),
+            _ if self.is_read_only && innermost.has(Flag::Write) => Ok(READ_ONLY),
+            _ => self.atomic.call(command, request),
+        }
+    }
+
+    fn publish(&mut self, command: &'static Command, request: &[Bytes]) -> Result<Value, Stop> {
+        if self.is_read_only {
+            return Ok(READ_ONLY);
+        }
+        self.published_bytes +=
+            MESSAGE_OVERHEAD_BYTES + request.iter().map(Bytes::len).sum::<usize>();
+        if self.published_bytes > MEMORY_BYTES_MAX {
+            return Err(out_of_memory());
+        }
+        self.atomic.call(command, request)
+    }
+}
+
+/// The command of `request`, and its subcommand or else the command again.
+fn resolve(request: &[Bytes]) -> Result<(&'static Command, &'static Command), Value> {
+    let command = commands::find(&request[0]).ok_or(UNKNOWN)?;
+    let innermost = match request.get(1) {
+        Some(name) if !command.subcommands.is_empty() => command.subcommand(name).ok_or(UNKNOWN)?,
+        _ => command,
+    };
+    if innermost.accepts(request.len()) { Ok((command, innermost)) } else { Err(WRONG_ARITY) }
+}
+
+fn is_allowed(command: &Command, innermost: &Command) -> bool {
+    innermost.scope != Scope::Connection
+        && !matches!(command.group, Group::Scripting | Group::Transactions | Group::PubSub)
+}

@@ -1,0 +1,138 @@
+//! Scripts and functions, where a cluster differs from one Redis.
+
+use flin_node::resp::Mode;
+use flin_resp::Value;
+use flin_script::Digest;
+use flin_state::slot::partition_of_key;
+
+use super::fake::{Call, PARTITIONS, Port, open, options, proxy};
+use super::wire::{Wire, converse};
+use crate::processes::cluster::TIMEOUT;
+
+const NOSCRIPT: &str = "-NOSCRIPT No matching script. Please use EVAL.";
+
+/// Connections to two nodes.
+async fn two_nodes() -> ([Port; 2], Wire, Wire) {
+    let (store, first) = proxy().await;
+    let second = open(store.node(2), options(&store, Mode::Proxy)).await;
+    let (one, other) = (Wire::connect(first.address).await, Wire::connect(second.address).await);
+    ([first, second], one, other)
+}
+
+fn evalsha(script: &str) -> String {
+    format!("EVALSHA {} 0", Digest::of(script.as_bytes()))
+}
+
+fn load_library(body: &str) -> String {
+    format!(
+        r##"FUNCTION LOAD REPLACE "#!lua name=lib\nredis.register_function('f', function() {body} end)""##
+    )
+}
+
+async fn ask_until(wire: &mut Wire, request: &str, expected: &str) {
+    let asking = async { while !wire.ask(request).await.contains(expected) {} };
+    tokio::time::timeout(TIMEOUT, asking).await.expect(expected);
+}
+
+#[tokio::test]
+async fn every_node_knows_a_script_until_it_is_flushed() {
+    let (_ports, mut one, mut other) = two_nodes().await;
+    assert_eq!(other.ask(&evalsha("return 1")).await, NOSCRIPT);
+    assert_eq!(one.ask("EVAL 'return 1' 0").await, ":1");
+    assert_eq!(other.ask(&evalsha("return 1")).await, ":1");
+    assert_eq!(one.ask("SCRIPT FLUSH").await, "OK");
+    ask_until(&mut other, &evalsha("return 1"), NOSCRIPT).await;
+}
+
+#[tokio::test]
+async fn every_node_sees_changes_of_libraries_at_once() {
+    let (_ports, mut one, mut other) = two_nodes().await;
+    for version in 1..=3 {
+        one.ask(&load_library(&format!("return {version}"))).await;
+        assert_eq!(other.ask("FCALL f 0").await, format!(":{version}"));
+    }
+    one.ask("FUNCTION DELETE lib").await;
+    assert_eq!(other.ask("FCALL f 0").await, "-ERR Function not found");
+}
+
+#[tokio::test]
+async fn a_call_with_one_key_writes_to_one_partition() {
+    const SCRIPT: &str = "return redis.call('incr', KEYS[1])";
+    let (store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.ask(&format!(r#"SCRIPT LOAD "{SCRIPT}""#)).await;
+    for key in ["a", "b", "c"] {
+        store.calls.lock().unwrap().clear();
+        assert_eq!(wire.ask(&format!(r#"EVAL "{SCRIPT}" 1 {key}"#)).await, ":1");
+        let calls = store.calls.lock().unwrap();
+        let written = calls.iter().filter_map(|call| {
+            if let Call::Writes(partition, _) = call { Some(*partition) } else { None }
+        });
+        assert_eq!(written.collect::<Vec<_>>(), [partition_of_key(key.as_bytes(), PARTITIONS)]);
+    }
+}
+
+#[tokio::test]
+async fn new_scripts_evict_the_oldest_that_was_not_loaded() {
+    let (_ports, mut one, mut other) = two_nodes().await;
+    one.ask("EVAL 'return 0' 0").await;
+    one.ask("SCRIPT LOAD 'return 0'").await;
+    for number in 1..=501 {
+        one.ask(&format!("EVAL 'return {number}' 0")).await;
+    }
+    assert_eq!(other.ask(&evalsha("return 0")).await, ":0");
+    assert_eq!(other.ask(&evalsha("return 1")).await, NOSCRIPT);
+    assert_eq!(other.ask(&evalsha("return 2")).await, ":2");
+}
+
+#[tokio::test]
+async fn a_script_beyond_a_limit_writes_nothing() {
+    let (_store, port) = proxy().await;
+    converse(
+        port.address,
+        r#"
+        EVAL "redis.call('set', 'a', 1) pcall(string.rep, 'x', 1e10)" 0 => -ERR Script exceeded the memory limit of 128 MiB; nothing was written
+        EVAL "redis.call('set', 'b', 1) while true do end" 0 => -ERR Script exceeded the time limit of 5 seconds; nothing was written
+        EXISTS a b => :0
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn an_endless_function_holds_up_nobody_and_can_be_killed() {
+    let (_store, port) = proxy().await;
+    let (mut busy, mut other) =
+        (Wire::connect(port.address).await, Wire::connect(port.address).await);
+    busy.ask(&load_library("redis.call('set', 'a', 9) while true do end")).await;
+    busy.send("FCALL f 0\r\n").await;
+    ask_until(&mut other, "FUNCTION STATS", "duration_ms").await;
+    assert_eq!(other.ask(r#"EVAL "return redis.call('incr', 'a')" 0"#).await, ":1");
+    assert!(other.ask("SCRIPT KILL").await.starts_with("-NOTBUSY"));
+    assert_eq!(other.ask("FUNCTION KILL").await, "OK");
+    assert_eq!(
+        busy.reply().await,
+        Some(Value::error("ERR Script killed by user with SCRIPT KILL..."))
+    );
+    assert_eq!(other.ask("GET a").await, r#""1""#);
+}
+
+#[tokio::test]
+async fn a_dump_restores_libraries() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.ask(&load_library("return 1")).await;
+    wire.send("FUNCTION DUMP\r\n").await;
+    let Some(Value::Bulk(dump)) = wire.reply().await else { panic!("a dump is a string") };
+    let restore = format!(r#"FUNCTION RESTORE "{}""#, dump.escape_ascii());
+    assert_eq!(wire.ask(&restore).await, "-ERR Library lib already exists");
+    assert_eq!(
+        wire.ask(&restore.replace("return 1", "return 3")).await,
+        "-ERR DUMP payload version or checksum are wrong"
+    );
+    for policy in ["REPLACE", "FLUSH"] {
+        wire.ask(&load_library("return 2")).await;
+        assert_eq!(wire.ask(&format!("{restore} {policy}")).await, "OK");
+        assert_eq!(wire.ask("FCALL f 0").await, ":1");
+    }
+}
