@@ -10,7 +10,7 @@ use bytes::Bytes;
 use flin_replica::Message;
 use flin_state::cluster::{Change, ClusterState};
 use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId};
-use flin_state::operation::{QueueWrite, Read, Reply, WaitFor, Write};
+use flin_state::operation::{QueueWrite, Read, Refusal, Reply, WaitFor, Write};
 use tokio::sync::oneshot;
 
 use crate::clock::within;
@@ -173,6 +173,7 @@ impl Groups {
             let found = self.look(group, vec![look]).await?;
             let pause_ms = match found[..] {
                 [Reply::Nil] => u64::MAX,
+                [Reply::Refused(Refusal::WrongType)] if what.outlasts_other_types() => u64::MAX,
                 [Reply::Int(ms @ 1..)] => ms.unsigned_abs(),
                 _ => return Ok(found),
             };

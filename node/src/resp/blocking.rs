@@ -7,21 +7,27 @@ use bytes::Bytes;
 use flin_groups::requests::{RequestError, Requests, Route};
 use flin_resp::Value;
 use flin_resp::commands::Command;
+use flin_state::database::Database;
+use flin_state::ids::FeatureLevel;
 use flin_state::operation::{EntryId, Read, Refusal, Reply, StreamRead, WaitFor};
-use futures::future::try_join_all;
+use futures::future::{FutureExt as _, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::Mode;
 use super::atomic::{Atomic, Stop};
 use super::context::Context;
 use super::errors;
+use super::list_move::ListMove;
 use super::operation::Operation;
 use super::reply::{Format, value};
 use crate::keyspace::{Deadline, Keyspace, OperationError};
 
 /// How long other keys are waited for once one has something to read.
 const GRACE: Duration = Duration::from_millis(100);
+
+/// The pause before a leader is asked again that could not wait.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Stands for the last entry that a stream has when the command begins. No entry has a greater id.
 pub(super) const LAST_ENTRY: EntryId = EntryId::MAX;
@@ -57,6 +63,8 @@ pub(super) enum BlockingReply {
     First,
     /// The name of that key, and what it had.
     FirstWithKey,
+    /// The name of that key and the parts of what it had, in one array.
+    FirstFlat,
     /// Every key that had something, each with what it had.
     AllWithKeys,
 }
@@ -65,9 +73,16 @@ pub(super) enum BlockingReply {
 struct Run<'a, R> {
     keyspace: Keyspace<'a, R>,
     context: &'a Context<'a, R>,
+    /// Whether it has found nothing at first, and waits.
+    is_blocked: bool,
 }
 
 impl Source {
+    /// The key as the client has named it.
+    fn name(&self) -> Value {
+        Value::Bulk(Database::split(&self.key).1)
+    }
+
     fn is_something(&self, reply: &Reply) -> bool {
         let is_nothing = match reply {
             Reply::Nil => true,
@@ -91,19 +106,8 @@ impl BlockingCommand {
     /// The reply of a command with one key if `reply` is that of its operation, and nothing is waited for.
     pub(super) fn reply_at_once(&self, reply: Reply, command: &'static Command) -> Value {
         match self.sources.first() {
-            Some(source) if source.is_something(&reply) => {
-                if let Reply::Refused(refusal) = reply {
-                    return errors::refused(refusal, command);
-                }
-                let value = value(reply, self.format, command);
-                let key = Value::Bulk(source.key.clone());
-                match self.reply {
-                    BlockingReply::First => value,
-                    BlockingReply::FirstWithKey => Value::Array(vec![key, value]),
-                    BlockingReply::AllWithKeys => Value::Named(vec![(key, value)]),
-                }
-            }
-            _ => self.nothing(command),
+            Some(source) if source.is_something(&reply) => self.found(source, reply, command),
+            _ => self.nothing(),
         }
     }
 
@@ -115,34 +119,53 @@ impl BlockingCommand {
     ) -> Result<Value, Stop> {
         let mut found = Vec::new();
         for source in &self.sources {
-            let reply = atomic.execute(source.operation.clone())?;
+            let reply = match ListMove::across_partitions(
+                &source.operation,
+                atomic.transaction.partitions(),
+            ) {
+                Some(list_move) => list_move.run(atomic.transaction)?,
+                None => atomic.execute(source.operation.clone())?,
+            };
             if source.is_something(&reply) {
-                let (key, value) =
-                    (Value::Bulk(source.key.clone()), value(reply, self.format, command));
-                match self.reply {
-                    BlockingReply::First => return Ok(value),
-                    BlockingReply::FirstWithKey => return Ok(Value::Array(vec![key, value])),
-                    BlockingReply::AllWithKeys => found.push((key, value)),
+                if self.reply != BlockingReply::AllWithKeys {
+                    return Ok(self.found(source, reply, command));
                 }
+                found.push((source.name(), value(reply, self.format, command)));
             }
         }
-        Ok(if found.is_empty() { self.nothing(command) } else { Value::Named(found) })
+        Ok(if found.is_empty() { self.nothing() } else { Value::Named(found) })
     }
 
-    /// The reply when the time is over.
-    fn nothing(&self, command: &'static Command) -> Value {
-        match self.reply {
-            BlockingReply::AllWithKeys => Value::NullArray,
-            BlockingReply::First | BlockingReply::FirstWithKey => {
-                value(Reply::Nil, self.format, command)
+    /// The reply if only `source` has something.
+    fn found(&self, source: &Source, reply: Reply, command: &'static Command) -> Value {
+        match (self.reply, value(reply, self.format, command)) {
+            (BlockingReply::First, value) | (_, value @ Value::Error(_)) => value,
+            (BlockingReply::AllWithKeys, value) => Value::Named(vec![(source.name(), value)]),
+            (BlockingReply::FirstFlat, Value::Array(mut parts)) => {
+                parts.insert(0, source.name());
+                Value::Array(parts)
             }
+            (_, value) => Value::Array(vec![source.name(), value]),
         }
+    }
+
+    /// The reply in a transaction if no source has something.
+    fn nothing(&self) -> Value {
+        if self.reply == BlockingReply::First { Value::Null } else { Value::NullArray }
     }
 
     pub(super) async fn run<R: Requests>(self, context: &Context<'_, R>) -> Value {
         let route = if context.mode == Mode::Redirect { Route::LOCAL } else { Route::LEADER };
         let Keyspace { requests, partitions, .. } = context.keyspace;
-        let run = Run { keyspace: Keyspace { requests, partitions, route }, context };
+        let needs_transaction =
+            |source: &Source| ListMove::across_partitions(&source.operation, partitions).is_some();
+        if self.sources.iter().any(needs_transaction)
+            && !context.topology.cluster.as_ref().is_some_and(|it| it.allows(FeatureLevel::SECOND))
+        {
+            return errors::CROSSSLOT;
+        }
+        let mut run =
+            Run { keyspace: Keyspace { requests, partitions, route }, context, is_blocked: false };
         run.run(self).await.unwrap_or_else(|(key, error)| run.error(&key, &error))
     }
 }
@@ -151,7 +174,7 @@ impl BlockingCommand {
 type KeyError = (Bytes, OperationError);
 
 impl<R: Requests> Run<'_, R> {
-    async fn run(&self, mut command: BlockingCommand) -> Result<Value, KeyError> {
+    async fn run(&mut self, mut command: BlockingCommand) -> Result<Value, KeyError> {
         let deadline = Deadline::after(command.timeout);
         self.resolve_last_entries(&mut command.sources).await?;
         loop {
@@ -159,15 +182,23 @@ impl<R: Requests> Run<'_, R> {
                 return Ok(reply);
             }
             if deadline.has_passed() {
-                return Ok(command.nothing(self.context.command));
+                return Ok(Value::NullArray);
             }
-            let sources = command.sources.iter();
-            let sources = sources.map(|source| (source.key.clone(), source.awaited.clone()));
+            self.is_blocked = true;
             tokio::select! {
-                // Whatever the result, even an error: the next round finds out.
-                _ = self.keyspace.wait_for_any(sources, deadline.next_slice()) => {}
-                () = self.context.client.gone() => return Ok(command.nothing(self.context.command)),
+                biased;
+                () = self.context.client.gone() => return Ok(Value::NullArray),
+                () = self.wait(&command.sources, deadline) => {}
             }
+        }
+    }
+
+    /// Returns when the sources are worth another try.
+    async fn wait(&self, sources: &[Source], deadline: Deadline) {
+        let awaited: Vec<_> =
+            sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
+        if self.keyspace.wait_for_any(awaited, deadline.next_slice()).await.is_err() {
+            sleep(RETRY_PAUSE.min(deadline.next_slice())).await;
         }
     }
 
@@ -177,11 +208,9 @@ impl<R: Requests> Run<'_, R> {
             return self.collect(command).await;
         }
         for source in &command.sources {
-            let Some(reply) = self.try_source(source).await? else { continue };
-            let value = value(reply, command.format, self.context.command);
-            let with_key = command.reply == BlockingReply::FirstWithKey;
-            let key = || Value::Bulk(source.key.clone());
-            return Ok(Some(if with_key { Value::Array(vec![key(), value]) } else { value }));
+            if let Some(reply) = self.try_source(source).await? {
+                return Ok(Some(command.found(source, reply, self.context.command)));
+            }
         }
         Ok(None)
     }
@@ -208,7 +237,7 @@ impl<R: Requests> Run<'_, R> {
             match reply {
                 Ok(Some(reply)) => {
                     let value = value(reply, command.format, self.context.command);
-                    let key = Value::Bulk(sources[position].key.clone());
+                    let key = sources[position].name();
                     found.insert(position, (key, value));
                 }
                 Ok(None) => {}
@@ -232,20 +261,67 @@ impl<R: Requests> Run<'_, R> {
         {
             return Ok(None);
         }
-        let reply = match source.operation.clone() {
+        // Looking takes seconds during a failover. What is taken for a client that has left meanwhile would be lost.
+        if self.is_blocked && self.context.client.gone().now_or_never().is_some() {
+            return Ok(None);
+        }
+        let error = match self.execute(source).await {
+            // It has nothing if another client was faster.
+            Ok(reply) => return Ok(Some(reply).filter(|reply| source.is_something(reply))),
+            Err(error) => error,
+        };
+        // If the source of a move has a value, the refusal is about the destination.
+        let is_refused_move = matches!(error, OperationError::Refused(_))
+            && matches!(&source.operation, Operation::Write(write) if write.keys().len() > 1);
+        if !self.outlasts(source, &error) || (is_refused_move && self.has_something(source).await?)
+        {
+            return Err((source.key.clone(), error));
+        }
+        if matches!(error, OperationError::Failed { .. }) {
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok(None)
+    }
+
+    async fn execute(&self, source: &Source) -> Result<Reply, OperationError> {
+        if let Some(list_move) =
+            ListMove::across_partitions(&source.operation, self.keyspace.partitions)
+        {
+            let executor = &self.context.services.executor;
+            let moved = executor
+                .run(list_move.keys(), move |transaction, _| Ok(list_move.run(transaction)?));
+            let reply =
+                moved.await.map_err(|error| OperationError::Failed { error, is_write: true })?;
+            return Ok(reply.accepted()?);
+        }
+        match source.operation.clone() {
             Operation::Write(write) => self.keyspace.write(&source.key, write).await,
             Operation::Read(read) => self.keyspace.read(&source.key, read).await,
-        };
-        let reply = reply.map_err(|error| (source.key.clone(), error))?;
-        // It has nothing if another client was faster.
-        Ok(Some(reply).filter(|reply| source.is_something(reply)))
+        }
     }
 
     async fn has_something(&self, source: &Source) -> Result<bool, KeyError> {
         let (key, what) = (source.key.clone(), source.awaited.clone());
-        let read = Read::Await { key, what, ms: 0 };
-        let found = self.keyspace.read(&source.key, read).await;
-        found.map(|reply| reply == Reply::Int(0)).map_err(|error| (source.key.clone(), error))
+        match self.keyspace.read(&source.key, Read::Await { key, what, ms: 0 }).await {
+            Ok(reply) => Ok(reply == Reply::Int(0)),
+            Err(error) if self.outlasts(source, &error) => Ok(false),
+            Err(error) => Err((source.key.clone(), error)),
+        }
+    }
+
+    /// Whether the client goes on waiting after an error: nothing was taken, and the cause may pass.
+    fn outlasts(&self, source: &Source, error: &OperationError) -> bool {
+        self.is_blocked
+            && match error {
+                OperationError::Refused(Refusal::WrongType) => {
+                    source.awaited.outlasts_other_types()
+                }
+                OperationError::Failed {
+                    error: RequestError::TryLater(_) | RequestError::NotLeader { leader: None },
+                    ..
+                } => self.context.mode == Mode::Proxy,
+                _ => false,
+            }
     }
 
     /// Replaces [`LAST_ENTRY`] by the id of the last entry now.

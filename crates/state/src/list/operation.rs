@@ -92,6 +92,19 @@ pub enum ListRead {
         /// The last.
         stop: i64,
     },
+    /// Returns an `Array` of the indexes of values that are equal to `value`, in the order in which they are found.
+    Find {
+        /// The value to search for.
+        value: Bytes,
+        /// Where the search begins.
+        from: End,
+        /// How many matches are left out first.
+        skip: u64,
+        /// The most indexes.
+        count: u64,
+        /// The most values to compare.
+        within: u64,
+    },
 }
 
 impl End {
@@ -196,6 +209,10 @@ impl ListWrite {
 }
 
 impl ListRead {
+    pub(crate) fn size_hint(&self) -> usize {
+        20 + if let ListRead::Find { value, .. } = self { value.len() } else { 0 }
+    }
+
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         match self {
             ListRead::Length => out.push(1),
@@ -208,6 +225,13 @@ impl ListRead {
                 put_signed(out, *start);
                 put_signed(out, *stop);
             }
+            ListRead::Find { value, from, skip, count, within } => {
+                out.extend([4, *from as u8]);
+                put_bytes(out, value);
+                for number in [skip, count, within] {
+                    put_varint(out, *number);
+                }
+            }
         }
     }
 
@@ -217,6 +241,13 @@ impl ListRead {
             1 => ListRead::Length,
             2 => ListRead::Get { index: input.signed()? },
             3 => ListRead::Range { start: input.signed()?, stop: input.signed()? },
+            4 => ListRead::Find {
+                from: End::take(input)?,
+                value: input.bytes()?,
+                skip: input.varint()?,
+                count: input.varint()?,
+                within: input.varint()?,
+            },
             _ => return Err(error),
         })
     }

@@ -1,16 +1,16 @@
 //! Commands on lists, blocking ones included.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use flin_resp::Value;
 use flin_resp::commands::{Command, Flag};
 use flin_state::operation::{End, ListRead, ListWrite, Read, WaitFor, Write};
 
-use super::arguments::{integer, natural};
-use super::{Plan, Procedure};
-use crate::resp::blocking::{BlockingCommand, BlockingReply, Source};
+use super::Plan;
+use super::arguments::{Options, integer, natural};
+use super::pops::{self, MultiPop};
+use crate::resp::blocking::BlockingReply;
 use crate::resp::errors::{self, SYNTAX};
+use crate::resp::list_move::ListMove;
 use crate::resp::operation::Operation;
 use crate::resp::reply::{Format, array_or_null_array, first, first_or_null_array, plain};
 
@@ -22,7 +22,11 @@ fn write_list(key: &Bytes, write: ListWrite, format: Format) -> Plan {
     Plan::One(Operation::Write(Write::List { key: key.clone(), write }), format)
 }
 
-pub(super) fn plan(command: &'static Command, arguments: &[Bytes]) -> Result<Plan, Value> {
+pub(super) fn plan(
+    command: &'static Command,
+    arguments: &[Bytes],
+    partitions: u16,
+) -> Result<Plan, Value> {
     if command.has(Flag::Blocking) {
         return blocking(command, arguments);
     }
@@ -41,11 +45,21 @@ pub(super) fn plan(command: &'static Command, arguments: &[Bytes]) -> Result<Pla
             write(ListWrite::Insert { pivot: rest[1].clone(), value: rest[2].clone(), before })
         }
         "llen" => Ok(read_list(key, ListRead::Length)),
-        "lmove" => write(ListWrite::Move {
-            to: rest[0].clone(),
-            from: list_end(&rest[1])?,
-            into: list_end(&rest[2])?,
-        }),
+        "lmove" | "rpoplpush" => {
+            let operation =
+                Operation::Write(Write::List { key: key.clone(), write: move_to(rest)? });
+            Ok(match ListMove::across_partitions(&operation, partitions) {
+                Some(list_move) => super::atomic(move |atomic| {
+                    Ok(plain(list_move.run(atomic.transaction)?, command))
+                }),
+                None => Plan::One(operation, plain),
+            })
+        }
+        "lmpop" => {
+            let (keys, write) = multi_pop(arguments)?;
+            Ok(pops::first_of(command, keys, WaitFor::Value, at_key(write), plain))
+        }
+        "lpos" => positions(key, &rest[0], Options::new(&rest[1..])),
         "lpop" | "rpop" => Ok(match rest {
             [] => write_list(key, ListWrite::Pop { count: 1, end }, first),
             [count] => {
@@ -64,50 +78,84 @@ pub(super) fn plan(command: &'static Command, arguments: &[Bytes]) -> Result<Pla
         "lrem" => write(ListWrite::Remove { count: integer(&rest[0])?, value: rest[1].clone() }),
         "lset" => write(ListWrite::Set { index: integer(&rest[0])?, value: rest[1].clone() }),
         "ltrim" => write(ListWrite::Trim { start: integer(&rest[0])?, stop: integer(&rest[1])? }),
-        "rpoplpush" => {
-            write(ListWrite::Move { from: End::Back, to: rest[0].clone(), into: End::Front })
-        }
         _ => Err(SYNTAX),
     }
 }
 
-/// The commands with a timeout as their last argument.
+/// The commands with a timeout.
 fn blocking(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let (seconds, rest) = arguments.split_last().ok_or(SYNTAX)?;
-    let timeout = timeout(seconds)?;
-    let pop = |end| ListWrite::Pop { count: 1, end };
-    let move_to = |from, into| ListWrite::Move { from, to: rest[1].clone(), into };
-    let (write, names_key) = match command.name {
-        "blpop" => (pop(End::Front), true),
-        "brpop" => (pop(End::Back), true),
-        "blmove" => (move_to(list_end(&rest[2])?, list_end(&rest[3])?), false),
-        _ => (move_to(End::Back, End::Front), false),
+    use BlockingReply::{First, FirstWithKey};
+    let timeout_and_rest =
+        if command.name == "blmpop" { arguments.split_first() } else { arguments.split_last() };
+    let (seconds, rest) = timeout_and_rest.ok_or(SYNTAX)?;
+    let pop = |end| (rest, ListWrite::Pop { count: 1, end });
+    let ((keys, write), format, reply): (_, Format, _) = match command.name {
+        "blpop" => (pop(End::Front), first_or_null_array, FirstWithKey),
+        "brpop" => (pop(End::Back), first_or_null_array, FirstWithKey),
+        "blmpop" => (multi_pop(rest)?, plain, FirstWithKey),
+        _ => ((&rest[..1], move_to(&rest[1..])?), plain, First),
     };
-    let keys = if names_key { rest } else { &rest[..1] };
-    let source = |key: &Bytes| Source {
-        key: key.clone(),
-        awaited: WaitFor::Value,
-        operation: Operation::Write(Write::List { key: key.clone(), write: write.clone() }),
-        replies_always: false,
-    };
-    Ok(Plan::Procedure(Procedure::Blocking(BlockingCommand {
-        sources: keys.iter().map(source).collect(),
-        timeout,
-        format: if names_key { first_or_null_array } else { plain },
-        reply: if names_key { BlockingReply::FirstWithKey } else { BlockingReply::First },
-    })))
+    Ok(pops::blocking(keys, WaitFor::Value, at_key(write), pops::timeout(seconds)?, format, reply))
 }
 
-/// Seconds with a fraction; 0 means no timeout.
-fn timeout(seconds: &Bytes) -> Result<Option<Duration>, Value> {
-    const NO_NUMBER: Value = errors::constant("ERR timeout is not a float or out of range");
-    let seconds = std::str::from_utf8(seconds).ok().and_then(|text| text.parse::<f64>().ok());
-    let seconds = seconds.filter(|seconds| seconds.is_finite()).ok_or(NO_NUMBER)?;
-    if seconds < 0.0 {
-        return Err(errors::constant("ERR timeout is negative"));
+fn at_key(write: ListWrite) -> impl Fn(&Bytes) -> Write {
+    move |key| Write::List { key: key.clone(), write: write.clone() }
+}
+
+/// `numkeys key [key ...] LEFT|RIGHT [COUNT count]`
+fn multi_pop(arguments: &[Bytes]) -> Result<(&[Bytes], ListWrite), Value> {
+    let MultiPop { keys, end, count } = MultiPop::parse(arguments, list_end)?;
+    Ok((keys, ListWrite::Pop { count: u32::try_from(count).unwrap_or(u32::MAX), end }))
+}
+
+/// `destination [LEFT|RIGHT LEFT|RIGHT]`
+fn move_to(arguments: &[Bytes]) -> Result<ListWrite, Value> {
+    let (from, into) = match arguments {
+        [_, from, into] => (list_end(from)?, list_end(into)?),
+        _ => (End::Back, End::Front),
+    };
+    Ok(ListWrite::Move { from, to: arguments[0].clone(), into })
+}
+
+/// `[RANK rank] [COUNT count] [MAXLEN length]`
+fn positions(key: &Bytes, value: &Bytes, mut options: Options<'_>) -> Result<Plan, Value> {
+    let (mut rank, mut count, mut within) = (1, None, u64::MAX);
+    while let Some(name) = options.name() {
+        match name.as_str() {
+            "RANK" => rank = nonzero_rank(options.value()?)?,
+            "COUNT" => count = Some(limit(&name, options.value()?)?),
+            "MAXLEN" => within = limit(&name, options.value()?)?,
+            _ => return Err(SYNTAX),
+        }
     }
-    let limit = Duration::try_from_secs_f64(seconds).map_err(|_too_long| NO_NUMBER)?;
-    Ok(Some(limit).filter(|limit| !limit.is_zero()))
+    let format: Format = if count.is_some() { plain } else { first };
+    let read = ListRead::Find {
+        value: value.clone(),
+        from: if rank > 0 { End::Front } else { End::Back },
+        skip: rank.unsigned_abs() - 1,
+        count: count.unwrap_or(1),
+        within,
+    };
+    Ok(Plan::One(Operation::Read(Read::List { key: key.clone(), read }), format))
+}
+
+fn nonzero_rank(argument: &Bytes) -> Result<i64, Value> {
+    match integer(argument)? {
+        0 => Err(errors::constant(
+            "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
+             or use negative to start from the end of the list",
+        )),
+        rank => Ok(rank),
+    }
+}
+
+/// The value of the option `name`, where 0 means no limit.
+fn limit(name: &str, argument: &Bytes) -> Result<u64, Value> {
+    match integer(argument) {
+        Ok(0) => Ok(u64::MAX),
+        Ok(limit @ 1..) => Ok(limit.unsigned_abs()),
+        _ => Err(Value::error(format!("ERR {name} can't be negative"))),
+    }
 }
 
 /// `LEFT|RIGHT`
