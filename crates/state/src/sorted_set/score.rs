@@ -1,0 +1,57 @@
+//! Scores, and their form in replies.
+
+use bytes::Bytes;
+
+use crate::codec::{Decoder, Malformed, put_varint};
+use crate::reply::Reply;
+
+/// A floating point number other than NaN and -0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Score(
+    /// The bits of the magnitude, negated for a negative number. They have the order of the numbers.
+    pub(super) i64,
+);
+
+impl Score {
+    /// The score of `number`; `None` for NaN.
+    pub fn new(number: f64) -> Option<Score> {
+        let magnitude = number.abs().to_bits() as i64;
+        (!number.is_nan()).then_some(Score(if number < 0.0 { -magnitude } else { magnitude }))
+    }
+
+    /// The number.
+    pub fn get(self) -> f64 {
+        f64::from_bits(self.0.unsigned_abs()).copysign(self.0 as f64)
+    }
+
+    /// The score that an operation has returned.
+    pub fn from_reply(reply: &Reply) -> Option<Score> {
+        Score::new(Score(reply.to_integer().ok()?).get())
+    }
+
+    pub(super) fn put(self, out: &mut Vec<u8>) {
+        // Round numbers end with zero bytes, which a varint leaves out if they come first.
+        put_varint(out, self.get().to_bits().swap_bytes());
+    }
+
+    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let error = input.expected("score");
+        Score::new(f64::from_bits(input.varint()?.swap_bytes())).ok_or(error)
+    }
+}
+
+impl From<Score> for Reply {
+    fn from(score: Score) -> Reply {
+        Reply::Int(score.0)
+    }
+}
+
+/// The content of a reply with *scored members*: an `Array` of members and their scores in turn.
+pub fn scored_members(reply: Reply) -> Vec<(Bytes, Score)> {
+    let mut parts = reply.into_array().unwrap_or_default().into_iter();
+    let next = || {
+        let Reply::Bytes(member) = parts.next()? else { return None };
+        Some((member, Score::from_reply(&parts.next()?)?))
+    };
+    std::iter::from_fn(next).collect()
+}
