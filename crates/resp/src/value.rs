@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::double::format_double;
+
 /// The version of the protocol that a connection speaks; RESP2 until `HELLO 3`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
@@ -146,8 +148,8 @@ impl Value {
                 out.put_slice(if *truth { b"#t\r\n" } else { b"#f\r\n" });
             }
             Value::Boolean(truth) => integer(b':', i64::from(*truth), out),
-            Value::Double(number) if resp3 => line(b',', &double(*number), out),
-            Value::Double(number) => bulk(b'$', &[double(*number).as_bytes()], out),
+            Value::Double(number) if resp3 => line(b',', &format_double(*number), out),
+            Value::Double(number) => bulk(b'$', &[format_double(*number).as_bytes()], out),
             Value::Verbatim(text) if resp3 => bulk(b'=', &[b"txt:", text], out),
             Value::Verbatim(text) => bulk(b'$', &[text], out),
         }
@@ -189,14 +191,6 @@ fn array(kind: u8, items: &[Value], protocol: Protocol, out: &mut BytesMut) {
     length(kind, items.len(), out);
     for item in items {
         item.encode(protocol, out);
-    }
-}
-
-fn double(number: f64) -> String {
-    match number {
-        n if n.is_nan() => "nan".to_owned(),
-        n if n.is_infinite() => if n > 0.0 { "inf" } else { "-inf" }.to_owned(),
-        n => n.to_string(),
     }
 }
 

@@ -1,0 +1,61 @@
+//! The area of a search, and the ranges of geohashes that cover it.
+
+use std::collections::BTreeSet;
+use std::f64::consts::PI;
+
+use flin_state::operation::{Boundary, SortedRange};
+
+use super::point::{
+    CELLS, EARTH_RADIUS_METERS, LATITUDE_MAX, LONGITUDE_MAX, Point, cell, interleave, score_of,
+};
+
+/// An area around a center, in meters.
+#[derive(Clone, Copy)]
+pub(super) enum Shape {
+    Circle { radius: f64 },
+    Box { width: f64, height: f64 },
+}
+
+impl Shape {
+    pub(super) fn contains(self, center: Point, point: Point) -> bool {
+        match self {
+            Shape::Circle { radius } => center.meters_to(point) <= radius,
+            Shape::Box { width, height } => {
+                let corner = Point { latitude: point.latitude, ..center };
+                center.meters_to(corner) <= height / 2.0 && corner.meters_to(point) <= width / 2.0
+            }
+        }
+    }
+
+    /// At most nine disjoint ranges, in ascending order, that have all of its points.
+    pub(super) fn cover(self, center: Point) -> impl Iterator<Item = SortedRange> {
+        let (across, up) = self.reach_degrees(center);
+        let [west, east] = [-across, across].map(|by| cell(center.longitude + by, LONGITUDE_MAX));
+        let [south, north] =
+            [-up, up].map(|by| cell(center.latitude + by, LATITUDE_MAX).clamp(0, CELLS - 1));
+        // An aligned square of cells is one range of geohashes. These are more than half as wide as the area.
+        let shift = (east - west).max(north - south).max(1).ilog2();
+        let squares = move |from: i64, to: i64| {
+            (from >> shift..=to >> shift).map(move |square| square << shift)
+        };
+        let starts: BTreeSet<i64> = squares(west, east)
+            .flat_map(|column| squares(south, north).map(move |row| interleave(column, row)))
+            .collect();
+        let before = |geohash| Boundary::Before(score_of(geohash));
+        starts
+            .into_iter()
+            .map(move |start| SortedRange::Score(before(start), before(start + (1 << (2 * shift)))))
+    }
+
+    /// How far its longitudes and its latitudes are from those of the center at most.
+    fn reach_degrees(self, center: Point) -> (f64, f64) {
+        let meters = match self {
+            Shape::Circle { radius } => [radius, radius],
+            Shape::Box { width, height } => [width / 2.0, height / 2.0],
+        };
+        let [across, up] = meters.map(|meters| (meters / EARTH_RADIUS_METERS).min(PI));
+        let nearest_to_pole = (center.latitude.abs() + up.to_degrees()).min(LATITUDE_MAX);
+        let sine = (across / 2.0).sin() / nearest_to_pole.to_radians().cos();
+        (2.0 * sine.min(1.0).asin().to_degrees(), up.to_degrees())
+    }
+}
