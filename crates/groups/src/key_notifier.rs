@@ -12,12 +12,16 @@ use bytes::Bytes;
 use flin_state::ids::GroupId;
 use tokio::sync::Notify;
 
+use crate::wait_queue::WaitQueues;
+
 /// The keys that clients are blocked on.
 #[derive(Debug, Default)]
 pub(crate) struct KeyNotifier {
     keys: Mutex<HashMap<(GroupId, Bytes), KeyWaiters>>,
     /// The number of waiters of all keys, so that the applier need not take the lock when there are none.
     waiters: AtomicUsize,
+    /// The clients that take turns.
+    pub(crate) queues: WaitQueues,
 }
 
 /// The clients that wait for one key.
@@ -72,6 +76,9 @@ impl KeyNotifier {
             return;
         }
         fence(Ordering::SeqCst);
+        for AddedItems { group, key, count } in &added {
+            self.queues.pushed(*group, key, *count);
+        }
         if self.waiters.load(Ordering::Relaxed) == 0 {
             return;
         }

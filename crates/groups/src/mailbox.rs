@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 
 use crate::clock::within;
 use crate::completion::{Completion, ReplySender, completion};
+use crate::event_sink::EventSink;
 use crate::key_notifier::KeyNotifier;
 use crate::lease::Leases;
 use crate::requests::{BatchResult, Operations, RequestError};
@@ -71,7 +72,10 @@ impl Mailbox {
     pub fn new() -> Self {
         let (sender, inputs) = sync_channel(INPUTS_MAX);
         let (leases, key_notifier) = (Arc::new(Leases::new()), Arc::default());
-        Mailbox { groups: Groups { inputs: sender, leases, key_notifier }, inputs }
+        Mailbox {
+            groups: Groups { inputs: sender, leases, key_notifier, event_sink: Arc::default() },
+            inputs,
+        }
     }
 }
 
@@ -81,9 +85,15 @@ pub struct Groups {
     inputs: SyncSender<Input>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) key_notifier: Arc<KeyNotifier>,
+    pub(crate) event_sink: Arc<OnceLock<Arc<dyn EventSink>>>,
 }
 
 impl Groups {
+    /// Reports keyspace events to `sink`; only the first call has an effect.
+    pub fn set_event_sink(&self, sink: Arc<dyn EventSink>) {
+        let _ = self.event_sink.set(sink);
+    }
+
     /// A handle to a worker that is not there.
     pub(crate) fn disconnected() -> Self {
         Mailbox::new().groups
@@ -98,8 +108,16 @@ impl Groups {
                 return Ok(vec![Reply::Array(Vec::new())]);
             }
         }
-        let replies = self.run(group, Operations::Writes(writes.clone())).await?;
-        self.retry_locked(group, &writes, replies).await
+        if self.needs_handoff(group, &writes) {
+            return Box::pin(self.write_with_handoff(group, &writes)).await;
+        }
+        self.replicate(group, &writes).await
+    }
+
+    /// Proposes writes, and again those that meet a lock.
+    pub(crate) async fn replicate(&self, group: GroupId, writes: &[Write]) -> BatchResult {
+        let replies = self.run(group, Operations::Writes(writes.to_vec())).await?;
+        self.retry_locked(group, writes, replies).await
     }
 
     /// Hands batches to the worker as one message.
@@ -146,10 +164,11 @@ impl Groups {
 
     /// Answers a run of reads, linearizably, if this node leads the group: at once where its lease allows that.
     pub async fn read(&self, group: GroupId, reads: Vec<Read>) -> Result<Vec<Reply>, RequestError> {
-        if let [Read::Await { key, what, ms: ms @ 1.. }] = &reads[..] {
-            return self.wait(group, key, what, *ms).await;
+        match &reads[..] {
+            [Read::Await { key, what, ms: ms @ 1.. }] => self.wait(group, key, what, *ms).await,
+            [Read::Waiter(request)] => self.serve_waiter(group, request).await,
+            _ => self.look(group, reads).await,
         }
-        self.look(group, reads).await
     }
 
     /// Answers once there may be what somebody waits for, or after `ms` milliseconds.
@@ -189,7 +208,11 @@ impl Groups {
         }
     }
 
-    async fn look(&self, group: GroupId, reads: Vec<Read>) -> Result<Vec<Reply>, RequestError> {
+    pub(crate) async fn look(
+        &self,
+        group: GroupId,
+        reads: Vec<Read>,
+    ) -> Result<Vec<Reply>, RequestError> {
         if let Some(answer) = self.read_at_once(group, &reads) {
             return answer;
         }

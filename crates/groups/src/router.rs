@@ -128,6 +128,7 @@ impl Requests for Router {
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             batches.into_iter().enumerate().partition(|(_, batch)| {
                 !batch.route.stale_reads
+                    && !self.needs_handoff(batch)
                     && self.check_feature_level(&batch.operations).is_ok()
                     && self.leader_of(batch.partition.group()) == Some(self.cluster_view.node())
             });
@@ -272,6 +273,11 @@ impl Router {
         }
         results.extend(join_all(unfinished.into_iter().map(resume)).await);
         results
+    }
+
+    fn needs_handoff(&self, batch: &Batch) -> bool {
+        let Operations::Writes(writes) = &batch.operations else { return false };
+        self.groups.needs_handoff(batch.partition.group(), writes)
     }
 
     fn check_serving(&self) -> Result<(), RequestError> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_groups::requests::Requests;
-use flin_state::operation::{Read, Reply, WaitFor};
+use flin_state::operation::{Read, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::Instant;
 
@@ -53,9 +53,27 @@ impl<R: Requests> Keyspace<'_, R> {
         sources: impl IntoIterator<Item = (Bytes, WaitFor)>,
         time: Duration,
     ) -> Result<Option<usize>, OperationError> {
+        self.wait_as(None, sources, time).await
+    }
+
+    /// The same; a `waiter` joins the wait queues of the keys, and has to leave them when it is done.
+    pub(crate) async fn wait_as(
+        &self,
+        waiter: Option<WaiterId>,
+        sources: impl IntoIterator<Item = (Bytes, WaitFor)>,
+        time: Duration,
+    ) -> Result<Option<usize>, OperationError> {
         let ms = u32::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
         let look = |(position, (key, what)): (usize, (Bytes, WaitFor))| async move {
-            let read = Read::Await { key: key.clone(), what, ms };
+            let read = match waiter {
+                Some(id) => Read::Waiter(Box::new(WaiterRequest {
+                    key: key.clone(),
+                    id,
+                    what,
+                    step: WaiterStep::Wait { ms },
+                })),
+                None => Read::Await { key: key.clone(), what, ms },
+            };
             (position, self.read(&key, read).await)
         };
         let mut looks: FuturesUnordered<_> = sources.into_iter().enumerate().map(look).collect();
@@ -63,7 +81,10 @@ impl<R: Requests> Keyspace<'_, R> {
         while let Some((position, found)) = looks.next().await {
             match found {
                 Ok(Reply::Int(0)) => return Ok(Some(position)),
+                // It may have been removed from that queue.
+                Ok(_) if waiter.is_some() => break,
                 Ok(_) => {}
+                Err(error) if waiter.is_some() => return Err(error),
                 Err(error) => outcome = Err(error),
             }
         }

@@ -1,16 +1,19 @@
 //! Commands that wait until there is something to take or to read: BLPOP and its kin, XREAD, XREADGROUP, T.READ.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::{RequestError, Requests, Route};
+use flin_groups::requests::{RequestError, Requests, Route, Topology};
 use flin_resp::Value;
 use flin_resp::commands::Command;
 use flin_state::database::Database;
 use flin_state::ids::FeatureLevel;
-use flin_state::operation::{EntryId, Read, Refusal, Reply, StreamRead, WaitFor};
-use futures::future::{FutureExt as _, try_join_all};
+use flin_state::operation::{
+    EntryId, Read, Refusal, Reply, StreamRead, WaitFor, WaiterId, WaiterRequest, WaiterStep,
+};
+use futures::future::{FutureExt as _, join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{sleep, timeout};
 
@@ -75,6 +78,10 @@ struct Run<'a, R> {
     context: &'a Context<'a, R>,
     /// Whether it has found nothing at first, and waits.
     is_blocked: bool,
+    /// Its place in the wait queues of its keys.
+    waiter: Option<WaiterId>,
+    /// The key that the reply is from.
+    served_by: Option<Bytes>,
 }
 
 impl Source {
@@ -154,37 +161,48 @@ impl BlockingCommand {
         if self.reply == BlockingReply::First { Value::Null } else { Value::NullArray }
     }
 
-    pub(super) async fn run<R: Requests>(self, context: &Context<'_, R>) -> Value {
+    pub(super) async fn run<R: Requests>(mut self, context: &Context<'_, R>) -> Value {
         let route = if context.mode == Mode::Redirect { Route::LOCAL } else { Route::LEADER };
-        let Keyspace { requests, partitions, .. } = context.keyspace;
+        let partitions = context.keyspace.partitions;
         let needs_transaction =
             |source: &Source| ListMove::across_partitions(&source.operation, partitions).is_some();
-        if self.sources.iter().any(needs_transaction)
-            && !context.topology.cluster.as_ref().is_some_and(|it| it.allows(FeatureLevel::SECOND))
-        {
+        if self.sources.iter().any(needs_transaction) && !is_upgraded(context.topology) {
             return errors::CROSSSLOT;
         }
-        let mut run =
-            Run { keyspace: Keyspace { requests, partitions, route }, context, is_blocked: false };
-        run.run(self).await.unwrap_or_else(|(key, error)| run.error(&key, &error))
+        let mut run = Run {
+            keyspace: Keyspace { route, ..context.keyspace },
+            context,
+            is_blocked: false,
+            waiter: None,
+            served_by: None,
+        };
+        let result = run.run(&mut self).await;
+        run.leave(&self.sources).await;
+        result.unwrap_or_else(|(key, error)| run.error(&key, &error))
     }
+}
+
+/// Whether all nodes know transactions and wait queues.
+fn is_upgraded(topology: &Topology) -> bool {
+    topology.cluster.as_ref().is_some_and(|cluster| cluster.allows(FeatureLevel::SECOND))
 }
 
 /// An error with the key of the operation that failed.
 type KeyError = (Bytes, OperationError);
 
 impl<R: Requests> Run<'_, R> {
-    async fn run(&mut self, mut command: BlockingCommand) -> Result<Value, KeyError> {
+    async fn run(&mut self, command: &mut BlockingCommand) -> Result<Value, KeyError> {
         let deadline = Deadline::after(command.timeout);
         self.resolve_last_entries(&mut command.sources).await?;
         loop {
-            if let Some(reply) = self.try_all(&command).await? {
+            if let Some(reply) = self.try_all(command).await? {
                 return Ok(reply);
             }
             if deadline.has_passed() {
                 return Ok(Value::NullArray);
             }
             self.is_blocked = true;
+            self.waiter = self.waiter.or_else(|| self.new_waiter(&command.sources));
             tokio::select! {
                 biased;
                 () = self.context.client.gone() => return Ok(Value::NullArray),
@@ -193,22 +211,46 @@ impl<R: Requests> Run<'_, R> {
         }
     }
 
+    /// A place behind all that wait already. Clients that only read need none.
+    fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
+        static SEQUENCE: AtomicU64 = AtomicU64::new(0);
+        let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
+        (takes && is_upgraded(self.context.topology)).then(|| WaiterId {
+            since: self.context.services.options.clock.now(),
+            node: self.context.topology.node,
+            sequence: SEQUENCE.fetch_add(1, Ordering::Relaxed),
+        })
+    }
+
+    /// Leaves the wait queues. A leader that does not hear of it removes the waiter later.
+    async fn leave(&self, sources: &[Source]) {
+        let Some(id) = self.waiter else { return };
+        let mut requests = Vec::new();
+        for Source { key, awaited, .. } in sources {
+            let step = WaiterStep::Leave { has_taken: self.served_by.as_ref() == Some(key) };
+            let request = WaiterRequest { key: key.clone(), id, what: awaited.clone(), step };
+            requests.push(self.keyspace.read(key, Read::Waiter(Box::new(request))));
+        }
+        let _ = timeout(GRACE, join_all(requests)).await;
+    }
+
     /// Returns when the sources are worth another try.
     async fn wait(&self, sources: &[Source], deadline: Deadline) {
         let awaited: Vec<_> =
             sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
-        if self.keyspace.wait_for_any(awaited, deadline.next_slice()).await.is_err() {
+        if self.keyspace.wait_as(self.waiter, awaited, deadline.next_slice()).await.is_err() {
             sleep(RETRY_PAUSE.min(deadline.next_slice())).await;
         }
     }
 
     /// Tries every source once.
-    async fn try_all(&self, command: &BlockingCommand) -> Result<Option<Value>, KeyError> {
+    async fn try_all(&mut self, command: &BlockingCommand) -> Result<Option<Value>, KeyError> {
         if command.reply == BlockingReply::AllWithKeys {
             return self.collect(command).await;
         }
         for source in &command.sources {
             if let Some(reply) = self.try_source(source).await? {
+                self.served_by = Some(source.key.clone());
                 return Ok(Some(command.found(source, reply, self.context.command)));
             }
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
 use flin_proto::admin::Member;
-use flin_resp::commands::{self, Scope};
+use flin_resp::commands::{self, Group, Scope};
 use flin_state::ids::PartitionId;
 use flin_state::slot::partition_of_key;
 
@@ -41,6 +41,28 @@ const REQUESTS: &str = "
     T.CREATE K:t 2 max-length 100 | T.CONFIG K:t | T.SHARDS K:t | T.PUBLISH K:t key field value | T.JOIN K:t g one START 0
     T.GROUPS K:t | T.GROUP K:t g | T.INFO K:t | T.COMMIT K:t g 0 1 1-1 | T.RELEASE K:t g 0 1 1-1 | T.LEAVE K:t g one | T.SEEK K:t g $
     T.READ STREAMS K:t[0] K:t[1] 0 0 | T.FORGET K:t g | T.DELETE K:t
+";
+
+/// The same for the commands that version 0.1.0 lacks.
+const NEWER_REQUESTS: &str = "
+    RPUSH K:mp a b c | LPOS K:mp b | LMPOP 2 K:mp K:l LEFT | BLMPOP 1 1 K:mp RIGHT COUNT 2
+    MSETNX K:c 1 K:d 2 | INCRBYFLOAT K:c 0.5 | SUBSTR K:c 0 1 | LCS K:c K:d IDX | HINCRBYFLOAT K:h 2 0.5 | XSETID K:x 9-9
+    SETBIT K:c 1 1 | GETBIT K:c 1 | BITCOUNT K:c | BITPOS K:c 1 | BITOP NOT K:d K:c | BITFIELD K:c SET u8 0 1 INCRBY i5 9 1
+    BITFIELD_RO K:c GET u8 0 | PFADD K:p a | PFCOUNT K:p | PFMERGE K:o K:p
+    SADD K:u 1 2 | SMOVE K:u K:v 1 | SINTER K:u K:v | SUNION K:u K:v | SDIFF K:u K:v | SINTERSTORE K:w K:u | SUNIONSTORE K:w K:u
+    SDIFFSTORE K:w K:u | SINTERCARD 1 K:u
+    SET K:k 1 | COPY K:k K:k2 | RENAME K:k2 K:k3 | RENAMENX K:k3 K:k4 | MOVE K:k4 1 | OBJECT ENCODING K:k | MEMORY USAGE K:k
+    DUMP K:k | RESTORE K:k5 0 bad | KEYS nothing | RANDOMKEY | SORT K:u | SORT_RO K:u
+    ZADD K:r 1 1 2 2 3 3 4 4 5 5 6 6 7 7 8 8 9 9 | ZCARD K:r | ZCOUNT K:r 1 2 | ZINCRBY K:r 0.5 1 | ZLEXCOUNT K:r - + | ZSCORE K:r 1
+    ZMSCORE K:r 1 none | ZRANK K:r 2 | ZREVRANK K:r 2 | ZRANGE K:r 0 -1 WITHSCORES | ZREVRANGE K:r 0 1 | ZRANGEBYLEX K:r - +
+    ZREVRANGEBYLEX K:r + - | ZRANGEBYSCORE K:r 1 3 | ZREVRANGEBYSCORE K:r 3 1 | ZRANDMEMBER K:r | ZSCAN K:r 0
+    ZDIFF 1 K:r | ZINTER 1 K:r | ZUNION 1 K:r | ZINTERCARD 1 K:r | ZDIFFSTORE K:r2 1 K:r | ZINTERSTORE K:r2 1 K:r
+    ZUNIONSTORE K:r2 1 K:r | ZRANGESTORE K:r2 K:r 0 -1 | ZPOPMIN K:r | ZPOPMAX K:r | BZPOPMIN K:r 1 | BZPOPMAX K:r 1 | ZMPOP 1 K:r MIN
+    BZMPOP 1 1 K:r MAX | ZREM K:r2 1 | ZREMRANGEBYRANK K:r2 0 0 | ZREMRANGEBYSCORE K:r2 0 4 | ZREMRANGEBYLEX K:r2 - +
+    GEOADD K:g 13 38 a 15 37 b | GEODIST K:g a b | GEOHASH K:g a | GEOPOS K:g a | GEORADIUS K:g 13 38 1 km | GEORADIUS_RO K:g 13 38 1 km
+    GEORADIUSBYMEMBER K:g a 1 km | GEORADIUSBYMEMBER_RO K:g a 1 km | GEOSEARCH K:g FROMMEMBER a BYRADIUS 1 km
+    GEOSEARCHSTORE K:g2 K:g FROMMEMBER a BYRADIUS 1 km
+    EVAL return(redis.call('XRANGE',KEYS[1],'-','+')) 1 K:x
 ";
 
 /// A transaction whose replies are nested deepest.
@@ -83,15 +105,21 @@ const TOO_DEEP_FOR_0_1_0: [&str; 4] = ["XAUTOCLAIM", "T.GROUPS", "T.GROUP", "EXE
 
 /// Sends every command to every partition through every node, and compares the replies.
 async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
-    let requests: Vec<&str> =
-        REQUESTS.split(['|', '\n']).map(str::trim).filter(|it| !it.is_empty()).collect();
+    let split =
+        |text: &'static str| text.split(['|', '\n']).map(str::trim).filter(|it| !it.is_empty());
+    let mut requests: Vec<&str> = split(REQUESTS).chain(split(NEWER_REQUESTS)).collect();
     for command in commands::all().iter().filter(|command| command.scope != Scope::Connection) {
         let is_asked = |request: &&str| {
             request.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case(command.name))
         };
-        // Flushing would end the test for the other nodes, and a batch is binary: it is sent below.
-        let is_elsewhere = ["flushall", "flushdb", "t.batch"].contains(&command.name);
+        // Flushing would end the test for the other nodes, and a batch is binary: it is sent below. Scripts are not
+        // forwarded, so one stands for all.
+        let is_elsewhere = ["flushall", "flushdb", "t.batch"].contains(&command.name)
+            || matches!(command.group, Group::Scripting | Group::PubSub);
         assert!(is_elsewhere || requests.iter().any(is_asked), "{} is not tried", command.name);
+    }
+    if (0..NODES).any(|node| cluster.version(node) == Version::Released) {
+        requests = split(REQUESTS).collect();
     }
     for partition in 0..PARTITIONS {
         let mut expected: Option<Vec<(String, String)>> = None;
@@ -140,7 +168,7 @@ async fn replies(
             "{request} through node {node}: {reply}"
         );
         // What other nodes and partitions have is different.
-        if !request.starts_with("DBSIZE") && !request.starts_with("SCAN") {
+        if !["DBSIZE", "SCAN", "RANDOMKEY"].iter().any(|name| request.starts_with(name)) {
             replies.push(((*request).to_owned(), reply));
         }
     }

@@ -56,6 +56,117 @@ async fn clients(redis: &mut MultiplexedConnection) -> usize {
     list.lines().count()
 }
 
+async fn connect(cluster: &Cluster, node: usize) -> Wire {
+    Wire::connect(cluster.resp_address(node).parse().expect("an address")).await
+}
+
+/// A client that waits in `request`: a later client of the same node has waited and timed out.
+async fn blocked(cluster: &Cluster, node: usize, request: &str) -> Wire {
+    let mut waiter = connect(cluster, node).await;
+    assert_eq!(waiter.ask(&format!("PING\r\n{request}")).await, "PONG");
+    assert_eq!(connect(cluster, node).await.ask("BLPOP {jobs}none 0.5").await, "[nil]");
+    waiter
+}
+
+async fn next_reply(wire: &mut Wire) -> String {
+    shown(&wire.reply().await.expect("a reply"))
+}
+
+/// Sends a push and `next` as one pipeline, and returns the reply to `next`.
+async fn after_push(cluster: &Cluster, node: usize, push: &str, next: &str) -> String {
+    let mut pusher = connect(cluster, node).await;
+    pusher.ask(&format!("{push}\r\n{next}")).await;
+    next_reply(&mut pusher).await
+}
+
+/// Runs `scenario` with new keys until it holds: waiters go first only while no node stalls and no leader changes (ADR-0038).
+async fn assert_holds(scenario: impl AsyncFn(&Cluster, String) -> bool) {
+    let cluster = Cluster::start(3, 4, &[]).await;
+    cluster.ready().await;
+    for attempt in 0..5 {
+        if scenario(&cluster, format!("{{jobs}}{attempt}")).await {
+            return;
+        }
+    }
+    panic!("a waiter was overtaken in every attempt");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn longest_waiter_is_served_before_a_pop_that_follows_the_push() {
+    assert_holds(async |cluster, key| {
+        let mut waiters = Vec::new();
+        for node in [2, 0, 1] {
+            waiters.push(blocked(cluster, node, &format!("BLPOP a b {key} 0")).await);
+        }
+        // The first two renew their requests meanwhile.
+        connect(cluster, 0).await.ask("BLPOP none 1.2").await;
+        for node in 0..3 {
+            if after_push(cluster, node, &format!("RPUSH {key} {node}"), &format!("LPOP {key}"))
+                .await
+                != "nil"
+            {
+                return false;
+            }
+        }
+        for (place, waiter) in waiters.iter_mut().enumerate() {
+            if next_reply(waiter).await != format!(r#"["{key}" "{place}"]"#) {
+                return false;
+            }
+        }
+        true
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn value_is_in_another_partition_when_its_push_returns() {
+    assert_holds(async |cluster, key| {
+        let mut is_gone = true;
+        for (node, destination) in ["a", "b"].into_iter().enumerate() {
+            let mut waiter =
+                blocked(cluster, node, &format!("BRPOPLPUSH {key} {destination} 0")).await;
+            is_gone &= after_push(cluster, 2, &format!("RPUSH {key} v"), &format!("LLEN {key}"))
+                .await
+                == ":0";
+            assert_eq!(next_reply(&mut waiter).await, r#""v""#);
+            assert_eq!(waiter.ask(&format!("LPOP {destination} 2")).await, r#"["v"]"#);
+        }
+        is_gone
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_consumer_gets_an_entry_before_a_later_one() {
+    assert_holds(async |cluster, key| {
+        connect(cluster, 0).await.ask(&format!("XGROUP CREATE {key} g $ MKSTREAM")).await;
+        let read = |consumer: &str| format!("XREADGROUP GROUP g {consumer} STREAMS {key} >");
+        let mut waiter = blocked(cluster, 1, &read("first BLOCK 0")).await;
+        after_push(cluster, 0, &format!("XADD {key} 1-1 f v"), &read("later")).await == "[nil]"
+            && next_reply(&mut waiter).await.contains("1-1")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiter_outlasts_another_type_and_a_lost_quorum() {
+    let mut cluster = Cluster::start(3, 4, &[]).await;
+    cluster.ready().await;
+    let mut waiter = blocked(&cluster, 0, "BLPOP jobs 0").await;
+    let mut other = connect(&cluster, 0).await;
+    assert_eq!(other.ask("XADD jobs 1-1 f v").await, r#""1-1""#);
+    cluster.kill(1);
+    cluster.kill(2);
+    // A waiter that gave up like these requests would have done so by the third.
+    for _ in 0..3 {
+        while !other.ask("EXISTS jobs").await.starts_with('-') {}
+    }
+    cluster.launch(1);
+    while other.ask("DEL jobs").await.starts_with('-') {}
+    while other.ask("RPUSH jobs v").await.starts_with('-') {}
+    assert_eq!(next_reply(&mut waiter).await, r#"["jobs" "v"]"#);
+}
+
 /// What all workers together have done.
 #[derive(Default)]
 struct Ledger {

@@ -138,7 +138,7 @@ async fn sets_and_lists_answer_as_in_redis() {
         BRPOP nothing 0.01 => [nil]
         BLPOP nothing -1 => -ERR timeout is negative
         RPOPLPUSH jobs {jobs}done => "z"
-        RPOPLPUSH {jobs}done elsewhere => -CROSSSLOT Keys in request don't hash to the same slot
+        RPOPLPUSH {jobs}done elsewhere => "z"
         "#,
     )
     .await;
