@@ -69,9 +69,11 @@ fn georadius(
     while let Some(name) = options.name() {
         match name.as_str() {
             "STORE" | "STOREDIST" if command.has(Flag::Write) => {
-                let destination = options.value()?;
-                database.check(destination).map_err(|refusal| errors::refused(refusal, command))?;
-                output.destination = Some(database.key(destination));
+                let destination = database.key(options.value()?);
+                database
+                    .check(&destination)
+                    .map_err(|refusal| errors::refused(refusal, command))?;
+                output.destination = Some(destination);
                 output.stores_distance = name == "STOREDIST";
             }
             name => output_option(&mut output, name, options)?,
