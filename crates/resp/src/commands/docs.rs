@@ -19,7 +19,7 @@ Commands with several keys depend on the partitions of these keys, which the col
 | partition | atomic for the keys in each partition, not across partitions | the same; `CROSSSLOT` unless all keys share a slot |
 | atomic | any keys, as a [transaction](TRANSACTIONS.md) | the same; `CROSSSLOT` unless all keys share a slot |
 | partitions | all partitions, one after the other | the partitions that the node leads |
-| cluster | all partitions, atomic in each | the same |
+| cluster | all partitions, not atomic: keys that are written meanwhile may stay | the same |
 
 Keys with the same `{hash tag}` share a slot and a partition. When a part of a command over several partitions fails, its
 reply is the first error; the other parts stay done.
@@ -41,15 +41,35 @@ them: port 6384 replies `MOVED`, port 6380 asks the leader. `SCAN` and `DBSIZE` 
 this mode.
 
 A connection still sees its own writes: port 6380 reads from leaders for 3 seconds after each write, so use separate connections
-for reading. Cluster clients that are configured to read from replicas send `READONLY` themselves; only such connections see
-replicas in `CLUSTER SLOTS` and `CLUSTER SHARDS`.
+for reading. Cluster clients that are configured to read from replicas send `READONLY` themselves; they find
+replicas in `CLUSTER SLOTS` and `CLUSTER SHARDS` of port 6384.
 
-## Transactions
+## Databases
 
-`EXEC` executes the commands since `MULTI` atomically, or not at all if a key that was watched (`WATCH`) has changed. All keys
-must be in one partition, else it returns `CROSSSLOT` and does nothing. Some clients wrap every pipeline in a transaction unless
-told otherwise (redis-py: `pipeline(transaction=False)`). A pipeline without one is still executed together in each partition,
-but other clients' commands may come between.
+Port 6380 has the databases 0 to 15; port 6384 and gRPC have database 0. Keys of the others are stored with a prefix of 12 bytes,
+which counts towards the limit of a key.
+
+Inside [transactions](TRANSACTIONS.md) and scripts, `KEYS`, `SCAN`, `RANDOMKEY`, `DBSIZE`, `FLUSHDB` and `FLUSHALL` see the
+transaction's own changes, but are not isolated from keys that other clients add or remove meanwhile.
+";
+
+const NOT_SUPPORTED: &str = "
+## Not supported
+
+| command of Redis 7.2 | reason |
+|---|---|
+| `ACL` | not there yet: there is one user |
+| `SLOWLOG`, `MONITOR`, `LATENCY` | not there yet: the metrics have the latency of each command |
+| `MIGRATE` | nodes do not connect to other servers: use `DUMP` and `RESTORE` |
+| `CLIENT TRACKING`, `CLIENT TRACKINGINFO`, `CLIENT CACHING`, `CLIENT GETREDIR` | not there yet: client-side caching |
+| `CLIENT PAUSE`, `CLIENT UNPAUSE`, `COMMAND GETKEYSANDFLAGS` | not there yet |
+| `SWAPDB` | the database is a part of each stored key |
+| `OBJECT FREQ`, `OBJECT IDLETIME` | reads are not recorded |
+| `BGSAVE`, `BGREWRITEAOF` | every write is on disk, and the log is compacted automatically |
+| `FAILOVER`, `PSYNC`, `REPLCONF`, `REPLICAOF`, `SLAVEOF`, `SYNC` | Raft replicates and fails over |
+| `CLUSTER ADDSLOTS`, `CLUSTER ADDSLOTSRANGE`, `CLUSTER BUMPEPOCH`, `CLUSTER DELSLOTS`, `CLUSTER DELSLOTSRANGE`, `CLUSTER FAILOVER`, `CLUSTER FLUSHSLOTS`, `CLUSTER FORGET`, `CLUSTER MEET`, `CLUSTER REPLICATE`, `CLUSTER RESET`, `CLUSTER SAVECONFIG`, `CLUSTER SET-CONFIG-EPOCH`, `CLUSTER SETSLOT`, `RESTORE-ASKING`, `SHUTDOWN` | the cluster places partitions itself; the operator and `flin cluster` manage nodes |
+| `CLUSTER COUNT-FAILURE-REPORTS`, `CLUSTER LINKS`, `CLUSTER MYSHARDID`, `CLUSTER REPLICAS`, `CLUSTER SLAVES` | there is no cluster bus, and every node is both leader and follower |
+| `DEBUG`, `LOLWUT`, `MODULE`, `PFDEBUG`, `PFSELFTEST`, `SCRIPT DEBUG`, `MEMORY DOCTOR`, `MEMORY MALLOC-STATS`, `MEMORY PURGE`, `MEMORY STATS` | they concern the internals of Redis |
 ";
 
 /// The whole of `docs/COMMANDS.md`.
@@ -85,7 +105,7 @@ pub fn markdown() -> String {
             }
         }
     }
-    page
+    page + NOT_SUPPORTED
 }
 
 fn row(page: &mut String, container: &str, command: &Command) {

@@ -4,6 +4,8 @@ use bytes::Bytes;
 
 use crate::apply::context::ApplyContext;
 use crate::apply::expiry::{holds, resolve};
+use crate::database::Database;
+use crate::database::operation::DatabaseWrite;
 use crate::engine::Result;
 use crate::keys::Record;
 use crate::queue::state::has_several_shards;
@@ -20,9 +22,39 @@ pub(super) fn delete(context: &mut ApplyContext<'_>, keys: &[Bytes]) -> Result<R
     }
     let mut deleted = 0;
     for key in keys {
-        deleted += usize::from(context.buffer.entry_without_value(key, now)?.remove());
+        if context.buffer.entry_without_value(key, now)?.remove() {
+            deleted += 1;
+            context.buffer.event_log.record(key, "del");
+        }
     }
     Ok(Reply::of_size(deleted))
+}
+
+pub(super) fn empty_database(
+    context: &mut ApplyContext<'_>,
+    write: DatabaseWrite,
+) -> Result<Reply> {
+    match write {
+        DatabaseWrite::Flush(only) => Ok(flush(context, &Database::selected(only))),
+        DatabaseWrite::Remove(keys) => {
+            let now = context.now();
+            for key in &keys {
+                context.buffer.entry_without_value(key, now)?.remove();
+            }
+            Ok(Reply::Ok)
+        }
+    }
+}
+
+fn flush(context: &mut ApplyContext<'_>, selected: &[Database]) -> Reply {
+    let databases = context.buffer.key_counts().map(|(database, _)| database);
+    let (mut remaining, others): (Vec<_>, Vec<_>) =
+        databases.partition(|database| selected.contains(database));
+    if others.is_empty() {
+        context.buffer.flush();
+        remaining.clear();
+    }
+    Reply::Array(remaining.iter().map(|database| Reply::Int(database.number().into())).collect())
 }
 
 pub(super) fn expire(

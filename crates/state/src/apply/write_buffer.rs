@@ -9,11 +9,13 @@ use bytes::Bytes;
 use crate::apply::buffered_key::{BufferedKey, KeyEntry, KeyEntryWithoutValue};
 use crate::apply::element_changes::{ElementChanges, MergedElements};
 use crate::apply::record_edits::RecordEdits;
+use crate::database::Database;
 use crate::engine::{Edit, Reader, Result, Visit, WriteBatch};
+use crate::event::EventLog;
 use crate::ids::{GroupId, LogIndex, Timestamp};
 use crate::keys::{
-    EngineKey, Kind, Record, RecordHeader, Space, element_of, element_range, expiry_range, hash_of,
-    space_range, unreadable_record,
+    EngineKey, GroupState, Kind, Record, RecordHeader, Space, element_of, element_range,
+    expiry_range, hash_of, space_range, unreadable_record,
 };
 use crate::merge::Direction;
 use crate::transaction::change::KeyChange;
@@ -27,8 +29,8 @@ pub(crate) struct WriteBuffer<'a> {
     reader: &'a dyn Reader,
     group: GroupId,
     keys: BTreeMap<Bytes, BufferedKey>,
-    /// The number of records, including this run's changes.
-    key_count: u64,
+    /// The number of records of each database, including this run's changes.
+    key_counts: BTreeMap<Database, u64>,
     /// The number of records in the engine.
     stored_key_count: u64,
     /// Whether everything that the engine holds is removed.
@@ -40,6 +42,7 @@ pub(crate) struct WriteBuffer<'a> {
     log_index: LogIndex,
     /// See [`Kind::is_always_versioned`].
     versions_all_kinds: bool,
+    pub event_log: EventLog,
 }
 
 /// The content of a write buffer, which a transaction keeps between its operations.
@@ -50,6 +53,10 @@ pub(crate) struct BufferedKeys {
 }
 
 impl BufferedKeys {
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.keys.contains_key(key)
+    }
+
     pub fn names(&self) -> impl Iterator<Item = &Bytes> {
         self.keys.keys()
     }
@@ -68,18 +75,21 @@ impl BufferedKeys {
 }
 
 impl<'a> WriteBuffer<'a> {
-    pub fn new(reader: &'a dyn Reader, group: GroupId, key_count: u64) -> Self {
+    pub fn new(reader: &'a dyn Reader, group: GroupId, state: &GroupState) -> Self {
+        let mut key_counts = state.database_keys.clone();
+        key_counts.insert(Database::DEFAULT, state.keys_in(Database::DEFAULT));
         WriteBuffer {
             reader,
             group,
             keys: BTreeMap::new(),
-            key_count,
-            stored_key_count: key_count,
+            key_counts,
+            stored_key_count: state.keys,
             flushed: false,
             memory_bytes: 0,
             scratch: Vec::new(),
             log_index: LogIndex(0),
             versions_all_kinds: false,
+            event_log: EventLog::default(),
         }
     }
 
@@ -104,12 +114,32 @@ impl<'a> WriteBuffer<'a> {
         self.log_index = log_index;
     }
 
+    /// Whether `key` is known to be absent. Unlike [`WriteBuffer::entry`] it changes nothing.
+    pub fn is_absent(&self, key: &[u8]) -> bool {
+        self.keys.get(key).is_some_and(|buffered| buffered.current.is_none())
+    }
+
+    pub fn key_count(&self) -> u64 {
+        self.key_counts.values().sum()
+    }
+
     pub fn log_index(&self) -> LogIndex {
         self.log_index
     }
 
-    pub fn key_count(&self) -> u64 {
-        self.key_count
+    /// The databases that have records, with their numbers.
+    pub fn key_counts(&self) -> impl Iterator<Item = (Database, u64)> {
+        self.key_counts
+            .iter()
+            .map(|(database, keys)| (*database, *keys))
+            .filter(|(_, keys)| *keys > 0)
+    }
+
+    /// Brings the numbers of records in `state` up to date.
+    pub fn save_key_counts(&self, state: &mut GroupState) {
+        state.keys = self.key_counts.values().sum();
+        state.database_keys =
+            self.key_counts().filter(|(database, _)| *database != Database::DEFAULT).collect();
     }
 
     pub fn memory_bytes(&self) -> usize {
@@ -177,11 +207,12 @@ impl<'a> WriteBuffer<'a> {
         };
         let mut entry = KeyEntry {
             key: buffered,
-            key_count: &mut self.key_count,
+            key_count: self.key_counts.entry(Database::of(key)).or_default(),
             memory_bytes: &mut self.memory_bytes,
         };
         if entry.record().is_some_and(|record| record.is_due(now)) {
             entry.remove();
+            self.event_log.record(key, "expired");
         }
         Ok(entry)
     }
@@ -190,7 +221,7 @@ impl<'a> WriteBuffer<'a> {
     pub fn flush(&mut self) {
         self.keys.clear();
         self.flushed = true;
-        self.key_count = 0;
+        self.key_counts.clear();
         self.memory_bytes = 0;
     }
 
@@ -223,6 +254,7 @@ impl<'a> WriteBuffer<'a> {
         let locked = due.extract_if(.., |(_, key, _)| transactions.is_locked(key));
         let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
         for (expires, key, kind) in &due {
+            self.event_log.record(key, "expired");
             self.remove_known(key, RecordHeader { kind: *kind, expires: Some(*expires) });
         }
         Ok((due.len(), next))
@@ -256,14 +288,15 @@ impl<'a> WriteBuffer<'a> {
 
     /// Removes a record that is known from the buffer or the expiry index, without reading its value.
     fn remove_known(&mut self, key: &Bytes, header: RecordHeader) {
+        let key_count = self.key_counts.entry(Database::of(key)).or_default();
         match self.keys.entry(key.clone()) {
             Entry::Occupied(entry) => {
-                let (key_count, memory_bytes) = (&mut self.key_count, &mut self.memory_bytes);
+                let memory_bytes = &mut self.memory_bytes;
                 KeyEntry { key: entry.into_mut(), key_count, memory_bytes }.remove();
             }
             Entry::Vacant(entry) => {
                 self.memory_bytes += KEY_OVERHEAD_BYTES + key.len();
-                self.key_count = self.key_count.saturating_sub(1);
+                *key_count = key_count.saturating_sub(1);
                 let mut element_changes = ElementChanges::default();
                 element_changes.clear();
                 entry.insert(BufferedKey {
@@ -283,7 +316,9 @@ impl<'a> WriteBuffer<'a> {
     /// Those of the engine.
     pub fn finish(self, out: &mut WriteBatch) -> Result<()> {
         if self.flushed && self.stored_key_count > 0 {
-            for space in [Space::Data, Space::Element, Space::Hash, Space::Expiry] {
+            for space in
+                [Space::Data, Space::Element, Space::Hash, Space::DatabaseHash, Space::Expiry]
+            {
                 let (from, to) = space_range(self.group, space);
                 out.edits.push(Edit::DeleteRange { from: from.into(), to: to.into() });
             }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::codec::{Decoder, Malformed, put_varint};
+use crate::database::Database;
 use crate::engine::{Edit, Engine, EngineError, Reader, Result, WriteBatch};
 use crate::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term, Timestamp};
 use crate::keys::{EngineKey, group_range};
@@ -30,6 +31,8 @@ pub struct GroupState {
     pub last_time: Timestamp,
     /// The number of records in the data space, including expired ones that are not removed yet.
     pub keys: u64,
+    /// How many of them are in each database but the first; empty databases are left out.
+    pub database_keys: BTreeMap<Database, u64>,
     /// No key expires before this time, so that a search for expired keys can skip the tombstones of removed ones.
     pub due_from: Timestamp,
     /// The transactions that the partition takes part in.
@@ -45,6 +48,7 @@ impl GroupState {
             configuration,
             last_time: Timestamp(0),
             keys: 0,
+            database_keys: BTreeMap::new(),
             due_from: Timestamp(0),
             transactions: TransactionTable::default(),
         }
@@ -82,6 +86,16 @@ impl GroupState {
             .map_err(|error| EngineError::new(format!("read the record of group {group}"), error))
     }
 
+    /// The number of records of `database`.
+    pub(crate) fn keys_in(&self, database: Database) -> u64 {
+        match database {
+            Database::DEFAULT => {
+                self.database_keys.values().fold(self.keys, |rest, keys| rest.saturating_sub(*keys))
+            }
+            database => self.database_keys.get(&database).copied().unwrap_or(0),
+        }
+    }
+
     /// The engine key of the record.
     pub fn key(group: GroupId) -> Bytes {
         EngineKey::Meta.to_bytes(group)
@@ -95,7 +109,9 @@ impl GroupState {
     /// The persisted form.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(64);
-        let version = if self.transactions == TransactionTable::default() { 2 } else { VERSION };
+        let is_first_level =
+            self.transactions == TransactionTable::default() && self.database_keys.is_empty();
+        let version = if is_first_level { 2 } else { VERSION };
         out.push(version);
         for number in [self.applied.0, self.applied_term.0, self.last_time.0, self.keys] {
             put_varint(&mut out, number);
@@ -114,6 +130,11 @@ impl GroupState {
         put_varint(&mut out, self.due_from.0);
         if version >= 3 {
             self.transactions.put(&mut out);
+            put_varint(&mut out, self.database_keys.len() as u64);
+            for (database, keys) in &self.database_keys {
+                out.push(database.number());
+                put_varint(&mut out, *keys);
+            }
         }
         Bytes::from(out)
     }
@@ -145,10 +166,11 @@ impl GroupState {
                 .collect::<BTreeMap<_, _>>(),
         };
         let due_from = Timestamp(if version >= 2 { input.varint()? } else { 0 });
-        let transactions = if version >= 3 {
-            TransactionTable::take(&mut input)?
+        let (transactions, database_keys) = if version >= 3 {
+            let count = |input: &mut Decoder| Ok((Database::take(input)?, input.varint()?));
+            (TransactionTable::take(&mut input)?, input.items(count)?.into_iter().collect())
         } else {
-            TransactionTable::default()
+            Default::default()
         };
         input.end()?;
         Ok(GroupState {
@@ -157,6 +179,7 @@ impl GroupState {
             configuration,
             last_time,
             keys,
+            database_keys,
             due_from,
             transactions,
         })
@@ -196,6 +219,8 @@ mod tests {
             voters_outgoing in replicas(),
             learners_next in replicas(),
             auto_leave: bool,
+            database_keys in prop::collection::btree_map(
+                (1..16_i64).prop_map(|number| Database::new(number).unwrap()), any::<u64>(), 0..3),
             nodes in prop::collection::btree_map(
                 any::<u64>().prop_map(ReplicaId), any::<u64>().prop_map(NodeId), 0..5),
         ) -> GroupState {
@@ -204,7 +229,9 @@ mod tests {
                 applied_term: Term(numbers[1]),
                 last_time: Timestamp(numbers[2]),
                 keys: numbers[3],
+                database_keys,
                 due_from: Timestamp(numbers[4]),
+                transactions: TransactionTable::default(),
                 configuration: Configuration {
                     voters, learners, voters_outgoing, learners_next, auto_leave, nodes,
                 },
@@ -220,7 +247,7 @@ mod tests {
 
         #[test]
         fn group_states_of_the_build_before_are_read(state in states()) {
-            let state = GroupState { due_from: Timestamp(0), ..state };
+            let state = GroupState { due_from: Timestamp(0), database_keys: BTreeMap::new(), ..state };
             let mut bytes = state.encode().to_vec();
             (bytes[0], _) = (1, bytes.pop());
             prop_assert_eq!(GroupState::decode(bytes.into()), Ok(state));

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::database::Database;
 use crate::ids::{GroupId, Timestamp};
 
 /// The number of bits of a key's hash, which is the position of a SCAN inside a partition. The node keeps the partition in the
@@ -34,8 +35,10 @@ pub enum Space {
     Data = b'D',
     /// The elements of collections.
     Element = b'E',
-    /// User keys by hash.
+    /// The keys of database 0 by hash.
     Hash = b'H',
+    /// Other user keys by database and hash.
+    DatabaseHash = b'I',
     /// The group's own record.
     Meta = b'M',
     /// The changes of prepared transactions.
@@ -78,7 +81,12 @@ impl<'a> EngineKey<'a> {
             }
             b'H' => {
                 let (hash, key) = split_hash(rest)?;
-                EngineKey::Hash(hash, key)
+                (Database::of(key) == Database::DEFAULT).then_some(EngineKey::Hash(hash, key))?
+            }
+            b'I' => {
+                let [number @ 1..=u8::MAX, rest @ ..] = rest else { return None };
+                let (hash, key) = split_hash(rest)?;
+                (Database::of(key).number() == *number).then_some(EngineKey::Hash(hash, key))?
             }
             b'M' if rest.is_empty() => EngineKey::Meta,
             b'P' => EngineKey::Intent(rest),
@@ -107,7 +115,10 @@ impl<'a> EngineKey<'a> {
                 out.put_slice(element);
             }
             EngineKey::Hash(hash, key) => {
-                out.put_u8(Space::Hash as u8);
+                match Database::of(key) {
+                    Database::DEFAULT => out.put_u8(Space::Hash as u8),
+                    database => out.put_slice(&[Space::DatabaseHash as u8, database.number()]),
+                }
                 out.put_uint(*hash, HASH_BYTES);
                 out.put_slice(key);
             }
@@ -131,7 +142,9 @@ impl<'a> EngineKey<'a> {
                 EngineKey::Cluster | EngineKey::Meta => 0,
                 EngineKey::Data(key) | EngineKey::Intent(key) => key.len(),
                 EngineKey::Element(key, element) => LENGTH_BYTES + key.len() + element.len(),
-                EngineKey::Hash(_, key) => HASH_BYTES + key.len(),
+                EngineKey::Hash(_, key) => {
+                    usize::from(Database::of(key) != Database::DEFAULT) + HASH_BYTES + key.len()
+                }
                 EngineKey::Expiry(_, key) => MOMENT_BYTES + key.len(),
             }
     }
@@ -157,6 +170,14 @@ pub fn group_range(group: GroupId) -> (Vec<u8>, Vec<u8>) {
 pub fn space_range(group: GroupId, space: Space) -> (Vec<u8>, Vec<u8>) {
     let [high, low] = group.0.to_be_bytes();
     (vec![high, low, space as u8], vec![high, low, space as u8 + 1])
+}
+
+/// The range of the hash index of `database` from `position` on; the end is excluded.
+pub(crate) fn hash_range(group: GroupId, database: Database, position: u64) -> (Bytes, Vec<u8>) {
+    let prefix = database.key(&Bytes::new());
+    let from = EngineKey::Hash(position, &prefix).to_bytes(group);
+    let to = prefix_end(&from[..from.len() - prefix.len() - HASH_BYTES]);
+    (from, to.expect("the key space is a letter, not 0xFF"))
 }
 
 /// The range of the expiry index with `first <= expiry <= last`.

@@ -3,8 +3,8 @@
 //! Every address is a member's port 6384, whichever port was asked. A partition without a known leader is
 //! shown with its preferred one, because clients treat a missing slot as a broken cluster.
 //!
-//! SLOTS and SHARDS show replicas to those who said READONLY, which clients do on every connection when they are told
-//! to read from replicas. Nobody else could read there: replicas would send them back to the leader. NODES shows none,
+//! On port 6380 SLOTS and SHARDS show replicas only after READONLY: `flin-client` asks there, and expects leaders alone.
+//! On port 6384 they always do, because clients of Redis Cluster ask before they send READONLY. NODES shows none,
 //! since a line calls a node either a master or a replica, and here every node is both.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +17,14 @@ use flin_state::cluster::{ClusterState, Member};
 use flin_state::ids::{NodeId, PartitionId};
 use flin_state::slot::{SLOTS, slot_of, slots_of};
 
+use crate::resp::Mode;
 use crate::resp::errors::{self, SYNTAX};
 use crate::resp::session::Session;
 
 /// Answers `CLUSTER name`; `arguments` begin with the subcommand's name, their number is right.
 pub(super) fn answer(
     topology: &Topology,
+    mode: Mode,
     session: &Session,
     name: &str,
     arguments: &[Bytes],
@@ -41,7 +43,7 @@ pub(super) fn answer(
     let Some(cluster) = &topology.cluster else {
         return errors::constant("LOADING this node does not know its cluster yet");
     };
-    let seats = || match session.stale_reads.is_allowed() {
+    let seats = || match mode == Mode::Redirect || session.stale_reads.is_allowed() {
         true => leaders_first(ranges(topology, cluster, true)),
         false => ranges(topology, cluster, false),
     };
@@ -123,7 +125,7 @@ fn slots(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
             Value::bulk(host),
             Value::Integer(port),
             Value::bulk(id(*node)),
-            Value::Array(Vec::new()),
+            Value::Map(Vec::new()),
         ]))
     };
     let entry = |range: Range| {

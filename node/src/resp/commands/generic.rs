@@ -3,10 +3,14 @@
 use bytes::Bytes;
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{ExpireCondition, ExpireTime, Read, TtlUnit, Write};
+use flin_state::database::Database;
+use flin_state::operation::{
+    DatabaseRead, ExpireCondition, ExpireTime, Read, Reply, TtlUnit, Write,
+};
 
-use super::arguments::{Options, milliseconds};
-use super::{Plan, Procedure, all_ok, by_partition, operations, read, scan, sum, write};
+use super::arguments::{Options, integer, milliseconds};
+use super::databases::DatabaseCommand;
+use super::{Plan, Procedure, by_partition, copy, dump, operations, read, sort, sum, write};
 use crate::resp::errors::{self, SYNTAX};
 use crate::resp::operation::Operation;
 
@@ -14,24 +18,31 @@ pub(super) fn plan(
     command: &'static Command,
     arguments: &[Bytes],
     partitions: u16,
-    _database: flin_state::database::Database,
+    database: Database,
 ) -> Result<Plan, Value> {
     let each = |operation: fn(Vec<Bytes>) -> Operation| {
         let parts = by_partition(arguments.iter().cloned(), partitions, |key| key);
         Plan::ByPartition(operations(parts, operation), sum())
     };
     Ok(match command.name {
-        "dbsize" => Plan::Everywhere(Operation::Read(Read::Count), sum()),
+        "copy" => copy::copy(arguments, database)?,
         "del" | "unlink" => each(|keys| Operation::Write(Write::Delete { keys })),
+        "dump" => dump::dump(arguments[0].clone()),
         "exists" | "touch" => each(|keys| Operation::Read(Read::Exists { keys })),
         "expire" | "expireat" | "pexpire" | "pexpireat" => expire(command.name, arguments)?,
         "expiretime" | "pexpiretime" | "ttl" | "pttl" => ttl(command.name, arguments),
-        "flushall" | "flushdb" => flush(arguments)?,
+        "memory" => memory_usage(arguments)?,
+        "move" => copy::move_to_database(arguments)?,
+        "object" => object(arguments)?,
         "persist" => write(Write::Persist { key: arguments[0].clone() }),
-        "scan" => Plan::Procedure(Procedure::Scan(scan::parse(arguments)?)),
+        "rename" | "renamenx" => copy::rename(arguments, command.name == "rename"),
+        "restore" => dump::restore(arguments)?,
+        "sort" | "sort_ro" => sort::plan(arguments, command.name == "sort")?,
         "type" => read(Read::Type { key: arguments[0].clone() }),
         "watch" => Plan::Watch(arguments.to_vec()),
-        _ => return Err(SYNTAX),
+        name => {
+            Plan::Procedure(Procedure::Database(DatabaseCommand::parse(name, arguments, database)?))
+        }
     })
 }
 
@@ -82,12 +93,38 @@ fn ttl(command: &str, arguments: &[Bytes]) -> Plan {
     read(Read::Ttl { key: arguments[0].clone(), unit, absolute })
 }
 
-/// `[ASYNC|SYNC]`
-fn flush(arguments: &[Bytes]) -> Result<Plan, Value> {
-    match arguments {
-        [] => {}
-        [mode] if mode.eq_ignore_ascii_case(b"async") || mode.eq_ignore_ascii_case(b"sync") => {}
+/// `USAGE key [SAMPLES count]`
+fn memory_usage(arguments: &[Bytes]) -> Result<Plan, Value> {
+    let key = match arguments {
+        [_, key] => key,
+        [_, key, option, count]
+            if option.eq_ignore_ascii_case(b"samples") && integer(count)? >= 0 =>
+        {
+            key
+        }
         _ => return Err(SYNTAX),
-    }
-    Ok(Plan::Everywhere(Operation::Write(Write::Flush), all_ok()))
+    };
+    Ok(read(Read::Database(DatabaseRead::Size(key.clone()))))
+}
+
+/// `ENCODING key` or `REFCOUNT key`
+fn object(arguments: &[Bytes]) -> Result<Plan, Value> {
+    let [subcommand, key] = arguments else { return Err(SYNTAX) };
+    let format = if subcommand.eq_ignore_ascii_case(b"encoding") { encoding } else { references };
+    Ok(Plan::One(Operation::Read(Read::Type { key: key.clone() }), format))
+}
+
+fn encoding(reply: Reply, _: &'static Command) -> Value {
+    let Reply::Type(Some(kind)) = reply else { return Value::Null };
+    Value::text(match kind.as_str() {
+        "hash" | "set" => "hashtable",
+        "list" => "quicklist",
+        "zset" => "skiplist",
+        "stream" => "stream",
+        _ => "raw",
+    })
+}
+
+fn references(reply: Reply, _: &'static Command) -> Value {
+    if reply == Reply::Type(None) { Value::Null } else { Value::Integer(1) }
 }

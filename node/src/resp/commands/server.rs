@@ -6,12 +6,14 @@ use bytes::Bytes;
 use flin_groups::requests::Topology;
 use flin_resp::Value;
 
+use super::arguments::integer;
+use crate::pubsub::event_filter;
 use crate::resp::errors;
+use crate::resp::session::REDIS_VERSION;
 use crate::resp::{Mode, Port, RespOptions};
+use flin_state::database::Database;
+use flin_state::ids::PartitionId;
 use flin_state::read::matches;
-
-/// The version of Redis whose replies and commands Flin's follow, for clients that ask which they may use.
-const REDIS_VERSION: &str = "7.2.0";
 
 /// Answers `CONFIG name`; `arguments` begin with the subcommand's name, their number is right.
 pub(super) fn config(options: &RespOptions, name: &str, arguments: &[Bytes]) -> Value {
@@ -33,7 +35,12 @@ pub(super) fn config(options: &RespOptions, name: &str, arguments: &[Bytes]) -> 
 fn get(options: &RespOptions, patterns: &[Bytes]) -> Value {
     let wanted =
         |name: &str| patterns.iter().any(|p| matches(&p.to_ascii_lowercase(), name.as_bytes()));
-    let pairs = options.settings.iter().filter(|(name, _)| wanted(name));
+    let events = (event_filter::NAME.to_owned(), options.broker.event_setting.get().to_string());
+    // With more than one, StackExchange.Redis stays a plain client although CLUSTER NODES replies.
+    let count = if options.mode == Mode::Proxy { Database::COUNT } else { 1 };
+    let databases = ("databases".to_owned(), count.to_string());
+    let pairs =
+        options.settings.iter().chain([&databases, &events]).filter(|(name, _)| wanted(name));
     Value::Map(pairs.map(|(name, value)| (text(name), text(value))).collect())
 }
 
@@ -49,20 +56,45 @@ pub(super) fn time(options: &RespOptions) -> Value {
     ])
 }
 
-/// `INFO [section ...]`
+/// `WAIT replicas timeout` and `WAITAOF local replicas timeout`. A majority has synced every write that was acknowledged.
+pub(super) fn wait(topology: &Topology, arguments: &[Bytes]) -> Value {
+    let followers = topology.cluster.as_ref().and_then(|cluster| {
+        (0..cluster.partitions)
+            .map(|partition| cluster.replicas_of(PartitionId(partition).group()).len() / 2)
+            .min()
+    });
+    let followers = Value::Integer(followers.unwrap_or(0) as i64);
+    match arguments.iter().map(integer).collect::<Result<Vec<_>, _>>().as_deref() {
+        Err(error) => error.clone(),
+        Ok([.., i64::MIN..0]) => errors::constant("ERR timeout is negative"),
+        Ok([_, _]) => followers,
+        Ok(_) => Value::Array(vec![Value::Integer(1), followers]),
+    }
+}
+
+/// `ROLE`
+pub(super) fn role() -> Value {
+    Value::Array(vec![Value::text("master"), Value::Integer(0), Value::Array(Vec::new())])
+}
+
+/// `LASTSAVE`
+pub(super) fn last_save(options: &RespOptions) -> Value {
+    Value::Integer((options.clock.now().0 / 1_000).cast_signed())
+}
+
+/// Whether INFO with the arguments `sections` has the section `name`.
+pub(in crate::resp) fn is_wanted(name: &str, sections: &[Bytes]) -> bool {
+    let is_named = |name: &str| sections.iter().any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    sections.is_empty() || [name, "all", "default", "everything"].into_iter().any(is_named)
+}
+
+/// `INFO [section ...]`, without `Keyspace`.
 pub(super) fn info<R>(port: &Port<R>, topology: &Topology, sections: &[Bytes]) -> Value {
-    let everything = [&b"all"[..], b"default", b"everything"];
-    let wanted = |name: &str| {
-        sections.is_empty()
-            || sections.iter().any(|section| {
-                section.eq_ignore_ascii_case(name.as_bytes())
-                    || everything.iter().any(|all| section.eq_ignore_ascii_case(all))
-            })
-    };
     let mut text = String::new();
     for (name, fields) in [
         ("Server", server(port, topology)),
         ("Clients", clients(port)),
+        ("Memory", memory(&port.options)),
         ("Persistence", persistence(topology)),
         ("Stats", stats(port)),
         ("Replication", vec![("role", "master".into()), ("connected_slaves", "0".into())]),
@@ -70,7 +102,7 @@ pub(super) fn info<R>(port: &Port<R>, topology: &Topology, sections: &[Bytes]) -
         ("Flin", flin(topology)),
         ("Commandstats", Vec::new()),
     ] {
-        if !wanted(name) || (name == "Commandstats" && sections.is_empty()) {
+        if !is_wanted(name, sections) || (name == "Commandstats" && sections.is_empty()) {
             continue;
         }
         if !text.is_empty() {
@@ -83,7 +115,15 @@ pub(super) fn info<R>(port: &Port<R>, topology: &Topology, sections: &[Bytes]) -
         if name == "Commandstats" {
             for counts in port.options.stats.commands().filter(|counts| counts.calls > 0) {
                 let (name, calls, errors) = (counts.name, counts.calls, counts.errors);
-                line(&mut text, format_args!("cmdstat_{name}:calls={calls},failed_calls={errors}"));
+                let (usec, mean) =
+                    (counts.latency.sum_us, counts.latency.sum_us as f64 / calls as f64);
+                line(
+                    &mut text,
+                    format_args!(
+                        "cmdstat_{name}:calls={calls},usec={usec},usec_per_call={mean:.2},\
+                         rejected_calls=0,failed_calls={errors}"
+                    ),
+                );
             }
         }
     }
@@ -112,6 +152,24 @@ fn clients<R>(port: &Port<R>) -> Fields {
     vec![
         ("connected_clients", port.options.stats.connections().to_string()),
         ("maxclients", port.options.connections_max.to_string()),
+    ]
+}
+
+/// The resident memory of the process. Data are on disk, so no limit of memory evicts them.
+fn memory(options: &RespOptions) -> Fields {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let kib = |name| status.split_once(name)?.1.split_whitespace().next()?.parse::<u64>().ok();
+    let [used, peak] = ["VmRSS:", "VmHWM:"].map(|name| kib(name).unwrap_or(0) << 10);
+    let human = |bytes: u64| format!("{:.2}M", bytes as f64 / f64::from(1 << 20));
+    vec![
+        ("used_memory", used.to_string()),
+        ("used_memory_human", human(used)),
+        ("used_memory_rss", used.to_string()),
+        ("used_memory_peak", peak.to_string()),
+        ("used_memory_peak_human", human(peak)),
+        ("mem_clients_normal", options.memory.reserved_bytes().to_string()),
+        ("maxmemory", "0".into()),
+        ("maxmemory_policy", "noeviction".into()),
     ]
 }
 

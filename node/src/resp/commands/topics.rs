@@ -5,8 +5,9 @@ use flin_batch::Batch;
 use flin_groups::requests::Requests;
 use flin_resp::Value;
 use flin_resp::commands::Command;
+use flin_state::database::Database;
 use flin_state::operation::{
-    EntryId, Position, Producer, Refusal, STREAM_LIMITS, StartPosition, TopicGroupWrite,
+    EntryId, Position, Producer, Refusal, Reply, STREAM_LIMITS, StartPosition, TopicGroupWrite,
     TopicWrite, Write,
 };
 
@@ -199,7 +200,7 @@ impl TopicCommand {
             Action::Describe => topics.describe(&name).await?.map_or(Value::Null, |topic| {
                 let shards = topic.shards.into_iter().map(|shard| {
                     named([
-                        ("stream", Value::Bulk(shard.stream)),
+                        ("stream", stream_name(&shard.stream)),
                         ("length", count(shard.length)),
                         ("bytes", count(shard.bytes)),
                         ("last-id", Value::Bulk(shard.last_id)),
@@ -209,13 +210,13 @@ impl TopicCommand {
             }),
             Action::ListShards => {
                 let (streams, _) = topics.streams(&name).await?;
-                Value::Array(streams.into_iter().map(Value::Bulk).collect())
+                Value::Array(streams.iter().map(stream_name).collect())
             }
             Action::Publish { key, fields, producer } => {
                 let places = topics.publish(&name, vec![Entry { key, fields }], producer).await?;
                 let place = places.into_iter().next().map(|place| {
                     let id = place.id.map_or(Value::Null, Value::Bulk);
-                    Value::Array(vec![Value::Bulk(place.stream), id])
+                    Value::Array(vec![stream_name(&place.stream), id])
                 });
                 place.unwrap_or(Value::Null)
             }
@@ -227,11 +228,7 @@ impl TopicCommand {
             Action::Join { group, member, session_ms, start } => {
                 let member = GroupMember { group, member, session_ms, start };
                 let shares = topics.join(&name, member).await?;
-                value(
-                    shares,
-                    |reply, command| table(reply, TopicGroupWrite::SHARE, command),
-                    command,
-                )
+                value(shares, assigned_shards, command)
             }
             Action::Seek { group, start } => {
                 topics.seek(&name, &group, start).await.map(|()| Value::OK)?
@@ -244,6 +241,24 @@ impl TopicCommand {
             }
         })
     }
+}
+
+fn stream_name(key: &Bytes) -> Value {
+    Value::Bulk(Database::split(key).1)
+}
+
+/// The reply of `T.JOIN`.
+fn assigned_shards(mut reply: Reply, command: &'static Command) -> Value {
+    if let Reply::Array(rows) = &mut reply {
+        for row in rows {
+            if let Reply::Array(fields) = row
+                && let [_, Reply::Bytes(stream), ..] = &mut fields[..]
+            {
+                *stream = Database::split(stream).1;
+            }
+        }
+    }
+    table(reply, TopicGroupWrite::SHARE, command)
 }
 
 fn flag(is_done: bool) -> Value {

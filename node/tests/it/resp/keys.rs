@@ -157,7 +157,7 @@ async fn scan_meets_every_key_once_when_nothing_changes() {
     }
     assert_eq!(scan(&mut wire, " MATCH key:77*").await.0.len(), 11);
     assert_eq!(scan(&mut wire, " TYPE list").await.0.len(), 0);
-    assert_eq!(scan(&mut wire, " TYPE zset").await, (vec![], 1));
+    assert_eq!(scan(&mut wire, " TYPE other").await, (vec![], 1));
     assert_eq!(wire.ask("SCAN 99999999999999999").await, "[\"0\" []]");
 }
 

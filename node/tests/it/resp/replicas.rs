@@ -75,7 +75,7 @@ async fn connection_to_the_proxy_sees_its_own_writes_after_readonly() {
 async fn topology_shows_replicas_to_those_who_read_from_them() {
     let store = Store::new();
     (0..PARTITIONS).for_each(|p| store.lead(PartitionId(p), Some(u64::from(p / 4) + 1)));
-    let port = open(store.node(1), options(&store, Mode::Redirect)).await;
+    let port = open(store.node(1), options(&store, Mode::Proxy)).await;
     let mut wire = Wire::connect(port.address).await;
     let node = |id: u64| format!("[\"node-{id}.example\" :6384 \"{id:040x}\" []]");
     let [one, two, three] = [1, 2, 3].map(node);
@@ -93,6 +93,8 @@ async fn topology_shows_replicas_to_those_who_read_from_them() {
     assert_eq!(shards.matches("\"replica\"").count(), 4, "{shards}");
     wire.ask("READWRITE").await;
     assert_eq!(wire.ask("CLUSTER SLOTS").await, plain);
+    let port = open(store.node(1), options(&store, Mode::Redirect)).await;
+    assert_eq!(Wire::connect(port.address).await.ask("CLUSTER SLOTS").await, shown);
 }
 
 #[tokio::test]

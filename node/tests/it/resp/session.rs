@@ -137,7 +137,7 @@ async fn the_node_describes_itself() {
         PING hello => "hello"
         ECHO "a b" => "a b"
         SELECT 0 => OK
-        SELECT 1 => -ERR DB index is out of range: there is only database 0
+        SELECT 16 => -ERR DB index is out of range
         TIME => ["1700000000" "0"]
         CONFIG GET nothing => []
         COMMAND GETKEYS MSET a 1 b 2 => ["a" "b"]
@@ -154,7 +154,7 @@ async fn the_node_describes_itself() {
         assert!(info.contains(part), "{part} is not in {info}");
     }
     assert!(!wire.ask("INFO server").await.contains("# Clients"));
-    assert!(wire.ask("INFO commandstats").await.contains("cmdstat_echo:calls=1,failed_calls=0"));
+    assert!(wire.ask("INFO commandstats").await.contains("cmdstat_echo:calls=1,usec="));
     assert!(
         wire.ask("CONFIG SET a b").await.starts_with("-ERR CONFIG SET is not supported: change")
     );

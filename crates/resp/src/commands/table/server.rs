@@ -6,8 +6,13 @@ use super::*;
 pub(super) const COMMANDS: &[Command] = &[
     command("command", -1, &[Loading], Server).says("[subcommand]", "Describes the commands of this table.").with(COMMAND),
     command("config", -2, &[Admin, Loading], Server).says("subcommand", "Returns settings. To change them, use flags, environment or file, and restart.").with(CONFIG),
-    command("info", -1, &[Loading], Server).says("[section ...]", "Returns statistics of the node as text."),
+    command("info", -1, &[Loading], Server).says("[section ...]", "Returns statistics of the node as text. `Keyspace` estimates `expires`, leaves out partitions that do not reply, and is missing inside `MULTI`."),
     command("time", 1, &[Fast, Loading], Server).says("", "Returns the node's clock: Unix seconds and microseconds."),
+    command("lastsave", 1, &[Fast, Loading], Server).says("", "Returns the current time: every acknowledged write is on disk."),
+    command("role", 1, &[Fast, Loading], Server).says("", "Returns `master`: every node accepts writes."),
+    command("save", 1, &[Admin], Server).says("", "Returns OK and writes no file: every acknowledged write is on disk."),
+    command("wait", 3, &[], Server).says("replicas timeout", "Returns at once how many followers surely have every acknowledged write: 1 with three replicas."),
+    command("waitaof", 4, &[], Server).says("local replicas timeout", "Returns 1 and the reply of `WAIT`: writes are synced before they are acknowledged."),
 ];
 
 const COMMAND: &[Command] = &[
@@ -33,6 +38,6 @@ const CONFIG: &[Command] = &[
         .says("", "Refused: nodes do not write their configuration."),
     command("set", -4, &[Admin, Loading], Server).says(
         "name value [name value ...]",
-        "Refused: change settings with flags, environment or file, and restart.",
+        "Sets `notify-keyspace-events` for the whole cluster. Change other settings with flags, environment or file, and restart.",
     ),
 ];

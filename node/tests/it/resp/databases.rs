@@ -1,0 +1,63 @@
+//! Numbered databases, where Redis is no model.
+
+use flin_state::database::Database;
+use flin_state::ids::PartitionId;
+
+use super::fake::{PARTITIONS, cluster_ports, proxy};
+use super::wire::{Wire, converse};
+
+#[tokio::test]
+async fn the_prefix_of_a_database_cannot_be_forged() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let key = Database::new(1).unwrap().key(&"a".into());
+    let reply = wire.ask(&format!("MSET b 1 \"{}\" 1", key.escape_ascii())).await;
+    assert!(reply.contains("reserved for numbered databases"), "{reply}");
+}
+
+#[tokio::test]
+async fn the_cluster_port_has_one_database() {
+    let (_store, ports) = cluster_ports().await;
+    converse(ports[0].address, "SELECT 1 => -ERR SELECT is not allowed in cluster mode").await;
+}
+
+#[tokio::test]
+async fn queues_and_topics_with_shards_belong_to_their_database() {
+    let (_store, port) = proxy().await;
+    converse(
+        port.address,
+        r#"
+        MSET a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1 i 1 j 1 k 1 l 1 m 1 n 1 o 1 p 1 => OK
+        SELECT 3 => OK
+        Q.CONFIG jobs shards 4 => OK
+        T.CREATE t 2 => :1
+        T.SHARDS t => ["t[0]" "t[1]"]
+        RENAME t u => -ERR queues and topics cannot be renamed, copied or replaced
+        FLUSHDB => OK
+        DBSIZE => :0
+        SELECT 0 => OK
+        DBSIZE => :16
+        EVAL "return redis.call('memory', 'usage', 'a')" 0 => :3
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_database_that_shares_a_partition_is_emptied_in_several_steps() {
+    let (_store, port) = proxy().await;
+    let pairs: String = (0..2_500).map(|i| format!(" {{t}}{i} 1")).collect();
+    converse(port.address, "SELECT 1 => OK\nSET {t} 1 => OK").await;
+    converse(port.address, &format!("MSET{pairs} => OK\nFLUSHDB => OK\nDBSIZE => :0")).await;
+    converse(port.address, "SELECT 1 => OK\nKEYS * => [\"{t}\"]").await;
+}
+
+#[tokio::test]
+async fn info_replies_while_partitions_do_not() {
+    let (store, port) = proxy().await;
+    for partition in 0..PARTITIONS {
+        store.close_gate(PartitionId(partition));
+    }
+    let info = Wire::connect(port.address).await.ask("INFO").await;
+    assert!(info.contains("used_memory:") && info.contains("# Keyspace"), "{info}");
+}
