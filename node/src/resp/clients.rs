@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use flin_resp::commands;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -23,8 +24,18 @@ pub(super) struct ConnectionInfo {
     /// 2 or 3.
     pub(super) protocol: AtomicU64,
     labels: Mutex<Labels>,
+    pub(super) blocking: watch::Sender<Blocking>,
     /// Closes the connection once its replies are sent.
     pub(super) close: CancellationToken,
+}
+
+/// Whether a connection is in a blocking command, and how CLIENT UNBLOCK has ended that.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Blocking {
+    No,
+    Waiting,
+    TimedOut,
+    Failed,
 }
 
 /// What a client says of itself.
@@ -33,6 +44,11 @@ pub(super) struct Labels {
     pub(super) name: String,
     pub(super) library: String,
     pub(super) library_version: String,
+    /// The numbers of its channels, patterns and shard channels.
+    pub(super) subscriptions: [usize; 3],
+    pub(super) database: u8,
+    /// How many requests it has queued since MULTI.
+    pub(super) queued: Option<usize>,
 }
 
 /// The connections of a port.
@@ -76,6 +92,7 @@ impl ConnectionInfo {
             last_command: AtomicUsize::new(usize::MAX),
             protocol: AtomicU64::new(2),
             labels: Mutex::new(Labels::default()),
+            blocking: watch::Sender::new(Blocking::No),
             close,
         }
     }
@@ -103,10 +120,19 @@ impl ConnectionInfo {
         let command = commands::all()
             .get(self.last_command.load(Relaxed))
             .map_or("NULL", |command| command.name);
+        let Labels { subscriptions: [sub, psub, ssub], database, queued, .. } = labels;
+        let multi = queued.map_or(-1, |queued| queued as i64);
+        let flags = match *self.blocking.borrow() {
+            Blocking::Waiting => 'b',
+            _ if queued.is_some() => 'x',
+            _ if sub + psub + ssub > 0 => 'P',
+            _ => 'N',
+        };
         let mut line = String::new();
         write!(
             line,
-            "id={} addr={} laddr={} name={} age={} idle={} flags=N db=0 cmd={command} user=default \
+            "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={database} \
+             sub={sub} psub={psub} ssub={ssub} multi={multi} cmd={command} user=default \
              lib-name={} lib-ver={} resp={}",
             self.id,
             self.peer,

@@ -1,30 +1,35 @@
 //! One client's connection: read, decode, run, answer, in that order, until one side has enough.
 //!
 //! What a connection can make the node hold is bounded: one request by [`flin_resp::Limits`], one pipeline
-//! by the constants below. While a pipeline runs or its replies are being taken, nothing more is read, so
-//! that a client that sends faster than it reads is slowed by its own socket. All connections together are
+//! by the constants below. Nothing more is executed until its replies are taken, and requests are
+//! read ahead only while there is memory for them. All connections together are
 //! bounded by [`ClientMemory`](crate::client_memory::ClientMemory): a request that does not fit is answered at once,
 //! and skipped as it comes.
 
-use std::io;
+mod output;
+mod pubsub;
+
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, mem};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use flin_groups::requests::Requests;
 use flin_groups::snapshot::ProgressTimeout;
-use flin_resp::RequestDecoder;
+use flin_proto::peer::Publication;
 use flin_resp::commands::{self, Command};
+use flin_resp::{RequestDecoder, Value};
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::clients::ConnectionInfo;
-use super::commands::local;
+use super::clients::{Blocking, ConnectionInfo};
+use super::commands::databases::DatabaseCommand;
+use super::commands::{Procedure, local, server};
 use super::context::Client;
 use super::errors::{self, NOAUTH};
 use super::exec::{Exec, Step};
@@ -70,6 +75,9 @@ pub(super) async fn run<R: Requests>(
         input: BytesMut::new(),
         output: BytesMut::new(),
         postponed: None,
+        muted: Vec::new(),
+        may_block: false,
+        publications: Vec::new(),
         reads_max: READS_MIN,
         reservation: port.options.memory.reservation_above(INPUT_BYTES_MIN as u64),
         progress_timeout: progress_timeout(port.options.stall),
@@ -93,6 +101,12 @@ struct Connection<'a, R> {
     reads_max: usize,
     /// A request that was received with others and has to be answered by itself.
     postponed: Option<Vec<Bytes>>,
+    /// The messages that leave when the pipeline has run, each with the place of its reply.
+    publications: Vec<(usize, Publication)>,
+    /// The places of the replies that CLIENT REPLY leaves out, ascending.
+    muted: Vec<usize>,
+    /// Whether the pipeline begins with a blocking command.
+    may_block: bool,
     /// The memory of the request that is being received or reply.
     reservation: MemoryReservation,
     /// How long the rest of it may still take to come.
@@ -142,7 +156,13 @@ impl<R: Requests> Connection<'_, R> {
                 () = async { sleep(progress_timeout).await }, if waiting_since.is_some() => {
                     return Err(self.record_slow_client("it does not finish its request"));
                 }
+                () = pubsub::messages(self.session.subscriber.as_ref()) => {
+                    if let Some(since) = waiting_since {
+                        self.progress_timeout.waited(since.elapsed());
+                    }
+                }
             }
+            self.send_messages().await?;
             while !self.input.is_empty() || self.postponed.is_some() {
                 let began = Instant::now();
                 let (pipeline, flow) = self.decode();
@@ -199,7 +219,7 @@ impl<R: Requests> Connection<'_, R> {
             // What came of it goes now; an error in what follows is met again with the next input.
             let _ = self.decoder.decode(&mut self.input);
             errors::exhausted(exhausted).encode(self.session.protocol, &mut self.output);
-            self.send().await?;
+            self.send_reading_ahead(0).await?;
         }
         Ok(())
     }
@@ -225,6 +245,9 @@ impl<R: Requests> Connection<'_, R> {
                 Ok(Some(arguments)) => {
                     bytes += arguments.iter().map(Bytes::len).sum::<usize>();
                     match self.take(&mut pipeline, &arguments) {
+                        Flow::Go if self.session.reply_mode.advance() => {
+                            self.muted.push(pipeline.len() - 1)
+                        }
                         Flow::Go => {}
                         Flow::Alone => {
                             self.postponed = Some(arguments);
@@ -257,8 +280,12 @@ impl<R: Requests> Connection<'_, R> {
         let flags = command.map_or(&[][..], |command| command.flags);
         let is_queued = self.session.transaction.is_open()
             && command.is_none_or(|command| !command.has(commands::Flag::NoMulti));
-        if flags.contains(&commands::Flag::Blocking) && !pipeline.is_empty() && !is_queued {
-            return Flow::Alone;
+        if flags.contains(&commands::Flag::Blocking) && !is_queued {
+            if !pipeline.is_empty() {
+                return Flow::Alone;
+            }
+            self.may_block = true;
+            self.session.info.blocking.send_replace(Blocking::Waiting);
         }
         self.session.info.requested(position);
         let protocol = self.session.protocol;
@@ -275,7 +302,7 @@ impl<R: Requests> Connection<'_, R> {
             }
             Some(command) if !command.has(commands::Flag::Loading) => {
                 let serving = &pipeline.topology().serving;
-                serving.as_ref().err().map(|why| flin_resp::Value::error(format!("LOADING {why}")))
+                serving.as_ref().err().map(|why| Value::error(format!("LOADING {why}")))
             }
             Some(_) => None,
         };
@@ -287,18 +314,32 @@ impl<R: Requests> Connection<'_, R> {
         let command = command.expect("an unknown command was refused above");
         if is_queued {
             let answer = self.session.transaction.queue(arguments);
+            self.session.update_labels();
             pipeline.push_reply(position, protocol, answer);
             return Flow::Go;
+        }
+        if let Some(flow) = self.take_pubsub(pipeline, position, command, &arguments[1..]) {
+            return flow;
         }
         if command.name == "exec" {
             match self.session.transaction.take() {
                 Err(error) => pipeline.push_reply(position, protocol, error),
                 Ok(queued) => self.execute(pipeline, position, command, queued),
             }
+            self.session.update_labels();
             return Flow::Go;
         }
         match local::reply(self.port, &mut self.session, pipeline.topology(), command, arguments) {
-            Some(value) => pipeline.push_reply(position, self.session.protocol, value),
+            Some(Value::Verbatim(sections))
+                if command.name == "info" && server::is_wanted("Keyspace", &arguments[1..]) =>
+            {
+                let info = Procedure::Database(DatabaseCommand::Info(sections));
+                pipeline.push_procedure(position, command, protocol, info);
+            }
+            Some(value) => {
+                self.session.update_labels();
+                pipeline.push_reply(position, self.session.protocol, value);
+            }
             None => {
                 let stale_reads = self.session.stale_reads.admits(command, self.port.options.mode);
                 let request =
@@ -340,16 +381,28 @@ impl<R: Requests> Connection<'_, R> {
         let reads = pipeline.reads();
         // Until the last reply is sent.
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
-        let client = Client { stream: &self.stream, close: &self.session.info.close };
+        let client = Client { stream: &self.stream, info: &self.session.info };
         let replies = pipeline.run(&self.port.requests, &reservation, client).await;
+        let is_unblocked = mem::take(&mut self.may_block)
+            && self.session.info.blocking.send_replace(Blocking::No) == Blocking::Failed;
+        let muted = mem::take(&mut self.muted);
+        let mut receivers = self.publish().await.into_iter().peekable();
         self.session.stale_reads.note_replies();
         let latency = Latency::new(began.elapsed());
         let mut sent = 0;
-        for reply in replies {
+        for (place, mut reply) in replies.enumerate() {
+            if let Some((_, count)) = receivers.next_if(|(published, _)| *published == place) {
+                reply.value = flin_resp::Value::Integer(count.cast_signed());
+            }
+            if is_unblocked && place == 0 && matches!(reply.value, Value::Null | Value::NullArray) {
+                reply.value = errors::constant("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+            }
             if let Some(position) = reply.command {
                 stats.called(position, reply.value.is_error(), latency);
             }
-            reply.value.encode(reply.protocol, &mut self.output);
+            if muted.binary_search(&place).is_err() || matches!(reply.value, Value::Push(_)) {
+                reply.value.encode(reply.protocol, &mut self.output);
+            }
             self.session.transaction.watch(reply.watched);
             if self.output.len() >= OUTPUT_BYTES {
                 sent += self.send().await?;
@@ -377,43 +430,6 @@ impl<R: Requests> Connection<'_, R> {
             }
         };
         let _ = timeout(PARTING_TIME, discard).await;
-        Ok(())
-    }
-
-    /// Sends what is encoded. Nearly always the system takes all of it at once.
-    async fn send(&mut self) -> io::Result<usize> {
-        let sent = self.output.len();
-        if sent == 0 {
-            return Ok(0);
-        }
-        // If it does not, or cannot, that is met again in a moment.
-        if let Ok(taken) = self.stream.try_write(&self.output) {
-            self.output.advance(taken);
-        }
-        if self.output.has_remaining() {
-            self.send_with_timeout().await?;
-        }
-        if self.output.capacity() > OUTPUT_BYTES * 2 {
-            self.output = BytesMut::new();
-        }
-        self.port.options.stats.sent(sent);
-        Ok(sent)
-    }
-
-    /// Sends the rest of what is encoded; gives up on a client that takes nothing for too long.
-    async fn send_with_timeout(&mut self) -> io::Result<()> {
-        let mut progress_timeout = progress_timeout(self.port.options.stall);
-        progress_timeout.sent(self.output.len() as u64);
-        while self.output.has_remaining() {
-            let began = Instant::now();
-            let progress = self.stream.write_buf(&mut self.output);
-            match timeout(progress_timeout.left(), progress).await {
-                Ok(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => progress_timeout.acknowledged(written? as u64),
-                Err(_elapsed) => return Err(self.record_slow_client("it takes no replies")),
-            }
-            progress_timeout.waited(began.elapsed());
-        }
         Ok(())
     }
 

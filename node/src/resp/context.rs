@@ -8,8 +8,8 @@ use flin_resp::commands::Command;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
+use super::clients::{Blocking, ConnectionInfo};
 use super::{Mode, Services};
 use crate::keyspace::Keyspace;
 
@@ -29,12 +29,12 @@ pub(super) struct Context<'a, R> {
 /// The client of a running command.
 pub(super) struct Client<'a> {
     pub(super) stream: &'a TcpStream,
-    /// Cancelled when the connection is to be closed.
-    pub(super) close: &'a CancellationToken,
+    pub(super) info: &'a ConnectionInfo,
 }
 
 impl Client<'_> {
     /// Returns once the client has closed its side, or the connection is to be closed: what is taken for it then would be lost.
+    /// Also returns after CLIENT UNBLOCK.
     pub(super) async fn gone(&self) {
         /// Requests that the client has sent make the stream readable, too, so that waiting for that would not help.
         const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -43,6 +43,10 @@ impl Client<'_> {
                 sleep(LOOK_INTERVAL).await;
             }
         };
-        let _ = self.close.run_until_cancelled(closed).await;
+        let mut blocking = self.info.blocking.subscribe();
+        tokio::select! {
+            _ = self.info.close.run_until_cancelled(closed) => {}
+            _ = blocking.wait_for(|it| matches!(it, Blocking::TimedOut | Blocking::Failed)) => {}
+        }
     }
 }

@@ -11,8 +11,12 @@ use flin_state::database::Database;
 use super::clients::{ConnectionInfo, Labels};
 use super::errors::{self, WRONGPASS};
 use super::stale_reads::StaleReads;
+use super::subscriber::Subscriber;
 use super::transaction::Transaction;
 use super::{INPUT_BYTES_MIN, Mode, RespOptions};
+
+/// The version of Redis whose replies and commands Flin's follow, for clients that ask which they may use.
+pub(super) const REDIS_VERSION: &str = "7.2.0";
 
 /// The only user, until there are users with ACLs.
 const USER: &[u8] = b"default";
@@ -27,7 +31,32 @@ pub(super) struct Session {
     pub(super) info: Arc<ConnectionInfo>,
     pub(super) stale_reads: StaleReads,
     pub(super) transaction: Transaction,
+    /// `None` without subscriptions.
+    pub(super) subscriber: Option<Subscriber>,
+    pub(super) reply_mode: ReplyMode,
     authenticated: bool,
+}
+
+/// What CLIENT REPLY has asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReplyMode {
+    On,
+    Off,
+    SkipThisAndNext,
+    SkipThis,
+}
+
+impl ReplyMode {
+    /// Ends a request; returns whether its reply is left out.
+    pub(super) fn advance(&mut self) -> bool {
+        match self {
+            ReplyMode::On => return false,
+            ReplyMode::Off => {}
+            ReplyMode::SkipThisAndNext => *self = ReplyMode::SkipThis,
+            ReplyMode::SkipThis => *self = ReplyMode::On,
+        }
+        true
+    }
 }
 
 impl Session {
@@ -41,8 +70,16 @@ impl Session {
             info,
             stale_reads,
             transaction,
+            subscriber: None,
+            reply_mode: ReplyMode::On,
             authenticated,
         }
+    }
+
+    /// Shows database and transaction to CLIENT LIST.
+    pub(super) fn update_labels(&self) {
+        let mut labels = self.info.labels();
+        (labels.database, labels.queued) = (self.database.number(), self.transaction.queued());
     }
 
     /// The limits of the next request.
@@ -146,6 +183,8 @@ impl Session {
         self.speak(Protocol::Resp2);
         self.stale_reads.allow(false);
         self.transaction.end();
+        self.subscriber = None;
+        self.reply_mode = ReplyMode::On;
         self.database = Database::DEFAULT;
         self.authenticated = options.password.is_none();
         *self.info.labels() = Labels::default();
@@ -154,6 +193,9 @@ impl Session {
 
     fn speak(&mut self, protocol: Protocol) {
         self.protocol = protocol;
+        if let Some(subscriber) = &self.subscriber {
+            subscriber.inbox.set_protocol(protocol);
+        }
         self.info.protocol.store(if protocol == Protocol::Resp3 { 3 } else { 2 }, Relaxed);
     }
 }
@@ -166,7 +208,7 @@ fn greeting(id: u64, protocol: Protocol, mode: Mode) -> Value {
     };
     Value::Map(vec![
         (Value::text("server"), Value::text("flin")),
-        (Value::text("version"), Value::text(env!("CARGO_PKG_VERSION"))),
+        (Value::text("version"), Value::text(REDIS_VERSION)),
         (Value::text("proto"), Value::Integer(version)),
         (Value::text("id"), Value::Integer(i64::try_from(id).unwrap_or(i64::MAX))),
         (Value::text("mode"), Value::text(mode)),

@@ -37,6 +37,11 @@ impl Transaction {
         self.requests.is_some()
     }
 
+    /// How many are; `None` outside of MULTI.
+    pub(super) fn queued(&self) -> Option<usize> {
+        self.requests.as_ref().map(Vec::len)
+    }
+
     /// `MULTI`
     pub(super) fn begin(&mut self) -> Value {
         if self.is_open() {

@@ -225,6 +225,7 @@ impl Node {
             tasks.clone(),
             stop.clone(),
         );
+        groups.set_event_sink(peers.broker.clone());
         let deps = Dependencies {
             log: data.log.clone(),
             engine: data.engine.clone(),
@@ -378,6 +379,9 @@ impl Node {
             stop(),
         ));
         self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
+        let (broker, router) = (self.peers.broker.clone(), self.router.clone());
+        let follow_setting = async move { broker.event_setting.follow(router).await };
+        self.tasks.spawn(stop().run_until_cancelled_owned(follow_setting));
         let (data_dir, reserve) =
             (self.settings.data_dir.clone(), self.settings.disk_reserve_bytes);
         self.tasks.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view(), stop()));

@@ -142,16 +142,16 @@ fn front_options(node: &Node, mode: Mode) -> RespOptions {
         memory: node.metrics.client_memory.clone(),
         settings: Arc::new(shown_settings(node)),
         clock: node.clock.clone(),
+        broker: node.peers.broker.clone(),
         stats: node.metrics.resp.clone(),
     }
 }
 
 /// What CONFIG GET shows: the names that Redis clients ask for, and every setting of this node.
 fn shown_settings(node: &Node) -> Vec<(String, String)> {
-    let known_to_redis: [(&str, String); 8] = [
+    let known_to_redis: [(&str, String); 7] = [
         ("appendfsync", "always".into()),
         ("appendonly", "yes".into()),
-        ("databases", "1".into()),
         ("maxclients", node.settings.max_connections.to_string()),
         ("maxmemory", "0".into()),
         ("maxmemory-policy", "noeviction".into()),
@@ -170,6 +170,7 @@ fn serve_peers(node: &Node, listener: TcpListener) -> impl Future<Output = ()> +
     let service = PeerService {
         credentials: node.peers.credentials.clone(),
         groups: node.groups.clone(),
+        broker: node.peers.broker.clone(),
         unread: InFlightBytes::new(node.metrics.client_memory.bytes_max() / 2),
         cluster_view: node.cluster_view.clone(),
         router: node.router.clone(),

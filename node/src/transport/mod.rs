@@ -12,6 +12,7 @@ pub(crate) mod handshake;
 pub(crate) mod joining;
 mod peer;
 pub(crate) mod peers;
+mod pubsub;
 pub(crate) mod raft;
 mod rate_limiter;
 pub(crate) mod server;

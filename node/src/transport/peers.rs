@@ -21,7 +21,8 @@ use super::connecting::PeerAddress;
 use super::forward;
 use super::handshake::Credentials;
 use super::peer::{Peer, PeerContext, Round};
-use super::{MESSAGE_BYTES_MAX, raft};
+use super::{MESSAGE_BYTES_MAX, pubsub, raft};
+use crate::pubsub::Broker;
 
 /// Rounds of raft messages that may wait for one peer. Messages for a full queue are dropped, and raft sends them again.
 const OUTBOX_ROUNDS_MAX: usize = 256;
@@ -30,6 +31,8 @@ const OUTBOX_ROUNDS_MAX: usize = 256;
 /// cancelled.
 pub(crate) struct Peers {
     pub(crate) credentials: Arc<Credentials>,
+    /// Its messages go to all peers.
+    pub(crate) broker: Arc<Broker>,
     /// The most bytes of raft messages that may wait for one peer. A larger round counts as half of that, so that it can be
     /// queued beside small ones.
     outbox_bytes_max: usize,
@@ -56,6 +59,7 @@ impl Peers {
             outbox_bytes_max,
             cluster_view,
             groups,
+            broker: Arc::default(),
             known: RwLock::default(),
             runtime,
             tasks,
@@ -90,6 +94,8 @@ impl Peers {
                 stop,
             };
             self.tasks.spawn_on(raft::send_loop(context.clone(), messages), &self.runtime);
+            self.tasks
+                .spawn_on(pubsub::send_loop(context.clone(), self.broker.clone()), &self.runtime);
             self.tasks.spawn_on(forward::send_loop(context, requests), &self.runtime);
         }
     }

@@ -11,10 +11,10 @@ use flin_groups::wire::unwire;
 use flin_groups::{Groups, Input, forward};
 use flin_proto::peer::peer_server::Peer;
 use flin_proto::peer::{
-    ClusterState as WireState, ForceRecoverRequest, ForceRecoverResponse, ForwardBatch,
-    ForwardRequest, ForwardResult, ForwardResults, JoinRequest, JoinResponse,
-    PrepareFeatureLevelRequest, PrepareFeatureLevelResponse, RaftBatch, RaftEnd, SnapshotFrame,
-    SurveyRequest, SurveyResponse, WatchClusterRequest,
+    BrokerBatch, BrokerResponses, ClusterState as WireState, ForceRecoverRequest,
+    ForceRecoverResponse, ForwardBatch, ForwardRequest, ForwardResult, ForwardResults, JoinRequest,
+    JoinResponse, PrepareFeatureLevelRequest, PrepareFeatureLevelResponse, RaftBatch, RaftEnd,
+    SnapshotFrame, SurveyRequest, SurveyResponse, WatchClusterRequest,
 };
 use flin_replica::Message;
 use flin_state::feature_level::FeatureLevel;
@@ -32,6 +32,7 @@ use super::handshake::Credentials;
 use super::joining;
 use super::snapshot::{self, SnapshotReceiver};
 use crate::cluster::UpgradeCoordinator;
+use crate::pubsub::Broker;
 use crate::recovery::RecoveryCoordinator;
 
 /// The most requests of one peer in progress; the stream is not read meanwhile.
@@ -50,6 +51,7 @@ pub(crate) struct PeerService {
     /// Counts the raft messages that the worker has not read yet.
     pub(crate) unread: InFlightBytes,
     pub(crate) cluster_view: Arc<ClusterView>,
+    pub(crate) broker: Arc<Broker>,
     pub(crate) router: Router,
     pub(crate) snapshots: Arc<SnapshotReceiver>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -96,6 +98,16 @@ impl Peer for PeerService {
         // The task ends with either stream: the peer ends one of them, a stop of this node the other.
         self.tasks.spawn(async move { stop.run_until_cancelled_owned(work).await });
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
+    }
+
+    async fn publish(
+        &self,
+        request: Request<BrokerBatch>,
+    ) -> Result<Response<BrokerResponses>, Status> {
+        self.credentials.check(request.metadata())?;
+        let responses =
+            request.get_ref().requests.iter().map(|request| self.broker.execute(request));
+        Ok(Response::new(BrokerResponses { responses: responses.collect() }))
     }
 
     async fn install_snapshot(

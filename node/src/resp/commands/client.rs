@@ -6,14 +6,14 @@ use bytes::Bytes;
 use flin_resp::Value;
 
 use crate::resp::Port;
-use crate::resp::clients::ConnectionInfo;
+use crate::resp::clients::{Blocking, ConnectionInfo};
 use crate::resp::errors::{self, SYNTAX};
-use crate::resp::session::{Session, label};
+use crate::resp::session::{ReplyMode, Session, label};
 
 /// Answers `CLIENT name`; `arguments` begin with the subcommand's name, their number is right.
 pub(super) fn answer<R>(
     port: &Port<R>,
-    session: &Session,
+    session: &mut Session,
     name: &str,
     arguments: &[Bytes],
 ) -> Value {
@@ -34,6 +34,9 @@ pub(super) fn answer<R>(
         "setinfo" => set_info(info, &arguments[1], &arguments[2]),
         "info" => Value::Verbatim(format!("{}\n", info.line()).into()),
         "list" => list(port, &arguments[1..]),
+        "reply" => set_reply_mode(&mut session.reply_mode, &arguments[1]),
+        "unblock" => unblock(port, &arguments[1], &arguments[2..]).unwrap_or_else(|error| error),
+        "kill" if arguments.len() == 2 => kill_address(port, &arguments[1]),
         "kill" => kill(port, info, &arguments[1..]),
         "no-evict" | "no-touch" => match &arguments[1] {
             choice if choice.eq_ignore_ascii_case(b"on") => Value::OK,
@@ -62,8 +65,13 @@ fn set_info(info: &ConnectionInfo, name: &Bytes, value: &Bytes) -> Value {
 }
 
 fn list<R>(port: &Port<R>, filter: &[Bytes]) -> Value {
+    let mut chosen = port.connections.cards();
     let wanted: Option<Vec<u64>> = match filter {
         [] => None,
+        [by, name] if by.eq_ignore_ascii_case(b"type") => match retain_type(&mut chosen, name) {
+            Ok(()) => None,
+            Err(error) => return error,
+        },
         [by, ids @ ..] if by.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
             match ids.iter().map(client_id).collect() {
                 Some(ids) => Some(ids),
@@ -73,7 +81,7 @@ fn list<R>(port: &Port<R>, filter: &[Bytes]) -> Value {
         _ => return SYNTAX,
     };
     let mut lines = String::new();
-    for info in port.connections.cards() {
+    for info in chosen {
         if wanted.as_ref().is_none_or(|ids| ids.contains(&info.id)) {
             lines.push_str(&info.line());
             lines.push('\n');
@@ -82,7 +90,7 @@ fn list<R>(port: &Port<R>, filter: &[Bytes]) -> Value {
     Value::Verbatim(lines.into())
 }
 
-/// `ID client-id | ADDR ip:port | LADDR ip:port | SKIPME yes|no ...`
+/// `ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | SKIPME yes|no ...`
 fn kill<R>(port: &Port<R>, own: &ConnectionInfo, filter: &[Bytes]) -> Value {
     let (pairs, []) = filter.as_chunks::<2>() else { return SYNTAX };
     let mut skip_me = true;
@@ -95,6 +103,11 @@ fn kill<R>(port: &Port<R>, own: &ConnectionInfo, filter: &[Bytes]) -> Value {
                 None => return errors::constant("ERR client-id should be greater than 0"),
             },
             b"addr" => chosen.retain(|info| info.peer.to_string() == text),
+            b"type" => {
+                if let Err(error) = retain_type(&mut chosen, value) {
+                    return error;
+                }
+            }
             b"laddr" => chosen.retain(|info| info.local.to_string() == text),
             b"skipme" if text.eq_ignore_ascii_case("yes") => skip_me = true,
             b"skipme" if text.eq_ignore_ascii_case("no") => skip_me = false,
@@ -106,6 +119,57 @@ fn kill<R>(port: &Port<R>, own: &ConnectionInfo, filter: &[Bytes]) -> Value {
         info.close.cancel();
     }
     integer(chosen.len() as u64)
+}
+
+fn kill_address<R>(port: &Port<R>, address: &Bytes) -> Value {
+    let connections = port.connections.cards();
+    let Some(info) = connections.iter().find(|info| *address == info.peer.to_string()) else {
+        return errors::constant("ERR No such client");
+    };
+    info.close.cancel();
+    Value::OK
+}
+
+fn retain_type(chosen: &mut Vec<Arc<ConnectionInfo>>, name: &[u8]) -> Result<(), Value> {
+    match name.to_ascii_lowercase().as_slice() {
+        b"normal" => chosen.retain(|info| info.labels().subscriptions == [0; 3]),
+        b"pubsub" => chosen.retain(|info| info.labels().subscriptions != [0; 3]),
+        b"master" | b"replica" | b"slave" => chosen.clear(),
+        _ => {
+            let shown = String::from_utf8_lossy(name);
+            return Err(Value::error(format!("ERR Unknown client type '{shown}'")));
+        }
+    }
+    Ok(())
+}
+
+fn set_reply_mode(mode: &mut ReplyMode, name: &[u8]) -> Value {
+    *mode = match (name.to_ascii_lowercase().as_slice(), *mode) {
+        (b"on", _) => ReplyMode::On,
+        (b"off", _) | (b"skip", ReplyMode::Off) => ReplyMode::Off,
+        (b"skip", _) => ReplyMode::SkipThisAndNext,
+        _ => return SYNTAX,
+    };
+    Value::OK
+}
+
+fn unblock<R>(port: &Port<R>, id: &Bytes, reason: &[Bytes]) -> Result<Value, Value> {
+    let end = match reason {
+        [] => Blocking::TimedOut,
+        [reason] if reason.eq_ignore_ascii_case(b"timeout") => Blocking::TimedOut,
+        [reason] if reason.eq_ignore_ascii_case(b"error") => Blocking::Failed,
+        _ => return Err(errors::constant("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
+    };
+    let id = super::arguments::integer(id)?.cast_unsigned();
+    let end_wait = |blocking: &mut Blocking| {
+        let is_waiting = *blocking == Blocking::Waiting;
+        if is_waiting {
+            *blocking = end;
+        }
+        is_waiting
+    };
+    let found = port.connections.cards().into_iter().find(|info| info.id == id);
+    Ok(Value::Integer(found.is_some_and(|info| info.blocking.send_if_modified(end_wait)).into()))
 }
 
 fn client_id(digits: &Bytes) -> Option<u64> {

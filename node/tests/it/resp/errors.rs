@@ -78,12 +78,15 @@ async fn a_command_of_several_partitions_fails_if_one_of_them_does() {
 async fn a_write_that_some_partitions_have_done_never_says_that_nothing_was_done() {
     let (store, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    for request in ["MSET a 1 b 2 c 3", "DEL a b c", "UNLINK a b c", "FLUSHALL"] {
+    for request in ["DEL a b c", "UNLINK a b c", "FLUSHALL"] {
         store.fail_next(RequestError::TryLater("busy".into()));
         let error = wire.ask(request).await;
         assert!(error.starts_with("-UNKNOWNOUTCOME"), "{request}: {error}");
         assert!(error.contains("1 did not: busy"), "{request}: {error}");
     }
+    store.fail_next(RequestError::TryLater("busy".into()));
+    assert_eq!(wire.ask("MSET a 1 b 2 c 3").await, "-TRYAGAIN busy");
+    assert_eq!(wire.ask("EXISTS a b c").await, ":0");
     // Of one partition the whole is known.
     store.fail_next(RequestError::TryLater("busy".into()));
     assert_eq!(wire.ask("DEL {a}1 {a}2").await, "-TRYAGAIN busy");
@@ -175,10 +178,7 @@ async fn one_client_too_many_is_told_so() {
     let mut first = Wire::connect(port.address).await;
     assert_eq!(first.ask("PING").await, "PONG");
     let mut second = Wire::connect(port.address).await;
-    assert_eq!(
-        shown(&second.reply().await.unwrap()),
-        "-ERR max number of clients reached (max_connections is 1)"
-    );
+    assert_eq!(shown(&second.reply().await.unwrap()), "-ERR max number of clients reached");
     assert_eq!(second.reply().await, None);
     assert_eq!(port.stats.connections_refused(), 1);
     drop(first);

@@ -11,7 +11,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("ping", -1, &[Fast, Loading], Connection).says("[message]", "Returns PONG, or its argument."),
     command("quit", -1, &[Fast, Loading, NoAuth, NoMulti], Connection).says("", "Closes the connection after its replies are sent."),
     command("reset", 1, &[Fast, Loading, NoAuth, NoMulti], Connection).says("", "Resets the connection: RESP2, no name, not authenticated."),
-    command("select", 2, &[Fast, Loading], Connection).says("index", "Accepts database 0, the only one."),
+    command("select", 2, &[Fast, Loading], Connection).says("index", "Selects a database from 0 to 15; port 6384 has only database 0."),
 ];
 
 const CLIENT: &[Command] = &[
@@ -21,19 +21,25 @@ const CLIENT: &[Command] = &[
         .says("", "Returns the id of this connection; ids are never reused while the node runs."),
     command("info", 2, &[Loading], Connection).says("", "Describes this connection."),
     command("kill", -3, &[Admin, Loading], Connection).says(
-        "ID client-id | ADDR ip:port | LADDR ip:port | SKIPME yes|no ...",
-        "Closes connections of this port.",
+        "ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | SKIPME yes|no ...",
+        "Closes connections of this port; an address alone is accepted too.",
     ),
     command("list", -2, &[Admin, Loading], Connection).says(
-        "[ID client-id [client-id ...]]",
+        "[TYPE type] [ID client-id [client-id ...]]",
         "Describes the connections of this port, one line each.",
     ),
     command("no-evict", 3, &[Admin, Loading], Connection)
         .says("ON|OFF", "Accepted without effect: connections are never evicted."),
     command("no-touch", 3, &[Loading], Connection)
         .says("ON|OFF", "Accepted without effect: reading a key does not change it."),
+    command("reply", 3, &[Loading], Connection)
+        .says("ON|OFF|SKIP", "Turns the replies of this connection on or off."),
     command("setinfo", 4, &[Loading], Connection)
         .says("LIB-NAME name | LIB-VER version", "Names the client library, for `CLIENT LIST`."),
     command("setname", 3, &[Loading], Connection)
         .says("name", "Names this connection, for `CLIENT LIST`."),
+    command("unblock", -3, &[Admin, Loading], Connection).says(
+        "client-id [TIMEOUT|ERROR]",
+        "Ends the blocking command of a connection of this port.",
+    ),
 ];

@@ -1,0 +1,32 @@
+//! Keyspace events: what has happened to keys, under the names that Redis gives it. Recording them changes no state.
+
+pub(crate) mod of_write;
+
+use bytes::Bytes;
+
+/// Something that has happened to a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyEvent {
+    /// The key as it is stored.
+    pub key: Bytes,
+    /// Such as `set`, `lpush` or `expired`.
+    pub name: &'static str,
+}
+
+/// The events of a run or a transaction; nothing is recorded unless it is enabled.
+#[derive(Debug, Default)]
+pub struct EventLog {
+    /// Whether events are recorded.
+    pub is_enabled: bool,
+    /// In the order in which they happened.
+    pub events: Vec<KeyEvent>,
+}
+
+impl EventLog {
+    /// Adds an event if the log is enabled.
+    pub fn record(&mut self, key: &Bytes, name: &'static str) {
+        if self.is_enabled {
+            self.events.push(KeyEvent { key: key.clone(), name });
+        }
+    }
+}

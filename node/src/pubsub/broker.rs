@@ -1,0 +1,74 @@
+//! Delivers messages to the subscribers of this node, and passes them on to all others.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use flin_proto::peer::{BrokerRequest, BrokerResponse, Publication};
+use futures::future::join_all;
+use tokio::sync::mpsc;
+
+use super::event_filter::{EventFilter, EventSetting};
+use super::link::{Link, QueuedRequest};
+use super::subscriptions::Subscriptions;
+
+/// Publish and subscribe on one node; its ports share it.
+#[derive(Default)]
+pub struct Broker {
+    subscriptions: Mutex<Subscriptions>,
+    links: Mutex<Vec<Arc<Link>>>,
+    pub(crate) event_setting: EventSetting,
+}
+
+impl Broker {
+    pub(crate) fn subscriptions(&self) -> MutexGuard<'_, Subscriptions> {
+        self.subscriptions.lock().expect(POISON)
+    }
+
+    /// Adds another node, until the receiver is dropped.
+    pub(crate) fn add_link(&self) -> (Arc<Link>, mpsc::Receiver<QueuedRequest>) {
+        let (link, requests) = Link::new();
+        let mut links = self.links.lock().expect(POISON);
+        links.retain(|link| !link.is_closed());
+        links.push(link.clone());
+        (link, requests)
+    }
+
+    /// Executes a request on this node.
+    pub(crate) fn execute(&self, request: &BrokerRequest) -> BrokerResponse {
+        if let Some(bits) = request.event_filter {
+            self.event_setting.set(EventFilter(bits));
+        }
+        let subscriptions = self.subscriptions();
+        if let Some(query) = &request.query {
+            return subscriptions.query(query);
+        }
+        let counts =
+            request.publications.iter().map(|publication| subscriptions.deliver(publication));
+        BrokerResponse { counts: counts.collect(), names: Vec::new() }
+    }
+
+    /// Executes a request on all nodes, and merges the responses that arrive in time.
+    pub(crate) async fn broadcast(&self, request: BrokerRequest) -> BrokerResponse {
+        let mut merged = self.execute(&request);
+        let links = self.links.lock().expect(POISON).clone();
+        for response in
+            join_all(links.iter().map(|link| link.call(&request))).await.into_iter().flatten()
+        {
+            merged.counts.iter_mut().zip(response.counts).for_each(|(sum, count)| *sum += count);
+            merged.names.extend(response.names);
+        }
+        merged.names.sort_unstable();
+        merged.names.dedup();
+        merged
+    }
+
+    /// Publishes on all nodes without waiting for them.
+    pub(crate) fn publish(&self, publications: Vec<Publication>) {
+        let request = BrokerRequest { publications, ..BrokerRequest::default() };
+        self.execute(&request);
+        for link in self.links.lock().expect(POISON).iter() {
+            link.send(&request);
+        }
+    }
+}
+
+const POISON: &str = "no thread panics while it holds a part of the broker";

@@ -1,0 +1,70 @@
+//! The queue from this node's broker to that of another node.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use flin_proto::peer::{BrokerRequest, BrokerResponse};
+use prost::Message;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::time::timeout;
+
+/// What may wait for one node; more is dropped.
+const QUEUE_BYTES_MAX: usize = 32 << 20;
+const QUEUE_REQUESTS_MAX: usize = 1 << 16;
+/// Nobody waits for a node that has taken longer, until it has caught up.
+const RESPONSE_TIME: Duration = Duration::from_millis(500);
+
+/// The sending end of the queue.
+pub(crate) struct Link {
+    queue: mpsc::Sender<QueuedRequest>,
+    room: Arc<Semaphore>,
+    is_responsive: AtomicBool,
+}
+
+/// A request and its share of the queue.
+pub(crate) struct QueuedRequest {
+    pub(crate) request: BrokerRequest,
+    pub(crate) response: oneshot::Sender<BrokerResponse>,
+    pub(crate) room: OwnedSemaphorePermit,
+}
+
+impl Link {
+    pub(super) fn new() -> (Arc<Self>, mpsc::Receiver<QueuedRequest>) {
+        let (queue, requests) = mpsc::channel(QUEUE_REQUESTS_MAX);
+        let room = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
+        (Arc::new(Link { queue, room, is_responsive: AtomicBool::new(false) }), requests)
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.queue.is_closed()
+    }
+
+    /// Sets whether clients wait for the node's responses.
+    pub(crate) fn set_responsive(&self, is_responsive: bool) {
+        self.is_responsive.store(is_responsive, Relaxed);
+    }
+
+    /// Queues a request unless the queue is full.
+    pub(super) fn send(
+        &self,
+        request: &BrokerRequest,
+    ) -> Option<oneshot::Receiver<BrokerResponse>> {
+        let bytes = request.encoded_len() + size_of_val(request.publications.as_slice());
+        let room =
+            self.room.clone().try_acquire_many_owned(bytes.min(QUEUE_BYTES_MAX / 2) as u32).ok()?;
+        let (response, receiver) = oneshot::channel();
+        self.queue.try_send(QueuedRequest { request: request.clone(), response, room }).ok()?;
+        Some(receiver)
+    }
+
+    /// Queues a request, and returns the response unless the node is down or slow.
+    pub(super) async fn call(&self, request: &BrokerRequest) -> Option<BrokerResponse> {
+        let response = self.send(request).filter(|_| self.is_responsive.load(Relaxed))?;
+        timeout(RESPONSE_TIME, response)
+            .await
+            .inspect_err(|_| self.set_responsive(false))
+            .ok()?
+            .ok()
+    }
+}

@@ -1,0 +1,99 @@
+//! Which connections of this node subscribe to what.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use flin_proto::peer::{BrokerResponse, Publication, SubscriptionKind, SubscriptionQuery};
+use flin_resp::{Protocol, Value};
+use flin_state::read::matches;
+
+use super::inbox::Inbox;
+
+/// Inboxes by the id of their connection.
+type Subscribers = BTreeMap<u64, Arc<Inbox>>;
+
+/// The subscribers of each name, for each [`SubscriptionKind`].
+#[derive(Default)]
+pub(crate) struct Subscriptions([HashMap<Bytes, Subscribers>; 3]);
+
+impl Subscriptions {
+    pub(crate) fn insert(
+        &mut self,
+        kind: SubscriptionKind,
+        name: Bytes,
+        id: u64,
+        inbox: Arc<Inbox>,
+    ) {
+        self.0[kind as usize].entry(name).or_default().insert(id, inbox);
+    }
+
+    pub(crate) fn remove(&mut self, kind: SubscriptionKind, name: &Bytes, id: u64) {
+        let names = &mut self.0[kind as usize];
+        let Some(subscribers) = names.get_mut(name) else { return };
+        subscribers.remove(&id);
+        if subscribers.is_empty() {
+            names.remove(name);
+        }
+    }
+
+    /// How many would receive a message.
+    pub(crate) fn count(&self, publication: &Publication) -> u64 {
+        self.receivers(publication).map(|(_, subscribers)| subscribers.len() as u64).sum()
+    }
+
+    /// Puts a message into the inboxes of its subscribers, and returns their number.
+    pub(super) fn deliver(&self, publication: &Publication) -> u64 {
+        let mut count = 0;
+        for (pattern, subscribers) in self.receivers(publication) {
+            let encoded = encode(publication, pattern);
+            subscribers.values().for_each(|inbox| inbox.push(&encoded[1..]));
+            count += subscribers.len() as u64;
+        }
+        count
+    }
+
+    pub(super) fn query(&self, query: &SubscriptionQuery) -> BrokerResponse {
+        let all = &self.0[query.kind() as usize];
+        let count = |name| all.get(name).map_or(0, |subscribers| subscribers.len() as u64);
+        let names = query
+            .pattern
+            .iter()
+            .flat_map(|pattern| all.keys().filter(|name| matches(pattern, name)));
+        BrokerResponse {
+            counts: query.names.iter().map(count).collect(),
+            names: names.cloned().collect(),
+        }
+    }
+
+    /// The subscribers of the channel, then those of each pattern that matches it.
+    fn receivers(
+        &self,
+        publication: &Publication,
+    ) -> impl Iterator<Item = (Option<&Bytes>, &Subscribers)> {
+        let [channels, patterns, shard_channels] = &self.0;
+        let Publication { channel, is_sharded, .. } = publication;
+        let channels = if *is_sharded { shard_channels } else { channels };
+        let patterns =
+            patterns.iter().filter(|(pattern, _)| !*is_sharded && matches(pattern, channel));
+        let direct = channels.get(channel).map(|subscribers| (None, subscribers));
+        direct
+            .into_iter()
+            .chain(patterns.map(|(pattern, subscribers)| (Some(pattern), subscribers)))
+    }
+}
+
+fn encode(publication: &Publication, pattern: Option<&Bytes>) -> BytesMut {
+    let kind = match pattern {
+        Some(_) => "pmessage",
+        None if publication.is_sharded => "smessage",
+        None => "message",
+    };
+    let parts = pattern.into_iter().chain([&publication.channel, &publication.payload]);
+    let message = Value::Push(
+        [Value::text(kind)].into_iter().chain(parts.cloned().map(Value::Bulk)).collect(),
+    );
+    let mut encoded = BytesMut::with_capacity(message.approximate_bytes());
+    message.encode(Protocol::Resp2, &mut encoded);
+    encoded
+}

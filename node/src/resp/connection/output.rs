@@ -1,0 +1,76 @@
+//! Writes to a client that may be slow to read.
+
+use std::io;
+
+use bytes::{Buf, BytesMut};
+use flin_groups::requests::Requests;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, sleep};
+
+use super::{Connection, OUTPUT_BYTES};
+use crate::client_memory::progress_timeout;
+
+impl<R: Requests> Connection<'_, R> {
+    /// Sends what is encoded. Nearly always the system takes all of it at once.
+    pub(super) async fn send(&mut self) -> io::Result<usize> {
+        let is_authenticated = self.session.admits(&[]);
+        self.send_reading_ahead(if is_authenticated {
+            self.port.options.memory.bytes_max() / 2
+        } else {
+            0
+        })
+        .await
+    }
+
+    /// Sends what is encoded. Some clients read only after they have written a whole pipeline, so the input may meanwhile grow to
+    /// `input_bytes_max`.
+    pub(super) async fn send_reading_ahead(&mut self, input_bytes_max: u64) -> io::Result<usize> {
+        let sent = self.output.len();
+        if sent == 0 {
+            return Ok(0);
+        }
+        // If it does not, or cannot, that is met again in a moment.
+        if let Ok(taken) = self.stream.try_write(&self.output) {
+            self.output.advance(taken);
+        }
+        if self.output.has_remaining() {
+            self.send_with_timeout(input_bytes_max).await?;
+        }
+        if sent.max(self.output.capacity()) > OUTPUT_BYTES * 2 {
+            self.output = BytesMut::new();
+        }
+        self.port.options.stats.sent(sent);
+        Ok(sent)
+    }
+
+    /// Sends the rest of what is encoded; gives up on a client that takes nothing for too long.
+    async fn send_with_timeout(&mut self, input_bytes_max: u64) -> io::Result<()> {
+        let mut progress_timeout = progress_timeout(self.port.options.stall);
+        progress_timeout.sent(self.output.len() as u64);
+        let mut reads_ahead = true;
+        while self.output.has_remaining() {
+            let began = Instant::now();
+            let input_bytes = self.reservation.bytes().max(self.input.len() as u64);
+            reads_ahead = reads_ahead
+                && input_bytes < input_bytes_max
+                && self.reservation.try_resize(input_bytes).is_ok();
+            let (mut reader, mut writer) = self.stream.split();
+            tokio::select! {
+                biased;
+                written = writer.write_buf(&mut self.output) => match written? {
+                    0 => return Err(io::ErrorKind::WriteZero.into()),
+                    written => progress_timeout.acknowledged(written as u64),
+                },
+                () = sleep(progress_timeout.left()) => {
+                    return Err(self.record_slow_client("it takes no replies"));
+                }
+                received = reader.read_buf(&mut self.input), if reads_ahead => match received? {
+                    0 => reads_ahead = false,
+                    received => self.port.options.stats.received(received),
+                },
+            }
+            progress_timeout.waited(began.elapsed());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,113 @@
+//! A connection as publisher and subscriber.
+
+use std::{io, mem};
+
+use bytes::Bytes;
+use flin_groups::requests::Requests;
+use flin_proto::peer::BrokerRequest;
+use flin_resp::commands::{Command, Group};
+use flin_resp::{Protocol, Value};
+
+use super::{Connection, Flow};
+use crate::resp::INPUT_BYTES_MIN;
+use crate::resp::commands::pubsub::publication;
+use crate::resp::pipeline::Pipeline;
+use crate::resp::subscriber::{Subscriber, restricted_reply};
+
+impl<R: Requests> Connection<'_, R> {
+    /// Takes a request that publishes, subscribes, or is affected by either; `None` for all others.
+    pub(super) fn take_pubsub(
+        &mut self,
+        pipeline: &mut Pipeline,
+        position: Option<usize>,
+        command: &Command,
+        rest: &[Bytes],
+    ) -> Option<Flow> {
+        let protocol = self.session.protocol;
+        if self.session.subscriber.is_some()
+            && protocol == Protocol::Resp2
+            && let Some(reply) = restricted_reply(command, rest)
+        {
+            pipeline.push_reply(position, protocol, reply);
+            return Some(Flow::Go);
+        }
+        match (command.group, command.name) {
+            // Their messages would overtake those that wait for the end of the pipeline.
+            (Group::Scripting | Group::Transactions, _) if !self.publications.is_empty() => {
+                Some(Flow::Alone)
+            }
+            (Group::PubSub, "pubsub") => None,
+            (Group::PubSub, "publish" | "spublish") => {
+                let queued = publication(command, rest)
+                    .map(|message| self.publications.push((pipeline.len(), message)));
+                pipeline.push_reply(position, protocol, queued.err().unwrap_or(Value::Null));
+                Some(Flow::Go)
+            }
+            (Group::PubSub, _) if !pipeline.is_empty() => Some(Flow::Alone),
+            (Group::PubSub, _) => {
+                Some(self.change_subscriptions(pipeline, position, command, rest))
+            }
+            _ => None,
+        }
+    }
+
+    fn change_subscriptions(
+        &mut self,
+        pipeline: &mut Pipeline,
+        mut position: Option<usize>,
+        command: &Command,
+        names: &[Bytes],
+    ) -> Flow {
+        let session = &mut self.session;
+        let subscriber = session
+            .subscriber
+            .get_or_insert_with(|| Subscriber::new(session.info.id, &self.port.options));
+        subscriber.inbox.set_protocol(session.protocol);
+        for reply in subscriber.execute(command, names) {
+            pipeline.push_reply(position.take(), session.protocol, reply);
+        }
+        // No message of a channel may follow the confirmation that it was left.
+        if command.name.ends_with("unsubscribe") {
+            let Some(messages) = subscriber.inbox.take() else { return Flow::Drop };
+            self.output.unsplit(messages);
+        }
+        session.info.labels().subscriptions = subscriber.counts();
+        session.subscriber.take_if(|subscriber| subscriber.counts() == [0; 3]);
+        Flow::Go
+    }
+
+    /// Publishes the messages of a pipeline that has run. Returns the place of each one's reply, and the number of its receivers.
+    pub(super) async fn publish(&mut self) -> Vec<(usize, u64)> {
+        if self.publications.is_empty() {
+            return Vec::new();
+        }
+        let (places, publications): (Vec<_>, _) =
+            mem::take(&mut self.publications).into_iter().unzip();
+        let request = BrokerRequest { publications, ..BrokerRequest::default() };
+        let response = self.port.options.broker.broadcast(request).await;
+        // A publisher that always has more to say must not keep the thread from its subscribers.
+        tokio::task::yield_now().await;
+        places.into_iter().zip(response.counts).collect()
+    }
+
+    /// Sends the messages that wait for this connection.
+    pub(super) async fn send_messages(&mut self) -> io::Result<()> {
+        let Some(subscriber) = &self.session.subscriber else { return Ok(()) };
+        let messages = subscriber
+            .inbox
+            .take()
+            .ok_or_else(|| self.record_slow_client("it does not keep up with its messages"))?;
+        let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
+        reservation.resize(messages.len() as u64);
+        self.output.unsplit(messages);
+        self.send().await.map(drop)
+    }
+}
+
+/// Waits until there may be messages.
+pub(super) async fn messages(subscriber: Option<&Subscriber>) {
+    match subscriber {
+        Some(subscriber) => subscriber.inbox.filled().await,
+        None => std::future::pending().await,
+    }
+}

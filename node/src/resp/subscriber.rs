@@ -1,0 +1,138 @@
+//! The subscriptions of one connection.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_proto::peer::SubscriptionKind;
+use flin_resp::Value;
+use flin_resp::commands::Command;
+use flin_state::operation::{KEY_BYTES_MAX, PATTERN_BYTES_MAX};
+
+use super::{INPUT_BYTES_MIN, RespOptions, errors};
+use crate::client_memory::MemoryReservation;
+use crate::pubsub::Broker;
+use crate::pubsub::inbox::Inbox;
+
+/// About the memory of a subscription beside its name.
+const SUBSCRIPTION_BYTES: usize = 320;
+
+/// A connection as a subscriber. Dropping it ends its subscriptions.
+pub(super) struct Subscriber {
+    id: u64,
+    broker: Arc<Broker>,
+    pub(super) inbox: Arc<Inbox>,
+    /// For each [`SubscriptionKind`].
+    names: [BTreeSet<Bytes>; 3],
+    reservation: MemoryReservation,
+}
+
+impl Subscriber {
+    pub(super) fn new(id: u64, options: &RespOptions) -> Self {
+        Subscriber {
+            id,
+            broker: options.broker.clone(),
+            inbox: Arc::new(Inbox::new(&options.memory)),
+            names: Default::default(),
+            reservation: options.memory.reservation_above(INPUT_BYTES_MIN as u64),
+        }
+    }
+
+    /// The numbers of channels, patterns and shard channels.
+    pub(super) fn counts(&self) -> [usize; 3] {
+        self.names.each_ref().map(BTreeSet::len)
+    }
+
+    /// Executes SUBSCRIBE, UNSUBSCRIBE or one of their kin; there is a reply for each name.
+    pub(super) fn execute(&mut self, command: &Command, names: &[Bytes]) -> Vec<Value> {
+        let kind = match command.name {
+            "psubscribe" | "punsubscribe" => SubscriptionKind::Pattern,
+            "ssubscribe" | "sunsubscribe" => SubscriptionKind::ShardChannel,
+            _ => SubscriptionKind::Channel,
+        };
+        let names = match names {
+            [] => self.names[kind as usize].iter().cloned().collect(),
+            names => names.to_vec(),
+        };
+        if names.is_empty() {
+            return vec![self.confirmation(command, kind, Value::Null)];
+        }
+        let change = |name: Bytes| {
+            if command.name.ends_with("unsubscribe") {
+                self.remove(kind, &name);
+            } else if let Err(error) = self.insert(kind, &name) {
+                return error;
+            }
+            self.confirmation(command, kind, Value::Bulk(name))
+        };
+        names.into_iter().map(change).collect()
+    }
+
+    fn insert(&mut self, kind: SubscriptionKind, name: &[u8]) -> Result<(), Value> {
+        check_name(kind, name)?;
+        if !self.names[kind as usize].contains(name) {
+            let bytes = self.reservation.bytes() + (SUBSCRIPTION_BYTES + name.len()) as u64;
+            self.reservation.try_resize(bytes).map_err(errors::exhausted)?;
+            // A slice would keep the whole input buffer.
+            let name = Bytes::copy_from_slice(name);
+            self.names[kind as usize].insert(name.clone());
+            self.broker.subscriptions().insert(kind, name, self.id, self.inbox.clone());
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, kind: SubscriptionKind, name: &Bytes) {
+        if self.names[kind as usize].remove(name) {
+            self.broker.subscriptions().remove(kind, name, self.id);
+            self.reservation
+                .resize(self.reservation.bytes() - (SUBSCRIPTION_BYTES + name.len()) as u64);
+        }
+    }
+
+    fn confirmation(&self, command: &Command, kind: SubscriptionKind, name: Value) -> Value {
+        let [channels, patterns, shard_channels] = self.counts();
+        let count = if kind == SubscriptionKind::ShardChannel {
+            shard_channels
+        } else {
+            channels + patterns
+        };
+        Value::Push(vec![Value::text(command.name), name, Value::Integer(count as i64)])
+    }
+}
+
+impl Drop for Subscriber {
+    fn drop(&mut self) {
+        let kinds =
+            [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::ShardChannel];
+        for (kind, names) in kinds.into_iter().zip(&self.names) {
+            names.iter().for_each(|name| self.broker.subscriptions().remove(kind, name, self.id));
+        }
+    }
+}
+
+/// Limits names, because matching may take the product of the lengths of pattern and channel.
+pub(super) fn check_name(kind: SubscriptionKind, name: &[u8]) -> Result<(), Value> {
+    let (what, bytes_max) = match kind {
+        SubscriptionKind::Pattern => ("pattern", PATTERN_BYTES_MAX),
+        _ => ("channel name", KEY_BYTES_MAX),
+    };
+    if name.len() > bytes_max {
+        return Err(Value::error(format!("ERR {what} is longer than {bytes_max} bytes")));
+    }
+    Ok(())
+}
+
+/// The reply to a subscriber that speaks RESP2, where it differs from that to other clients.
+pub(super) fn restricted_reply(command: &Command, rest: &[Bytes]) -> Option<Value> {
+    match command.name {
+        "ping" if rest.len() < 2 => {
+            let message = rest.first().cloned().unwrap_or_default();
+            Some(Value::Array(vec![Value::text("pong"), Value::Bulk(message)]))
+        }
+        "ping" | "quit" | "reset" => None,
+        name if name.ends_with("subscribe") => None,
+        name => Some(Value::error(format!(
+            "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+        ))),
+    }
+}

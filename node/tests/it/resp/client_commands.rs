@@ -1,0 +1,41 @@
+//! CLIENT REPLY and KILL, and clients that read late.
+
+use flin_resp::Value;
+
+use super::fake::proxy;
+use super::wire::Wire;
+
+#[tokio::test]
+async fn replies_can_be_skipped_and_turned_off() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    assert_eq!(wire.ask("CLIENT REPLY SKIP\r\nINCR n\r\nINCR n").await, ":2");
+    assert_eq!(wire.ask("CLIENT REPLY OFF\r\nINCR n\r\nINCR n\r\nCLIENT REPLY ON").await, "OK");
+    assert_eq!(wire.ask("INCR n").await, ":5");
+}
+
+#[tokio::test]
+async fn clients_are_chosen_by_type_and_address() {
+    let (_store, port) = proxy().await;
+    let mut subscriber = Wire::connect(port.address).await;
+    subscriber.ask("SUBSCRIBE a").await;
+    let mut other = Wire::connect(port.address).await;
+    let list = other.ask("CLIENT LIST TYPE pubsub").await;
+    assert!(list.contains("flags=P db=0 sub=1 psub=0") && !list.contains("flags=N"), "{list}");
+    assert_eq!(other.ask("CLIENT KILL TYPE normal").await, ":0");
+    assert_eq!(other.ask("CLIENT KILL nobody:1").await, "-ERR No such client");
+    let address = subscriber.stream.local_addr().unwrap();
+    assert_eq!(other.ask(&format!("CLIENT KILL {address}")).await, "OK");
+    assert_eq!(subscriber.reply().await, None);
+}
+
+#[tokio::test]
+async fn client_may_write_a_long_pipeline_before_it_reads() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let value = "x".repeat(100_000);
+    wire.send(format!("*2\r\n$4\r\nECHO\r\n$100000\r\n{value}\r\n").repeat(500)).await;
+    for _ in 0..500 {
+        assert_eq!(wire.reply().await, Some(Value::bulk(value.clone())));
+    }
+}

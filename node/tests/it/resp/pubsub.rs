@@ -1,0 +1,74 @@
+//! Publish and subscribe on one node.
+
+use flin_state::slot::partition_of_key;
+
+use super::fake::{PARTITIONS, proxy};
+use super::wire::{Wire, converse, shown};
+
+async fn next(wire: &mut Wire) -> String {
+    shown(&wire.reply().await.expect("a message"))
+}
+
+#[tokio::test]
+async fn subscriber_is_restricted_in_resp2_until_it_has_left() {
+    let (_store, port) = proxy().await;
+    let script = r#"
+        UNSUBSCRIBE => ["unsubscribe" nil :0]
+        SUBSCRIBE a => ["subscribe" "a" :1]
+        PSUBSCRIBE a* => ["psubscribe" "a*" :2]
+        SSUBSCRIBE a => ["ssubscribe" "a" :1]
+        PING => ["pong" ""]
+        GET a => -ERR Can't execute 'get': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context
+        PUNSUBSCRIBE => ["punsubscribe" "a*" :1]
+        RESET => RESET
+        PUBLISH a x => :0
+        PUBSUB SHARDCHANNELS => []
+    "#;
+    converse(port.address, script).await;
+}
+
+#[tokio::test]
+async fn messages_of_pipelines_transactions_and_scripts_keep_their_order() {
+    let (_store, port) = proxy().await;
+    let mut subscriber = Wire::connect(port.address).await;
+    subscriber.ask("HELLO 3").await;
+    subscriber.ask("PSUBSCRIBE a*").await;
+    assert_eq!(subscriber.ask("PUBSUB NUMPAT").await, ":1");
+    let mut publisher = Wire::connect(port.address).await;
+    publisher.send("SPUBLISH a 0\r\nPUBLISH a 1\r\nMULTI\r\nPUBLISH a 2\r\nEXEC\r\n").await;
+    publisher
+        .send("PUBLISH a 3\r\nEVAL \"redis.call('publish','a',4)\" 0\r\nPUBLISH a 5\r\n")
+        .await;
+    for number in 1..=5 {
+        assert_eq!(next(&mut subscriber).await, format!(r#">["pmessage" "a*" "a" "{number}"]"#));
+    }
+}
+
+#[tokio::test]
+async fn message_waits_for_the_write_before_it() {
+    let (store, port) = proxy().await;
+    let gate = store.close_gate(partition_of_key(b"k", PARTITIONS));
+    let mut subscriber = Wire::connect(port.address).await;
+    subscriber.ask("SUBSCRIBE a").await;
+    let mut publisher = Wire::connect(port.address).await;
+    publisher.send("SET k v\r\nPUBLISH a late\r\n").await;
+    store.begun.subscribe().wait_for(|begun| *begun > 0).await.unwrap();
+    converse(port.address, "PUBLISH a early => :1").await;
+    gate.add_permits(1);
+    assert_eq!(next(&mut subscriber).await, r#"["message" "a" "early"]"#);
+    assert_eq!(next(&mut subscriber).await, r#"["message" "a" "late"]"#);
+}
+
+#[tokio::test]
+async fn subscriber_that_does_not_read_is_disconnected() {
+    let (_store, port) = proxy().await;
+    let mut subscriber = Wire::connect(port.address).await;
+    subscriber.ask("SUBSCRIBE a").await;
+    let mut publisher = Wire::connect(port.address).await;
+    let request = format!("*3\r\n$7\r\nPUBLISH\r\n$1\r\na\r\n$1048576\r\n{}", "x".repeat(1 << 20));
+    for _ in 0..100 {
+        assert!(publisher.ask(&request).await.starts_with(':'));
+    }
+    while subscriber.reply().await.is_some() {}
+    assert_eq!(publisher.ask("PUBLISH a x").await, ":0");
+}
