@@ -10,6 +10,8 @@
 //! object (reads, batches, counters, compare-and-set, deletes, values with a TTL) that explains every response,
 //! as Knossos and Porcupine do.
 //!
+//! [`list_append::check`] checks that transactions over several keys are strictly serializable, as Elle does.
+//!
 //! [`queue::check`] checks message queues: every message is acknowledged once or is a dead letter, no message
 //! is leased to two workers at a time, and none is redelivered after its acknowledgement.
 //!
@@ -18,6 +20,7 @@
 
 pub mod history;
 pub mod linear;
+pub mod list_append;
 pub mod queue;
 pub mod register;
 pub mod verdict;

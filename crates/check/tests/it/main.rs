@@ -3,6 +3,7 @@
 mod exhaustive;
 mod injected;
 mod linear;
+mod list_append;
 mod queue;
 mod rules;
 
