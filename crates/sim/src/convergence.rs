@@ -7,7 +7,7 @@ use flin_state::cluster::{ClusterState, MemberState, plan_moves};
 use flin_state::engine::Reader;
 use flin_state::feature_level::FeatureLevel;
 use flin_state::ids::{GroupId, LogIndex, NodeId};
-use flin_state::keys::{GroupState, group_range};
+use flin_state::keys::{GroupState, Space, group_range, space_range};
 use flin_state::membership::Configuration;
 
 use crate::ids::MachineId;
@@ -45,6 +45,21 @@ impl Simulator {
             return Some(format!("{} replicas have to be moved", plan.moves.len()));
         }
         state.groups().find_map(|group| self.replica_mismatch(group, &state))
+    }
+
+    /// What transactions have left in some replica: locks, intents or, if these count, `outcomes`.
+    pub(crate) fn transaction_leftover(&self, outcomes: bool) -> Option<String> {
+        let mut processes = self.machines.values().filter_map(|machine| machine.process.as_ref());
+        processes.find_map(|process| {
+            process.stepper.replicas().find_map(|(group, ..)| {
+                let table = GroupState::load(&*process.engine, group).ok()??.transactions;
+                let is_left = table.has_locks()
+                    || (outcomes && !table.entries.is_empty())
+                    || has_intents(&*process.engine, group);
+                is_left
+                    .then(|| format!("group {group} still has transactions or intents: {table:?}"))
+            })
+        })
     }
 
     /// The state of a group as each of its replicas sees it.
@@ -150,6 +165,16 @@ impl Simulator {
         }
         violations.into_iter().for_each(|violation| self.invariants.report_violation(violation));
     }
+}
+
+fn has_intents(engine: &dyn Reader, group: GroupId) -> bool {
+    let ((from, to), mut found) = (space_range(group, Space::Intent), false);
+    let read = engine.scan(&from, &to, &mut |_, _| {
+        found = true;
+        std::ops::ControlFlow::Break(())
+    });
+    read.expect("a memory engine can be read");
+    found
 }
 
 /// A hash of the whole state of a group in an engine.

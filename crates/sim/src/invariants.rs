@@ -42,6 +42,8 @@ pub struct Counts {
     pub refused_disks: u64,
     /// Sent raft messages.
     pub messages: u64,
+    /// Acknowledged transactions of several operations.
+    pub transactions: u64,
     /// Objects whose history the checker could not decide within its steps.
     pub undecided: u64,
 }
@@ -58,6 +60,7 @@ impl Counts {
             ("starts", self.starts),
             ("disks refused", self.refused_disks),
             ("raft messages", self.messages),
+            ("transactions", self.transactions),
             ("undecided histories", self.undecided),
         ]
         .into_iter()
@@ -73,6 +76,7 @@ impl Counts {
         self.starts += other.starts;
         self.refused_disks += other.refused_disks;
         self.messages += other.messages;
+        self.transactions += other.transactions;
         self.undecided += other.undecided;
     }
 }

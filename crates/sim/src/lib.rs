@@ -8,7 +8,7 @@
 //! A seed determines a [`plan::Plan`]: a cluster, its clients and the faults. [`run::run`] executes it. After every event
 //! [`invariants`] checks what no single node can: that no term has two leaders, no index two entries, and no replica two
 //! disks. At the end all faults are healed. Then the cluster has to converge to its desired state with equal replicas, and
-//! the history of the clients has to be linearizable.
+//! the history of the clients has to be linearizable, that of transactions strictly serializable.
 //!
 //! A run is a function of its plan: the same seed produces the same events, which a test checks. Seeds that have failed are
 //! kept in `seeds.txt` and replayed in every test.

@@ -40,6 +40,9 @@ pub struct Plan {
     pub clock_error_ms: u64,
     /// Whether some nodes run an earlier version until all faults have ended, as in an upgrade with ways back.
     pub mixes_versions: bool,
+    /// Whether some coordinators stall until the outcomes of their transactions are dropped. Such a run takes longer, and ends only
+    /// when no outcome is left.
+    pub stalls_coordinators: bool,
     /// The faults, ordered by time.
     pub faults: Vec<PlannedFault>,
 }
@@ -94,6 +97,7 @@ impl Plan {
             keys: u8::try_from(prng.range(6, 24)).unwrap_or(6),
             clock_error_ms,
             mixes_versions: Prng::new(!seed).percent(50),
+            stalls_coordinators: seed.is_multiple_of(8),
             faults: Vec::new(),
         };
         let mut at_us = 500_000;

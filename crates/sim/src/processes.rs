@@ -7,6 +7,7 @@ use flin_groups::Fatal;
 use flin_groups::clock::Clock;
 use flin_groups::form::form;
 use flin_groups::rebalance::{RebalanceMetrics, rebalance};
+use flin_groups::transaction::resolve_abandoned;
 use flin_state::feature_level::FeatureLevel;
 use flin_state::ids::NodeId;
 use prometheus_client::registry::Registry;
@@ -181,6 +182,8 @@ impl Simulator {
             process.stop.clone(),
         );
         spawner.spawn(Owner::Process(machine_id), balancing);
+        let resolving = resolve_abandoned(process.router.clone(), clock(), process.stop.clone());
+        spawner.spawn(Owner::Process(machine_id), resolving);
     }
 }
 

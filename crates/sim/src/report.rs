@@ -8,6 +8,7 @@ use crate::fault::Role;
 use crate::invariants::Counts;
 use crate::plan::PlanSize;
 use crate::run::Outcome;
+use crate::workload::commit_faults::CommitCoverage;
 
 /// The totals of many runs.
 #[derive(Clone, Debug)]
@@ -22,6 +23,7 @@ pub struct Report {
     duration_us: u64,
     counts: Counts,
     coverage: Coverage,
+    commit_coverage: CommitCoverage,
 }
 
 impl Report {
@@ -37,6 +39,7 @@ impl Report {
             duration_us: 0,
             counts: Counts::default(),
             coverage: Coverage::new(),
+            commit_coverage: CommitCoverage::new(),
         }
     }
 
@@ -49,6 +52,9 @@ impl Report {
         self.deliveries += outcome.deliveries.iter().sum::<u64>();
         self.duration_us += outcome.duration_us;
         self.counts.add(&outcome.counts);
+        for (fault, count) in &outcome.commit_coverage {
+            *self.commit_coverage.entry(*fault).or_default() += count;
+        }
         for (fault, count) in &outcome.coverage {
             *self.coverage.entry(*fault).or_default() += count;
         }
@@ -115,6 +121,14 @@ impl fmt::Display for Report {
             for count in row {
                 write!(f, "{count:>14}")?;
             }
+        }
+        write!(f, "\n\nfaults of coordinators, by step")?;
+        let mut last_step = None;
+        for ((step, fault), count) in &self.commit_coverage {
+            if last_step.replace(step) != Some(step) {
+                write!(f, "\n{step:<8}")?;
+            }
+            write!(f, "{count:>7} {fault:?}")?;
         }
         Ok(())
     }

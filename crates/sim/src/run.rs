@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use flin_check::linear::{self, FailureKind, Limits, Operation};
+use flin_check::list_append;
 use tokio_util::sync::CancellationToken;
 
 use crate::coverage::Coverage;
@@ -15,10 +16,12 @@ use crate::runtime::Owner;
 use crate::simulator::Simulator;
 use crate::trace::Trace;
 use crate::workload::client::{Activity, Client};
+use crate::workload::commit_faults::CommitCoverage;
 use crate::workload::keys::{FIRST_REPLICA_READER, KeyClient, KeyHistory, Keyspace};
 use crate::workload::queue::{QueueHistory, QueueWorker};
 use crate::workload::stream::{StreamHistory, StreamReader};
 use crate::workload::topic::{TopicHistory, TopicMember};
+use crate::workload::transactions::{TransactionClient, TransactionHistory};
 
 /// How long a new cluster may take to form.
 const FORM_US: u64 = 30_000_000;
@@ -50,6 +53,8 @@ pub struct Outcome {
     pub initial_elections: u64,
     /// The injected faults.
     pub coverage: Coverage,
+    /// The faults that were injected into messages of coordinators.
+    pub commit_coverage: CommitCoverage,
     /// The history of the key workload.
     pub history: Vec<Operation>,
     /// The numbers of delivered messages, stream entries and topic entries.
@@ -87,6 +92,7 @@ struct Run<'a> {
     queue_history: QueueHistory,
     stream_history: StreamHistory,
     topic_history: TopicHistory,
+    transaction_history: TransactionHistory,
     activity: Activity,
     initial_elections: u64,
 }
@@ -125,6 +131,7 @@ impl<'a> Run<'a> {
             queue_history: QueueHistory::default(),
             stream_history: StreamHistory::default(),
             topic_history: TopicHistory::default(),
+            transaction_history: TransactionHistory::default(),
             activity: Activity::default(),
             initial_elections: 0,
         }
@@ -199,6 +206,7 @@ impl<'a> Run<'a> {
             spawner.spawn(Owner::External, reader.run());
             spawner.spawn(Owner::External, member.run());
         }
+        spawner.spawn(Owner::External, self.transaction_client().run());
         self.simulator.schedule_faults(&self.plan.faults);
         let (history, operations) = (self.key_history.clone(), self.plan.operations);
         let faults_end_us = self.simulator.time.now_us() + self.plan.last_fault_us();
@@ -212,9 +220,17 @@ impl<'a> Run<'a> {
         self.simulator.run_until(end_us + WORKLOAD_US, |_| activity.is_idle());
     }
 
-    /// Waits until the cluster has converged, and compares its replicas.
+    /// Waits until the cluster has converged and all transactions have ended, and compares its replicas.
     fn await_convergence(&mut self) {
         let start_us = self.simulator.time.now_us();
+        let (running, stalls) =
+            (self.transaction_history.running.clone(), self.plan.stalls_coordinators);
+        let error = |simulator: &Simulator| {
+            (!running.is_idle())
+                .then(|| "a transaction still runs".to_owned())
+                .or_else(|| simulator.convergence_error())
+                .or_else(|| simulator.transaction_leftover(stalls))
+        };
         let mut next_check_us = start_us;
         let has_converged = self.simulator.run_until(start_us + CONVERGE_US, |simulator| {
             let now_us = simulator.time.now_us();
@@ -222,10 +238,10 @@ impl<'a> Run<'a> {
                 return false;
             }
             next_check_us = now_us + CONVERGENCE_CHECK_US;
-            simulator.convergence_error().is_none()
+            error(simulator).is_none()
         });
         if !has_converged && !self.simulator.invariants.is_violated() {
-            let error = self.simulator.convergence_error().unwrap_or_default();
+            let error = error(&self.simulator).unwrap_or_default();
             let seconds = CONVERGE_US / 1_000_000;
             return self.report_violation(format!("not converged after {seconds} s: {error}"));
         }
@@ -238,6 +254,7 @@ impl<'a> Run<'a> {
         self.run_to_end("read all keys", |run| {
             run.key_client(u32::from(run.plan.clients), 0).read_all()
         });
+        self.run_to_end("read all lists", |run| run.transaction_client().read_all());
         if self.has_queues() {
             self.run_to_end("drain the stream", |run| run.reader(0).drain());
             self.run_to_end("drain the queues", |run| run.worker().drain());
@@ -287,6 +304,11 @@ impl<'a> Run<'a> {
         TopicMember { client: self.client(), history: self.topic_history.clone(), number }
     }
 
+    fn transaction_client(&mut self) -> TransactionClient {
+        let history = self.transaction_history.clone();
+        TransactionClient::new(self.client(), history, self.plan.stalls_coordinators)
+    }
+
     fn key_client(&mut self, number: u32, pause_us: u64) -> KeyClient {
         KeyClient {
             number,
@@ -309,6 +331,7 @@ impl<'a> Run<'a> {
     fn finish(mut self) -> Outcome {
         let history = self.key_history.operations();
         self.check_linearizability(&history);
+        self.check_serializability();
         let anomalies = [
             self.key_history.unexpected_replies(),
             self.stream_history.anomalies(),
@@ -335,6 +358,7 @@ impl<'a> Run<'a> {
             counts: self.simulator.invariants.counts,
             initial_elections: self.initial_elections,
             coverage: std::mem::take(&mut self.simulator.coverage),
+            commit_coverage: self.transaction_history.coverage.take(),
             history,
             deliveries: [
                 self.queue_history.deliveries(),
@@ -343,6 +367,18 @@ impl<'a> Run<'a> {
             ],
             duration_us: now_us,
             trace: self.simulator.trace,
+        }
+    }
+
+    fn check_serializability(&mut self) {
+        let history = self.transaction_history.transactions.take();
+        let acknowledged = history.iter().filter(|transaction| {
+            transaction.outcome == flin_check::Outcome::Acknowledged
+                && transaction.operations.len() > 1
+        });
+        self.simulator.invariants.counts.transactions = acknowledged.count() as u64;
+        if let Err(anomaly) = list_append::check(&history) {
+            self.report_violation(anomaly.to_string());
         }
     }
 

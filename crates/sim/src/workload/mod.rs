@@ -1,8 +1,10 @@
 //! The workloads that run while faults are injected. Each records what its clients observe, and checks it at the end.
 
 pub mod client;
+pub mod commit_faults;
 mod connection;
 pub mod keys;
 pub mod queue;
 pub mod stream;
 pub mod topic;
+pub(crate) mod transactions;

@@ -3,6 +3,7 @@
 use flin_sim::fault::{Fault, Role};
 use flin_sim::plan::{Plan, PlanSize};
 use flin_sim::run::run;
+use flin_sim::workload::commit_faults::{CommitCoverage, CommitFault};
 use flin_sim::workload::keys::FIRST_REPLICA_READER;
 
 const SMALL: PlanSize = PlanSize { operations: 300, faults: 6 };
@@ -47,6 +48,19 @@ fn follower_reads_stay_within_their_staleness_under_faults() {
         reads += operations.filter(|read| read.client >= FIRST_REPLICA_READER).count();
     }
     assert!(reads > 20, "{reads}");
+}
+
+#[test]
+fn transactions_stay_serializable_with_every_fault_at_every_step() {
+    const STEPS: usize = 6;
+    let mut coverage = CommitCoverage::new();
+    let is_covered = (1..=500).any(|seed| {
+        let outcome = run(&Plan { mixes_versions: false, ..Plan::from_seed(seed, SMALL) }, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {seed}");
+        coverage.extend(outcome.commit_coverage);
+        coverage.len() == STEPS * CommitFault::KINDS
+    });
+    assert!(is_covered, "{:?}", coverage.keys());
 }
 
 /// Runs the queue, stream and topic workloads in this many seeds. Leases need clocks with a bounded error.

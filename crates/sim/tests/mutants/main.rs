@@ -64,4 +64,10 @@ detected! {
     compare_and_set_that_always_succeeds: IgnoreExpected,
     entry_that_older_nodes_cannot_read: IgnoreFeatureLevel,
     field_that_older_nodes_drop: StoreFieldEarly,
+    transaction_that_is_not_validated: SkipValidation,
+    read_keys_without_locks: LockOnlyChangedKeys,
+    read_that_ignores_locks: ReadThroughLocks,
+    write_that_ignores_locks: WriteThroughLocks,
+    prepare_after_an_inquiry: InquireWithoutFence,
+    outcome_forgotten_too_early: ForgetOutcomeEarly,
 }

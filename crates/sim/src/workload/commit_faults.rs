@@ -1,0 +1,198 @@
+//! Faults for single messages between a coordinator of transactions and its participants.
+//!
+//! A commit takes milliseconds, so the faults of a plan seldom hit a certain step of it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use flin_groups::requests::{
+    Batch, BatchResult, Operations, RequestError, Requests, Route, Topology,
+};
+use flin_groups::router::Router;
+use flin_state::ids::PartitionId;
+use flin_state::operation::{Read, Reply, Write};
+use flin_state::transaction::TransactionWrite;
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+
+use crate::prng::Prng;
+use crate::runtime::{Owner, Spawner, Time};
+
+/// Longer than partitions keep the outcome of a transaction.
+const STALL_US: u64 = 35_000_000;
+
+/// The number of injected faults, by step of the protocol and kind.
+pub type CommitCoverage = BTreeMap<(&'static str, CommitFault), u64>;
+
+/// What happens to one message of a coordinator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CommitFault {
+    /// The coordinator dies instead of sending it. Its messages to other partitions arrive.
+    KillBefore,
+    /// The coordinator dies when it has been executed.
+    KillAfter,
+    /// It is refused.
+    Refuse,
+    /// It is lost, and the connection breaks.
+    LoseRequest,
+    /// Its reply is lost, and the connection breaks after a while.
+    LoseReply,
+    /// The connection breaks, and it arrives afterwards.
+    ArriveLate,
+    /// It is delayed.
+    DelayRequest,
+    /// Its reply is delayed.
+    DelayReply,
+}
+
+impl CommitFault {
+    /// The number of kinds.
+    pub const KINDS: usize = 8;
+
+    fn random(prng: &mut Prng) -> Self {
+        match prng.below(20) {
+            0 => CommitFault::KillBefore,
+            1 => CommitFault::KillAfter,
+            2 => CommitFault::Refuse,
+            3 => CommitFault::LoseRequest,
+            4..7 => CommitFault::LoseReply,
+            7..10 => CommitFault::ArriveLate,
+            10..18 => CommitFault::DelayRequest,
+            _ => CommitFault::DelayReply,
+        }
+    }
+}
+
+/// A router whose requests pass through a [`FaultInjector`].
+#[derive(Clone)]
+pub(super) struct FaultyRouter {
+    router: Router,
+    messages: mpsc::Sender<(Batch, oneshot::Sender<BatchResult>)>,
+}
+
+impl Requests for FaultyRouter {
+    async fn run(
+        &self,
+        partition: PartitionId,
+        operations: Operations,
+        route: Route,
+    ) -> BatchResult {
+        let (reply, result) = oneshot::channel();
+        let _ = self.messages.send((Batch { partition, operations, route }, reply)).await;
+        result.await.unwrap_or_else(|_| Err(RequestError::Unknown("the connection broke".into())))
+    }
+
+    fn read_stale_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
+        self.router.read_stale_now(partition, read)
+    }
+
+    fn topology(&self) -> Arc<Topology> {
+        self.router.topology()
+    }
+}
+
+/// Delivers the messages of one coordinator.
+#[derive(Clone)]
+pub(super) struct FaultInjector {
+    pub router: Router,
+    pub time: Time,
+    pub prng: Prng,
+    /// Whether one delay is still to outlast the outcomes of transactions.
+    pub stalls: Rc<Cell<bool>>,
+    /// Cancelled when the coordinator dies, alone or with its node.
+    pub killed: CancellationToken,
+    pub coverage: Rc<RefCell<CommitCoverage>>,
+}
+
+impl FaultInjector {
+    /// Starts to deliver messages, with tasks of `owner`.
+    pub fn start(mut self, spawner: &Spawner, owner: Owner) -> FaultyRouter {
+        let (messages, mut sent) = mpsc::channel(64);
+        let router = FaultyRouter { router: self.router.clone(), messages };
+        let (deliveries, guard) = (spawner.clone(), self.killed.clone().drop_guard());
+        spawner.spawn(owner, async move {
+            let _guard = guard;
+            while let Some((batch, reply)) = sent.recv().await {
+                let injector = FaultInjector { prng: self.prng.fork(), ..self.clone() };
+                deliveries.spawn(owner, injector.deliver(batch, reply));
+            }
+        });
+        router
+    }
+
+    /// Dropping `reply` breaks the connection.
+    async fn deliver(mut self, batch: Batch, reply: oneshot::Sender<BatchResult>) {
+        match self.choose_fault(&batch.operations) {
+            None => drop(reply.send(self.send(batch).await)),
+            Some(CommitFault::KillBefore) => self.killed.cancel(),
+            Some(CommitFault::KillAfter) => {
+                let _ = self.send(batch).await;
+                self.killed.cancel();
+            }
+            Some(CommitFault::Refuse) => {
+                drop(reply.send(Err(RequestError::TryLater("overload".into()))))
+            }
+            Some(CommitFault::LoseRequest) => {}
+            Some(CommitFault::LoseReply) => {
+                let _ = self.send(batch).await;
+                self.delay().await;
+            }
+            Some(CommitFault::ArriveLate) => {
+                drop(reply);
+                self.delay().await;
+                let _ = self.send(batch).await;
+            }
+            Some(CommitFault::DelayRequest) => {
+                self.delay().await;
+                let _ = reply.send(self.send(batch).await);
+            }
+            Some(CommitFault::DelayReply) => {
+                let result = self.send(batch).await;
+                self.delay().await;
+                let _ = reply.send(result);
+            }
+        }
+    }
+
+    fn choose_fault(&mut self, operations: &Operations) -> Option<CommitFault> {
+        let (step, percent) = step_of(operations);
+        let fault = self.prng.percent(percent).then(|| CommitFault::random(&mut self.prng))?;
+        *self.coverage.borrow_mut().entry((step, fault)).or_default() += 1;
+        Some(fault)
+    }
+
+    async fn send(&self, batch: Batch) -> BatchResult {
+        self.router.run_all(vec![batch]).await.remove(0)
+    }
+
+    /// Waits until other messages, or resolvers, have probably overtaken this one.
+    async fn delay(&mut self) {
+        let delay_us = match self.prng.below(10) {
+            0 if self.stalls.replace(false) => STALL_US,
+            0..2 => self.prng.range(1_000_000, 2_800_000),
+            2..6 => self.prng.below(100_000),
+            _ => self.prng.below(10_000),
+        };
+        self.time.sleep(delay_us).await;
+    }
+}
+
+/// The step of the protocol, and the percentage of its messages that get a fault. `Forget` travels with the other writes.
+fn step_of(operations: &Operations) -> (&'static str, u64) {
+    match operations {
+        Operations::Reads(reads) if matches!(reads[..], [Read::Mark { .. }, ..]) => {
+            ("validate", 50)
+        }
+        Operations::Reads(_) => ("fetch", 4),
+        Operations::Writes(writes) => match writes.last() {
+            Some(Write::Transaction { write: TransactionWrite::Lock { .. }, .. }) => ("lock", 10),
+            Some(Write::Transaction { write: TransactionWrite::Prepare(_), .. }) => ("prepare", 35),
+            Some(Write::Transaction { write: TransactionWrite::Inquire { .. }, .. }) => {
+                ("inquire", 50)
+            }
+            _ => ("finish", 25),
+        },
+    }
+}

@@ -1,0 +1,219 @@
+//! The transaction workload: transactions over partitions, and plain reads and appends of the same keys. Their history has to
+//! be strictly serializable.
+//!
+//! Requests come in bursts on a few keys, so that few of them make many conflicts. Lists are kept in strings, because a
+//! coordinator that fetches elements of a collection blocks its thread.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use flin_check::Outcome;
+use flin_check::list_append::{Operation, Transaction};
+use flin_groups::requests::{Batch, BatchResult, Operations, RequestError, Requests, Route};
+use flin_groups::transaction::Coordinator;
+use flin_state::operation::{Read, Reply, Write};
+use flin_state::slot::partition_of_key;
+use tokio_util::sync::CancellationToken;
+
+use super::client::{Activity, Client};
+use super::commit_faults::{CommitCoverage, FaultInjector, FaultyRouter};
+use crate::endpoints::Endpoint;
+use crate::ids::MachineId;
+use crate::runtime::Owner;
+
+/// The number of keys of a burst.
+const BURST_KEYS: u32 = 3;
+/// The longest pauses between two bursts, and between two requests of one.
+const BURST_PAUSE_US: u64 = 3_600_000;
+const REQUEST_PAUSE_US: u64 = 15_000;
+
+/// What the workload has done. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct TransactionHistory {
+    pub transactions: Rc<RefCell<Vec<Transaction>>>,
+    pub coverage: Rc<RefCell<CommitCoverage>>,
+    /// Counts the transactions whose coordinators still work.
+    pub running: Activity,
+}
+
+/// Sends requests through random nodes without waiting for their replies.
+pub(crate) struct TransactionClient {
+    client: Client,
+    history: TransactionHistory,
+    stalls: bool,
+    /// The coordinator on each machine, and whether it was killed.
+    coordinators: BTreeMap<MachineId, (Rc<Coordinator<FaultyRouter>>, CancellationToken)>,
+    last_value: u64,
+}
+
+impl TransactionClient {
+    /// A client; with `stalls` some messages of its coordinators take more than half a minute.
+    pub fn new(client: Client, history: TransactionHistory, stalls: bool) -> Self {
+        TransactionClient { client, history, stalls, coordinators: BTreeMap::new(), last_value: 0 }
+    }
+
+    /// Sends bursts until it is stopped.
+    pub async fn run(mut self) {
+        let mut first_key = 0;
+        while !self.client.activity.is_stopped() {
+            for _ in 0..self.client.prng.range(2, 16) {
+                self.send_random(first_key);
+                self.client.pause(REQUEST_PAUSE_US).await;
+            }
+            first_key += BURST_KEYS * u32::from(self.client.prng.percent(75));
+            self.client.pause(BURST_PAUSE_US).await;
+        }
+    }
+
+    /// Reads every key, and repeats each read until it succeeds.
+    pub async fn read_all(mut self) {
+        let history = self.history.transactions.clone();
+        let mut unread: BTreeSet<u32> =
+            history.borrow().iter().flat_map(|sent| &sent.operations).map(Operation::key).collect();
+        let start = history.borrow().len();
+        while !unread.is_empty() {
+            unread.iter().for_each(|key| self.send_plain(Operation::Read(*key, Vec::new())));
+            self.client.time.sleep(100_000).await;
+            for read in &history.borrow()[start..] {
+                if read.outcome == Outcome::Acknowledged {
+                    unread.remove(&read.operations[0].key());
+                }
+            }
+        }
+    }
+
+    fn send_random(&mut self, first_key: u32) {
+        if self.client.prng.percent(70) {
+            let operation = self.random_operation(first_key, 30);
+            return self.send_plain(operation);
+        }
+        let count = self.client.prng.range(2, 4);
+        let operations = (0..count).map(|_| self.random_operation(first_key, 50)).collect();
+        self.send_transaction(operations);
+    }
+
+    fn random_operation(&mut self, first_key: u32, appends_percent: u64) -> Operation {
+        let key = first_key + u32::try_from(self.client.prng.below(BURST_KEYS.into())).unwrap_or(0);
+        self.last_value += 1;
+        match self.client.prng.percent(appends_percent) {
+            true => Operation::Append(key, self.last_value),
+            false => Operation::Read(key, Vec::new()),
+        }
+    }
+
+    fn send_plain(&mut self, operation: Operation) {
+        let Some((machine_id, endpoint)) = self.random_node() else { return };
+        let partition = partition_of_key(&key_of(&operation), self.client.partitions);
+        let operations = match write_of(&operation) {
+            Write::Ask(read) => Operations::Reads(vec![read]),
+            write => Operations::Writes(vec![write]),
+        };
+        let complete = self.invoke(vec![operation]);
+        self.client.spawner.spawn(Owner::Process(machine_id), async move {
+            let batch = Batch { partition, operations, route: Route::LEADER };
+            complete(endpoint.router.run_all(vec![batch]).await.remove(0));
+        });
+    }
+
+    fn send_transaction(&mut self, operations: Vec<Operation>) {
+        let Some((machine_id, endpoint)) = self.random_node() else { return };
+        if self.coordinators.get(&machine_id).is_none_or(|(_, killed)| killed.is_cancelled()) {
+            self.start_coordinator(machine_id, endpoint);
+        }
+        let (coordinator, killed) = self.coordinators[&machine_id].clone();
+        let (complete, running) = (self.invoke(operations.clone()), self.history.running.start());
+        self.client.spawner.spawn(Owner::Process(machine_id), async move {
+            let _running = running;
+            tokio::select! {
+                biased;
+                () = killed.cancelled() => {}
+                () = coordinate(&coordinator, &operations, complete) => {}
+            }
+        });
+    }
+
+    fn random_node(&mut self) -> Option<(MachineId, Endpoint)> {
+        self.client.prng.pick(&self.client.endpoints.all()).cloned()
+    }
+
+    fn start_coordinator(&mut self, machine_id: MachineId, endpoint: Endpoint) {
+        let killed = CancellationToken::new();
+        let injector = FaultInjector {
+            router: endpoint.router,
+            time: self.client.time.clone(),
+            prng: self.client.prng.fork(),
+            stalls: Rc::new(self.stalls.into()),
+            killed: killed.clone(),
+            coverage: self.history.coverage.clone(),
+        };
+        let router = injector.start(&self.client.spawner, Owner::Process(machine_id));
+        let coordinator = Coordinator::new(router, endpoint.clock, self.client.prng.next_u64());
+        self.coordinators.insert(machine_id, (Rc::new(coordinator), killed));
+    }
+
+    /// Records a transaction, whose outcome is unknown until the returned function is called.
+    fn invoke(&self, operations: Vec<Operation>) -> impl FnOnce(BatchResult) + use<> {
+        let (history, time) = (self.history.transactions.clone(), self.client.time.clone());
+        let (position, from_us) = (history.borrow().len(), time.now_us());
+        let invoked =
+            Transaction { from_us, to_us: from_us, outcome: Outcome::Unknown, operations };
+        history.borrow_mut().push(invoked);
+        move |result: BatchResult| {
+            let transaction = &mut history.borrow_mut()[position];
+            transaction.to_us = time.now_us();
+            transaction.outcome = match result {
+                Ok(replies) => {
+                    transaction.operations.iter_mut().zip(replies).for_each(record_reply);
+                    Outcome::Acknowledged
+                }
+                Err(RequestError::Unknown(_)) => Outcome::Unknown,
+                Err(_) => Outcome::Failed,
+            };
+        }
+    }
+}
+
+/// Runs a transaction as a node does: the client has its reply before the locks are released.
+async fn coordinate(
+    coordinator: &Coordinator<FaultyRouter>,
+    operations: &[Operation],
+    complete: impl FnOnce(BatchResult),
+) {
+    let run = coordinator.run(operations.iter().map(key_of).collect(), |transaction| {
+        operations.iter().map(|operation| transaction.write(write_of(operation))).collect()
+    });
+    match run.await {
+        Ok((replies, committed)) => {
+            complete(Ok(replies));
+            coordinator.release(committed).await;
+        }
+        Err(error) => complete(Err(error)),
+    }
+}
+
+fn key_of(operation: &Operation) -> Bytes {
+    // The hash gives each burst another spread over the partitions.
+    format!("list{:x}", crc32fast::hash(&operation.key().to_be_bytes())).into()
+}
+
+fn write_of(operation: &Operation) -> Write {
+    let key = key_of(operation);
+    match operation {
+        Operation::Append(_, value) => {
+            Write::Append { key, value: value.to_be_bytes().to_vec().into() }
+        }
+        Operation::Read(..) => Write::Ask(Read::Get { key }),
+    }
+}
+
+fn record_reply(pair: (&mut Operation, Reply)) {
+    match pair {
+        (Operation::Read(_, values), Reply::Bytes(bytes)) => {
+            values.extend(bytes.as_chunks::<8>().0.iter().copied().map(u64::from_be_bytes));
+        }
+        (Operation::Read(..), Reply::Nil) | (Operation::Append(..), Reply::Int(_)) => {}
+        (operation, reply) => panic!("{operation:?} has the unexpected reply {reply:?}"),
+    }
+}
