@@ -227,6 +227,7 @@ fn keys() -> Vec<Vec<u8>> {
         last_time: Timestamp(1 << 40),
         keys: 70_000,
         due_from: Timestamp(1 << 39),
+        ..GroupState::blank()
     };
     seeds.push([&[3][..], &state.encode()].concat());
     seeds.push(b"\x04\x3F\0\0\0\0\0\0\0user:{42}:name".to_vec());

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use flin_fuzz::input::Input;
 use flin_fuzz::memory;
+use flin_state::database::Database;
 use flin_state::ids::{GroupId, PartitionId, Timestamp};
 use flin_state::keys::{
     EngineKey, GroupState, HASH_BITS, Record, Space, group_range, hash_of, space_range,
@@ -68,7 +69,7 @@ fn parts<'a>(input: &mut Input<'a>) -> Parts<'a> {
 
 impl<'a> Parts<'a> {
     fn key(&self) -> EngineKey<'a> {
-        match self.space % 7 {
+        match self.space % 8 {
             0 => EngineKey::Cluster,
             1 => EngineKey::Data(self.user),
             2 => EngineKey::Hash(self.number % (1 << HASH_BITS), self.user),
@@ -79,6 +80,7 @@ impl<'a> Parts<'a> {
                     self.user.split_at(self.number as usize % (self.user.len() + 1));
                 EngineKey::Element(user, element)
             }
+            7 => EngineKey::Intent(self.user),
             _ => EngineKey::Expiry(Timestamp(self.number), self.user),
         }
     }
@@ -92,8 +94,17 @@ fn sort_key(key: &EngineKey<'_>) -> (Space, (u64, Vec<u8>)) {
         EngineKey::Element(user, element) => {
             (Space::Element, (user.len() as u64, [*user, *element].concat()))
         }
-        EngineKey::Hash(hash, user) => (Space::Hash, (*hash, user.to_vec())),
+        EngineKey::Hash(hash, user) => {
+            match Database::split(&Bytes::copy_from_slice(user)).0.number() {
+                0 => (Space::Hash, (*hash, user.to_vec())),
+                number => (
+                    Space::DatabaseHash,
+                    (number.into(), [&hash.to_be_bytes()[..], *user].concat()),
+                ),
+            }
+        }
         EngineKey::Meta => (Space::Meta, (0, Vec::new())),
+        EngineKey::Intent(row) => (Space::Intent, (0, row.to_vec())),
         EngineKey::Expiry(moment, user) => (Space::Expiry, (moment.0, user.to_vec())),
     }
 }
