@@ -7,12 +7,14 @@ use crate::apply::context::ApplyContext;
 use crate::collection::Elements;
 use crate::engine::Result;
 use crate::keys::Kind;
-use crate::members::layout::{element_of, member_of};
+use crate::limits::{KEY_BYTES_MAX, REPLY_BYTES_MAX};
+use crate::members::layout::{decode, element_of, encode, value_of};
 use crate::members::operation::{MemberPart, MembersWrite};
 use crate::members::{random, read};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::string::apply::integer;
+use crate::string::float::LongDouble;
 
 pub(crate) fn apply(
     context: &mut ApplyContext<'_>,
@@ -38,7 +40,7 @@ fn change(collection: &mut Collection<'_>, write: MembersWrite) -> Result<Reply>
                 if if_absent && collection.get(&element)?.is_some() {
                     continue;
                 }
-                new += usize::from(collection.put(element, value)?);
+                new += usize::from(collection.put(element, encode(&member, value))?);
             }
             Ok(Reply::of_size(new))
         }
@@ -51,11 +53,21 @@ fn change(collection: &mut Collection<'_>, write: MembersWrite) -> Result<Reply>
         }
         MembersWrite::Increment { member, by } => {
             let element = element_of(&member);
-            let old = collection.get(&element)?.map_or(Some(0), |value| integer(&value));
+            let old = value_of(collection, &member)?.map_or(Some(0), |value| integer(&value));
             let Some(old) = old else { return Ok(Refusal::MemberNotAnInteger.into()) };
             let Some(sum) = old.checked_add(by) else { return Ok(Refusal::Overflow.into()) };
-            collection.put(element, Bytes::from(sum.to_string()))?;
+            collection.put(element, encode(&member, sum.to_string().into()))?;
             Ok(Reply::Int(sum))
+        }
+        MembersWrite::IncrementFloat { member, by } => {
+            let element = element_of(&member);
+            let old = LongDouble::parse(value_of(collection, &member)?.as_deref().unwrap_or(b"0"));
+            match old.ok_or(Refusal::MemberNotAFloat).and_then(|old| old.plus(&by)) {
+                Ok(sum) => {
+                    collection.put(element, encode(&member, sum.clone())).map(|_| Reply::Bytes(sum))
+                }
+                Err(refusal) => Ok(refusal.into()),
+            }
         }
         MembersWrite::Pop { count, dice } => {
             if u64::from(count) >= collection.extent.count {
@@ -65,12 +77,25 @@ fn change(collection: &mut Collection<'_>, write: MembersWrite) -> Result<Reply>
                 }
                 return Ok(all);
             }
-            let mut popped = Vec::new();
-            for element in random::distinct(collection, u64::from(count), dice)? {
-                popped.push(Reply::Bytes(Bytes::copy_from_slice(member_of(&element))));
-                collection.remove(element)?;
-            }
-            Ok(Reply::Array(popped))
+            pop(collection, count, dice)
         }
     }
+}
+
+/// Removes some of the members.
+fn pop(collection: &mut Collection<'_>, count: u32, seed: u64) -> Result<Reply> {
+    let (mut chosen, mut popped, mut long_bytes) = (Vec::new(), Vec::new(), 0);
+    for element in random::distinct(collection, u64::from(count), seed)? {
+        let stored = collection.get(&element)?.unwrap_or_default();
+        let member = decode(&element, &stored).0.into_owned();
+        // Short members do not count, because version 0.1.0 has no limit here.
+        long_bytes += member.len().saturating_sub(KEY_BYTES_MAX);
+        if long_bytes > REPLY_BYTES_MAX {
+            return Ok(Refusal::ReplyTooLarge.into());
+        }
+        popped.push(Reply::Bytes(member.into()));
+        chosen.push((element, stored.len()));
+    }
+    chosen.into_iter().for_each(|(element, bytes)| collection.remove_existing(element, bytes));
+    Ok(Reply::Array(popped))
 }

@@ -6,7 +6,9 @@ use crate::codec::{
     Decoder, Malformed, put_byte_strings, put_bytes, put_optional, put_signed, put_varint,
 };
 use crate::limits::PATTERN_BYTES_MAX;
-use crate::refusal::{Refusal, check_key, check_pair};
+use crate::members::layout::is_long;
+use crate::refusal::{Refusal, check_value};
+use crate::string::float::LongDouble;
 
 /// A write of a hash or a set, which is created with its first member and removed with its last.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +31,13 @@ pub enum MembersWrite {
         member: Bytes,
         /// What to add.
         by: i64,
+    },
+    /// Adds to a floating-point counter, which begins at zero. Returns `Bytes`: the sum.
+    IncrementFloat {
+        /// The counter's member.
+        member: Bytes,
+        /// What to add, as decimal text.
+        by: Bytes,
     },
     /// Removes random members. Returns an `Array` of them.
     Pop {
@@ -104,17 +113,38 @@ pub enum MembersRead {
 }
 
 impl MembersWrite {
+    /// Whether it names a member that is too long for the first feature level.
+    pub(crate) fn has_long_member(&self) -> bool {
+        match self {
+            MembersWrite::Put { members, .. } => members.iter().any(|(member, _)| is_long(member)),
+            MembersWrite::Remove { members } => members.iter().any(|member| is_long(member)),
+            MembersWrite::Increment { member, .. }
+            | MembersWrite::IncrementFloat { member, .. } => is_long(member),
+            MembersWrite::Pop { .. } => false,
+        }
+    }
+
     pub(crate) fn grows(&self) -> bool {
-        matches!(self, MembersWrite::Put { .. } | MembersWrite::Increment { .. })
+        matches!(
+            self,
+            MembersWrite::Put { .. }
+                | MembersWrite::IncrementFloat { .. }
+                | MembersWrite::Increment { .. }
+        )
     }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         match self {
-            MembersWrite::Put { members, .. } => {
-                members.iter().try_for_each(|(member, value)| check_pair(member, value))
-            }
-            MembersWrite::Remove { members } => members.iter().try_for_each(check_key),
-            MembersWrite::Increment { member, .. } => check_key(member),
+            MembersWrite::Put { members, .. } => members
+                .iter()
+                .try_for_each(|(member, value)| check_value(member).and(check_value(value))),
+            MembersWrite::Remove { members } => members.iter().try_for_each(check_value),
+            MembersWrite::Increment { member, .. } => check_value(member),
+            MembersWrite::IncrementFloat { member, by } => match LongDouble::parse(by) {
+                Some(by) if by.is_finite() => check_value(member),
+                Some(_) => Err(Refusal::InfiniteIncrement),
+                None => Err(Refusal::NotAFloat),
+            },
             MembersWrite::Pop { .. } => Ok(()),
         }
     }
@@ -139,6 +169,11 @@ impl MembersWrite {
                 put_bytes(out, member);
                 put_signed(out, *by);
             }
+            MembersWrite::IncrementFloat { member, by } => {
+                out.push(5);
+                put_bytes(out, member);
+                put_bytes(out, by);
+            }
             MembersWrite::Pop { count, dice } => {
                 out.push(4);
                 put_varint(out, u64::from(*count));
@@ -157,6 +192,7 @@ impl MembersWrite {
             2 => MembersWrite::Remove { members: input.byte_strings()? },
             3 => MembersWrite::Increment { member: input.bytes()?, by: input.signed()? },
             4 => MembersWrite::Pop { count: input.small()?, dice: input.varint()? },
+            5 => MembersWrite::IncrementFloat { member: input.bytes()?, by: input.bytes()? },
             _ => return Err(error),
         })
     }
@@ -168,6 +204,7 @@ impl MembersWrite {
             }
             MembersWrite::Remove { members } => members.iter().map(|member| member.len() + 4).sum(),
             MembersWrite::Increment { member, .. } => member.len() + 10,
+            MembersWrite::IncrementFloat { member, by } => member.len() + by.len() + 8,
             MembersWrite::Pop { .. } => 14,
         }
     }
@@ -183,11 +220,22 @@ impl MemberPart {
 }
 
 impl MembersRead {
+    /// Whether it names a member that is too long for the first feature level.
+    pub(crate) fn has_long_member(&self) -> bool {
+        match self {
+            MembersRead::Get { member } | MembersRead::Length { member } => is_long(member),
+            MembersRead::GetMany { members } | MembersRead::Has { members } => {
+                members.iter().any(|member| is_long(member))
+            }
+            _ => false,
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         match self {
-            MembersRead::Get { member } | MembersRead::Length { member } => check_key(member),
+            MembersRead::Get { member } | MembersRead::Length { member } => check_value(member),
             MembersRead::GetMany { members } | MembersRead::Has { members } => {
-                members.iter().try_for_each(check_key)
+                members.iter().try_for_each(check_value)
             }
             MembersRead::Scan { pattern: Some(pattern), .. }
                 if pattern.len() > PATTERN_BYTES_MAX =>

@@ -8,15 +8,15 @@ use crate::collection::Elements;
 use crate::collection::page::PageBuilder;
 use crate::engine::Result;
 use crate::glob;
-use crate::limits::{REPLY_BYTES_MAX, SCAN_COUNT_MAX};
-use crate::members::layout::{element_of, hash_of_element, member_of, start_of_hash};
+use crate::limits::{KEY_BYTES_MAX, REPLY_BYTES_MAX, SCAN_COUNT_MAX};
+use crate::members::layout::{decode, hash_of_element, start_of_hash, value_of};
 use crate::members::operation::{MemberPart, MembersRead};
 use crate::members::random::{self, Random};
 use crate::refusal::Refusal;
 use crate::reply::{KeyPage, Reply};
 
 pub(crate) fn read(members: &dyn Elements, read: &MembersRead) -> Result<Reply> {
-    let value = |member: &Bytes| members.get(&element_of(member));
+    let value = |member: &Bytes| value_of(members, member);
     let many = |wanted: &[Bytes], reply: fn(Option<Bytes>) -> Reply| {
         let mut replies = Replies::default();
         for member in wanted {
@@ -60,12 +60,13 @@ impl Replies {
     }
 
     /// Adds the wanted part of a member.
-    fn push_part(&mut self, member: &[u8], value: &[u8], part: MemberPart) -> bool {
-        let mut push = |bytes| self.push(Reply::Bytes(Bytes::copy_from_slice(bytes)));
+    fn push_part(&mut self, element: &[u8], stored: &[u8], part: MemberPart) -> bool {
+        let (member, value) = decode(element, stored);
+        let mut push = |bytes: &[u8]| self.push(Reply::Bytes(Bytes::copy_from_slice(bytes)));
         match part {
-            MemberPart::Member => push(member),
+            MemberPart::Member => push(&member),
             MemberPart::Value => push(value),
-            MemberPart::Both => push(member) && push(value),
+            MemberPart::Both => push(&member) && push(value),
         }
     }
 }
@@ -74,7 +75,7 @@ impl Replies {
 pub(super) fn all(members: &dyn Elements, part: MemberPart) -> Result<Reply> {
     let (mut replies, mut fits) = (Replies::default(), true);
     members.visit(&[], &mut |element, value| {
-        fits = replies.push_part(member_of(element), value, part);
+        fits = replies.push_part(element, value, part);
         if fits { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     Ok(if fits { Reply::Array(replies.all) } else { Refusal::ReplyTooLarge.into() })
@@ -112,7 +113,7 @@ fn random_members(
     let mut replies = Replies::default();
     for element in chosen {
         let value = members.get(&element)?.unwrap_or_default();
-        if !replies.push_part(member_of(&element), &value, part) {
+        if !replies.push_part(&element, &value, part) {
             return Ok(Refusal::ReplyTooLarge.into());
         }
     }
@@ -129,16 +130,18 @@ fn scan(
     let Some(mut page) = PageBuilder::new(position, count) else { return Ok(KeyPage::default()) };
     members.visit(&start_of_hash(position), &mut |element, value| {
         page.examine(hash_of_element(element))?;
-        let member = member_of(element);
-        if pattern.is_none_or(|pattern| glob::matches(pattern, member)) {
+        let (member, value) = decode(element, value);
+        // Long members fill a page also if they do not match.
+        page.add_bytes(member.len().saturating_sub(KEY_BYTES_MAX));
+        if pattern.is_none_or(|pattern| glob::matches(pattern, &member)) {
             let mut push = |part: &[u8]| {
                 page.add_bytes(part.len());
                 page.push(part);
             };
             match part {
-                MemberPart::Member => push(member),
+                MemberPart::Member => push(&member),
                 MemberPart::Value => push(value),
-                MemberPart::Both => [member, value].into_iter().for_each(push),
+                MemberPart::Both => [&member[..], value].into_iter().for_each(push),
             }
         }
         ControlFlow::Continue(())

@@ -18,7 +18,7 @@ use std::ops::ControlFlow;
 
 use bytes::{BufMut, Bytes};
 
-use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use crate::codec::{Decoder, Malformed, put_bytes, put_signed, put_varint};
 use crate::collection::{Elements, Stored};
 use crate::engine::Result;
 use crate::reply::Reply;
@@ -49,6 +49,8 @@ pub(super) struct StreamState {
     pub limits: [u64; STREAM_LIMITS.len()],
     /// The last entry that is stored in a batch: all entries after it are stored one by one.
     pub last_batched: EntryId,
+    /// By how much XSETID has changed the number of added entries that clients see. The entries keep their numbers.
+    pub added_offset: i64,
 }
 
 /// A consumer group.
@@ -106,8 +108,11 @@ impl Stored for StreamState {
         let numbers = [self.added, self.entries, self.bytes, self.groups, self.keys];
         numbers.iter().chain(&self.limits).for_each(|number| put_varint(out, *number));
         // Streams without batches keep the form from before there were any.
-        if self.last_batched != EntryId::default() {
+        if self.last_batched != EntryId::default() || self.added_offset != 0 {
             self.last_batched.put(out);
+        }
+        if self.added_offset != 0 {
+            put_signed(out, self.added_offset);
         }
     }
 
@@ -133,6 +138,7 @@ impl Stored for StreamState {
             keys,
             limits,
             last_batched,
+            added_offset: if input.is_at_end() { 0 } else { input.signed()? },
         })
     }
 }

@@ -186,7 +186,7 @@ impl Stream<'_> {
             Reply::Int(0),
             id_reply(state.last),
             id_reply(state.deleted),
-            Reply::of_count(state.added),
+            Reply::of_count(state.added.saturating_add_signed(state.added_offset)),
             id_reply(first_id),
             Reply::of_count(state.groups),
             optional_reply(oldest),
@@ -216,7 +216,7 @@ impl Stream<'_> {
                 Reply::of_count(group.consumers),
                 Reply::of_count(group.pending),
                 id_reply(group.last),
-                Reply::of_count(read),
+                Reply::of_count(read.saturating_add_signed(state.added_offset)),
                 Reply::of_count(state.added - read),
             ]));
         }

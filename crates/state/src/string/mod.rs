@@ -1,5 +1,10 @@
 //! Strings, counters included, and the expiry that every key can have.
 
 pub(crate) mod apply;
+pub(crate) mod bitmap;
+pub(crate) mod content;
+pub(crate) mod float;
+pub(crate) mod hyperloglog;
 pub(crate) mod operation;
 pub(crate) mod read;
+pub(crate) mod update;

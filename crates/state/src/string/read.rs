@@ -7,6 +7,7 @@ use crate::limits::REPLY_BYTES_MAX;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::string::content::BitmapRead;
 
 pub(crate) fn get(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply> {
     Ok(Reply::of_value(value(view, key)?))
@@ -44,6 +45,21 @@ pub(crate) fn get_range(
     end: i64,
 ) -> ReadResult<Reply> {
     Ok(Reply::Bytes(substring(&value(view, key)?.unwrap_or_default(), start, end)))
+}
+
+pub(crate) fn bitmap(view: &PartitionView<'_>, key: &[u8], read: &BitmapRead) -> ReadResult<Reply> {
+    let value = value(view, key)?;
+    let bitmap = value.as_deref().unwrap_or_default();
+    Ok(match read {
+        BitmapRead::Fields(fields) => {
+            Reply::Array(fields.iter().map(|field| Reply::Int(field.get(bitmap))).collect())
+        }
+        BitmapRead::Count(range) => Reply::of_size(range.count(bitmap)),
+        BitmapRead::Find(false, _) if value.is_none() => Reply::Int(0),
+        BitmapRead::Find(bit, range) => {
+            range.find(bitmap, *bit).map_or(Reply::Int(-1), Reply::of_size)
+        }
+    })
 }
 
 fn value(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Option<Bytes>> {

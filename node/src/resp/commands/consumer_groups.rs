@@ -42,6 +42,7 @@ fn administer(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
     let syntax = || errors::subcommand_syntax(command, &arguments[0]);
     let since = |id: &Bytes| match &id[..] {
         b"$" => Ok(StartPosition::Now),
+        b"-" | b"+" if subcommand.name == "setid" => start(id).map(StartPosition::After),
         _ => self::id(id, 0).map(StartPosition::After),
     };
     let write = match (subcommand.name, rest) {

@@ -36,6 +36,9 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
             let by = integer(&rest[1])?;
             write(MembersWrite::Increment { member: field(), by }, plain)
         }
+        "hincrbyfloat" => {
+            write(MembersWrite::IncrementFloat { member: field(), by: rest[1].clone() }, plain)
+        }
         "hkeys" => read(MembersRead::All { part: MemberPart::Member }, plain),
         "hlen" => read(MembersRead::Count, plain),
         "hmget" => read(MembersRead::GetMany { members: rest.to_vec() }, plain),
@@ -78,18 +81,24 @@ pub(super) fn one_or_count(count: Option<&Bytes>, several: Format) -> Result<(i6
     }
 }
 
-/// `cursor [MATCH pattern] [COUNT count]`
+/// `cursor [MATCH pattern] [COUNT count] [NOVALUES]`
 pub(super) fn scan(
     kind: Kind,
     key: &Bytes,
     arguments: &[Bytes],
-    part: MemberPart,
+    mut part: MemberPart,
 ) -> Result<Plan, Value> {
     let position = parse_cursor(&arguments[0])?;
     let mut shared = ScanOptions { count: SCAN_COUNT, pattern: None };
     let mut options = Options::new(&arguments[1..]);
     while let Some(name) = options.name() {
-        shared.option(&name, &mut options)?;
+        match name.as_str() {
+            "NOVALUES" if kind == Kind::Hash => part = MemberPart::Member,
+            "NOVALUES" => {
+                return Err(errors::constant("ERR NOVALUES option can only be used in HSCAN"));
+            }
+            name => shared.option(name, &mut options)?,
+        }
     }
     let ScanOptions { count, pattern } = shared;
     let count = count.clamp(1, SCAN_COUNT_MAX);

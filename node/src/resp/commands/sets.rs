@@ -5,9 +5,9 @@ use flin_resp::Value;
 use flin_resp::commands::Command;
 use flin_state::operation::{Kind, MemberPart, MembersRead, MembersWrite};
 
-use super::Plan;
 use super::arguments::natural;
 use super::hashes::{one_or_count, read_members, scan, write_members};
+use super::{Plan, set_algebra};
 use crate::resp::errors::SYNTAX;
 use crate::resp::reply::{Format, first, plain, set};
 
@@ -44,6 +44,6 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
         }
         "srem" => write(MembersWrite::Remove { members: rest.to_vec() }, plain),
         "sscan" => scan(Kind::Set, key, rest, MemberPart::Member),
-        _ => Err(SYNTAX),
+        _ => set_algebra::plan(command, arguments),
     }
 }

@@ -7,7 +7,7 @@ use flin_state::operation::{EntryId, NewEntryId, StreamRead, StreamWrite, Trim, 
 
 use super::arguments::integer;
 use super::stream_arguments::{count, end, id, ids, read_stream, start, write_stream};
-use super::{Plan, consumer_groups, stream_reads};
+use super::{Plan, consumer_groups, stream_info, stream_reads};
 use crate::resp::errors::{self, SYNTAX};
 use crate::resp::reply::{fields, plain, table};
 
@@ -28,6 +28,7 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
         "xrange" => range(key, (&rest[0], &rest[1]), &rest[2..], false),
         "xread" | "xreadgroup" => stream_reads::plan(command, arguments),
         "xrevrange" => range(key, (&rest[1], &rest[0]), &rest[2..], true),
+        "xsetid" => write(set_last_id(rest)?),
         "xtrim" => {
             let options = Options::take(rest, false)?;
             match options.trim()? {
@@ -79,6 +80,27 @@ fn add(command: &Command, key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Valu
     }
     let (fields, if_present) = (fields.to_vec(), options.if_present);
     Ok(write_stream(key, StreamWrite::Add { id, fields, trim, if_present }, plain))
+}
+
+/// `id [ENTRIESADDED count] [MAXDELETEDID id]`
+fn set_last_id(arguments: &[Bytes]) -> Result<StreamWrite, Value> {
+    let (last, mut added, mut deleted) = (id(&arguments[0], 0)?, None, EntryId::default());
+    for option in arguments[1..].chunks(2) {
+        match option {
+            [name, count] if name.eq_ignore_ascii_case(b"entriesadded") => {
+                let negative = |_| errors::constant("ERR entries_added must be positive");
+                added = Some(u64::try_from(integer(count)?).map_err(negative)?);
+            }
+            [name, value] if name.eq_ignore_ascii_case(b"maxdeletedid") => deleted = id(value, 0)?,
+            _ => return Err(SYNTAX),
+        }
+    }
+    if last < deleted {
+        return Err(errors::constant(
+            "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
+        ));
+    }
+    Ok(StreamWrite::SetLastId { id: last, added, deleted })
 }
 
 /// `*`, `ms-*` or an id.
@@ -163,7 +185,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// `STREAM key`, `GROUPS key` or `CONSUMERS key group`
+/// `STREAM key [FULL [COUNT count]]`, `GROUPS key` or `CONSUMERS key group`
 fn info(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
     let subcommand = command.subcommand(&arguments[0]).ok_or(SYNTAX)?;
     let [_, key, rest @ ..] = arguments else { return Err(SYNTAX) };
@@ -171,9 +193,14 @@ fn info(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
         ("stream", []) => Ok(read_stream(key, StreamRead::Info, |reply, command| {
             fields(reply, StreamRead::INFO, command)
         })),
-        ("stream", [full, ..]) if full.eq_ignore_ascii_case(b"full") => Err(errors::constant(
-            "ERR XINFO STREAM has no options here, ask XINFO GROUPS and XINFO CONSUMERS",
-        )),
+        ("stream", [full]) if full.eq_ignore_ascii_case(b"full") => {
+            Ok(stream_info::full(subcommand, key.clone(), None))
+        }
+        ("stream", [full, name, count])
+            if full.eq_ignore_ascii_case(b"full") && name.eq_ignore_ascii_case(b"count") =>
+        {
+            Ok(stream_info::full(subcommand, key.clone(), Some(integer(count)?)))
+        }
         ("groups", _) => Ok(read_stream(key, StreamRead::Groups, |reply, command| {
             table(reply, StreamRead::GROUP, command)
         })),

@@ -3,13 +3,15 @@
 use bytes::Bytes;
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{Condition, Expiry, REPLY_BYTES_MAX, Read, Refusal, Reply, Write};
+use flin_state::operation::{
+    Condition, Expiry, REPLY_BYTES_MAX, Read, Refusal, Reply, StringWrite, Write,
+};
 
 use super::arguments::{Options, integer, positive_milliseconds};
-use super::{Merge, Plan, all_ok, by_partition, operations, read, write};
+use super::{Merge, Plan, all_ok, atomic, by_partition, lcs, operations, read, write};
 use crate::resp::errors::{self, SYNTAX};
 use crate::resp::operation::Operation;
-use crate::resp::reply::{ok_or_null, one_or_zero, plain};
+use crate::resp::reply::{Format, first, ok_or_null, one_or_zero, plain};
 
 pub(super) fn plan(
     command: &'static Command,
@@ -25,12 +27,17 @@ pub(super) fn plan(
         "get" => read(Read::Get { key: key() }),
         "getdel" => write(Write::GetDel { key: key() }),
         "getex" => get_and_expire(arguments)?,
-        "getrange" => get_range(arguments)?,
+        "getrange" | "substr" => get_range(arguments)?,
         "getset" => get_and_set(arguments),
         "incr" => write(Write::Increment { key: key(), by: 1 }),
         "incrby" => write(Write::Increment { key: key(), by: integer(&arguments[1])? }),
+        "incrbyfloat" => {
+            write_string(&key(), StringWrite::IncrementFloat { by: arguments[1].clone() }, plain)
+        }
+        "lcs" => lcs::plan(arguments)?,
         "mget" => get_many(arguments, partitions),
         "mset" => set_many(command, arguments, partitions)?,
+        "msetnx" => set_many_if_absent(command, arguments)?,
         "psetex" | "setex" => set_with_expiry(command.name, arguments)?,
         "set" => set(arguments)?,
         "setnx" => set_if_absent(arguments),
@@ -38,6 +45,10 @@ pub(super) fn plan(
         "strlen" => read(Read::Length { key: key() }),
         _ => return Err(SYNTAX),
     })
+}
+
+pub(super) fn write_string(key: &Bytes, write: StringWrite, format: Format) -> Plan {
+    Plan::One(Operation::Write(Write::String { key: key.clone(), write }), format)
 }
 
 /// `key value [NX|XX|IFEQ value] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
@@ -61,12 +72,12 @@ fn set(arguments: &[Bytes]) -> Result<Plan, Value> {
             }
         }
     }
-    if expected.is_some() {
-        if expiry.is_some() || condition.is_some() || return_old {
-            return Err(SYNTAX);
+    match (expected, condition) {
+        (Some(_), Some(_)) => return Err(SYNTAX),
+        (Some(expected), None) => {
+            return Ok(set_if_equal(key, expected, value, expiry.unwrap_or_default(), return_old));
         }
-        let swap = Write::CompareAndSet { key, expected, value: Some(value) };
-        return Ok(Plan::One(Operation::Write(swap), ok_or_null));
+        (None, _) => {}
     }
     Ok(write(Write::Set {
         key,
@@ -75,6 +86,24 @@ fn set(arguments: &[Bytes]) -> Result<Plan, Value> {
         condition: condition.unwrap_or_default(),
         return_old,
     }))
+}
+
+fn set_if_equal(
+    key: Bytes,
+    expected: Bytes,
+    value: Bytes,
+    expiry: Expiry,
+    return_old: bool,
+) -> Plan {
+    if expiry == Expiry::None && !return_old {
+        // This one also works before an upgrade is finalized.
+        let swap = Write::CompareAndSet { key, expected: Some(expected), value: Some(value) };
+        return Plan::One(Operation::Write(swap), ok_or_null);
+    }
+    let old: Format =
+        |reply, command| reply.into_parts().map_or(Value::Null, |[_, old]| plain(old, command));
+    let format = if return_old { old } else { first };
+    write_string(&key, StringWrite::SetIfEqual { expected, value, expiry }, format)
 }
 
 /// `key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]`
@@ -170,6 +199,26 @@ fn set_many(command: &Command, arguments: &[Bytes], partitions: u16) -> Result<P
     let parts = by_partition(pairs, partitions, |(key, _)| key);
     let set = |pairs| Operation::Write(Write::SetMany { pairs });
     Ok(Plan::ByPartition(operations(parts, set), all_ok()))
+}
+
+fn set_many_if_absent(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
+    let (pairs, []) = arguments.as_chunks::<2>() else {
+        return Err(errors::wrong_arity(command, None));
+    };
+    let sets: Vec<_> =
+        pairs.iter().map(|[key, value]| Write::set(key.clone(), value.clone())).collect();
+    Ok(atomic(move |atomic| {
+        for set in &sets {
+            set.check()?;
+            if atomic.read(Read::Exists { keys: set.keys() })? != Reply::Int(0) {
+                return Ok(Value::Integer(0));
+            }
+        }
+        for set in &sets {
+            atomic.write(set.clone())?;
+        }
+        Ok(Value::Integer(1))
+    }))
 }
 
 fn decrement_by(arguments: &[Bytes]) -> Result<Plan, Value> {

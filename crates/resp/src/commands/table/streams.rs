@@ -17,6 +17,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("xread", -4, &[ReadOnly, Blocking, MovableKeys], Stream).over(Keys::BehindStreams, Scope::Key).says("[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]", "Returns the entries after these ids, and waits for some with `BLOCK`; `$` is the last id."),
     command("xreadgroup", -7, &[Write, Blocking, MovableKeys], Stream).over(Keys::BehindStreams, Scope::Key).says("GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key [key ...] id [id ...]", "Returns entries that were not delivered to the group yet (`>`), or the pending entries of this consumer after an id."),
     command("xrevrange", -4, &[ReadOnly], Stream).over(ONE_KEY, Scope::Key).says("key end start [COUNT count]", "The same as `XRANGE` in reverse order."),
+    command("xsetid", -3, &[Write, DenyOom, Fast], Stream).over(ONE_KEY, Scope::Key).says("key id [ENTRIESADDED count] [MAXDELETEDID id]", "Sets the id after which new entries follow."),
     command("xtrim", -4, &[Write], Stream).over(ONE_KEY, Scope::Key).says("key MAXLEN|MINID [=|~] threshold [LIMIT count]", "Removes the oldest entries, at most 100,000 at a time, and returns how many."),
 ];
 
@@ -37,7 +38,7 @@ const XGROUP: &[Command] = &[
     command("help", 2, &[Loading], Stream).says("", "Returns the subcommands."),
     command("setid", -5, &[Write], Stream)
         .over(KEY_OF_SUBCOMMAND, Scope::Key)
-        .says("key group id|$", "Sets the position of a group to this id."),
+        .says("key group id|$", "Sets the position of a group to this id; `-` is the beginning."),
 ];
 
 const XINFO: &[Command] = &[
@@ -48,7 +49,8 @@ const XINFO: &[Command] = &[
         .over(KEY_OF_SUBCOMMAND, Scope::Key)
         .says("key", "Describes the groups."),
     command("help", 2, &[Loading], Stream).says("", "Returns the subcommands."),
-    command("stream", -3, &[ReadOnly], Stream)
-        .over(KEY_OF_SUBCOMMAND, Scope::Key)
-        .says("key", "Describes the stream."),
+    command("stream", -3, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says(
+        "key [FULL [COUNT count]]",
+        "Describes the stream; `FULL` adds its entries, groups and consumers.",
+    ),
 ];

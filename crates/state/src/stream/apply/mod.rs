@@ -106,6 +106,7 @@ impl Stream<'_> {
                 }
                 Ok(Ok(Reply::of_size(deleted)))
             }
+            StreamWrite::SetLastId { id, added, deleted } => self.set_last_id(id, added, deleted),
             StreamWrite::Group { name, write } => self.change_group(name, write),
         }
     }
@@ -134,6 +135,29 @@ impl Stream<'_> {
             self.trim(trim)?;
         }
         Ok(Ok(id_reply(id)))
+    }
+
+    fn set_last_id(&mut self, id: EntryId, added: Option<u64>, deleted: EntryId) -> WriteResult {
+        let Some(state) = &mut self.state else { return Ok(Err(Refusal::NoSuchKey)) };
+        if id < state.deleted {
+            return Ok(Err(Refusal::LastIdBeforeDeleted));
+        }
+        if let Some(next) = id.next()
+            && first_ids(&self.elements, next.max(state.first))?.is_some()
+        {
+            return Ok(Err(Refusal::LastIdBeforeEntry));
+        }
+        match added {
+            Some(added) if added < state.entries => return Ok(Err(Refusal::TooFewEntriesAdded)),
+            Some(added) => state.added_offset = added.wrapping_sub(state.added) as i64,
+            None => {}
+        }
+        // An empty stream can go back before entries that were trimmed.
+        (state.last, state.first) = (id, state.first.min(id));
+        if deleted != EntryId::default() {
+            state.deleted = deleted;
+        }
+        Ok(Ok(Reply::Ok))
     }
 
     /// Adds an element with one entry or a batch, and counts its bytes.

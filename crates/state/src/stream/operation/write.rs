@@ -66,6 +66,15 @@ pub enum StreamWrite {
         /// Their ids.
         ids: Vec<EntryId>,
     },
+    /// Sets the id after which new entries follow. Returns `Ok`.
+    SetLastId {
+        /// The id, which no entry may exceed.
+        id: EntryId,
+        /// The number of entries that were ever added; `None` keeps it.
+        added: Option<u64>,
+        /// The greatest id that was deleted; 0-0 keeps it.
+        deleted: EntryId,
+    },
     /// A write of a consumer group.
     Group {
         /// Its name.
@@ -82,7 +91,10 @@ impl StreamWrite {
             | StreamWrite::Append { .. }
             | StreamWrite::AppendBatch { .. } => true,
             StreamWrite::Group { write, .. } => matches!(write, ConsumerGroupWrite::Create { .. }),
-            StreamWrite::Limit(_) | StreamWrite::Trim(_) | StreamWrite::Delete { .. } => false,
+            StreamWrite::Limit(_)
+            | StreamWrite::Trim(_)
+            | StreamWrite::Delete { .. }
+            | StreamWrite::SetLastId { .. } => false,
         }
     }
 
@@ -95,7 +107,10 @@ impl StreamWrite {
             StreamWrite::Group { write, .. } => {
                 matches!(write, ConsumerGroupWrite::Set { .. } | ConsumerGroupWrite::Delete)
             }
-            StreamWrite::Limit(_) | StreamWrite::Trim(_) | StreamWrite::Delete { .. } => false,
+            StreamWrite::Limit(_)
+            | StreamWrite::Trim(_)
+            | StreamWrite::Delete { .. }
+            | StreamWrite::SetLastId { .. } => false,
         }
     }
 
@@ -112,7 +127,10 @@ impl StreamWrite {
             StreamWrite::AppendBatch { batch, producer, .. } => {
                 check_producer(producer.as_ref()).and_then(|()| check_value(batch.frame()))
             }
-            StreamWrite::Limit(_) | StreamWrite::Trim(_) | StreamWrite::Delete { .. } => Ok(()),
+            StreamWrite::Limit(_)
+            | StreamWrite::Trim(_)
+            | StreamWrite::Delete { .. }
+            | StreamWrite::SetLastId { .. } => Ok(()),
             StreamWrite::Group { name, write } => {
                 write.consumer().into_iter().chain([name]).try_for_each(check_key)
             }
@@ -159,6 +177,12 @@ impl StreamWrite {
                 put_producer(out, producer.as_ref());
                 out.push(u8::from(*if_present));
             }
+            StreamWrite::SetLastId { id, added, deleted } => {
+                out.push(8);
+                id.put(out);
+                put_optional_number(out, *added);
+                deleted.put(out);
+            }
             StreamWrite::Limit(limits) => {
                 out.push(6);
                 limits.iter().for_each(|limit| put_optional_number(out, *limit));
@@ -198,6 +222,11 @@ impl StreamWrite {
                     (Batch::known(count, input.bytes()?), take_producer(input)?);
                 StreamWrite::AppendBatch { batch, producer, if_present: input.flag()? }
             }
+            8 => {
+                let id = EntryId::take(input)?;
+                let added = if input.flag()? { Some(input.varint()?) } else { None };
+                StreamWrite::SetLastId { id, added, deleted: EntryId::take(input)? }
+            }
             _ => return Err(error),
         })
     }
@@ -211,6 +240,7 @@ impl StreamWrite {
             }
             StreamWrite::AppendBatch { batch, .. } => batch.frame().len(),
             StreamWrite::Limit(_) | StreamWrite::Trim(_) => 0,
+            StreamWrite::SetLastId { .. } => ID_BYTES,
             StreamWrite::Delete { ids } => ids.len() * ID_BYTES,
             StreamWrite::Group { name, write } => name.len() + write.size_hint(),
         }

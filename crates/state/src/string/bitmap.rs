@@ -1,0 +1,205 @@
+//! Strings as bitmaps. Bit 0 is the most significant one of the first byte, and bits behind the end are 0.
+
+use std::ops::Range;
+
+use crate::codec::{Decoder, Malformed, put_signed, put_varint};
+
+/// An integer in a bitmap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BitField {
+    offset: u32,
+    bits: u8,
+    signed: bool,
+}
+
+/// What is done with a [`BitField`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BitFieldAction {
+    /// Returns its value.
+    Get,
+    /// Sets it, and returns the old value.
+    Set(i64, Overflow),
+    /// Adds to it, and returns the sum.
+    Increment(i64, Overflow),
+}
+
+/// What happens to a number that does not fit into its field. The numbers are persisted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum_macros::FromRepr)]
+#[repr(u8)]
+pub enum Overflow {
+    /// Its low bits are stored.
+    Wrap = 0,
+    /// The nearest number that fits is stored.
+    Saturate = 1,
+    /// Nothing is stored or returned.
+    Fail = 2,
+}
+
+/// A part of a bitmap. Negative positions count from the end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BitRange {
+    /// The first position.
+    pub start: i64,
+    /// The last position; `None`: the range includes the zeros behind the end.
+    pub end: Option<i64>,
+    /// Whether positions are bits instead of bytes.
+    pub in_bits: bool,
+}
+
+impl BitField {
+    /// A field at offset 0; `None` unless it has 1 to 63 bits, or 64 with a sign.
+    pub fn new(bits: u8, signed: bool) -> Option<Self> {
+        (1..=63 + u8::from(signed)).contains(&bits).then_some(BitField { offset: 0, bits, signed })
+    }
+
+    /// A single bit.
+    pub fn bit(offset: u32) -> Self {
+        BitField { offset, bits: 1, signed: false }
+    }
+
+    /// The same type of integer, from the bit at `offset` on.
+    pub fn at(self, offset: u32) -> Self {
+        BitField { offset, ..self }
+    }
+
+    /// Its number of bits.
+    pub fn bits(self) -> u8 {
+        self.bits
+    }
+
+    /// The length of the shortest string that holds it.
+    pub(super) fn end_bytes(self) -> usize {
+        self.positions().end.div_ceil(8)
+    }
+
+    pub(super) fn get(self, bitmap: &[u8]) -> i64 {
+        self.wrap(self.positions().fold(0, |high, at| (high << 1) | i128::from(is_set(bitmap, at))))
+    }
+
+    /// Does `action`. If that is a write, `bitmap` is long enough.
+    pub(super) fn apply(self, action: BitFieldAction, bitmap: &mut [u8]) -> Option<i64> {
+        let old = self.get(bitmap);
+        let new = match action {
+            BitFieldAction::Get => return Some(old),
+            BitFieldAction::Set(new, overflow) if self.signed => self.fit(new.into(), overflow)?,
+            // Redis takes a negative number for a very large one here.
+            BitFieldAction::Set(new, overflow) => self.fit((new as u64).into(), overflow)?,
+            BitFieldAction::Increment(by, overflow) => {
+                self.fit(i128::from(old) + i128::from(by), overflow)?
+            }
+        };
+        for (shift, at) in self.positions().rev().enumerate() {
+            if is_set(bitmap, at) != ((new >> shift) & 1 == 1) {
+                bitmap[at / 8] ^= 0x80 >> (at % 8);
+            }
+        }
+        Some(if let BitFieldAction::Set(..) = action { old } else { new })
+    }
+
+    fn positions(self) -> Range<usize> {
+        self.offset as usize..self.offset as usize + usize::from(self.bits)
+    }
+
+    fn values(self) -> Range<i128> {
+        let least = if self.signed { -(1 << (self.bits - 1)) } else { 0 };
+        least..least + (1 << self.bits)
+    }
+
+    fn wrap(self, number: i128) -> i64 {
+        let Range { start, end } = self.values();
+        (start + (number - start).rem_euclid(end - start)) as i64
+    }
+
+    fn fit(self, number: i128, overflow: Overflow) -> Option<i64> {
+        let values = self.values();
+        match overflow {
+            Overflow::Wrap => Some(self.wrap(number)),
+            Overflow::Saturate => Some(number.clamp(values.start, values.end - 1) as i64),
+            Overflow::Fail => values.contains(&number).then_some(number as i64),
+        }
+    }
+
+    pub(super) fn put(self, out: &mut Vec<u8>) {
+        out.extend([self.bits, u8::from(self.signed)]);
+        put_varint(out, self.offset.into());
+    }
+
+    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let error = input.expected("bit field");
+        Ok(BitField::new(input.byte()?, input.flag()?).ok_or(error)?.at(input.small()?))
+    }
+}
+
+impl BitFieldAction {
+    pub(super) fn put(self, out: &mut Vec<u8>) {
+        let (tag, number, overflow) = match self {
+            BitFieldAction::Get => return out.push(1),
+            BitFieldAction::Set(number, overflow) => (2, number, overflow),
+            BitFieldAction::Increment(number, overflow) => (3, number, overflow),
+        };
+        out.push(tag);
+        put_signed(out, number);
+        out.push(overflow as u8);
+    }
+
+    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let error = input.expected("action on a bit field");
+        let action = match input.byte()? {
+            1 => return Ok(BitFieldAction::Get),
+            2 => BitFieldAction::Set,
+            3 => BitFieldAction::Increment,
+            _ => return Err(error),
+        };
+        Ok(action(input.signed()?, Overflow::from_repr(input.byte()?).ok_or(error)?))
+    }
+}
+
+impl BitRange {
+    /// The number of ones.
+    pub(super) fn count(self, bitmap: &[u8]) -> usize {
+        let Range { start, end } = self.positions(bitmap);
+        if start >= end || (self.start < 0 && self.end.is_some_and(|end| end < self.start)) {
+            return 0;
+        }
+        let bytes = &bitmap[start / 8..end.div_ceil(8)];
+        let outside = (start / 8 * 8..start).chain(end..end.next_multiple_of(8));
+        bytes.iter().map(|byte| byte.count_ones() as usize).sum::<usize>()
+            - outside.filter(|at| is_set(bitmap, *at)).count()
+    }
+
+    /// The position of the first such bit.
+    pub(super) fn find(self, bitmap: &[u8], bit: bool) -> Option<usize> {
+        let positions = Some(self.positions(bitmap)).filter(|positions| !positions.is_empty())?;
+        let skipped = if bit { 0 } else { u8::MAX };
+        (positions.start / 8..positions.end.div_ceil(8))
+            .filter(|byte| bitmap[*byte] != skipped)
+            .flat_map(|byte| byte * 8..byte * 8 + 8)
+            .find(|at| positions.contains(at) && is_set(bitmap, *at) == bit)
+            .or((!bit && self.end.is_none()).then_some(positions.end))
+    }
+
+    fn positions(self, bitmap: &[u8]) -> Range<usize> {
+        let unit = if self.in_bits { 1 } else { 8 };
+        let length = (bitmap.len() * 8 / unit) as i64;
+        let from_front = |at: i64| if at < 0 { (at + length).max(0) } else { at.min(length) };
+        let end = (from_front(self.end.unwrap_or(-1)) + 1).min(length);
+        from_front(self.start) as usize * unit..end as usize * unit
+    }
+
+    pub(super) fn put(self, out: &mut Vec<u8>) {
+        put_signed(out, self.start);
+        out.push(u8::from(self.end.is_some()));
+        self.end.iter().for_each(|end| put_signed(out, *end));
+        out.push(u8::from(self.in_bits));
+    }
+
+    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let start = input.signed()?;
+        let end = if input.flag()? { Some(input.signed()?) } else { None };
+        Ok(BitRange { start, end, in_bits: input.flag()? })
+    }
+}
+
+fn is_set(bitmap: &[u8], position: usize) -> bool {
+    bitmap.get(position / 8).is_some_and(|byte| byte & (0x80 >> (position % 8)) != 0)
+}
