@@ -18,6 +18,7 @@ pub mod grpc;
 pub mod http;
 pub(crate) mod keyspace;
 pub mod metrics;
+pub mod pubsub;
 pub(crate) mod recovery;
 pub mod resp;
 pub mod server;

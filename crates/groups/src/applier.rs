@@ -29,6 +29,7 @@ use flin_state::apply::Apply;
 use flin_state::cluster::{Change, ClusterState, apply_cluster};
 use flin_state::command::{Command, Committed, Content};
 use flin_state::engine::{Engine, WriteBatch};
+use flin_state::event::EventLog;
 use flin_state::ids::{GroupId, LogIndex};
 use flin_state::keys::{GroupState, group_deletion, group_range};
 use flin_state::log::Entry;
@@ -138,6 +139,7 @@ struct Effects {
     replies: Vec<PendingReply>,
     /// Keys that blocked clients may wait for.
     added: Vec<AddedItems>,
+    event_log: EventLog,
 }
 
 impl Applier {
@@ -205,6 +207,8 @@ impl Applier {
             return Ok(());
         }
         let mut effects = Effects::default();
+        let event_sink = self.worker.event_sink.get().filter(|sink| sink.is_enabled());
+        effects.event_log.is_enabled = event_sink.is_some();
         let mut progress = Vec::with_capacity(commits.len());
         for (group, commits) in commits {
             let Some(machine) = self.groups.get_mut(&group) else { continue };
@@ -221,7 +225,7 @@ impl Applier {
             let (applied, configurations) = (machine.state.applied, configurations.applied);
             progress.push((group, GroupProgress { applied, configurations }));
         }
-        let Effects { batch, replies, added } = effects;
+        let Effects { batch, replies, added, event_log } = effects;
         if is_active(Bug::SplitApplyBatch) {
             let edits = batch.edits.into_iter();
             edits
@@ -243,6 +247,11 @@ impl Applier {
                 .iter()
                 .any(|reply| matches!(reply, PendingReply::Write(_, _, guard) if guard.is_large()));
         self.apply_progress.record(progress);
+        // Before the replies: a push waits for the turns that it has given.
+        self.worker.key_notifier.notify_added(added);
+        if let Some(sink) = event_sink {
+            sink.notify(event_log.events);
+        }
         for reply in replies {
             // The client may be gone: its write took effect all the same.
             match reply {
@@ -253,7 +262,6 @@ impl Applier {
         if wakes_worker {
             self.worker.tell(Input::Applied);
         }
-        self.worker.key_notifier.notify_added(added);
         Ok(())
     }
 
@@ -370,7 +378,7 @@ fn apply_writes(
     machine: &mut StateMachine,
     commits: Commits,
     configurations: &mut AppliedConfigurations,
-    Effects { batch, replies: pending, added }: &mut Effects,
+    Effects { batch, replies: pending, added, event_log }: &mut Effects,
 ) -> Result<(), Fatal> {
     let decode = |data| Command::decode(data).map_err(|error| error.to_string());
     let mut waiters = commits.waiters.into_iter().peekable();
@@ -384,7 +392,10 @@ fn apply_writes(
             };
             command.writes.iter().for_each(|write| write.each_filled(&mut note));
         }
+        apply.event_log().is_enabled =
+            event_log.is_enabled && waiters.peek().is_some_and(|(waited, _)| *waited == index);
         let mut replies = apply.entry(entry)?.into_iter();
+        event_log.events.append(&mut apply.event_log().events);
         added.extend(apply.take_installed().into_iter().map(|key| AddedItems {
             group,
             key,

@@ -95,7 +95,10 @@ impl Lease {
     /// Tells readers of a state that the engine is about to get. Locks that it releases still count.
     pub(crate) fn announce(&self, state: &GroupState) {
         self.last_time.store(state.last_time.0, Ordering::Release);
-        self.has_locks.fetch_or(state.transactions.has_locks(), Ordering::AcqRel);
+        if state.transactions.has_locks() && !self.has_locks.swap(true, Ordering::AcqRel) {
+            // A reader that saw no locks could miss this transaction, and find a write that follows it.
+            self.revocations.fetch_add(1, Ordering::AcqRel);
+        }
     }
 
     fn mark_used(&self) {

@@ -5,12 +5,14 @@
 //! [`Limits`] bounds the memory that a peer can make us use; an error names the limit that was exceeded.
 
 pub mod commands;
+mod double;
 mod inline;
 mod limits;
 mod reply;
 mod request;
 mod value;
 
+pub use double::format_double;
 pub use limits::{Limit, Limits};
 pub use reply::{ReplyDecoder, ReplyError};
 pub use request::{ProtocolError, RequestDecoder};

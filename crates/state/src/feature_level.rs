@@ -25,7 +25,7 @@ pub const LEVELS: [Level; 2] = [
     Level { version: "0.1.0", adds: "everything in the first release" },
     Level {
         version: "0.2.0",
-        adds: "raising the level; nodes that join say which level they know",
+        adds: "raising the level; transactions over partitions, sorted sets, databases",
     },
 ];
 

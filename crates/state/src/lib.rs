@@ -6,7 +6,7 @@
 //! write, [`read`] serves [`operation::Read`] from the engine, and [`keys`] defines the layout of engine keys.
 //! [`cluster`] is the state machine of the meta group. [`feature_level`] says what nodes of different versions may use.
 //!
-//! Each data type has a folder: `string`, `members` (hashes and sets), `list`, `queue`, `stream` and `topic`. Its `operation` holds
+//! Each data type has a folder: `string`, `members` (hashes and sets), `sorted_set`, `list`, `queue`, `stream` and `topic`. Its `operation` holds
 //! the reads and writes with their binary form, `layout` (or a more telling name) the persisted elements, `apply` and `read` what
 //! the operations do.
 
@@ -17,6 +17,7 @@ mod collection;
 pub mod command;
 pub mod database;
 pub mod engine;
+pub mod event;
 pub mod feature_level;
 mod glob;
 pub mod ids;
@@ -33,6 +34,7 @@ pub mod read;
 mod refusal;
 mod reply;
 pub mod slot;
+mod sorted_set;
 mod stream;
 mod string;
 mod topic;

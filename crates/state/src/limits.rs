@@ -2,13 +2,13 @@
 
 use std::ops::RangeInclusive;
 
-/// The longest key, and the longest member of a hash or a set, in bytes. An empty key is a key.
+/// The longest key, in bytes. An empty key is a key.
 pub const KEY_BYTES_MAX: usize = flin_batch::KEY_BYTES_MAX;
 
 /// The longest name of a producer, of a topic's group and of its members, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
 
-/// The longest value, in bytes.
+/// The longest value, member or field, in bytes.
 pub const VALUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The longest pattern of a scan, in bytes; it bounds the work of matching it with a key.

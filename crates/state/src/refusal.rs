@@ -141,6 +141,39 @@ pub enum Refusal {
     /// A transaction has locked a key of this write, or of one before it. Nodes send the write again for some seconds.
     #[error("a key is locked by a transaction that has not finished")]
     Locked = 39,
+    /// The sum of two infinite scores has no value.
+    #[error("resulting score is not a number (NaN)")]
+    ScoreNotANumber = 40,
+    /// A text is not a floating-point number.
+    #[error("value is not a valid float")]
+    NotAFloat = 45,
+    /// The value of a field is not a floating-point number.
+    #[error("hash value is not a float")]
+    MemberNotAFloat = 46,
+    /// The sum of a floating-point counter is not finite.
+    #[error("increment would produce NaN or Infinity")]
+    FloatOverflow = 47,
+    /// The increment of a field is not finite.
+    #[error("value is NaN or Infinity")]
+    InfiniteIncrement = 48,
+    /// A string lacks the header of a HyperLogLog.
+    #[error("Key is not a valid HyperLogLog string value.")]
+    NotAHyperLogLog = 49,
+    /// A HyperLogLog has too few or too many registers.
+    #[error("Corrupted HLL object detected")]
+    CorruptHyperLogLog = 50,
+    /// The new last id of a stream is smaller than that of an entry.
+    #[error("The ID specified in XSETID is smaller than the target stream top item")]
+    LastIdBeforeEntry = 51,
+    /// The new last id of a stream is smaller than that of a deleted entry.
+    #[error("The ID specified in XSETID is smaller than current max_deleted_entry_id")]
+    LastIdBeforeDeleted = 52,
+    /// A stream would have more entries than were ever added.
+    #[error("The entries_added specified in XSETID is smaller than the target stream length")]
+    TooFewEntriesAdded = 53,
+    /// A key of database 0 begins with the prefix of another database.
+    #[error("the key begins with bytes that are reserved for numbered databases")]
+    ReservedKey = 65,
 }
 
 impl Refusal {
@@ -148,7 +181,8 @@ impl Refusal {
     pub fn error_for(&self, name: &str) -> String {
         match self {
             Refusal::InvalidExpire => format!("ERR {self} in '{name}' command"),
-            Refusal::WrongType => format!("WRONGTYPE {self}"),
+            Refusal::CorruptHyperLogLog => format!("INVALIDOBJ {self}"),
+            Refusal::WrongType | Refusal::NotAHyperLogLog => format!("WRONGTYPE {self}"),
             Refusal::Locked => format!("TRYAGAIN {self}"),
             Refusal::QueueFull => format!("QUEUEFULL {self}"),
             Refusal::NoGroup => format!("NOGROUP {self}"),

@@ -21,8 +21,8 @@ use tokio_util::task::TaskTracker;
 /// The most transactions that wait for a batch, and the most in one.
 const WAITING_MAX: usize = 4_096;
 const BATCH_MAX: usize = 256;
-/// The next batch does not wait longer for the one before.
-const BATCH_TIME: Duration = Duration::from_millis(250);
+/// The next batch does not wait longer for the one before, which probably waits for an election. Batches that overlap conflict.
+const BATCH_TIME: Duration = Duration::from_secs(1);
 /// The most batches at a time, and the most transactions that run alone.
 const THREADS_MAX: usize = 16;
 

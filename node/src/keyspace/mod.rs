@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use flin_groups::requests::{Batch, Operations, RequestError, Requests, Route};
+use flin_state::database::Database;
 use flin_state::ids::PartitionId;
 use flin_state::operation::{Read, Refusal, Reply, Write};
 use flin_state::slot::partition_of_key;
@@ -25,6 +26,8 @@ pub(crate) struct Keyspace<'a, R> {
     pub(crate) partitions: u16,
     /// Which node may execute the operations.
     pub(crate) route: Route,
+    /// The only database that may be used; `None` if the caller has checked its keys.
+    pub(crate) database: Option<Database>,
 }
 
 /// Why an operation has no reply.
@@ -65,7 +68,11 @@ impl OperationError {
 impl<'a, R: Requests> Keyspace<'a, R> {
     /// The keyspace as a linearizable client sees it.
     pub(crate) fn new(requests: &'a R, partitions: u16) -> Self {
-        Keyspace { requests, partitions, route: Route::LEADER }
+        Keyspace { requests, partitions, route: Route::LEADER, database: None }
+    }
+
+    fn check_database(&self, key: &[u8]) -> Result<(), Refusal> {
+        self.database.map_or(Ok(()), |database| database.check(key))
     }
 
     pub(crate) async fn write(&self, key: &Bytes, write: Write) -> Result<Reply, OperationError> {
@@ -96,6 +103,7 @@ impl<'a, R: Requests> Keyspace<'a, R> {
         let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<Write>)> = BTreeMap::new();
         let count = writes.len();
         for (position, (partition, write)) in writes.into_iter().enumerate() {
+            write.keys().iter().try_for_each(|key| self.check_database(key))?;
             let (positions, writes) = parts.entry(partition).or_default();
             positions.push(position);
             writes.push(write);
@@ -121,6 +129,7 @@ impl<'a, R: Requests> Keyspace<'a, R> {
     }
 
     async fn run(&self, key: &[u8], operations: Operations) -> Result<Vec<Reply>, OperationError> {
+        self.check_database(key)?;
         let (count, is_write) = (operations.count(), operations.are_writes());
         let partition = partition_of_key(key, self.partitions);
         checked(self.requests.run(partition, operations, self.route).await, count, is_write)

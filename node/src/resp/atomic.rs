@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_groups::EventSink;
 use flin_groups::requests::RequestError;
 use flin_resp::Value;
 use flin_resp::commands::Command;
@@ -13,6 +14,7 @@ use flin_state::transaction::{Abort, Transaction};
 use super::operation::Operation;
 use super::{Services, errors};
 use crate::keyspace::executor::{Interrupt, Scheduling};
+use crate::pubsub::events;
 
 /// What a command does in a transaction. It may run several times, so all other effects belong in [`Atomic::after_commit`].
 pub(super) type Body = Box<dyn Fn(&mut Atomic<'_, '_>) -> Result<Value, Stop> + Send>;
@@ -88,6 +90,22 @@ impl Atomic<'_, '_> {
         }
     }
 
+    /// Runs the `steps` of a command, whose keyspace events are published after the commit.
+    pub(super) fn with_events<T>(
+        &mut self,
+        command: &Command,
+        steps: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        self.transaction.event_log.is_enabled = self.services.options.broker.is_enabled();
+        let result = steps(self);
+        let recorded = std::mem::take(&mut self.transaction.event_log.events);
+        if !recorded.is_empty() {
+            let (broker, name) = (self.services.options.broker.clone(), command.name);
+            self.after_commit(move || broker.notify(events::of_command(name, recorded)));
+        }
+        result
+    }
+
     /// Calls `effect` if this run commits, before the client has its reply.
     pub(super) fn after_commit(&mut self, effect: impl FnOnce() + Send + 'static) {
         self.effects.push(Box::new(effect));
@@ -127,7 +145,7 @@ pub(super) async fn run_all(
 impl AtomicRequest {
     fn run(&mut self, atomic: &mut Atomic<'_, '_>) -> Result<Value, Interrupt> {
         atomic.database = self.database;
-        match (self.body)(atomic) {
+        match atomic.with_events(self.command, |atomic| (self.body)(atomic)) {
             Ok(reply) | Err(Stop::Reply(reply)) => Ok(reply),
             Err(Stop::Refused(refusal)) => Ok(errors::refused(refusal, self.command)),
             Err(Stop::Interrupted(interrupt)) => Err(interrupt),

@@ -15,6 +15,7 @@ mod context;
 mod errors;
 mod exec;
 mod execution;
+mod list_move;
 mod operation;
 mod pending;
 mod pipeline;
@@ -22,6 +23,7 @@ mod reply;
 mod session;
 mod stale_reads;
 mod stats;
+mod subscriber;
 mod transaction;
 
 use std::io;
@@ -46,8 +48,10 @@ use crate::client_memory::ClientMemory;
 use crate::keyspace::atomic_reads::CommitCounts;
 use crate::keyspace::executor::Executor;
 use crate::keyspace::shard_counts::ShardCounts;
+use crate::pubsub::Broker;
 use crate::settings::Secret;
 use clients::Connections;
+use commands::scripting::Scripting;
 
 /// What a port does with keys that another node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +84,8 @@ pub struct RespOptions {
     pub clock: Arc<dyn Clock>,
     /// The counters; the ports of a node share them.
     pub stats: Arc<Stats>,
+    /// Publish and subscribe; the ports of a node share it.
+    pub broker: Arc<Broker>,
 }
 
 /// What all connections of a port share.
@@ -98,6 +104,7 @@ struct Port<R> {
 struct Services {
     options: RespOptions,
     executor: Executor,
+    scripting: Scripting,
     /// How many shards queues have.
     shard_counts: ShardCounts,
     commit_counts: CommitCounts,
@@ -136,6 +143,7 @@ pub async fn serve<R: Requests>(
     let services = Arc::new(Services {
         options: options.clone(),
         executor: Executor::start(requests.clone(), options.clock.clone()),
+        scripting: Scripting::default(),
         shard_counts: ShardCounts::default(),
         commit_counts: CommitCounts::default(),
     });
@@ -172,7 +180,7 @@ pub async fn serve<R: Requests>(
         if connections.len() >= port.options.connections_max {
             port.options.stats.connection_refused();
             if refusals.len() < REFUSALS_MAX {
-                refusals.spawn(turn_away(stream, port.options.connections_max));
+                refusals.spawn(turn_away(stream));
             }
             continue;
         }
@@ -212,8 +220,8 @@ fn report_panic(ended: Result<(), tokio::task::JoinError>) {
     }
 }
 
-async fn turn_away(mut stream: TcpStream, connections_max: usize) {
-    let words = format!("ERR max number of clients reached (max_connections is {connections_max})");
+async fn turn_away(mut stream: TcpStream) {
+    let words = "ERR max number of clients reached";
     let mut out = bytes::BytesMut::new();
     Value::error(words).encode(Protocol::Resp2, &mut out);
     let _ = tokio::time::timeout(REFUSAL_TIME, stream.write_all(&out)).await;

@@ -140,6 +140,18 @@ impl Pipeline {
         true
     }
 
+    /// Appends a procedure that names no keys.
+    pub(super) fn push_procedure(
+        &mut self,
+        position: Option<usize>,
+        command: &'static Command,
+        protocol: Protocol,
+        procedure: Procedure,
+    ) {
+        let source = ReplySource::Procedure { command, stale_reads: false, procedure };
+        self.replies.push(PendingReply { command: position, protocol, source });
+    }
+
     /// Appends EXEC.
     pub(super) fn push_exec(
         &mut self,
@@ -195,6 +207,12 @@ impl Pipeline {
         keys: Vec<Bytes>,
         body: Body,
     ) -> Result<ReplySource, Value> {
+        let partition = |key: &Bytes| partition_of_key(key, self.partitions().unwrap_or(1));
+        if !self.allows_transactions()
+            && keys.iter().any(|key| partition(key) != partition(&keys[0]))
+        {
+            return Err(CROSSSLOT);
+        }
         // Any node could do it. But a client that knows the cluster is told where the keys are.
         if let (Mode::Redirect, Some(slot), Some(partitions)) =
             (self.mode, self.slot(keys.iter())?, self.partitions())
@@ -304,17 +322,7 @@ impl Pipeline {
                 return Ok(ReplySource::Watch { command, slot, keys, operations });
             }
             Plan::ByPartition(operations, merge) => (operations, merge),
-            Plan::Everywhere(operation, merge) => {
-                let is_read = matches!(operation, Operation::Read(_));
-                let included = (0..partitions).filter(|partition| {
-                    !is_read || self.mode == Mode::Proxy || self.leads(*partition)
-                });
-                let operations = included.map(|p| (PartitionId(p), operation.clone())).collect();
-                (operations, merge)
-            }
         };
-        // Whole partitions are reached from any node.
-        let route = if slot.is_none() { Route::LEADER } else { route };
         for (partition, operation) in operations {
             if let Operation::Read(Read::GetMany { keys }) = &operation {
                 self.reads += keys.len();
@@ -330,12 +338,6 @@ impl Pipeline {
 
     fn route(&self, stale_reads: bool) -> Route {
         Route { forward: self.mode == Mode::Proxy, stale_reads }
-    }
-
-    /// Whether this node led the partition when the pipeline began.
-    fn leads(&self, partition: u16) -> bool {
-        self.topology.leaders.get(usize::from(partition)).copied().flatten()
-            == Some(self.topology.node)
     }
 
     /// Whether the upgrade to a version with transactions over partitions is finalized.

@@ -222,6 +222,33 @@ async fn batch_answers_every_write_in_order_over_all_partitions() {
 }
 
 #[tokio::test]
+async fn transaction_writes_to_all_partitions_only_if_its_conditions_hold() {
+    use flin_proto::keys::{TransactionRequest, transaction_request};
+
+    let server = TestServer::open().await;
+    let mut keys = server.keys();
+    let increment =
+        |i| write(Body::Increment(IncrementRequest { key: format!("key-{i}").into(), by: 1 }));
+    for (expected, sum) in [(None, Some(1)), (None, None), (Some("7"), None), (Some("1"), Some(2))]
+    {
+        let conditions = vec![transaction_request::Condition {
+            key: bytes("key-3"),
+            expected: expected.map(bytes),
+        }];
+        let request = TransactionRequest { conditions, writes: (0..20).map(increment).collect() };
+        let response = keys.transaction(request).await.unwrap().into_inner();
+        assert_eq!(
+            (response.applied, response.results.len()),
+            (sum.is_some(), sum.map_or(0, |_| 20))
+        );
+        for result in response.results {
+            assert!(matches!(result.result, Some(Outcome::Increment(n)) if Some(n.value) == sum));
+        }
+    }
+    server.close().await;
+}
+
+#[tokio::test]
 async fn broken_limits_are_named_and_nothing_is_written() {
     let server = TestServer::open().await;
     let mut keys = server.keys();

@@ -130,6 +130,10 @@ impl Keys for MemoryKeys {
         Err(Status::unimplemented("compare_and_set"))
     }
 
+    async fn transaction(&self, _: Request<TransactionRequest>) -> RpcResult<TransactionResponse> {
+        Err(Status::unimplemented("transaction"))
+    }
+
     async fn batch(&self, _: Request<BatchRequest>) -> RpcResult<BatchResponse> {
         Err(Status::unimplemented("batch"))
     }

@@ -75,7 +75,8 @@ impl<R: Requests> Participants<R> {
                 vote.ok_or_else(|| RequestError::Unknown("a partition sent no vote".into()))
             });
             if let Ok(vote) = vote {
-                known.entry(partition).or_default().last_step = Some((vote.index, now_ms));
+                let last_step = &mut known.entry(partition).or_default().last_step;
+                *last_step = Some((vote.index, now_ms)).max(*last_step);
             }
             statuses.insert(partition, vote.map(|vote| vote.status));
         }

@@ -73,7 +73,10 @@ async fn resolve(
     let inquire = TransactionWrite::Inquire { after: LogIndex(0) };
     let all = &entry.participants;
     match entry.phase {
-        Phase::Running => drop(participants.send(id, for_all(&[partition], &inquire)).await),
+        // It may only be slow, and commits if nobody changes its keys.
+        Phase::Running => {
+            participants.send(id, for_all(&[partition], &TransactionWrite::Unlock)).await;
+        }
         Phase::Prepared => {
             let statuses = participants.send(id, for_all(all, &inquire)).await;
             let commit = has_committed(&statuses);

@@ -289,8 +289,12 @@ mod tests {
     #[test]
     fn the_table_is_ordered_and_lower_case() {
         assert!(all().windows(2).all(|pair| pair[0].name < pair[1].name));
-        assert!(all().iter().all(|command| command.name.len() <= 16));
-        assert!(all().iter().all(|c| c.name.bytes().all(|b| b.is_ascii_lowercase() || b == b'.')));
+        assert!(all().iter().all(|command| command.name.len() <= 24));
+        assert!(
+            all()
+                .iter()
+                .all(|c| c.name.bytes().all(|b| b.is_ascii_lowercase() || b"._".contains(&b)))
+        );
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! What the operations of every data type get to apply a write.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
@@ -22,23 +24,35 @@ pub(crate) struct ApplyContext<'a> {
     pub installed: Vec<Bytes>,
     /// Bytes of values that the current command keeps in memory beyond its own size.
     command_bytes: usize,
+    /// The values among them that are counted once for each key.
+    replaced_bytes: BTreeMap<Bytes, usize>,
     /// How many ids the current command has given.
     pub ids_given: u64,
 }
 
 impl<'a> ApplyContext<'a> {
     pub fn new(reader: &'a dyn Reader, group: GroupId, state: &'a mut GroupState) -> Self {
-        let mut buffer = WriteBuffer::new(reader, group, state.keys);
+        let mut buffer = WriteBuffer::new(reader, group, state);
         if state.transactions.is_used() {
             buffer.version_all_kinds();
         }
         let (intents, installed) = (Intents::new(reader, group), Vec::new());
-        ApplyContext { group, state, buffer, intents, installed, command_bytes: 0, ids_given: 0 }
+        ApplyContext {
+            group,
+            state,
+            buffer,
+            intents,
+            installed,
+            command_bytes: 0,
+            replaced_bytes: BTreeMap::new(),
+            ids_given: 0,
+        }
     }
 
     /// Begins a command: the entry at `index`, proposed at `timestamp`.
     pub fn begin_command(&mut self, index: LogIndex, timestamp: Timestamp) {
         (self.command_bytes, self.ids_given) = (0, 0);
+        self.replaced_bytes.clear();
         self.buffer.set_log_index(index);
         self.state.last_time = self.state.last_time.max(timestamp);
     }
@@ -51,6 +65,12 @@ impl<'a> ApplyContext<'a> {
     /// Counts a value of `bytes` bytes that stays in memory until the run is finished or its replies are sent.
     pub fn count_value_bytes(&mut self, bytes: usize) {
         self.command_bytes = self.command_bytes.saturating_add(bytes);
+    }
+
+    /// Counts the new value of `key` in place of the one before, so that a command may change one large value many times.
+    pub fn count_replaced_value(&mut self, key: &Bytes, bytes: usize) {
+        let before = self.replaced_bytes.insert(key.clone(), bytes).unwrap_or(0);
+        self.count_value_bytes(bytes.saturating_sub(before));
     }
 
     /// Whether the command keeps more than [`COMMAND_BYTES_MAX`] in memory.

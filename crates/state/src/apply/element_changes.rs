@@ -33,6 +33,11 @@ impl ElementChanges {
         *self = ElementChanges { cleared: true, changed: BTreeMap::new() };
     }
 
+    /// The length of the value that the run has put for an element, or 0.
+    pub fn value_bytes(&self, element: &[u8]) -> usize {
+        self.changed.get(element).and_then(Option::as_ref).map_or(0, Bytes::len)
+    }
+
     /// Puts or removes an element.
     pub fn set(&mut self, element: Bytes, value: Option<Bytes>) {
         self.changed.insert(element, value);

@@ -25,13 +25,14 @@ use flin_mutant::{Bug, is_active};
 use crate::apply::context::ApplyContext;
 use crate::command::{Command, Committed, Content};
 use crate::engine::{Reader, Result, WriteBatch};
+use crate::event::{EventLog, of_write};
 use crate::ids::GroupId;
 use crate::keys::{GroupState, Kind, Record};
 use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_partition};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::{list, members, queue, stream, string, topic, transaction};
+use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
 
 /// A run that keeps more than this in memory is full: finish it and begin another.
 pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -90,13 +91,18 @@ impl<'a> Apply<'a> {
         let ApplyContext { state, buffer, .. } = &mut self.context;
         state.applied = entry.index;
         state.applied_term = entry.term;
-        state.keys = buffer.key_count();
+        buffer.save_key_counts(state);
         Ok(replies)
     }
 
     /// The keys that transactions have changed since the last call.
     pub fn take_installed(&mut self) -> Vec<Bytes> {
         std::mem::take(&mut self.context.installed)
+    }
+
+    /// The keyspace events of the run.
+    pub fn event_log(&mut self) -> &mut EventLog {
+        &mut self.context.buffer.event_log
     }
 
     /// Whether the run keeps more than [`RUN_BYTES_MAX`] in memory.
@@ -173,6 +179,21 @@ impl<'a> Apply<'a> {
 
     /// Applies any write but a batch.
     fn single(&mut self, write: Write) -> Result<Reply> {
+        if !self.event_log().is_enabled {
+            return self.execute(write);
+        }
+        let keys_before = self.context.buffer.key_count();
+        let reply = self.execute(write.clone())?;
+        let buffer = &mut self.context.buffer;
+        let is_absent = write.keys().first().is_some_and(|key| buffer.is_absent(key));
+        // An `Ok` for a key that was absent all along, as from LTRIM, is no event.
+        if !(is_absent && reply == Reply::Ok && buffer.key_count() == keys_before) {
+            of_write::record(&mut buffer.event_log, &write, &reply, is_absent);
+        }
+        Ok(reply)
+    }
+
+    fn execute(&mut self, write: Write) -> Result<Reply> {
         let context = &mut self.context;
         if let Err(refusal) = write.check() {
             return Ok(refusal.into());
@@ -191,6 +212,7 @@ impl<'a> Apply<'a> {
                 string::apply::set(context, &key, value, expiry, condition, return_old)
             }
             Write::SetMany { pairs } => string::apply::set_many(context, pairs),
+            Write::String { key, write } => string::update::apply(context, &key, write),
             Write::GetDel { key } => string::apply::get_del(context, &key),
             Write::GetEx { key, expiry } => string::apply::get_ex(context, &key, expiry),
             Write::Increment { key, by } => string::apply::increment(context, &key, by),
@@ -205,6 +227,7 @@ impl<'a> Apply<'a> {
                 members::apply::apply(context, &key, kind, write)
             }
             Write::List { key, write } => list::apply::apply(context, &key, write),
+            Write::SortedSet { key, write } => sorted_set::apply::apply(context, &key, write),
             Write::Queue { key, write } => queue::apply::apply(context, &key, write),
             Write::Stream { key, write } => stream::apply::apply(context, &key, write),
             Write::Topic { key, write } => topic::apply::apply(context, &key, write),
@@ -215,6 +238,7 @@ impl<'a> Apply<'a> {
             Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. } => {
                 Ok(Refusal::NestedBatch.into())
             }
+            Write::Database(write) => keys::empty_database(context, write),
             Write::Flush => {
                 context.buffer.flush();
                 Ok(Reply::Ok)

@@ -6,6 +6,7 @@
 //!   D  data:          user key                            -> record (tag, expiry, value)
 //!   E  elements:      length (3 bytes, big endian) user key element -> value; only of collections
 //!   H  hash index:    hash (6 bytes, big endian) user key -> record without value; in the order of SCAN
+//!   I  as `H` for other databases than 0, with the number of the database (1 byte) before the hash
 //!   M  the group's own record                             -> GroupState
 //!   P  intents:       transaction, number of the row      -> a part of its changes, while it is prepared
 //!   T  expiry index:  expiry (8 bytes, big endian) user key -> nothing; for a collection as `H`
@@ -14,7 +15,7 @@
 //! The elements of hashes and sets are ordered by hash too: hash (6 bytes, big endian) and member. Those of lists are
 //! positions (8 bytes, big endian).
 //!
-//! Every `D` has exactly one `H`, and one `T` if and only if it has an expiry. A group is one contiguous range,
+//! Every `D` has exactly one `H` or `I`, and one `T` if and only if it has an expiry. A group is one contiguous range,
 //! so that a snapshot is a range too.
 
 mod extent;
@@ -28,6 +29,6 @@ pub use layout::{
     EngineKey, HASH_BITS, Space, expiry_range, group_range, hash_of, is_user_record,
     may_hold_user_records, space_range,
 };
-pub(crate) use layout::{element_of, element_range, prefix_end, user_key_of_data};
+pub(crate) use layout::{element_of, element_range, hash_range, prefix_end, user_key_of_data};
 pub(crate) use record::unreadable_record;
 pub use record::{Kind, Record, RecordHeader};

@@ -27,12 +27,22 @@ pub enum Kind {
     Stream = 6,
     /// Several streams, and the groups that read them.
     Topic = 7,
+    /// Members in the order of their scores.
+    SortedSet = 8,
 }
 
 impl Kind {
     /// Every data type, by number.
-    pub const ALL: [Kind; 7] =
-        [Kind::String, Kind::Hash, Kind::Set, Kind::List, Kind::Queue, Kind::Stream, Kind::Topic];
+    pub const ALL: [Kind; 8] = [
+        Kind::String,
+        Kind::Hash,
+        Kind::Set,
+        Kind::List,
+        Kind::Queue,
+        Kind::Stream,
+        Kind::Topic,
+        Kind::SortedSet,
+    ];
 
     /// The data type of this number.
     pub fn of(number: u8) -> Option<Kind> {
@@ -49,6 +59,7 @@ impl Kind {
             Kind::Queue => "queue",
             Kind::Stream => "stream",
             Kind::Topic => "topic",
+            Kind::SortedSet => "zset",
         }
     }
 

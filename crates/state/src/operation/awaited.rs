@@ -11,6 +11,8 @@ use crate::stream::operation::EntryId;
 pub enum WaitFor {
     /// A value in a list.
     Value,
+    /// A member of a sorted set.
+    Member,
     /// A message in a queue.
     Message,
     /// An entry of a stream after this one.
@@ -30,15 +32,21 @@ impl WaitFor {
     pub fn kind(&self) -> Kind {
         match self {
             WaitFor::Value => Kind::List,
+            WaitFor::Member => Kind::SortedSet,
             WaitFor::Message => Kind::Queue,
             WaitFor::Entry { .. } | WaitFor::Delivery { .. } => Kind::Stream,
         }
     }
 
+    /// Whether a client goes on waiting while the key holds another data type. The consumers of a group or a queue do not.
+    pub fn outlasts_other_types(&self) -> bool {
+        !matches!(self, WaitFor::Message | WaitFor::Delivery { .. })
+    }
+
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         out.push(self.kind() as u8);
         match self {
-            WaitFor::Value | WaitFor::Message => {}
+            WaitFor::Value | WaitFor::Member | WaitFor::Message => {}
             WaitFor::Entry { after } => {
                 out.push(0);
                 after.put(out);
@@ -54,6 +62,7 @@ impl WaitFor {
         let error = input.expected("something to wait for");
         Ok(match Kind::of(input.byte()?) {
             Some(Kind::List) => WaitFor::Value,
+            Some(Kind::SortedSet) => WaitFor::Member,
             Some(Kind::Queue) => WaitFor::Message,
             Some(Kind::Stream) if input.flag()? => WaitFor::Delivery { group: input.bytes()? },
             Some(Kind::Stream) => WaitFor::Entry { after: EntryId::take(input)? },

@@ -9,9 +9,11 @@ impl Read {
     /// Its keys; none if it reads the whole partition.
     pub fn keys(&self) -> &[Bytes] {
         match self {
+            Read::Database(read) => read.keys(),
             Read::Get { key }
             | Read::GetWithTtl { key }
             | Read::Length { key }
+            | Read::Bitmap { key, .. }
             | Read::GetRange { key, .. }
             | Read::Ttl { key, .. }
             | Read::Type { key }
@@ -20,9 +22,11 @@ impl Read {
             | Read::Queue { key, .. }
             | Read::Await { key, .. }
             | Read::List { key, .. }
+            | Read::SortedSet { key, .. }
             | Read::Stream { key, .. }
             | Read::Topic { key, .. } => std::slice::from_ref(key),
             Read::GetMany { keys } | Read::Exists { keys } => keys,
+            Read::Waiter(request) => std::slice::from_ref(&request.key),
             Read::Transaction(read) => read.keys(),
             Read::Count | Read::ScanByHash { .. } | Read::ScanRange { .. } => &[],
         }
@@ -33,12 +37,14 @@ impl Write {
     /// Its keys; none if it is about the whole partition, or a step of a transaction.
     pub fn keys(&self) -> Vec<Bytes> {
         match self {
+            Write::Database(write) => write.keys().to_vec(),
             Write::List { key, write: ListWrite::Move { to, .. } } => vec![key.clone(), to.clone()],
             Write::Set { key, .. }
             | Write::GetDel { key }
             | Write::GetEx { key, .. }
             | Write::Increment { key, .. }
             | Write::Append { key, .. }
+            | Write::String { key, .. }
             | Write::SetRange { key, .. }
             | Write::Expire { key, .. }
             | Write::Persist { key }
@@ -46,6 +52,7 @@ impl Write {
             | Write::Members { key, .. }
             | Write::List { key, .. }
             | Write::Queue { key, .. }
+            | Write::SortedSet { key, .. }
             | Write::Stream { key, .. }
             | Write::Topic { key, .. } => vec![key.clone()],
             Write::SetMany { pairs } => pairs.iter().map(|(key, _)| key.clone()).collect(),

@@ -6,13 +6,16 @@
 mod awaited;
 mod keys;
 mod read;
+mod waiter;
 mod wire;
 mod write;
 
 pub use awaited::WaitFor;
 pub use read::{Read, TtlUnit};
+pub use waiter::{WaiterId, WaiterRequest, WaiterStep};
 pub use write::Write;
 
+pub use crate::database::operation::{DatabaseRead, DatabaseWrite};
 pub use crate::keys::Kind;
 pub use crate::limits::{
     COMMAND_BYTES_MAX, GROUPS_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES_MAX,
@@ -27,10 +30,16 @@ pub use crate::queue::operation::{
 };
 pub use crate::refusal::Refusal;
 pub use crate::reply::{KeyPage, PairPage, Reply};
+pub use crate::sorted_set::operation::{AddCondition, SortedSetRead, SortedSetWrite};
+pub use crate::sorted_set::range::{Boundary, SortedRange};
+pub use crate::sorted_set::score::{Score, scored_members};
 pub use crate::stream::operation::{
     Claim, ConsumerGroupWrite, Delivered, ENTRIES_MAX, EntryId, NewEntryId, Producer,
     STREAM_LIMITS, StartPosition, StreamRead, StreamWrite, Trim, TrimStrategy,
 };
+pub use crate::string::bitmap::{BitField, BitFieldAction, BitRange, Overflow};
+pub use crate::string::content::{BitmapRead, StringWrite};
+pub use crate::string::hyperloglog::HyperLogLog;
 pub use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 pub use crate::topic::operation::{
     Position, Start, TopicGroupWrite, TopicRead, TopicWrite, shard_key,

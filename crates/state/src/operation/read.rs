@@ -6,15 +6,18 @@ use crate::codec::{
     self, Decoder, Malformed, Wire, put_byte_strings, put_bytes, put_optional, put_signed,
     put_varint,
 };
+use crate::database::operation::DatabaseRead;
 use crate::ids::FeatureLevel;
 use crate::keys::Kind;
 use crate::limits::PATTERN_BYTES_MAX;
 use crate::list::operation::ListRead;
 use crate::members::operation::MembersRead;
-use crate::operation::WaitFor;
+use crate::operation::{WaitFor, WaiterRequest};
 use crate::queue::operation::QueueRead;
 use crate::refusal::{Refusal, check_key};
+use crate::sorted_set::operation::SortedSetRead;
 use crate::stream::operation::StreamRead;
+use crate::string::content::BitmapRead;
 use crate::topic::operation::TopicRead;
 use crate::transaction::operation::TransactionRead;
 
@@ -85,9 +88,9 @@ pub enum Read {
         /// The key.
         key: Bytes,
     },
-    /// Returns `Int`: the number of keys.
+    /// Returns `Int`: the number of keys of database 0.
     Count,
-    /// Returns `Keys`: the matching keys from a hash `position` on. They are ordered by hash, so that a scan returns
+    /// Returns `Keys`: the matching keys of database 0 from a hash `position` on. They are ordered by hash, so that a scan returns
     /// every key that exists all the while exactly once, whatever is written meanwhile.
     ScanByHash {
         /// Where the page begins; 0 for the first.
@@ -109,6 +112,13 @@ pub enum Read {
         /// The most pairs, clamped to 1 to [`crate::operation::SCAN_COUNT_MAX`].
         limit: u32,
     },
+    /// A read of the bits of a string.
+    Bitmap {
+        /// The key.
+        key: Bytes,
+        /// The read, which defines the reply.
+        read: BitmapRead,
+    },
     /// A read of the hash or the set at a key.
     Members {
         /// The key.
@@ -117,6 +127,13 @@ pub enum Read {
         kind: Kind,
         /// The read, which defines the reply.
         read: MembersRead,
+    },
+    /// A read of the sorted set at a key.
+    SortedSet {
+        /// The key.
+        key: Bytes,
+        /// The read, which defines the reply.
+        read: SortedSetRead,
     },
     /// A read of the queue at a key.
     Queue {
@@ -155,14 +172,24 @@ pub enum Read {
         /// The read, which defines the reply.
         read: TopicRead,
     },
+    /// A read of what databases hold.
+    Database(DatabaseRead),
     /// A read for the coordinator of a transaction.
     Transaction(TransactionRead),
+    /// A request of a blocked client to the leader.
+    Waiter(Box<WaiterRequest>),
 }
 
 impl Read {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
+            Read::Members { read, .. } if read.has_long_member() => FeatureLevel::SECOND,
+            Read::Database(_) => FeatureLevel::SECOND,
+            Read::SortedSet { .. }
+            | Read::Await { what: WaitFor::Member, .. }
+            | Read::ScanByHash { kind: Some(Kind::SortedSet), .. } => FeatureLevel::SECOND,
+            Read::List { read: ListRead::Find { .. }, .. } => FeatureLevel::SECOND,
             Read::Get { .. }
             | Read::GetWithTtl { .. }
             | Read::GetMany { .. }
@@ -181,7 +208,7 @@ impl Read {
             | Read::List { .. }
             | Read::Stream { .. }
             | Read::Topic { .. } => FeatureLevel::FIRST,
-            Read::Transaction(_) => FeatureLevel::SECOND,
+            Read::Waiter(_) | Read::Bitmap { .. } | Read::Transaction(_) => FeatureLevel::SECOND,
         }
     }
 
@@ -200,6 +227,9 @@ impl Read {
 
     /// Whether it only reads keys that it names.
     pub fn names_its_keys(&self) -> bool {
+        if let Read::Database(read) = self {
+            return !read.keys().is_empty();
+        }
         !matches!(
             self,
             Read::Count
@@ -207,6 +237,7 @@ impl Read {
                 | Read::ScanRange { .. }
                 | Read::Await { .. }
                 | Read::Transaction(_)
+                | Read::Waiter(_)
         )
     }
 
@@ -216,9 +247,11 @@ impl Read {
     /// The refusal that the partition would return.
     pub fn check(&self) -> Result<(), Refusal> {
         match self {
+            Read::Database(read) => read.check(),
             Read::Get { key }
             | Read::GetWithTtl { key }
             | Read::Length { key }
+            | Read::Bitmap { key, .. }
             | Read::GetRange { key, .. }
             | Read::Ttl { key, .. }
             | Read::Type { key }
@@ -228,6 +261,7 @@ impl Read {
             | Read::Await { key, .. } => check_key(key),
             Read::Members { kind, .. } if !kind.has_members() => Err(Refusal::WrongType),
             Read::Members { key, read, .. } => check_key(key).and_then(|()| read.check()),
+            Read::SortedSet { key, read } => check_key(key).and_then(|()| read.check()),
             Read::Stream { key, read } => check_key(key).and_then(|()| read.check()),
             Read::Topic { key, read } => check_key(key).and_then(|()| read.check()),
             Read::GetMany { keys } | Read::Exists { keys } => keys.iter().try_for_each(check_key),
@@ -240,6 +274,7 @@ impl Read {
                 check_key(from)?;
                 to.as_ref().map_or(Ok(()), check_key)
             }
+            Read::Waiter(request) => check_key(&request.key),
             Read::Transaction(read) => read.keys().iter().try_for_each(check_key),
             Read::ScanByHash { .. } | Read::Count => Ok(()),
         }
@@ -251,6 +286,10 @@ impl Wire for Read {
 
     fn put(&self, out: &mut Vec<u8>, _depth: u8) {
         match self {
+            Read::Database(read) => {
+                out.push(25);
+                read.put(out);
+            }
             Read::Get { key } => {
                 out.push(1);
                 put_bytes(out, key);
@@ -291,8 +330,17 @@ impl Wire for Read {
                 out.push(18);
                 put_bytes(out, key);
             }
+            Read::Waiter(request) => {
+                out.push(29);
+                request.put(out);
+            }
             Read::Transaction(read) => {
                 out.push(20);
+                read.put(out);
+            }
+            Read::Bitmap { key, read } => {
+                out.push(22);
+                put_bytes(out, key);
                 read.put(out);
             }
             Read::Count => out.push(9),
@@ -333,6 +381,11 @@ impl Wire for Read {
             }
             Read::Stream { key, read } => {
                 out.push(17);
+                put_bytes(out, key);
+                read.put(out);
+            }
+            Read::SortedSet { key, read } => {
+                out.push(21);
                 put_bytes(out, key);
                 read.put(out);
             }
@@ -385,7 +438,11 @@ impl Wire for Read {
             17 => Read::Stream { key: input.bytes()?, read: StreamRead::take(input)? },
             18 => Read::Mark { key: input.bytes()? },
             19 => Read::Topic { key: input.bytes()?, read: TopicRead::take(input)? },
+            22 => Read::Bitmap { key: input.bytes()?, read: BitmapRead::take(input)? },
             20 => Read::Transaction(TransactionRead::take(input)?),
+            21 => Read::SortedSet { key: input.bytes()?, read: SortedSetRead::take(input)? },
+            25 => Read::Database(DatabaseRead::take(input)?),
+            29 => Read::Waiter(WaiterRequest::take(input)?.into()),
             _ => return Err(error),
         })
     }
@@ -393,6 +450,7 @@ impl Wire for Read {
     fn size_hint(&self) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         16 + match self {
+            Read::Database(read) => read.keys().iter().map(Bytes::len).sum(),
             Read::Get { key }
             | Read::GetWithTtl { key }
             | Read::Length { key }
@@ -404,11 +462,14 @@ impl Wire for Read {
                 keys.iter().map(|key| key.len() + 4).sum()
             }
             Read::Members { key, read, .. } => key.len() + read.size_hint(),
+            Read::SortedSet { key, read } => key.len() + read.size_hint(),
+            Read::Bitmap { key, read } => key.len() + read.size_hint(),
             Read::Stream { key, read } => key.len() + read.size_hint(),
-            Read::List { key, .. }
-            | Read::Queue { key, .. }
-            | Read::Topic { key, .. }
-            | Read::Await { key, .. } => key.len() + 20,
+            Read::List { key, read } => key.len() + read.size_hint(),
+            Read::Queue { key, .. } | Read::Topic { key, .. } | Read::Await { key, .. } => {
+                key.len() + 20
+            }
+            Read::Waiter(request) => request.key.len() + 40,
             Read::Transaction(read) => read.keys().iter().map(|key| key.len() + 32).sum(),
             Read::Count => 0,
             Read::ScanByHash { pattern, .. } => length(pattern),

@@ -6,12 +6,15 @@ use crate::codec::{
     DEPTH_MAX, Decoder, Malformed, Wire, put_all, put_byte_strings, put_bytes, put_optional,
     put_signed, put_varint,
 };
+use crate::database::operation::DatabaseWrite;
 use crate::keys::Kind;
 use crate::list::operation::ListWrite;
 use crate::members::operation::MembersWrite;
 use crate::operation::{Read, Write};
 use crate::queue::operation::QueueWrite;
+use crate::sorted_set::operation::SortedSetWrite;
 use crate::stream::operation::StreamWrite;
+use crate::string::content::StringWrite;
 use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 use crate::topic::operation::TopicWrite;
 use crate::transaction::operation::TransactionWrite;
@@ -111,6 +114,15 @@ impl Wire for Write {
                 id.put(out);
                 write.put(out);
             }
+            Write::Database(write) => {
+                out.push(27);
+                write.put(out);
+            }
+            Write::String { key, write } => {
+                out.push(24);
+                put_bytes(out, key);
+                write.put(out);
+            }
             Write::Flush => out.push(13),
             Write::ExpireDue { limit } => {
                 out.push(14);
@@ -129,6 +141,11 @@ impl Wire for Write {
             }
             Write::Queue { key, write } => {
                 out.push(17);
+                put_bytes(out, key);
+                write.put(out);
+            }
+            Write::SortedSet { key, write } => {
+                out.push(23);
                 put_bytes(out, key);
                 write.put(out);
             }
@@ -197,12 +214,16 @@ impl Wire for Write {
                 id: TransactionId::take(input)?,
                 write: TransactionWrite::take(input)?,
             },
+            23 => Write::SortedSet { key: input.bytes()?, write: SortedSetWrite::take(input)? },
+            27 => Write::Database(DatabaseWrite::take(input)?),
+            24 => Write::String { key: input.bytes()?, write: StringWrite::take(input)? },
             _ => return Err(error),
         })
     }
 
     fn size_hint(&self) -> usize {
         let content = match self {
+            Write::Database(write) => write.keys().iter().map(|key| key.len() + 4).sum(),
             Write::Set { key, value, .. }
             | Write::Append { key, value }
             | Write::SetRange { key, value, .. } => key.len() + value.len(),
@@ -220,8 +241,10 @@ impl Wire for Write {
             Write::Ask(read) => read.size_hint(),
             Write::Transaction { write, .. } => write.size_hint(),
             Write::Members { key, write, .. } => key.len() + write.size_hint(),
+            Write::String { key, write } => key.len() + write.size_hint(),
             Write::List { key, write } => key.len() + write.size_hint(),
             Write::Queue { key, write } => key.len() + write.size_hint(),
+            Write::SortedSet { key, write } => key.len() + write.size_hint(),
             Write::Stream { key, write } => key.len() + write.size_hint(),
             Write::Topic { key, write } => key.len() + write.size_hint(),
             Write::GetDel { key }

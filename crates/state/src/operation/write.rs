@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::codec::{self, Malformed, Wire};
+use crate::database::operation::DatabaseWrite;
 use crate::ids::FeatureLevel;
 use crate::keys::Kind;
 use crate::list::operation::ListWrite;
@@ -10,7 +11,9 @@ use crate::members::operation::MembersWrite;
 use crate::operation::Read;
 use crate::queue::operation::QueueWrite;
 use crate::refusal::{Refusal, check_key, check_pair};
+use crate::sorted_set::operation::SortedSetWrite;
 use crate::stream::operation::StreamWrite;
+use crate::string::content::StringWrite;
 use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 use crate::topic::operation::TopicWrite;
 use crate::transaction::operation::TransactionWrite;
@@ -117,6 +120,13 @@ pub enum Write {
     },
     /// A read inside a transaction, which sees the writes before it. It must name its keys.
     Ask(Read),
+    /// A write that depends on the content of a string.
+    String {
+        /// The key.
+        key: Bytes,
+        /// The write, which defines the reply.
+        write: StringWrite,
+    },
     /// A write of the hash or the set at a key.
     Members {
         /// The key.
@@ -132,6 +142,13 @@ pub enum Write {
         key: Bytes,
         /// The write, which defines the reply.
         write: ListWrite,
+    },
+    /// A write of the sorted set at a key.
+    SortedSet {
+        /// The key.
+        key: Bytes,
+        /// The write, which defines the reply.
+        write: SortedSetWrite,
     },
     /// A write of the queue at a key.
     Queue {
@@ -161,6 +178,8 @@ pub enum Write {
         /// The step, which defines the reply.
         write: TransactionWrite,
     },
+    /// A step of emptying databases.
+    Database(DatabaseWrite),
     /// Removes every key. Returns `Ok`.
     Flush,
     /// Removes expired keys, the earliest first. Returns `Int`: how many.
@@ -198,9 +217,15 @@ impl Write {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
+            Write::Database(_) => FeatureLevel::SECOND,
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                 writes.iter().map(Write::feature_level).max().unwrap_or(FeatureLevel::FIRST)
             }
+            Write::SortedSet { .. } => FeatureLevel::SECOND,
+            Write::String { .. }
+            | Write::Members { write: MembersWrite::IncrementFloat { .. }, .. }
+            | Write::Stream { write: StreamWrite::SetLastId { .. }, .. } => FeatureLevel::SECOND,
+            Write::Members { write, .. } if write.has_long_member() => FeatureLevel::SECOND,
             Write::Ask(read) => read.feature_level(),
             Write::Transaction { .. } => FeatureLevel::SECOND,
             Write::Set { .. }
@@ -238,6 +263,7 @@ impl Write {
             | Write::Increment { key, .. }
             | Write::Append { key, .. }
             | Write::SetRange { key, .. }
+            | Write::String { key, .. }
             | Write::CompareAndSet { key, .. } => Some(key),
             _ => None,
         }
@@ -255,6 +281,10 @@ impl Write {
                 QueueWrite::Redrive { count, .. } => note(key, *count as usize),
                 _ => {}
             },
+            Write::SortedSet { key, write: SortedSetWrite::Add { members, .. } } => {
+                note(key, members.len())
+            }
+            Write::SortedSet { key, write: SortedSetWrite::Increment { .. } } => note(key, 1),
             // Every waiting reader gets a new entry, and any consumer of a group may be the next.
             Write::Stream { key, write } if write.fills() => note(key, usize::MAX),
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
@@ -268,17 +298,20 @@ impl Write {
     /// others free space.
     pub fn grows(&self) -> bool {
         match self {
+            Write::Database(_) => false,
             Write::Set { .. }
             | Write::SetMany { .. }
             | Write::Increment { .. }
             | Write::Append { .. }
             | Write::SetRange { .. }
+            | Write::String { .. }
             | Write::CompareAndSet { value: Some(_), .. } => true,
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                 writes.iter().any(Write::grows)
             }
             Write::Members { write, .. } => write.grows(),
             Write::List { write, .. } => write.grows(),
+            Write::SortedSet { write, .. } => write.grows(),
             Write::Queue { write, .. } => write.grows(),
             Write::Stream { write, .. } => write.grows(),
             Write::Topic { write, .. } => write.grows(),
@@ -302,6 +335,7 @@ impl Write {
     /// The refusal that apply would return.
     pub fn check(&self) -> Result<(), Refusal> {
         match self {
+            Write::Database(write) => write.keys().iter().try_for_each(check_key),
             Write::Atomic(writes) => writes.iter().try_for_each(Write::check_in_batch),
             Write::IfUnchanged { marks, writes } => {
                 marks.iter().try_for_each(|(key, _)| check_key(key))?;
@@ -317,7 +351,9 @@ impl Write {
             Write::SetMany { pairs } => pairs.iter().try_for_each(|(k, v)| check_pair(k, v)),
             Write::Members { kind, .. } if !kind.has_members() => Err(Refusal::WrongType),
             Write::Members { key, write, .. } => check_key(key).and_then(|()| write.check()),
+            Write::String { key, write } => check_key(key).and_then(|()| write.check()),
             Write::List { key, write } => check_key(key).and_then(|()| write.check()),
+            Write::SortedSet { key, write } => check_key(key).and_then(|()| write.check()),
             Write::Queue { key, write } => check_key(key).and_then(|()| write.check()),
             Write::Stream { key, write } => check_key(key).and_then(|()| write.check()),
             Write::Topic { key, write } => check_key(key).and_then(|()| write.check(key)),

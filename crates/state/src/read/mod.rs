@@ -12,6 +12,7 @@ pub use scan::first_due;
 
 pub use crate::glob::matches;
 
+use crate::database::Database;
 use crate::engine::{EngineError, Reader, Result};
 use crate::ids::{GroupId, Timestamp};
 use crate::keys::{GroupState, Kind, Record};
@@ -20,7 +21,7 @@ use crate::operation::{Read, TtlUnit, WaitFor};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::{list, members, queue, stream, string, topic, transaction};
+use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
 
 /// The outcome of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,12 +96,16 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
         Read::Get { key } => string::read::get(view, key)?,
         Read::GetWithTtl { key } => string::read::get_with_ttl(view, key)?,
         Read::GetMany { keys } => string::read::get_many(view, keys)?,
+        Read::Bitmap { key, read } => string::read::bitmap(view, key, read)?,
         Read::Length { key } => string::read::length(view, key)?,
         Read::GetRange { key, start, end } => string::read::get_range(view, key, *start, *end)?,
         Read::Members { key, kind, read } => {
             members::read::read(&view.collection(key, *kind)?, read)?
         }
         Read::List { key, read } => list::read::read(&view.collection(key, Kind::List)?, read)?,
+        Read::SortedSet { key, read } => {
+            sorted_set::read::read(view.collection(key, Kind::SortedSet)?, read)?
+        }
         Read::Queue { key, read } => queue::read::read(view, key, read)?,
         Read::Stream { key, read } => stream::read::read(view, key, read)?,
         Read::Topic { key, read } => topic::read::read(view, key, read)?,
@@ -124,13 +129,20 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
         Read::Mark { key } => {
             Reply::Int(view.record(key)?.map_or(0, |record| record.mark()) as i64)
         }
-        Read::Count => Reply::of_count(scan::count(view)?),
-        Read::ScanByHash { position, count, pattern, kind } => {
-            Reply::Keys(scan::by_hash(view, *position, *count, pattern.as_deref(), *kind)?)
-        }
+        Read::Count => Reply::of_count(scan::count(view, Database::DEFAULT)?),
+        Read::Database(read) => scan::read(view, read)?,
+        Read::ScanByHash { position, count, pattern, kind } => Reply::Keys(scan::by_hash(
+            view,
+            Database::DEFAULT,
+            *position,
+            *count,
+            pattern.as_deref(),
+            *kind,
+        )?),
         Read::ScanRange { from, to, limit } => {
             Reply::Pairs(scan::range(view, from, to.as_deref(), *limit)?)
         }
+        Read::Waiter(request) => wait_ms(view, &request.key, &request.what)?,
         Read::Await { key, what, .. } => wait_ms(view, key, what)?,
     })
 }
@@ -140,6 +152,7 @@ fn wait_ms(view: &PartitionView<'_>, key: &[u8], what: &WaitFor) -> ReadResult<R
     let is_available = match what {
         WaitFor::Message => return queue::read::wait_ms(view, key),
         WaitFor::Value => list::read::has_values(view, key)?,
+        WaitFor::Member => view.record_of_kind(key, Kind::SortedSet)?.is_some(),
         WaitFor::Entry { after } => stream::read::has_entry_after(view, key, *after)?,
         WaitFor::Delivery { group } => stream::read::has_undelivered(view, key, group)?,
     };

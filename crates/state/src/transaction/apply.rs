@@ -33,6 +33,10 @@ pub(crate) fn apply(
         (_, Some(Phase::Prepared)) => Status::Prepared,
         (TransactionWrite::Forget { .. }, _) => Status::Forgotten,
         (TransactionWrite::Lock { keys }, _) => lock(table, id, &keys, index),
+        (TransactionWrite::Unlock, _) => {
+            table.entries.remove(&id);
+            Status::Forgotten
+        }
         (TransactionWrite::Prepare(share), _) => prepare(context, id, *share)?,
         (TransactionWrite::Inquire { after }, _) => {
             // Its `Prepare` may still be on its way. A fence keeps it out, and unlike a tombstone needs no cleaning up.

@@ -17,6 +17,8 @@ pub enum TransactionWrite {
         /// The keys.
         keys: Vec<Bytes>,
     },
+    /// Releases the locks of a transaction unless it has prepared, which it may still do.
+    Unlock,
     /// Validates and locks. The only participant of a transaction commits at once. It is sent only once with one id.
     Prepare(Box<Prepare>),
     /// Returns whether the transaction has prepared. If it has not, it never will.
@@ -101,7 +103,7 @@ pub enum TransactionRead {
 impl Prepare {
     /// About how many bytes it takes in a command.
     pub fn size_bytes(&self) -> usize {
-        2 * self.participants.len()
+        3 * self.participants.len()
             + self.marks.iter().map(|(key, _)| key.len() + 12).sum::<usize>()
             + self.changes.iter().map(KeyChange::size_bytes).sum::<usize>()
     }
@@ -159,6 +161,7 @@ impl TransactionWrite {
                 out.push(3);
                 put_varint(out, after.0);
             }
+            TransactionWrite::Unlock => out.push(6),
             TransactionWrite::Finish { commit } => out.extend([4, u8::from(*commit)]),
             TransactionWrite::Forget { by_coordinator } => {
                 out.extend([5, u8::from(*by_coordinator)])
@@ -174,6 +177,7 @@ impl TransactionWrite {
             3 => TransactionWrite::Inquire { after: LogIndex(input.varint()?) },
             4 => TransactionWrite::Finish { commit: input.flag()? },
             5 => TransactionWrite::Forget { by_coordinator: input.flag()? },
+            6 => TransactionWrite::Unlock,
             _ => return Err(error),
         })
     }

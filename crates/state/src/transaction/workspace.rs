@@ -9,6 +9,7 @@ use crate::apply::Apply;
 use crate::apply::write_buffer::BufferedKeys;
 use crate::collection::Elements;
 use crate::engine;
+use crate::event::EventLog;
 use crate::ids::{PartitionId, Timestamp};
 use crate::keys::{GroupState, Record};
 use crate::limits::{PREPARE_BYTES_MAX, TRANSACTION_BYTES_MAX};
@@ -44,6 +45,8 @@ struct Share {
 pub struct Transaction<'a> {
     workspace: &'a mut Workspace,
     source: &'a dyn Source,
+    /// The keyspace events of its writes.
+    pub event_log: EventLog,
 }
 
 impl Workspace {
@@ -76,7 +79,7 @@ impl Workspace {
 
     /// The transaction that runs here.
     pub fn transaction<'a>(&'a mut self, source: &'a dyn Source) -> Transaction<'a> {
-        Transaction { workspace: self, source }
+        Transaction { workspace: self, source, event_log: EventLog::default() }
     }
 
     /// The keys that the transaction has used.
@@ -152,6 +155,12 @@ impl Transaction<'_> {
         self.source.read(partition, read)
     }
 
+    /// Whether `key` was read or written so far.
+    pub fn has_used(&self, key: &[u8]) -> bool {
+        let share = self.workspace.shares.get(&partition_of_key(key, self.partitions()));
+        share.is_some_and(|share| share.buffered.contains(key))
+    }
+
     /// The keys that were used so far.
     pub fn keys(&self) -> Vec<Bytes> {
         self.workspace.keys().cloned().collect()
@@ -192,6 +201,7 @@ impl Transaction<'_> {
         self.run(std::slice::from_ref(to), true, |Apply { context }| {
             context.buffer.install(change, context.state.last_time)
         })?;
+        self.event_log.record(to, "copy_to");
         Ok(true)
     }
 
@@ -228,8 +238,11 @@ impl Transaction<'_> {
         context.buffer.swap_keys(&mut share.buffered);
         // Keys that are only read are loaded as well: they are validated, and removed if they have expired.
         let loaded = keys.iter().try_for_each(|key| context.buffer.entry(key, time).map(drop));
+        // Only from here on: the partition itself reports what has expired.
+        apply.event_log().is_enabled = self.event_log.is_enabled;
         let result = loaded.and_then(|()| work(&mut apply)).map_err(|_| reader.abort.get());
         apply.context.buffer.swap_keys(&mut share.buffered);
+        self.event_log.events.append(&mut apply.event_log().events);
         share.ids_given = apply.context.ids_given;
         workspace.bytes += share.bytes();
         workspace.check_size().and(result)

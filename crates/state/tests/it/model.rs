@@ -253,6 +253,7 @@ impl Model {
                 self.hold(to, Held::List(target), at);
                 Reply::Bytes(value)
             }
+            Write::Transaction { .. } | Write::Database(_) => panic!("{write:?} is not generated"),
             Write::List { key, write } => {
                 self.expects(key, Kind::List)?;
                 let (held, at) = self.any(key).unwrap_or((Held::List(Vec::new()), None));
@@ -261,8 +262,11 @@ impl Model {
                 self.hold(key, Held::List(values), at);
                 reply
             }
-            Write::Queue { .. } | Write::Stream { .. } | Write::Topic { .. } => {
-                panic!("queues, streams and topics have models of their own")
+            Write::SortedSet { .. }
+            | Write::Queue { .. }
+            | Write::Stream { .. }
+            | Write::Topic { .. } => {
+                panic!("sorted sets, queues, streams and topics have models of their own")
             }
             Write::Atomic(_) | Write::IfUnchanged { .. } => return Err(Refusal::NestedBatch),
             Write::Ask(read) => return self.answer(read),
@@ -272,6 +276,7 @@ impl Model {
             }
             // How many records are left to remove depends on what was met before; the test looks at that.
             Write::ExpireDue { .. } => Reply::Int(0),
+            Write::String { .. } => unreachable!("is compared with Redis"),
         })
     }
 
@@ -367,6 +372,7 @@ fn change_members(there: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWrit
             Reply::Int(sum)
         }
         // With fewer than all, the choice is random.
+        MembersWrite::IncrementFloat { .. } => unreachable!("is compared with Redis"),
         MembersWrite::Pop { .. } => {
             let all = std::mem::take(there);
             Reply::Array(all.into_keys().map(|(_, member)| Reply::Bytes(member)).collect())
@@ -468,6 +474,16 @@ fn ask_list(values: &[Bytes], read: &ListRead) -> Reply {
         ListRead::Length => Reply::Int(values.len() as i64),
         ListRead::Get { index } => {
             Reply::of_value(values[span(values.len(), *index, *index)].first().cloned())
+        }
+        ListRead::Find { value, from, skip, count, within } => {
+            let mut indexes: Vec<usize> = (0..values.len()).collect();
+            if *from == End::Back {
+                indexes.reverse();
+            }
+            indexes.truncate(*within as usize);
+            indexes.retain(|index| values[*index] == *value);
+            let found = indexes.into_iter().skip(*skip as usize).take(*count as usize);
+            Reply::Array(found.map(|index| Reply::Int(index as i64)).collect())
         }
         ListRead::Range { start, stop } => {
             let values = &values[span(values.len(), *start, *stop)];

@@ -25,12 +25,12 @@ type Members = Vec<(Bytes, Score)>;
 /// Operations go through their binary form.
 fn write(partition: &mut Partition, write: SortedSetWrite) -> Reply {
     let encoded = Write::encode_all(&[Write::SortedSet { key: KEY, write }]);
-    partition.write(1, Write::decode_all(encoded).unwrap().remove(0))
+    partition.write(1, Write::decode_all(encoded).expect("a valid reply").remove(0))
 }
 
 fn read(partition: &mut Partition, read: SortedSetRead) -> Reply {
     let encoded = Read::encode_all(&[Read::SortedSet { key: KEY, read }]);
-    partition.read(1, &Read::decode_all(encoded).unwrap()[0])
+    partition.read(1, &Read::decode_all(encoded).expect("a valid reply")[0])
 }
 
 fn add(members: Members) -> SortedSetWrite {
@@ -38,7 +38,7 @@ fn add(members: Members) -> SortedSetWrite {
 }
 
 fn score(number: i32) -> Score {
-    Score::new(number.into()).unwrap()
+    Score::new(number.into()).expect("a valid reply")
 }
 
 fn sorted(members: impl IntoIterator<Item = (Bytes, Score)>) -> Members {
@@ -83,9 +83,9 @@ fn scan(partition: &mut Partition) -> Members {
     let (mut found, mut position) = (Vec::new(), 0);
     loop {
         let page = read(partition, SortedSetRead::Scan { position, count: 50, pattern: None });
-        let [next, members] = page.into_parts().unwrap();
+        let [next, members] = page.into_parts().expect("a valid reply");
         found.extend(scored_members(members));
-        position = next.to_integer().unwrap().unsigned_abs();
+        position = next.to_integer().expect("a valid reply").unsigned_abs();
         if position == 0 {
             return sorted(found);
         }
@@ -100,7 +100,7 @@ fn assert_holds(partition: &mut Partition, expected: &Members) {
     let random = BTreeSet::from_iter(scored_members(random));
     assert_eq!(random.len(), expected.len().min(20));
     for entry in random {
-        let rank = expected.iter().position(|other| *other == entry).unwrap();
+        let rank = expected.iter().position(|other| *other == entry).expect("a valid reply");
         let reply = read(partition, SortedSetRead::Rank { member: entry.0, direction: Ascending });
         assert_eq!(reply, Reply::Array(vec![Reply::Int(rank as i64), entry.1.into()]));
     }
@@ -153,7 +153,8 @@ fn ranks_counts_and_ranges_take_a_few_point_reads() {
         ] {
             let (reader, read) =
                 (PointReads(&partition.store, Cell::new(0)), Read::SortedSet { key: KEY, read });
-            read_partition(&reader, GROUP, &partition.state, Timestamp(1), &read).unwrap();
+            read_partition(&reader, GROUP, &partition.state, Timestamp(1), &read)
+                .expect("a valid reply");
             assert!(reader.1.get() <= reads_max, "{} reads for {read:?}", reader.1.get());
         }
         write(&mut partition, SortedSetWrite::RemoveRange { range: SortedRange::ALL });

@@ -113,7 +113,9 @@ impl Model {
                 };
                 Reply::Array(entries.iter().map(&mut add).collect())
             }
-            StreamWrite::Limit(_) => unreachable!("has a test of its own"),
+            StreamWrite::SetLastId { .. } | StreamWrite::Limit(_) => {
+                unreachable!("has a test of its own")
+            }
             StreamWrite::Trim(trim) => Reply::Int(self.trim(trim)),
             StreamWrite::Delete { ids } => {
                 let there: Vec<_> =

@@ -1,4 +1,4 @@
-//! Batches and deletions: writes that are atomic among the keys of one partition, and only there.
+//! Several writes in one call: batches and deletions, which are atomic in each partition, and transactions.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,13 +9,18 @@ use flin_proto::keys::batch_request::Write as WireWrite;
 use flin_proto::keys::batch_request::write::Write as Body;
 use flin_proto::keys::batch_response::Result as WireResult;
 use flin_proto::keys::batch_response::result::Result as Outcome;
-use flin_proto::keys::{DeleteResponse, IncrementRequest, IncrementResponse, SetResponse};
+use flin_proto::keys::{
+    DeleteResponse, IncrementRequest, IncrementResponse, SetResponse, TransactionRequest,
+};
+use flin_state::database::Database;
 use flin_state::ids::PartitionId;
-use flin_state::operation::{Reply, Write};
+use flin_state::operation::{Read, Reply, Write};
 use flin_state::slot::partition_of_key;
+use flin_state::transaction::Transaction;
 use tonic::Status;
 
 use super::{KeysService, WRITES_MAX, convert};
+use crate::keyspace::OperationError;
 use crate::keyspace::reply::number;
 
 impl<R: Requests> KeysService<R> {
@@ -33,16 +38,45 @@ impl<R: Requests> KeysService<R> {
         &self,
         writes: Vec<WireWrite>,
     ) -> Result<Vec<WireResult>, Status> {
-        limit("writes", writes.iter().map(weight).sum())?;
         let keyspace = self.keyspace()?;
-        let mut plan = Plan::new(keyspace.partitions);
-        for (index, write) in writes.into_iter().enumerate() {
-            plan.add(write).map_err(|status| {
-                Status::new(status.code(), format!("write {index}: {}", status.message()))
-            })?;
-        }
+        let plan = Plan::of(writes, keyspace.partitions)?;
         let replies = keyspace.write_all(plan.writes).await?;
         plan.results.into_iter().map(|result| result.of(&replies)).collect()
+    }
+
+    /// The same as one transaction; `None` if a condition does not hold.
+    pub(super) async fn write_atomically(
+        &self,
+        TransactionRequest { conditions, writes }: TransactionRequest,
+    ) -> Result<Option<Vec<WireResult>>, Status> {
+        limit("conditions", conditions.len())?;
+        let Plan { writes, results, .. } = Plan::of(writes, self.keyspace()?.partitions)?;
+        let conditions: Vec<_> = conditions
+            .into_iter()
+            .map(|it| (Read::Get { key: it.key }, Reply::of_value(it.expected)))
+            .collect();
+        conditions.iter().try_for_each(|(read, _)| read.check()).map_err(convert::refusal)?;
+        let read_keys = conditions.iter().flat_map(|(read, _)| read.keys()).cloned();
+        let keys: Vec<Bytes> =
+            read_keys.chain(writes.iter().flat_map(|(_, write)| write.keys())).collect();
+        keys.iter().try_for_each(|key| Database::DEFAULT.check(key)).map_err(convert::refusal)?;
+        let body = move |transaction: &mut Transaction<'_>, _| {
+            for (read, expected) in &conditions {
+                if transaction.read(read.clone())? != *expected {
+                    return Ok(None);
+                }
+            }
+            let replies = writes.iter().map(|(_, write)| transaction.write(write.clone()));
+            Ok(Some(replies.collect::<Result<Vec<_>, _>>()?))
+        };
+        let replies = self
+            .executor
+            .run(keys, body)
+            .await
+            .map_err(|error| OperationError::Failed { error, is_write: true })?;
+        replies
+            .map(|replies| results.into_iter().map(|result| result.of(&replies)).collect())
+            .transpose()
     }
 }
 
@@ -79,6 +113,17 @@ enum PlannedResult {
 impl Plan {
     fn new(partitions: u16) -> Self {
         Plan { partitions, writes: Vec::new(), results: Vec::new() }
+    }
+
+    fn of(writes: Vec<WireWrite>, partitions: u16) -> Result<Self, Status> {
+        limit("writes", writes.iter().map(weight).sum())?;
+        let mut plan = Plan::new(partitions);
+        for (index, write) in writes.into_iter().enumerate() {
+            plan.add(write).map_err(|status| {
+                Status::new(status.code(), format!("write {index}: {}", status.message()))
+            })?;
+        }
+        Ok(plan)
     }
 
     fn add(&mut self, write: WireWrite) -> Result<(), Status> {

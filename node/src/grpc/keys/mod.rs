@@ -5,21 +5,26 @@ mod consistency;
 pub(super) mod convert;
 mod scan;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use flin_groups::requests::Requests;
 use flin_proto::keys::keys_server::Keys;
 use flin_proto::keys::{
     BatchRequest, BatchResponse, CompareAndSetRequest, CompareAndSetResponse, DeleteRequest,
     DeleteResponse, GetRequest, GetResponse, IncrementRequest, IncrementResponse, ScanRequest,
-    ScanResponse, SetRequest, SetResponse,
+    ScanResponse, SetRequest, SetResponse, TransactionRequest, TransactionResponse,
 };
+use flin_state::database::Database;
 use flin_state::operation::{Read, Reply, Write};
 use prost::Message;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use super::memory_limit::{reservation_of, reserve};
+use crate::clock::SystemClock;
 use crate::keyspace::Keyspace;
+use crate::keyspace::executor::Executor;
 
 /// The most writes of a batch, the keys of its deletions counted one by one, and the most keys of a
 /// deletion.
@@ -31,6 +36,7 @@ const SCANS_MAX: usize = 8;
 /// `flin.v1.Keys` over [`Requests`].
 pub(super) struct KeysService<R> {
     requests: R,
+    executor: Executor,
     scans: Semaphore,
 }
 
@@ -40,12 +46,16 @@ pub(super) fn keyspace<R: Requests>(requests: &R) -> Result<Keyspace<'_, R>, Sta
     topology.serving.clone().map_err(Status::unavailable)?;
     let cluster = topology.cluster.as_ref();
     let cluster = cluster.ok_or_else(|| Status::unavailable("the cluster is not known yet"))?;
-    Ok(Keyspace::new(requests, cluster.partitions))
+    Ok(Keyspace {
+        database: Some(Database::DEFAULT),
+        ..Keyspace::new(requests, cluster.partitions)
+    })
 }
 
 impl<R: Requests> KeysService<R> {
     pub(super) fn new(requests: R) -> Self {
-        KeysService { requests, scans: Semaphore::new(SCANS_MAX) }
+        let executor = Executor::start(requests.clone(), Arc::new(SystemClock::start()));
+        KeysService { requests, executor, scans: Semaphore::new(SCANS_MAX) }
     }
 
     fn keyspace(&self) -> Result<Keyspace<'_, R>, Status> {
@@ -119,6 +129,17 @@ impl<R: Requests> Keys for KeysService<R> {
     ) -> Result<Response<BatchResponse>, Status> {
         let results = self.write_all(request.into_inner().writes).await?;
         Ok(Response::new(BatchResponse { results }))
+    }
+
+    async fn transaction(
+        &self,
+        request: Request<TransactionRequest>,
+    ) -> Result<Response<TransactionResponse>, Status> {
+        let results = self.write_atomically(request.into_inner()).await?;
+        Ok(Response::new(TransactionResponse {
+            applied: results.is_some(),
+            results: results.unwrap_or_default(),
+        }))
     }
 
     async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {

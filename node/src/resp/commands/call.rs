@@ -17,7 +17,9 @@ impl Atomic<'_, '_> {
     ) -> Result<Value, Stop> {
         let arguments = in_database(command, arguments, self.database);
         match plan(command, &arguments, self.transaction.partitions(), self.database) {
-            Ok(plan) => self.follow(command, plan).or_else(|stop| stop.into_reply(command)),
+            Ok(plan) => self
+                .with_events(command, |atomic| atomic.follow(command, plan))
+                .or_else(|stop| stop.into_reply(command)),
             Err(error) => Ok(error),
         }
     }
@@ -39,7 +41,8 @@ impl Atomic<'_, '_> {
                 Ok(format(self.execute(operation)?, command))
             }
             Plan::Procedure(Procedure::Blocking(blocking)) => blocking.run_atomic(self, command),
-            Plan::Everywhere(..) | Plan::Watch(_) | Plan::Procedure(_) => Ok(impossible()),
+            Plan::Procedure(Procedure::Database(command)) => command.run_atomic(self),
+            Plan::Watch(_) | Plan::Procedure(_) => Ok(impossible()),
         }
     }
 }

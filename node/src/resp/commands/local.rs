@@ -5,7 +5,7 @@ use flin_groups::requests::Topology;
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
-use super::{client, cluster, server, table};
+use super::{client, cluster, databases, server, table};
 use crate::resp::Port;
 use crate::resp::errors;
 use crate::resp::session::Session;
@@ -24,14 +24,22 @@ pub(in crate::resp) fn reply<R>(
         "asking" => errors::constant("ERR ASKING is not needed: this server never answers ASK"),
         "auth" => session.auth(rest, &port.options),
         "client" => sub(command, rest, |name| client::answer(port, session, name, rest)),
-        "cluster" => sub(command, rest, |name| cluster::answer(topology, session, name, rest)),
+        "cluster" => sub(command, rest, |name| {
+            cluster::answer(topology, port.options.mode, session, name, rest)
+        }),
         "command" if rest.is_empty() => table::all(),
         "command" => sub(command, rest, |name| table::answer(name, rest)),
+        "config" if super::pubsub::sets_event_filter(rest) => return None,
         "config" => sub(command, rest, |name| server::config(&port.options, name, rest)),
         "discard" => session.transaction.discard(),
         "echo" => Value::Bulk(rest[0].clone()),
+        "function" | "script" => match subcommand(command, rest) {
+            Ok(Command { name: "kill", .. }) => port.services.scripting.kill(command),
+            other => return other.err(),
+        },
         "hello" => session.hello(rest, &port.options),
         "info" => server::info(port, topology, rest),
+        "lastsave" => server::last_save(&port.options),
         "multi" => session.transaction.begin(),
         "ping" => match rest {
             [] => Value::Simple("PONG".into()),
@@ -44,14 +52,18 @@ pub(in crate::resp) fn reply<R>(
             Value::OK
         }
         "reset" => session.reset(&port.options),
-        "select" if rest[0] == "0" => Value::OK,
-        "select" => errors::constant("ERR DB index is out of range: there is only database 0"),
+        "role" => server::role(),
+        "save" => Value::OK,
+        "select" => databases::select(&mut session.database, &rest[0], port.options.mode, topology),
         "time" => server::time(&port.options),
         "unwatch" => session.transaction.unwatch(),
+        "wait" | "waitaof" => server::wait(topology, rest),
         "watch" if session.transaction.is_open() => {
             errors::constant("ERR WATCH inside MULTI is not allowed")
         }
-        "xgroup" | "xinfo" => return subcommand(command, rest).err(),
+        "pubsub" | "memory" | "object" | "xgroup" | "xinfo" => {
+            return subcommand(command, rest).err();
+        }
         _ => return None,
     })
 }

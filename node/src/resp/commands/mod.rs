@@ -4,20 +4,35 @@
 //! Everything about a request that does not depend on state is checked here, so that an invalid one never reaches a log.
 
 mod arguments;
+mod bitmaps;
 mod call;
 mod client;
 mod cluster;
 mod consumer_groups;
+mod copy;
+pub(super) mod databases;
+mod dump;
 mod generic;
+mod geo;
 mod hashes;
+mod hyperloglog;
+mod lcs;
 mod lists;
 pub(super) mod local;
 pub(super) mod multi_read;
+mod pops;
+pub(super) mod pubsub;
 mod queues;
 mod scan;
-mod server;
+pub(super) mod scripting;
+pub(super) mod server;
+mod set_algebra;
 mod sets;
+mod sort;
+mod sorted_sets;
+mod steps;
 mod stream_arguments;
+mod stream_info;
 mod stream_reads;
 mod streams;
 mod strings;
@@ -52,9 +67,6 @@ pub(super) enum Plan {
     One(Operation, Format),
     /// An operation on each partition that has some of its keys.
     ByPartition(Vec<(PartitionId, Operation)>, Merge),
-    /// The same operation on every partition. On port 6384 a client adds up the replies of all nodes, so that a read
-    /// concerns only those that this node leads.
-    Everywhere(Operation, Merge),
     /// Operations on any keys that depend on each other, as one transaction.
     Atomic(Body),
     /// Remembers the versions of keys until EXEC.
@@ -65,9 +77,10 @@ pub(super) enum Plan {
 
 /// A command whose steps depend on each other.
 pub(super) enum Procedure {
-    Scan(scan::Scan),
+    Database(databases::DatabaseCommand),
     MultiRead(multi_read::MultiRead),
     Blocking(BlockingCommand),
+    Broker(pubsub::BrokerCommand),
     Queue(queues::QueueCommand),
     Topic(topics::TopicCommand),
 }
@@ -75,9 +88,10 @@ pub(super) enum Procedure {
 impl Procedure {
     pub(super) async fn run<R: Requests>(self, context: Context<'_, R>) -> Value {
         match self {
-            Procedure::Scan(scan) => scan.run(&context).await,
+            Procedure::Database(command) => command.run(&context).await,
             Procedure::MultiRead(reads) => reads.run(&context).await,
             Procedure::Blocking(command) => command.run(&context).await,
+            Procedure::Broker(command) => command.run(&context).await,
             Procedure::Queue(command) => command.run(context).await,
             Procedure::Topic(command) => command.run(context).await,
         }
@@ -85,10 +99,13 @@ impl Procedure {
 
     fn check(&self) -> Result<(), Refusal> {
         match self {
-            Procedure::Scan(scan) => scan.check(),
+            Procedure::Database(command) => command.check(),
             Procedure::Blocking(command) => command.check(),
             // Their operations are checked by the keyspace.
-            Procedure::Queue(_) | Procedure::Topic(_) | Procedure::MultiRead(_) => Ok(()),
+            Procedure::Broker(_)
+            | Procedure::Queue(_)
+            | Procedure::Topic(_)
+            | Procedure::MultiRead(_) => Ok(()),
         }
     }
 }
@@ -104,12 +121,23 @@ pub(super) fn plan(
     partitions: u16,
     database: Database,
 ) -> Result<Plan, Value> {
+    if !matches!(command.group, Group::Scripting | Group::PubSub) {
+        let checked = command.keys(arguments).try_for_each(|key| database.check(key));
+        checked.map_err(|refusal| errors::refused(refusal, command))?;
+    }
     let rest = &arguments[1..];
     let plan = match command.group {
+        Group::PubSub => pubsub::plan(command, rest)?,
+        Group::Server if command.name == "config" => pubsub::plan(command, rest)?,
+        Group::Bitmap => bitmaps::plan(command, rest)?,
+        Group::HyperLogLog => hyperloglog::plan(command, rest)?,
         Group::Hash => hashes::plan(command, rest)?,
-        Group::List => lists::plan(command, rest)?,
+        Group::Geo => geo::plan(command, rest, partitions, database)?,
+        Group::List => lists::plan(command, rest, partitions)?,
         Group::Queue => queues::plan(command, rest)?,
+        Group::Scripting => scripting::plan(command, rest),
         Group::Set => sets::plan(command, rest)?,
+        Group::SortedSet => sorted_sets::plan(command, rest)?,
         Group::Stream => streams::plan(command, rest)?,
         Group::String => strings::plan(command, rest, partitions)?,
         Group::Topic => topics::plan(command, rest)?,
@@ -137,7 +165,7 @@ pub(super) fn in_database<'a>(
 /// The limits of keys and values.
 fn check(plan: &Plan) -> Result<(), Refusal> {
     match plan {
-        Plan::One(operation, _) | Plan::Everywhere(operation, _) => operation.check(),
+        Plan::One(operation, _) => operation.check(),
         Plan::ByPartition(operations, _) => {
             operations.iter().try_for_each(|(_, operation)| operation.check())
         }
@@ -225,6 +253,10 @@ mod tests {
     #[test]
     fn every_command_of_the_table_that_touches_data_is_known_here() {
         for command in commands::all().iter().filter(|c| c.scope != Scope::Connection) {
+            // These need units and ranges. The differential tests send each of them.
+            if matches!(command.group, Group::SortedSet | Group::Geo) {
+                continue;
+            }
             let count = usize::try_from(command.arity.unsigned_abs()).expect("small");
             let mut arguments = vec![Bytes::from_static(b"1"); count];
             arguments[0] = Bytes::from_static(command.name.as_bytes());
@@ -233,9 +265,14 @@ mod tests {
             let wants_a_word = matches!(&error, Some(Value::Error(words))
                 if ["syntax error", "malformed receipt", "LZ4"].iter().any(|it| words.contains(it)));
             let names = [
+                "bitop",
                 "linsert",
                 "lmove",
                 "blmove",
+                "lmpop",
+                "blmpop",
+                "memory",
+                "object",
                 "q.ack",
                 "q.extend",
                 "q.nack",

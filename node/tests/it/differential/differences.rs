@@ -99,25 +99,6 @@ pub const REQUESTS: &[Difference] = &[
         replies: |_, flin| says(flin, "ERR invalid cursor"),
     },
     Difference {
-        what: "SELECT of another database",
-        reason: "There is one, and Flin says so.",
-        state: State::Intended,
-        parts: false,
-        request: |request| is(request, &["select"]),
-        replies: |redis, flin| {
-            let words = "ERR DB index is out of range";
-            says(redis, words) && begins(flin, words)
-        },
-    },
-    Difference {
-        what: "SELECT of what is no number",
-        reason: "Redis looks at the number first (node/src/resp/commands/local.rs, `select`).",
-        state: State::ToBeFixed,
-        parts: false,
-        request: |request| is(request, &["select"]),
-        replies: |redis, _| says(redis, "ERR value is not an integer or out of range"),
-    },
-    Difference {
         what: "an unknown option with a zero byte in it",
         reason: "Redis shows what stands before the zero byte, Flin all of it.",
         state: State::Intended,

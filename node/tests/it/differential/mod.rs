@@ -6,11 +6,16 @@
 mod collections;
 mod comparison;
 mod connection;
+mod databases;
 mod differences;
+mod lists;
 mod requests;
+mod scripts;
 mod server;
+mod sorted_sets;
 mod streams;
 mod transactions;
+mod values;
 
 use bytes::Bytes;
 use flin_resp::Value;

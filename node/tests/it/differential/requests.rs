@@ -293,7 +293,7 @@ impl Requests {
             &["PING", ""],
             &["PING", "a", "b"],
             &["SELECT", "0"],
-            &["SELECT", "1"],
+            &["SELECT", "16"],
             &["SELECT", "-1"],
             &["SELECT", "abc"],
             &["NONSENSE"],

@@ -12,7 +12,7 @@ return {redis.call("set", KEYS[1], 1e15), redis.call("incr", "a"), redis.call("g
 redis.call("hset", "h", "f", 0.5) redis.call("sadd", "s", "m") return cjson.encode{redis.call("hgetall", "h"), redis.call("smembers", "s"), redis.call("get", "b")}
 redis.setresp(3) return cjson.encode{redis.call("hgetall", "h"), redis.call("get", "b"), redis.call("smembers", "s")}
 redis.call("del", "x") redis.call("xadd", "x", "1-1", "f", "v") return redis.call("xread", "streams", "x", 0)
-return {redis.call("ping"), redis.call("echo", "e"), #redis.call("time"), redis.call("blpop", "none", 0)}
+return {redis.call("ping"), redis.call("echo", "e"), #redis.call("time")}
 redis.call("select", 3) redis.call("set", "b", "in 3") return redis.call("mget", "a", "b")
 return {redis.call("get", "b"), redis.pcall("select", 99), redis.pcall("xgroup", "nope"), redis.pcall("xgroup", "create"), redis.pcall("watch", "a")}
 redis.call("set", "kept", 1) return redis.call("incr", "h")

@@ -33,7 +33,7 @@ impl RedisServer {
             // No port that somebody else could have.
             .args(["--port", "0", "--unixsocket"])
             .arg(directory.path().join("socket"))
-            .args(["--save", "", "--appendonly", "no", "--daemonize", "no", "--databases", "1"])
+            .args(["--save", "", "--appendonly", "no", "--daemonize", "no"])
             .args(["--proto-max-bulk-len", &VALUE_BYTES_MAX.to_string(), "--dir"])
             .arg(directory.path())
             .arg("--logfile")

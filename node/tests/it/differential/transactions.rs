@@ -6,7 +6,7 @@ use rand::Rng;
 use super::Request;
 use super::requests::{Requests, request};
 
-/// What is done in them: requests about keys of one slot whose replies depend on neither randomness nor clocks.
+/// What is done in them: requests whose replies depend on neither randomness nor clocks.
 const REQUESTS: &[&str] = &[
     "SET {tag}a 1",
     "SET {tag}a x NX GET",
@@ -48,7 +48,10 @@ const REQUESTS: &[&str] = &[
 impl Requests {
     /// A transaction, sometimes with a mistake in it, and what may stand around it.
     pub(super) fn transaction(&mut self) -> Vec<Request> {
-        let words = |line: &str| request(&line.split(' ').collect::<Vec<_>>());
+        // Without the hash tag the keys are in several partitions.
+        let tag = if self.rng.random_bool(0.5) { "{tag}" } else { "spread:" };
+        let words =
+            |line: &str| request(&line.replace("{tag}", tag).split(' ').collect::<Vec<_>>());
         let mut requests = Vec::new();
         if self.rng.random_bool(0.3) {
             requests.push(words("WATCH {tag}a {tag}l {tag}h"));

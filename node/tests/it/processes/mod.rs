@@ -7,11 +7,13 @@ mod forwarding;
 mod groups;
 pub mod place;
 mod proxy;
+mod pubsub;
 mod recovery;
 mod rejoin;
 mod scale;
 mod snapshots;
 mod soak;
+mod transactions;
 pub mod version;
 mod waiting;
 

@@ -17,10 +17,13 @@ use flin_state::apply::apply_partition;
 use flin_state::cluster::{ClusterState, Genesis, GenesisMember};
 use flin_state::command::{Command, Committed, Content};
 use flin_state::engine::{Engine, WriteBatch};
-use flin_state::ids::{ClusterId, GroupId, NodeId, PartitionId, Term, Timestamp};
+use flin_state::ids::{
+    ClusterId, FeatureLevel, GroupId, LogIndex, NodeId, PartitionId, Term, Timestamp,
+};
 use flin_state::keys::GroupState;
 use flin_state::operation::{Read, Reply, Write};
 use flin_state::read::{ReadOutcome, read_all};
+use flin_state::transaction::{TransactionTable, is_locked};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -81,6 +84,7 @@ impl Store {
         };
         let mut cluster = genesis.begin().expect("the genesis is valid");
         cluster.formed = true;
+        cluster.feature_level = FeatureLevel::NEWEST;
         let leader = |p: u16| Some(NodeId(u64::from(p) % 3 + 1));
         Arc::new(Store {
             engine: MemoryEngine::new(),
@@ -132,6 +136,20 @@ impl Store {
         match self.failures.lock().unwrap().pop_front() {
             Some(error) => Err(error),
             None => Ok(()),
+        }
+    }
+
+    /// Waits for transactions, as a leader does.
+    async fn wait_while(&self, partition: PartitionId, locks: impl Fn(&TransactionTable) -> bool) {
+        let has_to_wait = || {
+            self.groups
+                .lock()
+                .unwrap()
+                .get(&partition.group())
+                .is_some_and(|state| locks(&state.transactions))
+        };
+        while has_to_wait() {
+            tokio::task::yield_now().await;
         }
     }
 
@@ -211,10 +229,16 @@ impl Requests for Node {
         match operations {
             Operations::Writes(writes) => {
                 self.store.enter(partition, Call::Writes(partition, writes.clone())).await?;
+                if !matches!(writes.first(), Some(Write::Transaction { .. })) {
+                    self.store.wait_while(partition, TransactionTable::has_locks).await;
+                }
                 Ok(self.store.apply(partition.group(), writes))
             }
             Operations::Reads(reads) => {
                 self.store.enter(partition, Call::Reads(partition, reads.clone())).await?;
+                self.store
+                    .wait_while(partition, |table| is_locked(table, &reads, LogIndex(u64::MAX)))
+                    .await;
                 Ok(self.store.answer(partition.group(), &reads))
             }
         }
@@ -256,6 +280,7 @@ pub fn options(store: &Arc<Store>, mode: Mode) -> RespOptions {
         memory: ClientMemory::new(256 << 20),
         settings: Arc::new(vec![("max_request_bytes".into(), "32MiB".into())]),
         clock: store.clone(),
+        broker: Arc::default(),
         stats: Arc::new(Stats::default()),
     }
 }

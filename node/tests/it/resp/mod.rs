@@ -1,16 +1,21 @@
 //! The RESP ports over a cluster in memory.
 
+mod client_commands;
 mod clients;
 mod cluster;
 mod collections;
+mod databases;
 mod errors;
-mod fake;
+pub mod fake;
 mod keys;
 mod memory_limit;
 mod pipeline;
+mod pubsub;
 mod replicas;
+mod scripts;
 mod session;
 mod streams;
 mod topics;
 mod transactions;
+mod values;
 pub mod wire;

@@ -46,7 +46,8 @@ async fn a_read_sees_the_writes_before_it_and_none_after_it() {
 async fn record_at_hand_is_read_at_once_unless_something_of_its_partition_comes_first() {
     let (store, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("MSET a 1 b 2").await, "OK");
+    assert_eq!(wire.ask("SET a 1").await, "OK");
+    assert_eq!(wire.ask("SET b 2").await, "OK");
     store.records_are_at_hand.store(true, Ordering::SeqCst);
     store.calls.lock().unwrap().clear();
     wire.send("GET a\r\nINCR a\r\nGET a\r\nGET b\r\nSTRLEN b\r\n").await;

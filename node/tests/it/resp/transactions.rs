@@ -54,14 +54,31 @@ async fn a_transaction_with_a_mistake_is_not_done() {
         GET => -ERR wrong number of arguments for 'get' command
         EXEC => -EXECABORT Transaction discarded because of previous errors.
         GET a => nil
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_transaction_takes_keys_of_any_partitions() {
+    let (_store, port) = proxy().await;
+    converse(
+        port.address,
+        r#"
+        WATCH a b c => OK
+        SET c 0 => OK
+        MULTI => OK
+        SET a 0 => QUEUED
+        EXEC => [nil]
+        WATCH a b c => OK
         MULTI => OK
         SET a 1 => QUEUED
         SET b 1 => QUEUED
         SET c 1 => QUEUED
         SET d 1 => QUEUED
         SET e 1 => QUEUED
-        EXEC => -CROSSSLOT Keys in request don't hash to the same slot
-        MGET a b c d e => [nil nil nil nil nil]
+        EXEC => [OK OK OK OK OK]
+        MGET a b c d e => ["1" "1" "1" "1" "1"]
         "#,
     )
     .await;
@@ -99,10 +116,6 @@ async fn nothing_is_done_if_a_watched_key_has_changed() {
     assert_eq!(one.ask("MULTI").await, "OK");
     one.ask("GET {t}a").await;
     assert_eq!(one.ask("EXEC").await, r#"["7"]"#);
-    assert_eq!(
-        one.ask("WATCH a b c d e f").await,
-        "-CROSSSLOT Keys in request don't hash to the same slot"
-    );
 }
 
 #[tokio::test]

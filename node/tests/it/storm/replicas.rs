@@ -59,7 +59,15 @@ fn open(data: &PathBuf) -> RocksEngine {
 /// Everything but the group's own record, which says how far it has applied its log.
 fn records(engine: &RocksEngine, group: GroupId) -> Records {
     let mut records = Records::new();
-    for space in [Space::Cluster, Space::Data, Space::Element, Space::Hash, Space::Expiry] {
+    for space in [
+        Space::Cluster,
+        Space::Data,
+        Space::Element,
+        Space::Hash,
+        Space::DatabaseHash,
+        Space::Intent,
+        Space::Expiry,
+    ] {
         let (from, to) = space_range(group, space);
         let scanned = engine.scan(&from, &to, &mut |key, value| {
             records.insert(key.to_vec(), value.to_vec());

@@ -8,6 +8,7 @@ use flin_resp::Value;
 use flin_resp::commands::{self, Command, Flag, Group, Scope};
 use flin_script::{Aborted, Flags, Host, MEMORY_BYTES_MAX, StopCheck, Stopped};
 use flin_state::database::Database;
+use rustix::time::{ClockId, clock_gettime};
 
 use super::Request;
 use super::running::{Run, SLOW_TIME};
@@ -51,6 +52,11 @@ pub(super) fn run(
     })
 }
 
+/// The processor time that this thread has used.
+fn thread_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
 fn out_of_memory() -> Stop {
     exceeded(&format!("memory limit of {} MiB", MEMORY_BYTES_MAX >> 20))
 }
@@ -84,7 +90,14 @@ impl Host for TransactionHost<'_, '_, '_> {
         let began = Instant::now();
         match self.alone.clone() {
             Some(run) => Box::new(move || run.is_killed() || began.elapsed() > TIME_MAX),
-            None => Box::new(move || began.elapsed() > SLOW_TIME),
+            // Waiting for rows or for a processor does not count: scripts that leave their batch conflict with it, which would make a
+            // busy node busier.
+            None => {
+                let used = thread_time();
+                Box::new(move || {
+                    began.elapsed() > SLOW_TIME && thread_time().saturating_sub(used) > SLOW_TIME
+                })
+            }
         }
     }
 }

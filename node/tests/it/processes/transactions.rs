@@ -1,0 +1,74 @@
+//! Transactions of several nodes on the same keys.
+
+use futures::future::join_all;
+use redis::aio::MultiplexedConnection;
+
+use super::cluster::Cluster;
+use super::{retried, settled};
+
+const ACCOUNTS: [&str; 4] = ["a", "b", "c", "d"];
+
+/// Moves one unit, once for each `ARGV[1]`, so that it may be sent again.
+const TRANSFER: &str = "
+    if redis.call('SADD', 'done', ARGV[1]) == 0 then return end
+    redis.call('SET', KEYS[1], (redis.call('GET', KEYS[1]) or 0) - 1)
+    redis.call('INCR', KEYS[2])
+    redis.call('RPUSH', 'journal', ARGV[1])
+    redis.call('XADD', 'events', '*', 'transfer', ARGV[1])
+    redis.call('Q.PUSH', 'receipts', ARGV[1])";
+
+async fn ask<T: redis::FromRedisValue>(redis: &MultiplexedConnection, command: &redis::Cmd) -> T {
+    retried(|| async { command.query_async(&mut redis.clone()).await }).await
+}
+
+fn transfer(number: usize) -> redis::Cmd {
+    let mut command = redis::cmd("EVAL");
+    command
+        .arg(TRANSFER)
+        .arg(2)
+        .arg(ACCOUNTS[number % 4])
+        .arg(ACCOUNTS[number / 3 % 4])
+        .arg(number);
+    command
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transfers_through_all_nodes_stay_whole_while_one_is_killed() {
+    const EACH: usize = 20;
+    let mut cluster = Cluster::start(3, 8, &[]).await;
+    cluster.ready().await;
+    cluster.wait_for(0, |answer| settled(answer, 3)).await;
+    let survivors = join_all([0, 0, 1, 1].map(|node| cluster.redis(node))).await;
+    let mut doomed = cluster.redis(2).await;
+    let clients = survivors.iter().enumerate().map(|(client, redis)| async move {
+        for number in client * EACH..(client + 1) * EACH {
+            ask::<()>(redis, &transfer(number)).await;
+            let balances: Vec<Option<i64>> = ask(redis, redis::cmd("MGET").arg(&ACCOUNTS)).await;
+            assert_eq!(balances.iter().flatten().sum::<i64>(), 0, "{balances:?}");
+        }
+    });
+    let last_client = async {
+        let mut number = 4 * EACH;
+        while transfer(number).query_async::<()>(&mut doomed).await.is_ok() {
+            number += 1;
+        }
+        // Whatever has become of it, it is done once afterwards.
+        ask::<()>(&survivors[0], &transfer(number)).await;
+        number + 1
+    };
+    let kill = async {
+        while ask::<usize>(&survivors[0], redis::cmd("SCARD").arg("done")).await < EACH {}
+        cluster.kill(2);
+    };
+    let (_, transfers, ()) = tokio::join!(join_all(clients), last_client, kill);
+    for (command, key) in [("SCARD", "done"), ("LLEN", "journal"), ("XLEN", "events")] {
+        assert_eq!(
+            ask::<usize>(&survivors[2], redis::cmd(command).arg(key)).await,
+            transfers,
+            "{key}"
+        );
+    }
+    let receipts: Vec<redis::Value> =
+        ask(&survivors[2], redis::cmd("Q.TAKE").arg(&["receipts", "COUNT", "1000"])).await;
+    assert_eq!(receipts.len(), transfers);
+}
