@@ -238,7 +238,8 @@ impl Wire for Write {
                 let marks = marks.iter().map(|(key, _)| key.len() + 12).sum::<usize>();
                 marks + writes.iter().map(Write::size_hint).sum::<usize>()
             }
-            Write::Ask(read) => read.size_hint(),
+            // The hint of a read only reserves memory and leaves out names and patterns, but this one limits proposals.
+            Write::Ask(read) => Read::encode_all(std::slice::from_ref(read)).len(),
             Write::Transaction { write, .. } => write.size_hint(),
             Write::Members { key, write, .. } => key.len() + write.size_hint(),
             Write::String { key, write } => key.len() + write.size_hint(),
