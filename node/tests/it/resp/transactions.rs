@@ -24,7 +24,7 @@ async fn requests_are_gathered_and_done_together() {
         BLPOP {t}l 0 => QUEUED
         DEL {t}a {t}none => QUEUED
         DBSIZE => QUEUED
-        EXEC => [OK :2 "2" :1 ["f" "v"] ["2" nil] -WRONGTYPE Operation against a key holding the wrong kind of value -ERR invalid expire time in 'set' command PONG [nil] :1 ["{t}l" "x"] :1 -ERR DBSIZE like this is not possible inside a transaction]
+        EXEC => [OK :2 "2" :1 ["f" "v"] ["2" nil] -WRONGTYPE Operation against a key holding the wrong kind of value -ERR invalid expire time in 'set' command PONG [nil] :1 ["{t}l" "x"] :1 :1]
         EXEC => -ERR EXEC without MULTI
         DISCARD => -ERR DISCARD without MULTI
         MULTI => OK
