@@ -16,6 +16,7 @@ const ABOUT_US: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST", "CARGO_BIN_", "CARG
 /// Cargo in the workspace, with the environment that all builds share.
 pub(crate) fn cargo(workspace: &Workspace) -> Result<Run> {
     Ok(cargo_without_rocksdb(workspace)
+        .env("RUSTC_WORKSPACE_WRAPPER", workspace.root.join("xtask/rustc-wrapper.sh"))
         .env("ROCKSDB_LIB_DIR", rocksdb::folder(workspace)?)
         .env("ROCKSDB_STATIC", "1"))
 }

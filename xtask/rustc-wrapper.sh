@@ -1,0 +1,7 @@
+#!/bin/sh
+# Compiles test executables without optimization, which would take most of the build. The libraries that they link and the
+# programs that they start stay optimized. Cargo's profiles cannot tell the targets of one package apart.
+case " $* " in
+*" --test "*) exec "$@" -C opt-level=0 ;;
+*) exec "$@" ;;
+esac
