@@ -20,6 +20,7 @@ use super::join::state_at;
 use super::meta_nodes;
 use super::seeds::all_at;
 use crate::transport::RECONNECT_DELAY;
+use crate::transport::opening::open;
 use crate::transport::peers::Peers;
 
 /// How often another node is polled.
@@ -74,7 +75,7 @@ async fn has_left_meta(node: NodeId, genesis: &Genesis, cluster_view: &ClusterVi
 
 async fn watch(node: NodeId, cluster_view: &ClusterView, peers: &Peers) -> Result<(), Status> {
     let request = peers.credentials.request(node, WatchClusterRequest {});
-    let mut states = peers.client(node).await?.watch_cluster(request).await?.into_inner();
+    let mut states = open(peers.client(node).await?.watch_cluster(request)).await?.into_inner();
     while let Some(state) = states.message().await? {
         let state = ClusterState::from_json(&state.json)
             .map_err(|error| Status::data_loss(format!("a malformed meta state: {error}")))?;

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tracing::debug;
 
+use super::opening::open;
 use super::peer::PeerContext;
 use super::{MESSAGE_BYTES_MAX, RECONNECT_DELAY};
 
@@ -69,7 +70,7 @@ async fn exchange(
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let call =
         client.forward(context.credentials.request(context.peer.node, ReceiverStream::new(stream)));
-    let mut results = match reject_during(call, &context.stop, requests).await {
+    let mut results = match reject_during(open(call), &context.stop, requests).await {
         Some(Ok(response)) => response.into_inner(),
         None => return,
         Some(Err(status)) => {

@@ -10,6 +10,7 @@ pub(crate) mod connecting;
 pub(crate) mod forward;
 pub(crate) mod handshake;
 pub(crate) mod joining;
+pub(crate) mod opening;
 mod peer;
 pub(crate) mod peers;
 mod pubsub;

@@ -6,12 +6,15 @@ use flin_groups::Input;
 use flin_groups::wire::wire;
 use flin_proto::peer::peer_client::PeerClient;
 use flin_proto::peer::{LeaderReport, RaftBatch};
+use futures::StreamExt;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::transport::Channel;
 use tracing::{debug, info};
 
+use super::opening::{open, open_and_run};
 use super::peer::{PeerContext, Round};
 use super::{MESSAGE_BYTES_MAX, RECONNECT_DELAY};
 
@@ -74,8 +77,11 @@ async fn stream(
 ) -> Option<Status> {
     let (batches, stream) = mpsc::channel(BATCHES_MAX);
     let mut client = PeerClient::new(channel).max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let call =
-        client.raft(context.credentials.request(context.peer.node, ReceiverStream::new(stream)));
+    let opened = CancellationToken::new();
+    let taken = opened.clone();
+    let stream = ReceiverStream::new(stream).inspect(move |_| taken.cancel());
+    let call = client.raft(context.credentials.request(context.peer.node, stream));
+    let call = open_and_run(call, opened.cancelled());
     tokio::pin!(call);
     let mut rounds = Vec::with_capacity(ROUNDS_PER_BATCH);
     reports.mark_changed();
@@ -104,7 +110,7 @@ async fn stream(
         }
         tokio::select! {
             sent = batches.send(batch) => if sent.is_err() {
-                return Some(ended(call.await.err()));
+                return Some(ended(open(call).await.err()));
             },
             end = &mut call => return Some(ended(end.err())),
         }
