@@ -12,6 +12,7 @@ mod traffic;
 mod under_load;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
@@ -26,6 +27,9 @@ struct Cli {
     place: Place,
     #[command(subcommand)]
     command: Command,
+    /// How long to stay after the work is done. A container's log may lose what it printed just before its exit.
+    #[arg(long, env = "E2E_LINGER_SECONDS", default_value_t = 0)]
+    linger_seconds: u64,
 }
 
 /// Where the cluster is, for the commands outside it.
@@ -67,16 +71,20 @@ enum Command {
 // One thread: the cores belong to the cluster under test.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    match run(Cli::parse()).await {
+    let Cli { place, command, linger_seconds } = Cli::parse();
+    let code = match run(place, command).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("flin-e2e: {error:#}");
             ExitCode::FAILURE
         }
-    }
+    };
+    // Blocks the only thread, so that no task goes on with its load.
+    std::thread::sleep(Duration::from_secs(linger_seconds));
+    code
 }
 
-async fn run(Cli { place, command }: Cli) -> Result<()> {
+async fn run(place: Place, command: Command) -> Result<()> {
     match command {
         Command::Run(options) if options.is_list() => {
             scenario::list();

@@ -192,10 +192,10 @@ impl Job {
         Ok(phase == "Succeeded" || phase == "Failed")
     }
 
-    /// Whether the log of an ended pod has more lines than were read.
+    /// Whether the log of an ended pod has more complete lines than were read.
     async fn more(&self) -> Result<bool> {
         let text = self.namespace.api::<Pod>().logs(&self.pod, &LogParams::default()).await?;
-        Ok(text.lines().count() > self.taken)
+        Ok(text.matches('\n').count() > self.taken)
     }
 }
 
@@ -212,7 +212,10 @@ impl Output {
 }
 
 fn manifest(options: &JobOptions, image: &str, timeout: Duration) -> Value {
-    let mut env = vec![json!({"name": "RUST_LIB_BACKTRACE", "value": "0"})];
+    let mut env = vec![
+        json!({"name": "RUST_LIB_BACKTRACE", "value": "0"}),
+        json!({"name": "E2E_LINGER_SECONDS", "value": LATE.as_secs().to_string()}),
+    ];
     if let Some(secret) = &options.password_secret {
         let source = json!({"secretKeyRef": {"name": secret, "key": "client-password"}});
         env.push(json!({"name": "FLIN_PASSWORD", "valueFrom": source}));

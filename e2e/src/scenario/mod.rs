@@ -88,7 +88,7 @@ struct Scenario {
 }
 
 /// All of them, in the order in which they run: the demo cluster first, while nothing else is going on.
-const SCENARIOS: [Scenario; 24] = [
+const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "install",
         tier: Tier::Default,
@@ -237,7 +237,7 @@ const SCENARIOS: [Scenario; 24] = [
 
 /// Prints the scenarios.
 pub(crate) fn list() {
-    for scenario in &SCENARIOS {
+    for scenario in SCENARIOS {
         let tier = if scenario.tier == Tier::Long { " (tier long)" } else { "" };
         println!("{:<20} {}{tier}", scenario.name, scenario.about);
     }
