@@ -1,0 +1,87 @@
+//! `kubectl flin bundle`. It never reads a Secret, nor the log of a sidecar.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::cluster::{Cluster, DEPENDENTS};
+use crate::json::{items, text};
+use crate::{logs, redact, status};
+
+const OWNED: [&str; 8] = [
+    "statefulsets",
+    "deployments",
+    "jobs",
+    "pods",
+    "services",
+    "configmaps",
+    "persistentvolumeclaims",
+    "poddisruptionbudgets",
+];
+
+/// Writes the bundle. It is needed most when something is broken, so a part that cannot be read has the error as its content.
+pub(crate) fn write(cluster: &Cluster, folder: Option<PathBuf>) -> Result<String> {
+    let time = Timestamp::now().strftime("%Y%m%d-%H%M%S");
+    let folder = folder.unwrap_or_else(|| format!("flin-{}-{time}", cluster.name).into());
+    fs::create_dir(&folder)
+        .with_context(|| format!("create the new folder {}", folder.display()))?;
+    let mut summary = format!(
+        "Wrote {}. Logs may name keys and users: read them before you share them.",
+        folder.display()
+    );
+    for (file, content) in files(cluster) {
+        let content = content.unwrap_or_else(|error| {
+            summary += &format!("\n{file} is incomplete: {error:#}");
+            format!("{error:#}")
+        });
+        fs::write(folder.join(&file), redact::urls(&content) + "\n")
+            .with_context(|| format!("write {file}"))?;
+    }
+    Ok(summary)
+}
+
+fn files(cluster: &Cluster) -> Vec<(String, Result<String>)> {
+    let mut files = vec![
+        ("status.txt".to_owned(), Ok(status::tree(cluster))),
+        ("logs.txt".to_owned(), logs::merged(cluster, "24h", true)),
+        ("kubernetes.txt".to_owned(), cluster.kubectl.output(&["version"])),
+    ];
+    for view in ["members", "partitions", "rebalance"] {
+        files.push((format!("{view}.txt"), ask_node(cluster, view)));
+    }
+    for (resource, objects) in objects(cluster) {
+        let json = objects.map(Value::Array).map(|mut list| {
+            redact::object(&mut list);
+            format!("{list:#}")
+        });
+        files.push((format!("{resource}.json"), json));
+    }
+    files
+}
+
+/// The objects of the cluster and their events, by resource.
+fn objects(cluster: &Cluster) -> Vec<(&'static str, Result<Vec<Value>>)> {
+    let mut lists = vec![("flinclusters", Ok(vec![cluster.object.clone()]))];
+    lists.extend(DEPENDENTS.map(|resource| (resource, cluster.dependents(resource))));
+    lists.extend(OWNED.map(|resource| (resource, cluster.owned(resource))));
+    let is_ours = |event: &Value| {
+        let mut objects = lists.iter().flat_map(|(_, list)| list).flatten();
+        let involved = &event["involvedObject"];
+        objects
+            .any(|it| it["kind"] == involved["kind"] && it["metadata"]["name"] == involved["name"])
+    };
+    let events =
+        cluster.kubectl.list(&["events"]).map(|all| all.into_iter().filter(is_ours).collect());
+    lists.push(("events", events));
+    lists
+}
+
+fn ask_node(cluster: &Cluster, view: &str) -> Result<String> {
+    let members = items(&cluster.object, "/status/members");
+    let member = members.iter().max_by_key(|member| member["ready"] == true);
+    let pod = text(member.context("the cluster has no node")?, "/name");
+    cluster.kubectl.output(&["exec", &pod, "-c", "node", "--", "flin", "cluster", view])
+}

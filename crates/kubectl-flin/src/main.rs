@@ -1,0 +1,98 @@
+//! `kubectl flin`: everyday operations on a FlinCluster.
+//!
+//! Every request is a call of `kubectl`, so contexts and login plugins work as they do there.
+
+mod backup;
+mod bundle;
+mod cluster;
+mod json;
+mod kubectl;
+mod logs;
+mod redact;
+mod status;
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::{Parser, Subcommand};
+
+use crate::cluster::Cluster;
+use crate::kubectl::Kubectl;
+
+/// Inspect and operate FlinClusters.
+#[derive(Parser)]
+#[command(name = "kubectl-flin", bin_name = "kubectl flin", version)]
+struct Arguments {
+    #[command(flatten)]
+    kubectl: Kubectl,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Show a cluster with its conditions, nodes, queues, topics, users and backups
+    Status {
+        /// The FlinCluster; optional if the namespace has only one
+        cluster: Option<String>,
+    },
+    /// Show warnings and errors of nodes and operator, and the last lines of crashed nodes, ordered by time
+    Logs {
+        /// The FlinCluster; optional if the namespace has only one
+        cluster: Option<String>,
+        /// How far to look back, such as 10m or 3h
+        #[arg(long, default_value = "1h")]
+        since: String,
+        /// Show lines of all levels
+        #[arg(long)]
+        all: bool,
+    },
+    /// Start a backup now, into the store of the cluster's FlinBackupSchedule
+    Backup {
+        /// The FlinCluster; optional if the namespace has only one
+        cluster: Option<String>,
+        /// The FlinBackupSchedule, if the cluster has several
+        #[arg(long)]
+        schedule: Option<String>,
+    },
+    /// Restart the nodes, one at a time
+    Restart {
+        /// The FlinCluster
+        cluster: String,
+    },
+    /// Write objects, events and logs to a folder, without Secrets and stored values
+    Bundle {
+        /// The FlinCluster; optional if the namespace has only one
+        cluster: Option<String>,
+        /// The folder to create [default: flin-CLUSTER-TIME]
+        #[arg(short, long)]
+        output: Option<PathBuf>,
+    },
+}
+
+fn main() -> ExitCode {
+    match run(Arguments::parse()) {
+        Ok(text) => {
+            // The reader may have left, as `head` does.
+            let _ = writeln!(std::io::stdout(), "{}", text.trim_end());
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(Arguments { kubectl, command }: Arguments) -> Result<String> {
+    let find = |name| Cluster::find(kubectl, name);
+    match command {
+        Command::Status { cluster } => Ok(status::tree(&find(cluster)?)),
+        Command::Logs { cluster, since, all } => logs::merged(&find(cluster)?, &since, all),
+        Command::Backup { cluster, schedule } => backup::start(&find(cluster)?, schedule),
+        Command::Restart { cluster } => find(Some(cluster))?.restart(),
+        Command::Bundle { cluster, output } => bundle::write(&find(cluster)?, output),
+    }
+}

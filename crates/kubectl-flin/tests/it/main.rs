@@ -1,0 +1,161 @@
+//! The plugin with `tests/bin/kubectl` in place of kubectl.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+struct Namespace(TempDir);
+
+impl Namespace {
+    /// Has the cluster `demo`, of whose two nodes the second has crashed.
+    fn new() -> Self {
+        let namespace = Self(TempDir::new().expect("there is a temporary folder"));
+        namespace.list(
+            "get-flinclusters",
+            json!([{
+                "metadata": {"name": "demo", "namespace": "shop"},
+                "status": {"phase": "Degraded", "ready": "1/2", "members": [
+                    {"name": "demo-0", "ready": true, "replicas": 8, "leaders": 8},
+                    {"name": "demo-1", "replicas": 8, "leaders": 0, "message": "it crashes"},
+                ]},
+            }]),
+        );
+        let pod = |number| {
+            json!({
+                "metadata": {"name": format!("demo-{number}"), "labels": {"app.kubernetes.io/component": "node"}},
+                "spec": {"nodeName": "worker"},
+                "status": {"containerStatuses": [
+                    {"name": "istio-proxy", "restartCount": 9}, {"name": "node", "restartCount": number},
+                ]},
+            })
+        };
+        namespace.list("get-pods", json!([pod(0), pod(1)]));
+        namespace
+    }
+
+    fn put(&self, file: &str, text: &str) {
+        fs::write(self.0.path().join(file), text).expect("the folder is writable");
+    }
+
+    fn list(&self, file: &str, items: Value) {
+        self.put(file, &json!({"items": items}).to_string());
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.0.path().join(file)).expect("it was written")
+    }
+
+    fn run(&self, arguments: &str) -> Result<String, String> {
+        let output = Command::new(env!("CARGO_BIN_EXE_kubectl-flin"))
+            .args(arguments.split(' '))
+            .env("PATH", format!("{}/tests/bin:/usr/bin:/bin", package_folder()))
+            .current_dir(&self.0)
+            .output()
+            .expect("it starts");
+        let text = |bytes| String::from_utf8(bytes).expect("it is text");
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+}
+
+fn package_folder() -> String {
+    std::env::var("CARGO_MANIFEST_DIR").expect("cargo runs the tests")
+}
+
+#[test]
+fn status_shows_nodes_and_the_resources_of_this_cluster() {
+    let namespace = Namespace::new();
+    let status = json!({"conditions": [{"type": "Ready", "reason": "Settled"}]});
+    namespace.list(
+        "get-flinqueues",
+        json!([
+            {"metadata": {"name": "mails"}, "spec": {"cluster": "demo"}, "status": status},
+            {"metadata": {"name": "foreign"}, "spec": {"cluster": "other"}},
+        ]),
+    );
+    let tree = "\
+shop/demo: Degraded, ready 1/2
+├─ nodes
+│  ├─ demo-0  ready      replicas 8  leaders 8  restarts 0  on worker
+│  └─ demo-1  NOT READY  replicas 8  leaders 0  restarts 1  on worker  it crashes
+└─ queues
+   └─ mails  Settled
+";
+    assert_eq!(namespace.run("status").unwrap(), tree);
+}
+
+#[test]
+fn logs_have_warnings_and_crashes_of_this_cluster_in_order() {
+    let namespace = Namespace::new();
+    let at = |second, line: &str| format!("2026-01-01T00:00:0{second}Z {line}\n");
+    let pass =
+        |namespace| format!("t WARN object.ref=FlinCluster.v1alpha1.flin.io/demo.{namespace}");
+    namespace.put("logs-demo-0", &(at(1, "t  INFO no ERROR") + &at(4, "t  WARN slow")));
+    namespace.put("logs-demo-1", &(at(5, r#"{"level":"ERROR"}"#) + &at(6, r#"{"user":"a"}"#)));
+    namespace.put("previous", &at(2, "t  INFO last words"));
+    namespace.list("operators", json!([{"metadata": {"name": "operator"}}]));
+    namespace.put("logs-operator", &(at(3, &pass("shop")) + &at(3, &pass("shop-2"))));
+    let expected = [
+        "demo-1 t  INFO last words",
+        &format!("operator {}", pass("shop")),
+        "demo-0 t  WARN slow",
+        r#"demo-1 {"level":"ERROR"}"#,
+    ];
+    assert_eq!(namespace.run("logs").unwrap().lines().collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn backup_takes_store_and_class_of_the_schedule_but_not_its_retention() {
+    let namespace = Namespace::new();
+    assert!(namespace.run("backup").unwrap_err().contains("has no FlinBackupSchedule"));
+    let labels = json!({"flin.io/operator-class": "canary"});
+    let schedule = |name| {
+        json!({
+            "metadata": {"name": name, "labels": labels},
+            "spec": {"cluster": "demo", "store": name, "retention": {}},
+        })
+    };
+    namespace.list("get-flinbackupschedules", json!([schedule("daily"), schedule("weekly")]));
+    assert!(namespace.run("backup").unwrap_err().contains("daily, weekly"));
+    namespace.run("backup --schedule weekly").unwrap();
+    let backup: Value = serde_json::from_str(&namespace.read("created")).unwrap();
+    assert_eq!(backup["spec"], json!({"cluster": "demo", "store": "weekly"}));
+    assert_eq!(backup["metadata"]["labels"], labels);
+}
+
+#[test]
+fn restart_that_would_not_happen_is_an_error() {
+    let namespace = Namespace::new();
+    assert!(namespace.run("restart dem").unwrap_err().contains("only: demo"));
+    namespace.put("patch-flinclusters", "");
+    assert!(namespace.run("restart demo").unwrap_err().contains("upgrade the operator"));
+    namespace.list(
+        "get-flinclusters",
+        json!([{"metadata": {"name": "demo"}, "spec": {"paused": true}}]),
+    );
+    assert!(namespace.run("restart demo").unwrap_err().contains("demo is paused"));
+}
+
+#[test]
+fn bundle_has_no_credentials() {
+    let namespace = Namespace::new();
+    namespace.list(
+        "get-jobs",
+        json!([{
+            "metadata": {"annotations": {"last-applied": "hunter2", "flin.io/revision": "abc"}},
+            "containers": [{"env": [{"name": "TOKEN", "value": "hunter2"}], "args": ["hunter2"]}],
+        }]),
+    );
+    namespace.list("get-flinusers", json!([{"spec": {"cluster": "demo", "rules": [">hunter2"]}}]));
+    namespace.put("logs-demo-0", "t cannot reach https://me:a/b@hunter2@store/path");
+    namespace.run("bundle -o out").unwrap();
+    let files = fs::read_dir(namespace.0.path().join("out")).unwrap();
+    let all: String = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+    assert!(!all.contains("hunter2"), "{all}");
+    for kept in ["TOKEN", "abc", "rules", "https://REDACTED@store/path"] {
+        assert!(all.contains(kept), "{kept}");
+    }
+    assert!(!namespace.read("calls").contains("secret"));
+    assert!(namespace.run("bundle -o out").unwrap_err().contains("exists"));
+}
