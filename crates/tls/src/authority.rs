@@ -1,0 +1,92 @@
+//! A certificate authority (CA) that issues the certificates of nodes.
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
+
+use crate::{Error, Pem};
+
+/// How far the clock of a client may be behind.
+const CLOCK_SKEW: Duration = Duration::from_secs(3_600);
+
+/// A CA with its private key. New keys are ECDSA P-256, which every client knows.
+pub struct Authority {
+    certificate: String,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+impl Authority {
+    /// A new CA.
+    ///
+    /// # Errors
+    /// [`Error::Issue`].
+    pub fn generate(name: &str, valid: Range<SystemTime>) -> Result<Authority, Error> {
+        let key = KeyPair::generate()?;
+        let mut params = params(name, Vec::new(), valid)?;
+        // Some clients try only the first CA with a subject, and a bundle has two while one replaces the other.
+        let unique = hex::encode(&key.public_key_raw()[1..9]);
+        params.distinguished_name.push(DnType::OrganizationalUnitName, unique);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let certificate = params.self_signed(&key)?.pem();
+        Ok(Authority { certificate, issuer: Issuer::new(params, key) })
+    }
+
+    /// An existing CA.
+    ///
+    /// # Errors
+    /// [`Error::Issue`] if the certificate or the key is malformed.
+    pub fn from_pem(certificate: &str, key: &str) -> Result<Authority, Error> {
+        let issuer = Issuer::from_ca_cert_pem(certificate, KeyPair::from_pem(key)?)?;
+        Ok(Authority { certificate: certificate.to_owned(), issuer })
+    }
+
+    /// The certificate that clients trust.
+    pub fn certificate_pem(&self) -> &str {
+        &self.certificate
+    }
+
+    /// The private key.
+    pub fn key_pem(&self) -> String {
+        self.issuer.key().serialize_pem()
+    }
+
+    /// A new key and a certificate for nodes with these host names and IP addresses. The trust bundle has this CA alone.
+    ///
+    /// # Errors
+    /// [`Error::Issue`] if a name is not ASCII.
+    pub fn issue(&self, names: &[impl AsRef<str>], valid: Range<SystemTime>) -> Result<Pem, Error> {
+        let key = KeyPair::generate()?;
+        let names = names.iter().map(|name| name.as_ref().to_owned()).collect();
+        let mut params = params("Flin node", names, valid)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        // Python 3.13 refuses certificates without it.
+        params.use_authority_key_identifier_extension = true;
+        let certificate = params.signed_by(&key, &self.issuer)?.pem();
+        Ok(Pem { certificate, key: key.serialize_pem(), ca: self.certificate.clone() })
+    }
+}
+
+/// The time from an hour ago until `lifetime` from now.
+pub fn valid_for(lifetime: Duration) -> Range<SystemTime> {
+    let now = SystemTime::now();
+    now - CLOCK_SKEW..now + lifetime
+}
+
+fn params(
+    common_name: &str,
+    names: Vec<String>,
+    valid: Range<SystemTime>,
+) -> Result<CertificateParams, Error> {
+    let mut params = CertificateParams::new(names)?;
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    (params.not_before, params.not_after) = (valid.start.into(), valid.end.into());
+    Ok(params)
+}

@@ -1,0 +1,97 @@
+//! The mode and the certificates of a node at one moment.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use rustls::client::Resumption;
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ServerConfig};
+
+use crate::pem::roots;
+use crate::{CA_FILE, Error, Mode, Pem, inspect};
+
+/// The ALPN name of HTTP/2, which gRPC clients insist on.
+pub(crate) const HTTP2: &[u8] = b"h2";
+
+/// The mode and the certificates of a node at one moment.
+#[derive(Default)]
+pub struct Configuration {
+    /// The mode.
+    pub mode: Mode,
+    /// `None` if and only if TLS is off.
+    pub certificates: Option<Certificates>,
+}
+
+/// What a port speaks inside TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// RESP or HTTP/1.1, which need no ALPN.
+    Text,
+    /// gRPC for clients.
+    Grpc,
+    /// gRPC for other nodes, which must present a certificate.
+    Peer,
+}
+
+/// Checked certificates, ready for handshakes.
+pub struct Certificates {
+    /// See [`Pem::fingerprint`].
+    pub fingerprint: String,
+    /// When the certificate of the node is valid.
+    pub valid: Range<SystemTime>,
+    /// When the last CA of the trust bundle expires.
+    pub ca_expiry: SystemTime,
+    pub(crate) pem: Pem,
+    /// For connections to other nodes.
+    pub(crate) client: ClientConfig,
+    text: Arc<ServerConfig>,
+    grpc: Arc<ServerConfig>,
+    peer: Arc<ServerConfig>,
+}
+
+impl Certificates {
+    pub(crate) fn new(pem: Pem) -> Result<Certificates, Error> {
+        pem.check()?;
+        let identity = Arc::new(SingleCertAndKey::from(pem.certified_key()?));
+        let text =
+            ServerConfig::builder().with_no_client_auth().with_cert_resolver(identity.clone());
+        let mut grpc = text.clone();
+        grpc.alpn_protocols = vec![HTTP2.to_vec()];
+        let mut peer = ServerConfig::builder()
+            .with_client_cert_verifier(pem.peer_verifier()?)
+            .with_cert_resolver(identity.clone());
+        peer.alpn_protocols = vec![HTTP2.to_vec()];
+        let mut client = ClientConfig::builder()
+            .with_root_certificates(roots(CA_FILE, &pem.ca)?)
+            .with_client_cert_resolver(identity);
+        // A resumed session would skip the check of a certificate that has expired since.
+        peer.session_storage = Arc::new(NoServerSessionStorage {});
+        client.resumption = Resumption::disabled();
+        let ca_expiries = inspect(&pem.ca)?.into_iter().map(|ca| ca.valid.end);
+        Ok(Certificates {
+            fingerprint: pem.fingerprint(),
+            valid: inspect(&pem.certificate)?.swap_remove(0).valid,
+            ca_expiry: ca_expiries.fold(SystemTime::UNIX_EPOCH, SystemTime::max),
+            pem,
+            client,
+            text: Arc::new(text),
+            grpc: Arc::new(grpc),
+            peer: Arc::new(peer),
+        })
+    }
+
+    /// Whether the certificate of the node is valid now.
+    pub fn is_valid(&self) -> bool {
+        self.valid.contains(&SystemTime::now())
+    }
+
+    pub(crate) fn server(&self, protocol: Protocol) -> Arc<ServerConfig> {
+        match protocol {
+            Protocol::Text => self.text.clone(),
+            Protocol::Grpc => self.grpc.clone(),
+            Protocol::Peer => self.peer.clone(),
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! The client side of connections, with or without TLS.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use tokio::io::AsyncBufReadExt as _;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tower::{Service, service_fn};
+
+use crate::configuration::HTTP2;
+use crate::pem::roots;
+use crate::{CA_FILE, Error, NodeTls, Stream, explain, install_provider, read_ca_file};
+
+/// Opens connections, with or without TLS. The caller limits how long that may take.
+#[derive(Clone, Debug, Default)]
+pub struct Connector {
+    /// `None`: no TLS.
+    trust: Option<Trust>,
+    server_name: Option<String>,
+    falls_back: bool,
+}
+
+/// Where the trusted CAs come from.
+#[derive(Clone, Debug)]
+enum Trust {
+    Roots(Arc<RootCertStore>),
+    File(PathBuf),
+    Node(NodeTls),
+}
+
+impl Connector {
+    /// Connects without TLS.
+    pub fn plain() -> Connector {
+        Connector::default()
+    }
+
+    /// Trusts the CAs in `pem`.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if there is no valid certificate.
+    pub fn from_ca_pem(pem: &str) -> Result<Connector, Error> {
+        Ok(Connector::trusting(Trust::Roots(roots(CA_FILE, pem)?)))
+    }
+
+    /// Trusts the CAs that are in a file at the time of each handshake.
+    ///
+    /// # Errors
+    /// The file cannot be used now.
+    pub fn from_ca_file(path: &Path) -> Result<Connector, Error> {
+        read_ca_file(path).map(|_| Connector::trusting(Trust::File(path.to_owned())))
+    }
+
+    /// Trusts the CAs of the operating system.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if it has none.
+    pub fn from_system_roots() -> Result<Connector, Error> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        if roots.is_empty() {
+            return Err(Error::invalid("this system", "has no CA certificates; name a CA file"));
+        }
+        Ok(Connector::trusting(Trust::Roots(Arc::new(roots))))
+    }
+
+    /// Connects to the peer port of other nodes with the current certificates of this one.
+    pub fn from_node(tls: NodeTls) -> Connector {
+        Connector::trusting(Trust::Node(tls))
+    }
+
+    fn trusting(trust: Trust) -> Connector {
+        install_provider();
+        Connector { trust: Some(trust), ..Connector::default() }
+    }
+
+    /// Expects `name` in the certificates of servers, instead of the host of their address.
+    #[must_use]
+    pub fn with_server_name(self, name: &str) -> Connector {
+        Connector { server_name: Some(name.to_owned()), ..self }
+    }
+
+    /// Connects again without TLS if a handshake fails. Only for the time in which a cluster changes its mode.
+    #[must_use]
+    pub fn or_plain(self) -> Connector {
+        Connector { falls_back: true, ..self }
+    }
+
+    /// Connects to `address`, host and port.
+    ///
+    /// # Errors
+    /// Those of the network, and those of TLS as [`explain`] returns them.
+    pub async fn connect(&self, address: &str) -> io::Result<Stream> {
+        self.connect_for(address, None).await
+    }
+
+    /// Connects a gRPC channel. The URI of `endpoint` begins with `http://` also for TLS.
+    ///
+    /// # Errors
+    /// The innermost source is that of [`Connector::connect`].
+    pub async fn channel(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
+        endpoint.connect_with_connector(self.clone().into_service()).await
+    }
+
+    /// A gRPC channel that connects at its first call.
+    pub fn lazy_channel(&self, endpoint: &Endpoint) -> Channel {
+        endpoint.connect_with_connector_lazy(self.clone().into_service())
+    }
+
+    /// A TLS session with `address` for a caller that does its own input and output; `None` without TLS.
+    ///
+    /// # Errors
+    /// The CA file cannot be used, or the host is malformed.
+    pub fn session(&self, address: &str) -> io::Result<Option<ClientConnection>> {
+        let Some(trust) = &self.trust else { return Ok(None) };
+        let config = Arc::new(trust.config().map_err(io::Error::other)?);
+        ClientConnection::new(config, self.name_of(address)?).map(Some).map_err(io::Error::other)
+    }
+
+    fn into_service(
+        self,
+    ) -> impl Service<Uri, Response = TokioIo<Stream>, Error = io::Error, Future: Send> {
+        service_fn(move |uri: Uri| {
+            let connector = self.clone();
+            async move {
+                let address = uri.authority().map_or("", |authority| authority.as_str());
+                connector.connect_for(address, Some(HTTP2)).await.map(TokioIo::new)
+            }
+        })
+    }
+
+    async fn connect_for(&self, address: &str, protocol: Option<&[u8]>) -> io::Result<Stream> {
+        let tcp = connect_tcp(address).await?;
+        let Some(trust) = &self.trust else { return Ok(Stream::Plain(tcp)) };
+        match trust.handshake(tcp, self.name_of(address)?, protocol).await {
+            Ok(stream) => Ok(stream),
+            Err(_) if self.falls_back => connect_tcp(address).await.map(Stream::Plain),
+            Err(error) => Err(explain(&error).unwrap_or(error)),
+        }
+    }
+
+    fn name_of(&self, address: &str) -> io::Result<ServerName<'static>> {
+        let name = self.server_name.as_deref().unwrap_or_else(|| host_of(address));
+        ServerName::try_from(name.to_owned()).map_err(io::Error::other)
+    }
+}
+
+impl Trust {
+    fn config(&self) -> Result<ClientConfig, Error> {
+        let roots = match self {
+            Trust::Roots(roots) => roots.clone(),
+            Trust::File(path) => roots(CA_FILE, &read_ca_file(path)?)?,
+            Trust::Node(tls) => {
+                let client = tls.current().certificates.as_ref().map(|own| own.client.clone());
+                return client.ok_or_else(|| Error::invalid("TLS", "is off on this node"));
+            }
+        };
+        Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+    }
+
+    async fn handshake(
+        &self,
+        tcp: TcpStream,
+        name: ServerName<'static>,
+        protocol: Option<&[u8]>,
+    ) -> io::Result<Stream> {
+        let mut config = self.config().map_err(io::Error::other)?;
+        config.alpn_protocols.extend(protocol.map(<[u8]>::to_vec));
+        let mut tls = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
+        if let Trust::Node(_) = self {
+            // In TLS 1.3 a client finishes before the server has checked its certificate. The server then sends either an
+            // alert or its HTTP/2 settings.
+            tls.fill_buf().await?;
+        }
+        Ok(Stream::Tls(Box::new(tls.into())))
+    }
+}
+
+/// The host of `host:port`, without the brackets of an IPv6 address.
+pub fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
+}
+
+async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
+    let tcp = TcpStream::connect(address).await?;
+    tcp.set_nodelay(true)?;
+    Ok(tcp)
+}

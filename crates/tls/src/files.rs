@@ -1,0 +1,50 @@
+//! The files of a TLS directory, named as in a Kubernetes Secret of the type `kubernetes.io/tls`.
+
+use std::fs::{self, OpenOptions};
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use crate::Error;
+
+/// The certificate of a node, followed by intermediate ones.
+pub const CERTIFICATE_FILE: &str = "tls.crt";
+/// Its private key.
+pub const KEY_FILE: &str = "tls.key";
+/// The trust bundle: the certificates of one or more CAs.
+pub const CA_FILE: &str = "ca.crt";
+/// `off`, `optional` or `required`.
+pub const MODE_FILE: &str = "mode";
+
+/// The limit of a Secret, and several times the bundle of all public CAs.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The text of a file without a byte order mark; `None` if it does not exist.
+pub(crate) fn read(path: &Path) -> Result<Option<String>, Error> {
+    let mut bytes = Vec::new();
+    let file = fs::File::open(path);
+    match file.and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
+        Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(cause) => return Err(Error::File { path: path.to_owned(), cause }),
+        Ok(count) if count as u64 > FILE_BYTES_MAX => {
+            return Err(Error::invalid(
+                path.display(),
+                "is larger than 1 MiB; is it the right file?",
+            ));
+        }
+        Ok(_) => {}
+    }
+    let text = String::from_utf8(bytes).map_err(|_| {
+        Error::invalid(path.display(), "is not UTF-8 text; convert DER to PEM, and UTF-16 to UTF-8")
+    })?;
+    Ok(Some(text.replace('\u{feff}', "")))
+}
+
+/// Replaces a file atomically with one that only its owner can read.
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), Error> {
+    let draft = path.with_extension("new");
+    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft);
+    file.and_then(|mut file| file.write_all(text.as_bytes()))
+        .and_then(|()| fs::rename(&draft, path))
+        .map_err(|cause| Error::File { path: path.to_owned(), cause })
+}

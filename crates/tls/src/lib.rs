@@ -1,0 +1,29 @@
+//! TLS for nodes, clients and the operator, on rustls with ring. `docs/TLS.md` is the manual.
+//!
+//! A node has a [`NodeTls`], which follows the files of a directory, and an [`Acceptor`] for each port. Clients and nodes
+//! connect with a [`Connector`]. Both take the current certificates at each handshake, so a renewal needs no restart.
+//! An [`Authority`] issues certificates.
+
+mod acceptor;
+mod authority;
+mod configuration;
+mod connector;
+mod error;
+mod files;
+mod mode;
+mod node;
+mod pem;
+mod refusal;
+mod stream;
+
+pub use acceptor::{Acceptor, is_handshake};
+pub use authority::{Authority, valid_for};
+pub use configuration::{Certificates, Configuration, Protocol};
+pub use connector::{Connector, host_of};
+pub use error::Error;
+pub use files::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE};
+pub use mode::Mode;
+pub use node::NodeTls;
+pub use pem::{CertificateInfo, Pem, inspect, install_provider, read_ca_file};
+pub use refusal::{Refusal, explain};
+pub use stream::Stream;

@@ -1,0 +1,181 @@
+//! Certificates and keys in PEM format.
+
+use std::fs;
+use std::net::IpAddr;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use ring::digest::{SHA256, digest};
+use rustls::RootCertStore;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::CertifiedKey;
+use x509_parser::extensions::GeneralName;
+
+use crate::{CA_FILE, CERTIFICATE_FILE, Error, KEY_FILE, MODE_FILE, Mode, files};
+
+/// The certificate of a node, its key, and the CAs that it trusts.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Pem {
+    /// The certificate, followed by intermediate ones.
+    pub certificate: String,
+    /// Its private key.
+    pub key: String,
+    /// The certificates of one or more CAs.
+    pub ca: String,
+}
+
+impl Pem {
+    /// Identifies the certificate and the trust bundle: SHA-256 of their text in hexadecimal.
+    pub fn fingerprint(&self) -> String {
+        let text = format!("{}{}", self.certificate, self.ca).replace('\u{feff}', "");
+        hex::encode(digest(&SHA256, text.as_bytes()))
+    }
+
+    /// Checks that the key belongs to the certificate, and that nodes with these CAs accept the certificate while it is valid.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], which names the file.
+    pub fn check(&self) -> Result<(), Error> {
+        let chain = self.certified_key()?.cert;
+        let Range { start, end } = inspect(&self.certificate)?.swap_remove(0).valid;
+        let time = SystemTime::now().max(start).min(end).duration_since(UNIX_EPOCH);
+        let time = UnixTime::since_unix_epoch(time.unwrap_or_default());
+        let verified = self.peer_verifier()?.verify_client_cert(&chain[0], &chain[1..], time);
+        verified.map(drop).map_err(|error| {
+            let problem = format!(
+                "would be refused by other nodes ({error}); it must be issued by a CA in \
+                 {CA_FILE}, for server and client authentication"
+            );
+            Error::invalid(CERTIFICATE_FILE, problem)
+        })
+    }
+
+    /// Writes the TLS directory of a node.
+    ///
+    /// # Errors
+    /// [`Error::File`].
+    pub fn write(&self, directory: &Path, mode: Mode) -> Result<(), Error> {
+        fs::create_dir_all(directory)
+            .map_err(|cause| Error::File { path: directory.to_owned(), cause })?;
+        files::write(&directory.join(CA_FILE), &self.ca)?;
+        files::write(&directory.join(KEY_FILE), &self.key)?;
+        files::write(&directory.join(CERTIFICATE_FILE), &self.certificate)?;
+        files::write(&directory.join(MODE_FILE), mode.name())
+    }
+
+    pub(crate) fn read(directory: &Path) -> Result<Pem, Error> {
+        let read = |name| {
+            let path = directory.join(name);
+            files::read(&path)?.ok_or_else(|| {
+                let problem = format!(
+                    "does not exist; TLS needs {CERTIFICATE_FILE}, {KEY_FILE} and {CA_FILE}, \
+                     unless the file `{MODE_FILE}` says off"
+                );
+                Error::invalid(path.display(), problem)
+            })
+        };
+        Ok(Pem { certificate: read(CERTIFICATE_FILE)?, key: read(KEY_FILE)?, ca: read(CA_FILE)? })
+    }
+
+    pub(crate) fn certified_key(&self) -> Result<CertifiedKey, Error> {
+        let chain = certificates(CERTIFICATE_FILE, &self.certificate)?;
+        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|_| {
+            Error::invalid(KEY_FILE, "must hold a private key in PEM format, without a passphrase")
+        })?;
+        let provider = rustls::crypto::ring::default_provider();
+        CertifiedKey::from_der(chain, key, &provider).map_err(|error| {
+            let problem = format!("must be the key of the first certificate in {CERTIFICATE_FILE}");
+            Error::invalid(KEY_FILE, format!("{problem} ({error})"))
+        })
+    }
+
+    pub(crate) fn peer_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, Error> {
+        install_provider();
+        let verifier = WebPkiClientVerifier::builder(roots(CA_FILE, &self.ca)?).build();
+        verifier.map_err(|error| Error::invalid(CA_FILE, format!("cannot be used: {error}")))
+    }
+}
+
+impl std::fmt::Debug for Pem {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Pem({})", self.fingerprint())
+    }
+}
+
+/// What a certificate says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateInfo {
+    /// When it is valid.
+    pub valid: Range<SystemTime>,
+    /// Its host names and IP addresses.
+    pub names: Vec<String>,
+}
+
+/// Describes the certificates in `pem`; there is at least one.
+///
+/// # Errors
+/// [`Error::Invalid`] if there is none, or a malformed one.
+pub fn inspect(pem: &str) -> Result<Vec<CertificateInfo>, Error> {
+    let describe = |der: &CertificateDer<'_>| {
+        let (_, certificate) = x509_parser::parse_x509_certificate(der)
+            .map_err(|error| Error::invalid("a certificate", format!("is malformed: {error}")))?;
+        let (from, until) = (certificate.validity.not_before, certificate.validity.not_after);
+        let names = certificate.subject_alternative_name().ok().flatten();
+        let names = names.iter().flat_map(|names| &names.value.general_names);
+        Ok(CertificateInfo {
+            valid: from.to_datetime().into()..until.to_datetime().into(),
+            names: names.filter_map(host).collect(),
+        })
+    };
+    certificates("the text", pem)?.iter().map(describe).collect()
+}
+
+/// Reads a file with the certificates of one or more CAs.
+///
+/// # Errors
+/// The file cannot be read, or has no valid certificate.
+pub fn read_ca_file(path: &Path) -> Result<String, Error> {
+    let name = format!("the CA file {}", path.display());
+    let pem = files::read(path)?.ok_or_else(|| Error::invalid(&name, "does not exist"))?;
+    roots(&name, &pem).map(|_| pem)
+}
+
+/// Makes ring the cryptography of rustls in this process, unless the program has chosen another one.
+pub fn install_provider() {
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}
+
+/// The trust bundle in `pem`, which errors call `name`.
+pub(crate) fn roots(name: &str, pem: &str) -> Result<Arc<RootCertStore>, Error> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(name, pem)? {
+        let added = roots.add(certificate);
+        added.map_err(|error| {
+            Error::invalid(name, format!("has a malformed certificate: {error}"))
+        })?;
+    }
+    Ok(Arc::new(roots))
+}
+
+fn certificates(name: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
+    match CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>() {
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
+        _ => Err(Error::invalid(name, "must hold certificates in PEM format (BEGIN CERTIFICATE)")),
+    }
+}
+
+fn host(name: &GeneralName<'_>) -> Option<String> {
+    match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(&[a, b, c, d]) => Some(IpAddr::from([a, b, c, d]).to_string()),
+        GeneralName::IPAddress(bytes) => {
+            Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_string())
+        }
+        _ => None,
+    }
+}
