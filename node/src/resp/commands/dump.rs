@@ -1,46 +1,65 @@
 //! DUMP and RESTORE, with payloads that Redis reads and writes too.
 
-mod encodings;
-mod rdb;
-
 use bytes::Bytes;
-use flin_resp::Value;
+use flin_rdb::commands::{Request, ValueReader, ValueSource, ValueWriter};
+use flin_rdb::{Element, Error, ValueEncoder, read_payload};
+use flin_resp::{Value, commands};
 use flin_state::database::Database;
-use flin_state::operation::{Kind, Read, SortedSetRead, scored_members};
+use flin_state::operation::{Kind, REPLY_BYTES_MAX, Refusal};
 
 use super::arguments::{Options, integer};
-use super::steps::{call, kind_of, rename_events, strings};
+use super::steps::{call, kind_of, rename_events};
 use super::{Plan, atomic};
 use crate::resp::atomic::{Atomic, Stop};
 use crate::resp::errors::{SYNTAX, constant};
 
-const UNSUPPORTED: Value = constant("ERR streams, queues and topics cannot be dumped");
-
 /// `key`
 pub(super) fn dump(key: Bytes) -> Plan {
-    atomic(move |atomic| {
-        let Some(kind) = kind_of(atomic, &key)? else { return Ok(Value::Null) };
-        Ok(rdb::encode(kind, &content(atomic, &key, kind)?).map_or(UNSUPPORTED, Value::Bulk))
+    atomic(move |atomic| match kind_of(atomic, &key)? {
+        None => Ok(Value::Null),
+        Some(Kind::Queue | Kind::Topic) => Ok(constant("ERR queues and topics cannot be dumped")),
+        Some(kind) => {
+            let mut dump = Dump { atomic, encoder: ValueEncoder::default(), bytes: 0 };
+            ValueReader::read(&mut dump, Database::split(&key).1, kind.as_str())?;
+            Ok(dump.encoder.into_payload().map_or(Value::Null, Value::Bulk))
+        }
     })
 }
 
-fn content(atomic: &mut Atomic<'_, '_>, key: &Bytes, kind: Kind) -> Result<Vec<Bytes>, Stop> {
-    let name = Database::split(key).1;
-    Ok(match kind {
-        Kind::String => strings(call(atomic, "get", &name, [])?),
-        Kind::List => strings(call(atomic, "lrange", &name, ["0".into(), "-1".into()])?),
-        Kind::Set => strings(call(atomic, "smembers", &name, [])?),
-        Kind::Hash => strings(call(atomic, "hgetall", &name, [])?),
-        Kind::SortedSet => {
-            let all =
-                atomic.read(Read::SortedSet { key: key.clone(), read: SortedSetRead::ALL })?;
-            let members = scored_members(all).into_iter();
-            members
-                .flat_map(|(member, score)| [member, format!("{:e}", score.get()).into()])
-                .collect()
+/// A call of DUMP.
+struct Dump<'d, 'a, 't> {
+    atomic: &'d mut Atomic<'a, 't>,
+    encoder: ValueEncoder,
+    bytes: usize,
+}
+
+impl ValueSource for Dump<'_, '_, '_> {
+    type Error = Stop;
+
+    fn call(&mut self, request: Request) -> Result<Value, Stop> {
+        execute(self.atomic, &request)
+    }
+
+    fn emit(&mut self, element: Element) -> Result<(), Stop> {
+        self.bytes += element.bytes();
+        if self.bytes > REPLY_BYTES_MAX {
+            return Err(Refusal::ReplyTooLarge.into());
         }
-        _ => return Err(UNSUPPORTED.into()),
-    })
+        self.encoder.push(element);
+        Ok(())
+    }
+
+    fn unreadable(reason: String) -> Stop {
+        Value::error(reason).into()
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.atomic.transaction.now().0
+    }
+}
+
+fn execute(atomic: &mut Atomic<'_, '_>, request: &[Bytes]) -> Result<Value, Stop> {
+    atomic.call(commands::find(&request[0]).expect("the command is in the table"), request)
 }
 
 /// A call of RESTORE.
@@ -79,11 +98,12 @@ impl Restore {
         if kind_of(atomic, &self.key)?.is_some() && !self.replaces {
             return Ok(constant("BUSYKEY Target key name already exists."));
         }
-        let content = rdb::verify(&self.payload)
-            .ok_or(constant("ERR DUMP payload version or checksum are wrong"))?;
-        let (kind, strings) = rdb::decode(content).ok_or(constant("ERR Bad data format"))?;
+        let elements = read_payload(&self.payload, REPLY_BYTES_MAX).map_err(|error| match error {
+            Error::Checksum | Error::Version(_) => constant("ERR DUMP payload version or checksum are wrong"),
+            _ => constant("ERR Bad data format"),
+        })?;
         match rename_events(atomic, &[(&self.key, "restore")], |atomic| {
-            self.store(atomic, kind, strings)
+            self.store(atomic, elements)
         }) {
             // The value is beyond a limit, and the old one is deleted by now.
             Err(Stop::Reply(error)) => Err(Stop::Rollback(error)),
@@ -94,23 +114,17 @@ impl Restore {
     fn store(
         &self,
         atomic: &mut Atomic<'_, '_>,
-        kind: Kind,
-        mut strings: Vec<Bytes>,
+        elements: Vec<Element>,
     ) -> Result<Value, Stop> {
-        let add = match kind {
-            Kind::List => "rpush",
-            Kind::Set => "sadd",
-            Kind::Hash => "hset",
-            Kind::SortedSet => {
-                // Scores come before their members there.
-                strings.reverse();
-                "zadd"
-            }
-            _ => "set",
-        };
         let name = Database::split(&self.key).1;
         call(atomic, "del", &name, [])?;
-        call(atomic, add, &name, strings)?;
+        let mut writer = ValueWriter::new(name.clone());
+        elements.into_iter().for_each(|element| writer.push(element));
+        for request in writer.take() {
+            if let error @ Value::Error(_) = execute(atomic, &request)? {
+                return Err(error.into());
+            }
+        }
         if let Some((expire, time)) = &self.expiry {
             call(atomic, expire, &name, [time.clone()])?;
         }

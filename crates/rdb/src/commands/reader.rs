@@ -1,0 +1,256 @@
+//! Reads a value page by page.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use flin_resp::Value;
+
+use super::reply::{field, items, list, scan_page, string, tuple, unsigned};
+use super::request::Request;
+use crate::element::{Consumer, Element, EntryId, Group, PendingEntry, StreamState};
+use crate::format::parse;
+use crate::request;
+
+/// The first page has as many elements as fit into a reply at their largest.
+const PAGE_ELEMENTS_FIRST: usize = 3;
+const PAGE_ELEMENTS_MAX: usize = 1_000;
+const PAGE_BYTES_GOAL: usize = 1 << 20;
+
+/// The server that has a value, and the receiver of its elements.
+pub trait ValueSource {
+    /// What ends the reading.
+    type Error;
+
+    /// Executes a request. An error of the command is a reply.
+    fn call(&mut self, request: Request) -> Result<Value, Self::Error>;
+
+    /// Takes the next element.
+    fn emit(&mut self, element: Element) -> Result<(), Self::Error>;
+
+    /// The error for a value that cannot be read, from the text of an error reply.
+    fn unreadable(reason: String) -> Self::Error;
+
+    /// The time in Unix milliseconds.
+    fn now_ms(&self) -> u64;
+}
+
+/// Reads a value. Outside of a transaction its pages are from different moments.
+#[derive(Debug)]
+pub struct ValueReader<'a, S> {
+    source: &'a mut S,
+    key: Bytes,
+    page_elements: usize,
+}
+
+impl<'a, S: ValueSource> ValueReader<'a, S> {
+    /// Emits the elements of `key`, for which `TYPE` returns `kind`.
+    ///
+    /// # Errors
+    /// Those of `source`.
+    pub fn read(source: &'a mut S, key: Bytes, kind: &str) -> Result<(), S::Error> {
+        let mut reader = Self { source, key, page_elements: PAGE_ELEMENTS_FIRST };
+        match kind {
+            "string" => {
+                let value = reader.query(request!["GET", reader.key], string)?;
+                reader.source.emit(Element::String(value))
+            }
+            "list" => reader.list(),
+            "set" => reader.scan("SSCAN", |reader, members| {
+                members.into_iter().try_for_each(|one| reader.source.emit(Element::Member(one)))
+            }),
+            "zset" => reader.scan("ZSCAN", Self::scored_members),
+            "hash" => reader.hash(),
+            "stream" => reader.stream(),
+            _ => Err(S::unreadable(format!("ERR the type {kind} has no counterpart"))),
+        }
+    }
+
+    fn list(&mut self) -> Result<(), S::Error> {
+        let mut start = 0;
+        loop {
+            let end = start + self.page_elements;
+            let page =
+                self.page(request!["LRANGE", self.key, start, end - 1], |page| list(page, string))?;
+            start += page.len();
+            page.into_iter().try_for_each(|item| self.source.emit(Element::Item(item)))?;
+            if start < end {
+                return Ok(());
+            }
+        }
+    }
+
+    fn scored_members(&mut self, page: Vec<Bytes>) -> Result<(), S::Error> {
+        page.as_chunks().0.iter().try_for_each(|[member, score]| {
+            let score = parse(score).ok_or_else(Self::unexpected)?;
+            self.source.emit(Element::Scored(member.clone(), score))
+        })
+    }
+
+    fn hash(&mut self) -> Result<(), S::Error> {
+        let is_expiring = self.has_expiring_fields()?;
+        if is_expiring {
+            self.source.emit(Element::ExpiringHash)?;
+        }
+        self.scan("HSCAN", |reader, page| {
+            const NO_SUCH_FIELD: Value = Value::Integer(-2);
+            let mut expiries =
+                if is_expiring { reader.expiries(&page)? } else { Vec::new() }.into_iter();
+            for [name, value] in page.as_chunks().0.iter().cloned() {
+                let expiry = expiries.next();
+                if expiry != Some(NO_SUCH_FIELD) {
+                    let expiry_ms = expiry.and_then(unsigned);
+                    reader.source.emit(Element::Field { name, value, expiry_ms })?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn has_expiring_fields(&mut self) -> Result<bool, S::Error> {
+        // Servers without this command have no such fields.
+        let probe = self.source.call(request!["HPEXPIRETIME", self.key, "FIELDS", "1", ""])?;
+        if matches!(probe, Value::Error(error) if error.starts_with("ERR")) {
+            return Ok(false);
+        }
+        let mut found = false;
+        self.scan("HSCAN", |reader, page| {
+            found = found || reader.expiries(&page)?.into_iter().any(|ms| unsigned(ms).is_some());
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    fn expiries(&mut self, page: &[Bytes]) -> Result<Vec<Value>, S::Error> {
+        let mut request = request!["HPEXPIRETIME", self.key, "FIELDS", page.len() / 2];
+        request.extend(page.iter().step_by(2).cloned());
+        self.query(request, items)
+    }
+
+    fn stream(&mut self) -> Result<(), S::Error> {
+        // Groups are read first, so that none is ahead of the entries.
+        let mut groups =
+            self.query(request!["XINFO", "GROUPS", self.key], |all| list(all, group))?;
+        for group in &mut groups {
+            group.consumers = self.consumers(&group.name)?;
+        }
+        let state = self.query(request!["XINFO", "STREAM", self.key], stream_state)?;
+        let mut next = Some(EntryId::default());
+        while let Some(from) = next.take().filter(|from| *from <= state.last_id) {
+            let range =
+                request!["XRANGE", self.key, from, state.last_id, "COUNT", self.page_elements];
+            for (id, fields) in self.page(range, |page| list(page, entry))? {
+                next = id.0.checked_add(1).map(EntryId);
+                self.source.emit(Element::Entry(id, fields))?;
+            }
+        }
+        self.source.emit(Element::StreamState(state))?;
+        groups.into_iter().try_for_each(|group| self.source.emit(Element::Group(group)))
+    }
+
+    fn consumers(&mut self, group: &Bytes) -> Result<Vec<Consumer>, S::Error> {
+        let mut pending = BTreeMap::<Bytes, Vec<PendingEntry>>::new();
+        let mut next = Some(EntryId::default());
+        while let Some(from) = next.take() {
+            let range = request!["XPENDING", self.key, group, from, "+", PAGE_ELEMENTS_MAX];
+            let now_ms = self.source.now_ms();
+            for (name, entry) in
+                self.query(range, |all| list(all, |row| pending_entry(row, now_ms)))?
+            {
+                next = entry.id.0.checked_add(1).map(EntryId);
+                pending.entry(name).or_default().push(entry);
+            }
+        }
+        let now_ms = self.source.now_ms();
+        let consumer = |reply| {
+            let map = items(reply)?;
+            let name = string(field(&map, "name")?)?;
+            let seen_ms = now_ms.saturating_sub(unsigned(field(&map, "idle")?)?);
+            Some(Consumer { pending: pending.remove(&name).unwrap_or_default(), name, seen_ms })
+        };
+        self.query(request!["XINFO", "CONSUMERS", self.key, group], |all| list(all, consumer))
+    }
+
+    /// Visits each page that is not empty.
+    fn scan(
+        &mut self,
+        command: &'static str,
+        mut visit: impl FnMut(&mut Self, Vec<Bytes>) -> Result<(), S::Error>,
+    ) -> Result<(), S::Error> {
+        let mut cursor = Bytes::from("0");
+        loop {
+            let request = request![command, self.key, cursor, "COUNT", self.page_elements];
+            let (next, page) = self.page(request, scan_page)?;
+            if !page.is_empty() {
+                visit(self, page)?;
+            }
+            if next == "0" {
+                return Ok(());
+            }
+            cursor = next;
+        }
+    }
+
+    /// Reads a page, and adapts the next one to the size of its elements.
+    fn page<T>(
+        &mut self,
+        request: Request,
+        parse: impl FnOnce(Value) -> Option<T>,
+    ) -> Result<T, S::Error> {
+        let (bytes, page) =
+            self.query(request, |reply| Some((reply.approximate_bytes(), parse(reply)?)))?;
+        self.page_elements =
+            (self.page_elements * PAGE_BYTES_GOAL / bytes).clamp(1, PAGE_ELEMENTS_MAX);
+        Ok(page)
+    }
+
+    fn query<T>(
+        &mut self,
+        request: Request,
+        parse: impl FnOnce(Value) -> Option<T>,
+    ) -> Result<T, S::Error> {
+        match self.source.call(request)? {
+            Value::Error(reason) => Err(S::unreadable(reason.into_owned())),
+            reply => parse(reply).ok_or_else(Self::unexpected),
+        }
+    }
+
+    fn unexpected() -> S::Error {
+        S::unreadable("ERR a reply about the value has an unexpected form".to_owned())
+    }
+}
+
+fn id(reply: Value) -> Option<EntryId> {
+    EntryId::parse(&string(reply)?)
+}
+
+fn entry(reply: Value) -> Option<(EntryId, Vec<Bytes>)> {
+    let [name, fields] = tuple(reply)?;
+    Some((id(name)?, list(fields, string)?))
+}
+
+fn pending_entry(reply: Value, now_ms: u64) -> Option<(Bytes, PendingEntry)> {
+    let [name, consumer, idle_ms, deliveries] = tuple(reply)?;
+    let delivered_ms = now_ms.saturating_sub(unsigned(idle_ms)?);
+    let entry = PendingEntry { id: id(name)?, delivered_ms, deliveries: unsigned(deliveries)? };
+    Some((string(consumer)?, entry))
+}
+
+fn group(reply: Value) -> Option<Group> {
+    let map = items(reply)?;
+    Some(Group {
+        name: string(field(&map, "name")?)?,
+        last_id: id(field(&map, "last-delivered-id")?)?,
+        entries_read: field(&map, "entries-read").and_then(unsigned),
+        consumers: Vec::new(),
+    })
+}
+
+/// Redis 6 knows only the last id and the length.
+fn stream_state(reply: Value) -> Option<StreamState> {
+    let map = items(reply)?;
+    Some(StreamState {
+        last_id: id(field(&map, "last-generated-id")?)?,
+        max_deleted_id: field(&map, "max-deleted-entry-id").and_then(id).unwrap_or_default(),
+        entries_added: unsigned(field(&map, "entries-added").or_else(|| field(&map, "length"))?)?,
+    })
+}

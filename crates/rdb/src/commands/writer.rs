@@ -1,0 +1,98 @@
+//! Turns elements into the requests that create them.
+
+use std::mem;
+
+use bytes::Bytes;
+
+use super::request::Request;
+use crate::element::{Element, Group, StreamState};
+use crate::request;
+
+/// Builds the requests that add elements to a key, which must not exist before the first of them.
+///
+/// A pending entry that was deleted from its stream cannot be created: its `XCLAIM` returns no id.
+#[derive(Debug, Default)]
+pub struct ValueWriter {
+    key: Bytes,
+    requests: Vec<Request>,
+    has_entries: bool,
+}
+
+impl ValueWriter {
+    /// A writer for `key`.
+    pub fn new(key: Bytes) -> Self {
+        Self { key, ..Self::default() }
+    }
+
+    /// Adds the next element.
+    pub fn push(&mut self, element: Element) {
+        match element {
+            Element::String(value) => self.append("SET", [value]),
+            Element::Item(item) => self.append("RPUSH", [item]),
+            Element::Member(member) => self.append("SADD", [member]),
+            Element::Scored(member, score) => {
+                self.append("ZADD", [format!("{score:e}").into(), member])
+            }
+            Element::ExpiringHash => {}
+            Element::Field { name, value, expiry_ms } => {
+                let expire =
+                    expiry_ms.map(|ms| request!["HPEXPIREAT", self.key, ms, "FIELDS", "1", name]);
+                self.append("HSET", [name, value]);
+                self.requests.extend(expire);
+            }
+            Element::Entry(id, fields) => {
+                self.has_entries = true;
+                self.requests.push([request!["XADD", self.key, id], fields].concat());
+            }
+            Element::StreamState(state) => self.stream_state(state),
+            Element::Group(group) => self.group(&group),
+        }
+    }
+
+    /// The requests for the elements since the last call.
+    pub fn take(&mut self) -> Vec<Request> {
+        mem::take(&mut self.requests)
+    }
+
+    /// Extends the one request that adds all elements.
+    fn append<const N: usize>(&mut self, command: &'static str, arguments: [Bytes; N]) {
+        if self.requests.is_empty() {
+            self.requests.push(request![command, self.key]);
+        }
+        self.requests[0].extend(arguments);
+    }
+
+    fn stream_state(&mut self, state: StreamState) {
+        let (key, requests) = (&self.key, &mut self.requests);
+        if !self.has_entries {
+            // Only a group creates a stream without using up an id.
+            requests.push(request!["XGROUP", "CREATE", key, "temporary", "0", "MKSTREAM"]);
+            requests.push(request!["XGROUP", "DESTROY", key, "temporary"]);
+        }
+        let StreamState { last_id, max_deleted_id: deleted, entries_added: added } = state;
+        requests.push(request![
+            "XSETID",
+            key,
+            last_id,
+            "ENTRIESADDED",
+            added,
+            "MAXDELETEDID",
+            deleted
+        ]);
+    }
+
+    fn group(&mut self, group: &Group) {
+        let (key, requests) = (&self.key, &mut self.requests);
+        let mut create = request!["XGROUP", "CREATE", key, group.name, group.last_id];
+        create.extend(group.entries_read.iter().flat_map(|count| request!["ENTRIESREAD", count]));
+        requests.push(create);
+        for consumer in &group.consumers {
+            requests.push(request!["XGROUP", "CREATECONSUMER", key, group.name, consumer.name]);
+            for entry in &consumer.pending {
+                let claim = request!["XCLAIM", key, group.name, consumer.name, "0", entry.id];
+                let history = request!["TIME", entry.delivered_ms, "RETRYCOUNT", entry.deliveries];
+                requests.push([claim, history, request!["FORCE", "JUSTID"]].concat());
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Reads lengths and strings, and computes the checksum of all that was read.
+
+use std::io::Read;
+
+use bytes::{Buf, Bytes};
+use crc_fast::Digest;
+
+use crate::error::Error;
+use crate::format::{CHECKSUM, LENGTH_32, LENGTH_64};
+
+/// The longest string of Redis.
+const STRING_BYTES_MAX: u64 = 512 << 20;
+/// The most memory that is allocated on the word of a length.
+const ALLOCATION_BYTES_MAX: usize = 1 << 20;
+
+pub(super) struct Input<'a> {
+    reader: &'a mut dyn Read,
+    checksum: Digest,
+    /// How many bytes all further strings may have together.
+    bytes_left: u64,
+}
+
+impl<'a> Input<'a> {
+    pub(super) fn new(reader: &'a mut dyn Read, bytes_max: u64) -> Self {
+        Self { reader, checksum: Digest::new(CHECKSUM), bytes_left: bytes_max }
+    }
+
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+        let mut bytes = [0; N];
+        self.reader.read_exact(&mut bytes)?;
+        self.checksum.update(&bytes);
+        Ok(bytes)
+    }
+
+    pub(super) fn byte(&mut self) -> Result<u8, Error> {
+        self.array().map(|[byte]| byte)
+    }
+
+    pub(super) fn time_ms(&mut self) -> Result<u64, Error> {
+        self.array().map(u64::from_le_bytes)
+    }
+
+    pub(super) fn length(&mut self) -> Result<u64, Error> {
+        let first = self.byte()?;
+        self.length_after(first)
+    }
+
+    pub(super) fn skip_lengths(&mut self, count: usize) -> Result<(), Error> {
+        (0..count).try_for_each(|_| self.length().map(drop))
+    }
+
+    fn length_after(&mut self, first: u8) -> Result<u64, Error> {
+        Ok(match first {
+            0..0x40 => first.into(),
+            0x40..0x80 => u16::from_be_bytes([first & 0x3F, self.byte()?]).into(),
+            LENGTH_32 => u32::from_be_bytes(self.array()?).into(),
+            LENGTH_64 => u64::from_be_bytes(self.array()?),
+            _ => return Err(Error::Malformed("a length")),
+        })
+    }
+
+    /// A string: an integer of 8, 16 or 32 bits, compressed, or plain.
+    pub(super) fn string(&mut self) -> Result<Bytes, Error> {
+        match self.byte()? {
+            0xC0 => Ok(i8::from_le_bytes(self.array()?).to_string().into()),
+            0xC1 => Ok(i16::from_le_bytes(self.array()?).to_string().into()),
+            0xC2 => Ok(i32::from_le_bytes(self.array()?).to_string().into()),
+            0xC3 => {
+                let (compressed, length) = (self.length()?, self.length()?);
+                let length = self.reserve(length)?;
+                lzf(&self.bytes(compressed)?, length).ok_or(Error::Malformed("a compressed string"))
+            }
+            first => self.length_after(first).and_then(|length| self.bytes(length)),
+        }
+    }
+
+    pub(super) fn bytes(&mut self, length: u64) -> Result<Bytes, Error> {
+        let (length, mut bytes) = (self.reserve(length)?, Vec::new());
+        while bytes.len() < length {
+            let start = bytes.len();
+            bytes.resize(length.min(start + ALLOCATION_BYTES_MAX), 0);
+            self.reader.read_exact(&mut bytes[start..])?;
+        }
+        self.checksum.update(&bytes);
+        Ok(bytes.into())
+    }
+
+    fn reserve(&mut self, length: u64) -> Result<usize, Error> {
+        if length > self.bytes_left.min(STRING_BYTES_MAX) {
+            return Err(Error::TooLarge);
+        }
+        self.bytes_left -= length;
+        Ok(length as usize)
+    }
+
+    /// Reads the checksum, which is 0 if the server has `rdbchecksum no`.
+    pub(super) fn verify_checksum(&mut self) -> Result<(), Error> {
+        let computed = self.checksum.finalize();
+        let stored = u64::from_le_bytes(self.array()?);
+        if stored == computed || stored == 0 { Ok(()) } else { Err(Error::Checksum) }
+    }
+}
+
+/// Decompresses LZF to `length` bytes: runs of literals, and references to earlier output.
+fn lzf(mut input: &[u8], length: usize) -> Option<Bytes> {
+    let byte = |input: &mut &[u8]| input.try_get_u8().ok().map(usize::from);
+    let mut out = Vec::with_capacity(length.min(ALLOCATION_BYTES_MAX));
+    while out.len() < length {
+        let control = byte(&mut input)?;
+        let repeated = match control >> 5 {
+            0 => {
+                out.extend_from_slice(input.split_off(..=control)?);
+                continue;
+            }
+            7 => 9 + byte(&mut input)?,
+            short => 2 + short,
+        };
+        let distance = ((control & 0x1F) << 8 | byte(&mut input)?) + 1;
+        let (start, end) = (out.len().checked_sub(distance)?, out.len() + repeated);
+        // A reference may reach into its own output.
+        while out.len() < end {
+            out.extend_from_within(start..out.len().min(start + end - out.len()));
+        }
+    }
+    (out.len() == length && input.is_empty()).then(|| out.into())
+}

@@ -1,0 +1,120 @@
+//! The compact encodings that keep several strings in one: listpack, ziplist and intset.
+
+use std::str::FromStr;
+
+use bytes::{Buf, Bytes};
+
+use crate::error::Error;
+use crate::format::{LISTPACK_HEADER_BYTES, PACK_END, back_length_bytes, parse};
+
+const ZIPLIST_HEADER_BYTES: usize = 10;
+const MALFORMED: Error = Error::Malformed("a listpack, ziplist or intset");
+
+/// The strings that are left. Integers are returned in decimal.
+pub(super) struct Packed {
+    entries: Bytes,
+    encoding: Encoding,
+}
+
+enum Encoding {
+    Listpack,
+    Ziplist,
+    Intset { width: usize },
+}
+
+impl Packed {
+    pub(super) fn listpack(bytes: Bytes) -> Result<Self, Error> {
+        Self::framed(bytes, LISTPACK_HEADER_BYTES, Encoding::Listpack)
+    }
+
+    pub(super) fn ziplist(bytes: Bytes) -> Result<Self, Error> {
+        Self::framed(bytes, ZIPLIST_HEADER_BYTES, Encoding::Ziplist)
+    }
+
+    fn framed(bytes: Bytes, header_bytes: usize, encoding: Encoding) -> Result<Self, Error> {
+        let Some([entries @ .., PACK_END]) = bytes.get(header_bytes..) else {
+            return Err(MALFORMED);
+        };
+        Ok(Self { entries: bytes.slice_ref(entries), encoding })
+    }
+
+    pub(super) fn intset(mut entries: Bytes) -> Result<Self, Error> {
+        let (Ok(width @ (2 | 4 | 8)), Ok(count)) =
+            (entries.try_get_u32_le(), entries.try_get_u32_le())
+        else {
+            return Err(MALFORMED);
+        };
+        if u64::from(width) * u64::from(count) != entries.len() as u64 {
+            return Err(MALFORMED);
+        }
+        Ok(Self { entries, encoding: Encoding::Intset { width: width as usize } })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn string(&mut self) -> Result<Bytes, Error> {
+        let entry = match self.encoding {
+            Encoding::Listpack => self.listpack_entry(),
+            Encoding::Ziplist => self.ziplist_entry(),
+            Encoding::Intset { width } => self.integer(width),
+        };
+        entry.ok_or(MALFORMED)
+    }
+
+    pub(super) fn number<T: FromStr>(&mut self) -> Result<T, Error> {
+        parse(&self.string()?).ok_or(Error::Malformed("a number"))
+    }
+
+    fn listpack_entry(&mut self) -> Option<Bytes> {
+        let before = self.entries.len();
+        let entry = match self.byte()? {
+            tag @ 0..0x80 => tag.to_string().into(),
+            tag @ 0x80..0xC0 => self.take(tag & 0x3F)?,
+            tag @ 0xC0..0xE0 => decimal((tag << 8 | self.byte()?) as u64, 13),
+            tag @ 0xE0..0xF0 => self.byte().and_then(|low| self.take((tag & 0x0F) << 8 | low))?,
+            0xF0 => self.entries.try_get_u32_le().ok().and_then(|size| self.take(size as usize))?,
+            tag @ 0xF1..=0xF4 => self.integer([2, 3, 4, 8][tag - 0xF1])?,
+            _ => return None,
+        };
+        self.take(back_length_bytes(before - self.entries.len()))?;
+        Some(entry)
+    }
+
+    fn ziplist_entry(&mut self) -> Option<Bytes> {
+        // It begins with the size of the previous entry, in one or five bytes.
+        if self.byte()? == 0xFE {
+            self.take(4)?;
+        }
+        match self.byte()? {
+            tag @ 0..0x40 => self.take(tag),
+            tag @ 0x40..0x80 => self.byte().and_then(|low| self.take((tag & 0x3F) << 8 | low)),
+            0x80 => self.entries.try_get_u32().ok().and_then(|size| self.take(size as usize)),
+            0xFE => self.integer(1),
+            0xC0 => self.integer(2),
+            0xF0 => self.integer(3),
+            0xD0 => self.integer(4),
+            0xE0 => self.integer(8),
+            tag @ 0xF1..=0xFD => Some((tag - 0xF1).to_string().into()),
+            _ => None,
+        }
+    }
+
+    fn byte(&mut self) -> Option<usize> {
+        self.entries.try_get_u8().ok().map(usize::from)
+    }
+
+    fn take(&mut self, length: usize) -> Option<Bytes> {
+        (length <= self.entries.len()).then(|| self.entries.split_to(length))
+    }
+
+    /// A signed little-endian integer of 1 to 8 `bytes`.
+    fn integer(&mut self, bytes: usize) -> Option<Bytes> {
+        Some(decimal(self.entries.try_get_uint_le(bytes).ok()?, 8 * bytes))
+    }
+}
+
+fn decimal(twos_complement: u64, bits: usize) -> Bytes {
+    ((twos_complement << (64 - bits)).cast_signed() >> (64 - bits)).to_string().into()
+}

@@ -1,0 +1,108 @@
+//! Reads one value in any of its encodings.
+
+use bytes::Bytes;
+
+use super::input::Input;
+use super::packed::Packed;
+use super::stream;
+use crate::element::Element;
+use crate::error::Error;
+use crate::format::parse;
+use crate::format::tag::*;
+
+/// The kinds of nodes of a list: one large item, or a listpack.
+const PLAIN_NODE: u64 = 1;
+const PACKED_NODE: u64 = 2;
+
+pub(super) fn read<E: From<Error>>(
+    tag: u8,
+    input: &mut Input<'_>,
+    emit: &mut dyn FnMut(Element) -> Result<(), E>,
+) -> Result<(), E> {
+    match tag {
+        STRING => emit(Element::String(input.string()?)),
+        LIST | SET | HASH | SORTED_SET | SORTED_SET_TEXT => {
+            (0..input.length()?).try_for_each(|_| emit(plain_element(tag, input)?))
+        }
+        SET_INTSET => unpack(tag, Packed::intset(input.string()?)?, emit),
+        LIST_ZIPLIST | HASH_ZIPLIST | SORTED_SET_ZIPLIST => {
+            unpack(tag, Packed::ziplist(input.string()?)?, emit)
+        }
+        SET_LISTPACK | HASH_LISTPACK | SORTED_SET_LISTPACK => {
+            unpack(tag, Packed::listpack(input.string()?)?, emit)
+        }
+        LIST_OF_ZIPLISTS => (0..input.length()?).try_for_each(|_| read(LIST_ZIPLIST, input, emit)),
+        LIST_OF_LISTPACKS => (0..input.length()?).try_for_each(|_| match input.length()? {
+            PLAIN_NODE => emit(Element::Item(input.string()?)),
+            PACKED_NODE => unpack(tag, Packed::listpack(input.string()?)?, emit),
+            _ => Err(Error::Malformed("a list").into()),
+        }),
+        EXPIRING_HASH | EXPIRING_HASH_LISTPACK => {
+            let earliest_ms = input.time_ms()?;
+            emit(Element::ExpiringHash)?;
+            if tag == EXPIRING_HASH_LISTPACK {
+                return unpack(tag, Packed::listpack(input.string()?)?, emit);
+            }
+            (0..input.length()?).try_for_each(|_| emit(expiring_field(earliest_ms, input)?))
+        }
+        STREAM_1 | STREAM_2 | STREAM_3 => stream::read(tag, input, emit),
+        _ => Err(Error::UnknownType(tag).into()),
+    }
+}
+
+fn plain_element(tag: u8, input: &mut Input<'_>) -> Result<Element, Error> {
+    let name = input.string()?;
+    match tag {
+        SET => Ok(Element::Member(name)),
+        HASH => Ok(Element::Field { name, value: input.string()?, expiry_ms: None }),
+        SORTED_SET => scored(name, f64::from_le_bytes(input.array()?)),
+        SORTED_SET_TEXT => scored(name, text_score(input)?),
+        _ => Ok(Element::Item(name)),
+    }
+}
+
+/// The expiry is stored as 0 for none, else as 1 more than its distance from the earliest.
+fn expiring_field(earliest_ms: u64, input: &mut Input<'_>) -> Result<Element, Error> {
+    let expiry_ms = input.length()?.checked_sub(1).map(|ms| earliest_ms.saturating_add(ms));
+    Ok(Element::Field { name: input.string()?, value: input.string()?, expiry_ms })
+}
+
+fn unpack<E: From<Error>>(
+    tag: u8,
+    mut packed: Packed,
+    emit: &mut dyn FnMut(Element) -> Result<(), E>,
+) -> Result<(), E> {
+    while !packed.is_empty() {
+        let name = packed.string()?;
+        emit(match tag {
+            SET_INTSET | SET_LISTPACK => Element::Member(name),
+            SORTED_SET_ZIPLIST | SORTED_SET_LISTPACK => scored(name, packed.number()?)?,
+            HASH_ZIPLIST | HASH_LISTPACK => {
+                Element::Field { name, value: packed.string()?, expiry_ms: None }
+            }
+            EXPIRING_HASH_LISTPACK => {
+                let (value, ms) = (packed.string()?, packed.number::<u64>()?);
+                Element::Field { name, value, expiry_ms: (ms > 0).then_some(ms) }
+            }
+            _ => Element::Item(name),
+        })?;
+    }
+    Ok(())
+}
+
+fn text_score(input: &mut Input<'_>) -> Result<f64, Error> {
+    Ok(match input.byte()? {
+        253 => f64::NAN,
+        254 => f64::INFINITY,
+        255 => f64::NEG_INFINITY,
+        length => parse(&input.bytes(length.into())?).unwrap_or(f64::NAN),
+    })
+}
+
+fn scored(member: Bytes, score: f64) -> Result<Element, Error> {
+    if score.is_nan() {
+        Err(Error::Malformed("a score"))
+    } else {
+        Ok(Element::Scored(member, score))
+    }
+}

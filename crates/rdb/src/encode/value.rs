@@ -1,0 +1,104 @@
+//! Writes one value.
+
+use bytes::{BufMut, Bytes};
+
+use super::output::{put_length, put_string};
+use super::stream::StreamEncoder;
+use crate::element::Element;
+use crate::format::{CHECKSUM, VERSION_MAX, VERSION_REDIS_5, VERSION_REDIS_7, tag};
+
+/// Encodes the elements of one value.
+#[derive(Debug, Default)]
+pub struct ValueEncoder {
+    pub(super) tag: u8,
+    /// What follows the header.
+    pub(super) body: Vec<u8>,
+    count: u64,
+    stream: StreamEncoder,
+}
+
+impl ValueEncoder {
+    /// Adds the next element.
+    pub fn push(&mut self, element: Element) {
+        if self.tag != tag::EXPIRING_HASH {
+            self.tag = tag_of(&element);
+        }
+        let out = &mut self.body;
+        match element {
+            Element::ExpiringHash => return,
+            Element::String(one) | Element::Item(one) | Element::Member(one) => {
+                put_string(&one, out)
+            }
+            Element::Scored(member, score) => {
+                put_string(&member, out);
+                out.put_f64_le(score);
+            }
+            Element::Field { name, value, expiry_ms } => {
+                if self.tag == tag::EXPIRING_HASH {
+                    put_length(expiry_ms.unwrap_or(0), out);
+                }
+                put_string(&name, out);
+                put_string(&value, out);
+            }
+            Element::Entry(id, fields) => self.stream.entry(id, fields, out),
+            Element::StreamState(state) => self.stream.state = state,
+            Element::Group(group) => self.stream.groups.push(group),
+        }
+        self.count += 1;
+    }
+
+    /// The payload for `RESTORE`; `None` for a value without elements.
+    pub fn into_payload(mut self) -> Option<Bytes> {
+        if self.is_empty() {
+            return None;
+        }
+        self.finish();
+        let mut out = vec![self.tag];
+        self.put_header(put_length, &mut out);
+        out.put_slice(&self.body);
+        out.put_u16_le(self.version());
+        out.put_u64_le(crc_fast::checksum(CHECKSUM, &out));
+        Some(out.into())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Completes body and header.
+    pub(super) fn finish(&mut self) {
+        if self.tag == tag::STREAM_2 {
+            self.count = self.stream.finish(&mut self.body);
+        }
+    }
+
+    pub(super) fn put_header(&self, put_count: fn(u64, &mut Vec<u8>), out: &mut Vec<u8>) {
+        if self.tag == tag::EXPIRING_HASH {
+            // Expiries count from 1 at this time, so that they are stored as they are.
+            out.put_u64_le(1);
+        }
+        if self.tag != tag::STRING {
+            put_count(self.count, out);
+        }
+    }
+
+    pub(super) fn version(&self) -> u16 {
+        match self.tag {
+            tag::EXPIRING_HASH => VERSION_MAX,
+            tag::STREAM_2 => VERSION_REDIS_7,
+            _ => VERSION_REDIS_5,
+        }
+    }
+}
+
+fn tag_of(element: &Element) -> u8 {
+    match element {
+        Element::String(_) => tag::STRING,
+        Element::Item(_) => tag::LIST,
+        Element::Member(_) => tag::SET,
+        Element::Scored(..) => tag::SORTED_SET,
+        Element::ExpiringHash => tag::EXPIRING_HASH,
+        Element::Field { .. } => tag::HASH,
+        Element::Entry(..) | Element::StreamState(_) | Element::Group(_) => tag::STREAM_2,
+    }
+}

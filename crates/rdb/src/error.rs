@@ -1,0 +1,43 @@
+//! Why data cannot be read.
+
+use std::io;
+
+use crate::format::VERSION_MAX;
+
+/// Why data cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The reader failed.
+    #[error(transparent)]
+    Io(io::Error),
+    /// The signature is missing.
+    #[error("it is not an RDB file of Redis; if it is compressed, unpack it first")]
+    NotRdb,
+    /// The format is newer than this crate.
+    #[error("it has RDB version {0}, and the newest known one is {VERSION_MAX} (Redis 7.4)")]
+    Version(u16),
+    /// The end is missing.
+    #[error("it is incomplete")]
+    Truncated,
+    /// The content differs from what was written.
+    #[error("it is damaged: the checksum is wrong")]
+    Checksum,
+    /// This part does not follow the format.
+    #[error("it is damaged: {0} is malformed")]
+    Malformed(&'static str),
+    /// A type or opcode that no release of Redis up to 7.4 writes.
+    #[error("it is damaged, or has the unknown type {0}")]
+    UnknownType(u8),
+    /// Decoding would take too much memory.
+    #[error("it is damaged, or has an element that is too large")]
+    TooLarge,
+}
+
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof => Error::Truncated,
+            _ => Error::Io(error),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! The constants of the format.
+
+use crc_fast::CrcAlgorithm;
+
+pub(crate) const SIGNATURE: &str = "REDIS";
+pub(crate) const CHECKSUM: CrcAlgorithm = CrcAlgorithm::Crc64Redis;
+
+pub(crate) const VERSION_REDIS_5: u16 = 9;
+pub(crate) const VERSION_REDIS_7: u16 = 10;
+/// The version of Redis 7.4.
+pub(crate) const VERSION_MAX: u16 = 12;
+
+/// The first bytes of lengths of 32 and of 64 bits.
+pub(crate) const LENGTH_32: u8 = 0x80;
+pub(crate) const LENGTH_64: u8 = 0x81;
+
+/// The types of values, with their encodings.
+pub(crate) mod tag {
+    pub(crate) const STRING: u8 = 0;
+    pub(crate) const LIST: u8 = 1;
+    pub(crate) const SET: u8 = 2;
+    pub(crate) const SORTED_SET_TEXT: u8 = 3;
+    pub(crate) const HASH: u8 = 4;
+    pub(crate) const SORTED_SET: u8 = 5;
+    pub(crate) const MODULE: u8 = 7;
+    pub(crate) const LIST_ZIPLIST: u8 = 10;
+    pub(crate) const SET_INTSET: u8 = 11;
+    pub(crate) const SORTED_SET_ZIPLIST: u8 = 12;
+    pub(crate) const HASH_ZIPLIST: u8 = 13;
+    pub(crate) const LIST_OF_ZIPLISTS: u8 = 14;
+    pub(crate) const STREAM_1: u8 = 15;
+    pub(crate) const HASH_LISTPACK: u8 = 16;
+    pub(crate) const SORTED_SET_LISTPACK: u8 = 17;
+    pub(crate) const LIST_OF_LISTPACKS: u8 = 18;
+    pub(crate) const STREAM_2: u8 = 19;
+    pub(crate) const SET_LISTPACK: u8 = 20;
+    pub(crate) const STREAM_3: u8 = 21;
+    pub(crate) const EXPIRING_HASH: u8 = 24;
+    pub(crate) const EXPIRING_HASH_LISTPACK: u8 = 25;
+}
+
+/// The records of a file that are not values.
+pub(crate) mod opcode {
+    pub(crate) const SLOT_SIZE: u8 = 244;
+    pub(crate) const LIBRARY: u8 = 245;
+    pub(crate) const MODULE_DATA: u8 = 247;
+    pub(crate) const IDLE_TIME: u8 = 248;
+    pub(crate) const FREQUENCY: u8 = 249;
+    pub(crate) const PROPERTY: u8 = 250;
+    pub(crate) const DATABASE_SIZE: u8 = 251;
+    pub(crate) const EXPIRY_MS: u8 = 252;
+    pub(crate) const EXPIRY_SECONDS: u8 = 253;
+    pub(crate) const DATABASE: u8 = 254;
+    pub(crate) const END: u8 = 255;
+}
+
+/// The flags of an entry of a stream.
+pub(crate) const ENTRY_DELETED: i64 = 1;
+pub(crate) const ENTRY_SAME_FIELDS: i64 = 2;
+
+pub(crate) const LISTPACK_HEADER_BYTES: usize = 6;
+/// The last byte of a listpack or ziplist.
+pub(crate) const PACK_END: u8 = 0xFF;
+
+/// An entry of a listpack is followed by its size in groups of 7 bits; returns their number.
+pub(crate) fn back_length_bytes(entry_bytes: usize) -> usize {
+    1 + [127, 16_382, 2_097_150, 268_435_454].partition_point(|most| *most < entry_bytes)
+}
+
+/// Parses a number that is stored as text.
+pub(crate) fn parse<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
+    str::from_utf8(text).ok()?.parse().ok()
+}

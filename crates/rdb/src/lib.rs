@@ -1,0 +1,23 @@
+//! The RDB format of Redis up to 7.4: files, and the payloads of `DUMP` and `RESTORE`.
+//!
+//! A value is a sequence of [`Element`]s, so that a large one is never in memory as a whole.
+//!
+//! | form | to elements | from elements |
+//! |---|---|---|
+//! | file | [`read_file`] | [`FileWriter`] |
+//! | payload | [`read_payload`] | [`ValueEncoder`] |
+//! | commands | [`commands::ValueReader`] | [`commands::ValueWriter`] |
+//!
+//! The crate opens no files or sockets: callers pass readers, writers and functions.
+
+pub mod commands;
+mod decode;
+mod element;
+mod encode;
+mod error;
+mod format;
+
+pub use decode::{read_file, read_payload};
+pub use element::{Consumer, Element, EntryId, Event, Group, Key, PendingEntry, StreamState};
+pub use encode::{FileWriter, ValueEncoder};
+pub use error::Error;

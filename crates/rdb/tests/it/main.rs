@@ -1,0 +1,163 @@
+//! Files that releases of Redis saved after `files/commands.txt`, intact and damaged. The tests of
+//! `flin-node` check that Redis loads what this crate writes.
+
+#![allow(clippy::unwrap_used)]
+
+use std::io::Cursor;
+
+use bytes::Bytes;
+use flin_rdb::commands::ValueWriter;
+use flin_rdb::{Element, Error, Event, FileWriter, Key, read_file, read_payload};
+
+const REDIS_6_2: &[u8] = include_bytes!("files/6.2.rdb");
+const REDIS_7_2: &[u8] = include_bytes!("files/7.2.rdb");
+const REDIS_7_4: &[u8] = include_bytes!("files/7.4.rdb");
+
+const IN_ALL_FILES: &str = "\
+0 HSET hash f 1 g v
+0 RPUSH list a 5 -5 -300 -9000 -70000 -9000000 -9000000000 0123456789012345678901234567890123456789012345678901234567890123456789
+0 SADD integers -70000 1
+0 SADD set a
+0 SET number -70000
+0 SET text abcabcabcabcabcabcabcabcabcabcabcabcabcabcabcabcabcabcabcabc until 4102444800123
+0 XADD stream 1-5 f 1
+0 XADD stream 3-0 g 3 h 4
+0 XCLAIM stream group ada 0 1-5 TIME 1000 RETRYCOUNT 3 FORCE JUSTID
+0 XGROUP CREATE stream group 1-5
+0 XGROUP CREATECONSUMER stream group ada
+0 ZADD scores -inf a 1.5e0 b 3e0 c
+2 HSET hash f 1
+2 ZADD scores inf a";
+
+fn read(mut file: &[u8]) -> Result<Vec<Event>, Error> {
+    let mut events = Vec::new();
+    read_file(&mut file, |event| {
+        events.push(event);
+        Ok::<_, Error>(())
+    })?;
+    events.retain(|event| !matches!(event, Event::Property(..)));
+    Ok(events)
+}
+
+fn write(events: Vec<Event>) -> Vec<u8> {
+    let mut file = Vec::new();
+    let mut writer = FileWriter::new(Cursor::new(&mut file)).unwrap();
+    events.into_iter().for_each(|event| writer.write(event).unwrap());
+    let length = writer.finish().unwrap();
+    file.truncate(length as usize);
+    file
+}
+
+/// The commands that create the content of a file, sorted.
+fn commands(file: &[u8]) -> Vec<String> {
+    let (mut key, mut writer, mut lines) = (Key::default(), ValueWriter::default(), Vec::new());
+    for event in read(file).unwrap() {
+        match event {
+            Event::Key(next) => (writer, key) = (ValueWriter::new(next.name.clone()), next),
+            Event::Element(element) => writer.push(element),
+            _ => lines.extend(writer.take().iter().map(|request| {
+                let expiry = key.expiry_ms.map(|ms| format!(" until {ms}")).unwrap_or_default();
+                format!("{} {}{expiry}", key.database, request.join(&b' ').escape_ascii())
+            })),
+        }
+    }
+    lines.sort();
+    lines
+}
+
+fn key(database: u64, name: &'static str) -> Event {
+    Event::Key(Key { database, name: name.into(), expiry_ms: None })
+}
+
+#[test]
+fn files_of_each_release_have_what_was_written() {
+    let counters = "0 XSETID stream 3-0 ENTRIESADDED 3 MAXDELETEDID 2-0";
+    let packed = "0 HPEXPIREAT hash 4102444800789 FIELDS 1 g";
+    let plain = "2 HPEXPIREAT hash 4102444800456 FIELDS 1 f";
+    for (file, more) in [
+        (REDIS_6_2, vec!["0 XSETID stream 3-0 ENTRIESADDED 2 MAXDELETEDID 0-0"]),
+        (REDIS_7_2, vec![counters]),
+        (REDIS_7_4, vec![counters, packed, plain]),
+    ] {
+        // Fields that expire are stored first.
+        let common =
+            IN_ALL_FILES.replace("f 1 g v", if file == REDIS_7_4 { "g v f 1" } else { "f 1 g v" });
+        let mut expected: Vec<_> = common.lines().chain(more).collect();
+        expected.sort_unstable();
+        assert_eq!(commands(file), expected);
+    }
+}
+
+#[test]
+fn written_file_has_the_same_content_and_the_oldest_possible_version() {
+    for (file, signature) in [(REDIS_7_2, b"REDIS0010"), (REDIS_7_4, b"REDIS0012")] {
+        let copy = write(read(file).unwrap());
+        assert!(copy.starts_with(signature));
+        assert_eq!(read(&copy).unwrap(), read(file).unwrap());
+    }
+    assert!(write(Vec::new()).starts_with(b"REDIS0009"));
+}
+
+#[test]
+fn large_key_that_fails_halfway_leaves_no_trace() {
+    let items = |count| vec![Event::Element(Element::Item(Bytes::from(vec![7; 600_000]))); count];
+    let failure = vec![Event::Unsupported("gone".into()), Event::EndOfKey];
+    let kept = [vec![key(3, "kept")], items(3), vec![Event::EndOfKey]].concat();
+    let file = write([vec![key(3, "lost")], items(6), failure, kept.clone()].concat());
+    assert!(read(&file).unwrap() == kept);
+}
+
+#[test]
+fn every_truncation_and_every_flipped_bit_is_an_error() {
+    for file in [REDIS_6_2, REDIS_7_4] {
+        for at in 0..file.len() {
+            assert!(matches!(read(&file[..at]), Err(Error::Truncated)), "cut at {at}");
+            for bit in 0..8 {
+                let mut damaged = file.to_vec();
+                damaged[at] ^= 1 << bit;
+                // A version may change to one without checksums, and then the data is intact.
+                assert!(
+                    !read(&damaged).is_ok_and(|events| events != read(file).unwrap()),
+                    "{at} {bit}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn other_files_are_told_from_damaged_ones() {
+    assert!(matches!(read(b"\xef\xbb\xbfREDIS0009"), Err(Error::NotRdb)));
+    assert!(matches!(read(b"*2\r\n$6\r\nSELECT\r\n"), Err(Error::NotRdb)));
+    assert!(matches!(read(b"REDIS0099"), Err(Error::Version(99))));
+}
+
+#[test]
+fn value_of_a_module_is_named_and_skipped() {
+    let module = b"\x07\x01j\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x02{}\x02\x07\x00";
+    let file = [&b"REDIS0009"[..], module, b"\x00\x01k\x01v\xff", &[0; 8]].concat();
+    let named = Event::Unsupported("data of the module type ReJSON-RL".into());
+    assert_eq!(read(&file).unwrap()[..4], [key(0, "j"), named, Event::EndOfKey, key(0, "k")]);
+}
+
+#[test]
+fn malformed_payload_is_refused_despite_its_checksum() {
+    let decode = |content: &[u8]| {
+        let checked = [content, b"\x09\x00"].concat();
+        let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Redis, &checked);
+        read_payload(&[&checked[..], &checksum.to_le_bytes()].concat(), 100)
+    };
+    assert_eq!(decode(b"\x00\x01a").unwrap(), [Element::String("a".into())]);
+    for (mistake, content) in [
+        ("missing elements", &b"\x01\x80\xff\xff\xff\xff"[..]),
+        ("no elements", b"\x02\x00"),
+        ("too many elements", b"\x01\x04\x00\x00\x00\x00"),
+        ("4 GiB when decompressed", b"\x00\xc3\x02\x80\xff\xff\xff\xff\x00a"),
+        ("a reference to nothing", b"\x00\xc3\x02\x03\x20\x05"),
+        ("integers of no bytes", b"\x0b\x08\x00\x00\x00\x00\xff\xff\xff\xff"),
+        ("a field without a value", b"\x10\x09\x09\x00\x00\x00\x01\x00\x05\x01\xff"),
+        ("a score that is no number", b"\x05\x01\x01a\xff\xff\xff\xff\xff\xff\xff\xff"),
+    ] {
+        assert!(decode(content).is_err(), "{mistake}");
+    }
+}
