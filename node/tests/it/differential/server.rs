@@ -26,6 +26,11 @@ pub struct RedisServer {
 impl RedisServer {
     /// Starts the server, and returns once it answers.
     pub async fn start() -> Self {
+        Self::start_with("").await
+    }
+
+    /// The same with more options.
+    pub async fn start_with(options: &str) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mut command = Command::new(program());
         command
@@ -38,6 +43,7 @@ impl RedisServer {
             .arg(directory.path())
             .arg("--logfile")
             .arg(directory.path().join("log"))
+            .args(options.split_whitespace())
             .stdin(Stdio::null())
             .stdout(Stdio::null());
         let process = command.spawn().expect("redis-server starts");

@@ -1,0 +1,207 @@
+//! `flin import` and `flin export`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use flin_migrate::{self as migrate, Endpoint, Method, Monitor, Progress, Stage};
+use flin_tls::Connector;
+use serde::Serialize;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::connection::{Target, password};
+use crate::failure::Failure;
+use crate::output::{Format, Printable, facts, print};
+use crate::port::neighbour;
+use crate::progress::ProgressLine;
+use crate::redis_url::RedisUrl;
+use crate::units::{bytes, counted, seconds};
+
+const REDIS_PORT: u16 = 6379;
+const REDIS_PASSWORD: &str = "FLIN_REDIS_PASSWORD";
+/// A node looks for a leader for 5 s, and waits for a majority for 10 s.
+const RECONNECT_DELAY: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Args)]
+pub(crate) struct Import {
+    #[command(flatten)]
+    options: Options,
+    /// Also replay the writes of Redis until the cut-over: stop its clients, then press Ctrl-C
+    #[arg(long)]
+    follow: bool,
+    /// Read Redis with SCAN and DUMP instead of as a replica, so that it does not fork
+    #[arg(long, conflicts_with = "follow")]
+    scan: bool,
+}
+
+/// What both directions take.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// An RDB file, or a server as `redis://USER:PASSWORD@HOST:PORT` or `rediss://...`; the password may be in FLIN_REDIS_PASSWORD
+    #[arg(value_name = "FILE_OR_URL")]
+    location: String,
+    /// Accept a target that has data, and overwrite what has the same name
+    #[arg(long)]
+    replace: bool,
+    /// The CAs to trust for `rediss://`; by default those of this system
+    #[arg(long, value_name = "FILE")]
+    redis_ca_file: Option<PathBuf>,
+    /// The RESP port of Flin; by default the port below the gRPC port of --address
+    #[arg(long, value_name = "HOST:PORT")]
+    resp_address: Option<String>,
+}
+
+pub(crate) fn import(flin: &Target, format: Format, import: Import) -> Result<(), Failure> {
+    let Import { options, follow, scan } = import;
+    let (source, target) = (options.redis()?, options.target(options.flin(flin)?));
+    let method = match (follow, scan) {
+        (true, _) => Method::Follow,
+        (_, true) => Method::Scan,
+        _ => Method::Snapshot,
+    };
+    if source.is_none() && method != Method::Snapshot {
+        return Err(Failure::Invalid(
+            "--follow and --scan need a URL such as redis://HOST:6379".to_owned(),
+        ));
+    }
+    run(format, move |monitor| match source {
+        Some(source) => migrate::copy_server(&source, &target, method, monitor),
+        None => migrate::import_file(Path::new(&options.location), &target, monitor),
+    })
+}
+
+pub(crate) fn export(flin: &Target, format: Format, options: Options) -> Result<(), Failure> {
+    let (source, target) = (options.flin(flin)?, options.redis()?);
+    run(format, move |monitor| match target {
+        Some(redis) => migrate::copy_server(&source, &options.target(redis), Method::Scan, monitor),
+        None => {
+            migrate::export_file(&source, Path::new(&options.location), options.replace, monitor)
+        }
+    })
+}
+
+impl Options {
+    fn flin(&self, flin: &Target) -> Result<Endpoint, Failure> {
+        let address = self.resp_address.clone().or_else(|| neighbour(flin.address(), -1));
+        Ok(Endpoint {
+            address: address.ok_or_else(|| Failure::Address(flin.address().to_owned()))?,
+            user: flin.user().map(|user| user.to_owned().into()),
+            password: password(flin, |name| std::env::var(name).ok())?.map(Into::into),
+            connector: flin.connector()?,
+            reconnect_delay: Duration::ZERO,
+        })
+    }
+
+    /// `None` for a file.
+    fn redis(&self) -> Result<Option<Endpoint>, Failure> {
+        if self.location.contains("://")
+            && self.location.matches('/').count() > 2
+            && !self.location.ends_with('/')
+        {
+            return Err(Failure::Invalid(
+                "all databases are copied: end the URL after the port".to_owned(),
+            ));
+        }
+        let Some(url) = RedisUrl::with_default_port(&self.location, REDIS_PORT)? else {
+            return Ok(None);
+        };
+        let connector = match &self.redis_ca_file {
+            Some(path) => Connector::from_ca_file(path),
+            None if url.has_tls => Connector::from_system_roots(),
+            None => Ok(Connector::plain()),
+        };
+        let password = url.password.or_else(|| std::env::var(REDIS_PASSWORD).ok());
+        Ok(Some(Endpoint {
+            address: url.address,
+            user: url.user.map(Into::into),
+            password: password.filter(|password| !password.is_empty()).map(Into::into),
+            connector: connector.map_err(|error| {
+                Failure::Invalid(format!("{error}\nname the CAs of Redis with --redis-ca-file"))
+            })?,
+            reconnect_delay: Duration::ZERO,
+        }))
+    }
+
+    fn target(&self, endpoint: Endpoint) -> migrate::Target {
+        let endpoint = Endpoint { reconnect_delay: RECONNECT_DELAY, ..endpoint };
+        migrate::Target { endpoint, replace: self.replace }
+    }
+}
+
+/// Runs a migration on a thread of its own, and prints its progress and result.
+fn run(
+    format: Format,
+    migration: impl FnOnce(&Monitor) -> Result<(), migrate::Error> + Send + 'static,
+) -> Result<(), Failure> {
+    let monitor =
+        Arc::new(Monitor::new(|notice| ProgressLine::interrupt(&format!("flin: {notice}"))));
+    let (start, shared) = (Instant::now(), Arc::clone(&monitor));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let thread = runtime.spawn_blocking(move || migration(&shared));
+    let result = runtime.block_on(async {
+        tokio::select! {
+            result = thread => Ok(result.map_err(std::io::Error::other)??),
+            result = watch(&monitor) => result,
+        }
+    });
+    runtime.shutdown_background();
+    result?;
+    let Progress { keys, bytes, libraries, writes, omitted, .. } = monitor.progress();
+    let seconds = start.elapsed().as_secs_f64();
+    print(&Report { keys, bytes, libraries, writes, omitted, seconds }, format)?;
+    if omitted > 0 { Err(Failure::Omitted) } else { Ok(()) }
+}
+
+/// Shows the progress. Ctrl-C starts the cut-over if that is possible, and else aborts.
+async fn watch(monitor: &Monitor) -> Result<(), Failure> {
+    let (mut line, mut interrupts) = (ProgressLine::new(), signal(SignalKind::interrupt())?);
+    let pause = Duration::from_millis(if line.is_live() { 200 } else { 2_000 });
+    loop {
+        let is_interrupted = tokio::time::timeout(pause, interrupts.recv()).await.is_ok();
+        let progress = monitor.progress();
+        match is_interrupted {
+            false => line.show(&describe(progress)),
+            true if progress.stage == Stage::Following && !monitor.is_cutting_over() => {
+                monitor.cut_over()
+            }
+            true => return Err(Failure::Interrupted),
+        }
+    }
+}
+
+fn describe(progress: Progress) -> String {
+    let replayed =
+        format!("{}, {} behind", counted(progress.writes, "write"), bytes(progress.lag_bytes));
+    match progress.stage {
+        Stage::Preparing => "checking the source".to_owned(),
+        Stage::Copying => {
+            format!("copying: {}, {}", counted(progress.keys, "key"), bytes(progress.bytes))
+        }
+        Stage::Following => format!("following: {replayed}; stop the clients, then press Ctrl-C"),
+        Stage::Draining => format!("waiting until Redis gets no more writes: {replayed}"),
+        Stage::Finishing => "setting expiry times".to_owned(),
+    }
+}
+
+#[derive(Serialize)]
+struct Report {
+    keys: u64,
+    bytes: u64,
+    libraries: u64,
+    writes: u64,
+    omitted: u64,
+    seconds: f64,
+}
+
+impl Printable for Report {
+    fn table(&self) -> String {
+        facts(&[
+            ("Keys", format!("{} ({})", self.keys, bytes(self.bytes))),
+            ("Libraries", self.libraries.to_string()),
+            ("Replayed writes", self.writes.to_string()),
+            ("Not carried over", self.omitted.to_string()),
+            ("Time", seconds(self.seconds.round() as u64)),
+        ])
+    }
+}

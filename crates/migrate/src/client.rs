@@ -1,0 +1,207 @@
+//! A client that reconnects, and repeats what is safe to repeat.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use flin_rdb::commands::{Request, reply};
+use flin_rdb::request;
+use flin_resp::Value;
+
+use crate::connection::Connection;
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+
+/// How long a server may be unavailable.
+const RETRY_TIME: Duration = Duration::from_secs(120);
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+const FLIN_DATABASES: u64 = 16;
+pub(crate) const SCAN_KEYS: usize = 1_000;
+
+pub(crate) struct Client {
+    pub(crate) endpoint: Endpoint,
+    /// The connection, and the database that it has selected.
+    connection: Option<(Connection, u64)>,
+    /// Whether requests were sent whose replies never came.
+    has_lost_requests: bool,
+}
+
+impl Client {
+    /// Connects, and fails at once if address or password are wrong.
+    pub(crate) fn connect(endpoint: &Endpoint) -> Result<Self, Error> {
+        let mut client = Self::lazy(endpoint);
+        match client.attempt(0, [&request!["PING"]])?.remove(0) {
+            Value::Error(reason) => Err(endpoint.refused(reason)),
+            _ => Ok(client),
+        }
+    }
+
+    /// Connects at the first request.
+    pub(crate) fn lazy(endpoint: &Endpoint) -> Self {
+        Self { endpoint: endpoint.clone(), connection: None, has_lost_requests: false }
+    }
+
+    /// Sends requests once. If the database cannot be selected, that is the reply to each.
+    pub(crate) fn attempt<'a>(
+        &mut self,
+        database: u64,
+        requests: impl IntoIterator<Item = &'a Request>,
+    ) -> Result<Vec<Value>, Error> {
+        if std::mem::take(&mut self.has_lost_requests) {
+            sleep(self.endpoint.reconnect_delay);
+        }
+        let (mut connection, selected) = match self.connection.take() {
+            Some(open) => open,
+            None => (Connection::open(&self.endpoint)?, 0),
+        };
+        let unavailable = |error| self.endpoint.unavailable(error);
+        if selected != database {
+            // Not in the pipeline: after a refusal the requests would go to another database.
+            let reply = connection.call(&request!["SELECT", database]).map_err(unavailable)?;
+            if reply.is_error() {
+                self.connection = Some((connection, selected));
+                return Ok(requests.into_iter().map(|_| reply.clone()).collect());
+            }
+        }
+        let replies = connection.pipeline(requests).map_err(unavailable);
+        self.has_lost_requests = replies.is_err();
+        self.connection = replies.is_ok().then_some((connection, database));
+        replies
+    }
+
+    /// Sends idempotent requests until no reply is a transient error.
+    pub(crate) fn pipeline(
+        &mut self,
+        database: u64,
+        requests: &[Request],
+    ) -> Result<Vec<Value>, Error> {
+        retry(|| {
+            let replies = self.attempt(database, requests)?;
+            match replies.iter().find_map(transient_error) {
+                Some(reason) => Err(self.endpoint.unavailable(reason)),
+                None => Ok(replies),
+            }
+        })
+    }
+
+    /// As [`Client::pipeline`], for requests that must all succeed.
+    pub(crate) fn execute(
+        &mut self,
+        database: u64,
+        requests: &[Request],
+    ) -> Result<Vec<Value>, Error> {
+        let replies = self.pipeline(database, requests)?;
+        match replies.iter().find(|reply| reply.is_error()) {
+            Some(Value::Error(reason)) => Err(self.endpoint.refused(reason)),
+            _ => Ok(replies),
+        }
+    }
+
+    /// Sends one idempotent request.
+    pub(crate) fn call(&mut self, database: u64, request: Request) -> Result<Value, Error> {
+        Ok(self.pipeline(database, &[request])?.remove(0))
+    }
+
+    /// Sends one idempotent request that must succeed, and parses its reply.
+    pub(crate) fn query<T>(
+        &mut self,
+        database: u64,
+        request: Request,
+        parse: impl FnOnce(Value) -> Option<T>,
+    ) -> Result<T, Error> {
+        let reply = self.execute(database, &[request])?.remove(0);
+        parse(reply).ok_or_else(|| self.endpoint.refused("a reply has an unexpected form"))
+    }
+
+    pub(crate) fn text(&mut self, request: Request) -> Result<String, Error> {
+        Ok(String::from_utf8_lossy(&self.query(0, request, reply::string)?).into_owned())
+    }
+
+    /// A field of `INFO`.
+    pub(crate) fn info(
+        &mut self,
+        section: &'static str,
+        name: &str,
+    ) -> Result<Option<String>, Error> {
+        let info = self.text(request!["INFO", section])?;
+        Ok(info
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+            .map(str::to_owned))
+    }
+
+    pub(crate) fn is_flin(&mut self) -> Result<bool, Error> {
+        Ok(self.info("server", "flin_version")?.is_some())
+    }
+
+    pub(crate) fn is_cluster(&mut self) -> Result<bool, Error> {
+        Ok(self.info("cluster", "cluster_enabled")?.as_deref() == Some("1"))
+    }
+
+    /// The databases that have keys.
+    pub(crate) fn databases(&mut self) -> Result<Vec<u64>, Error> {
+        if !self.is_flin()? {
+            let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
+            return Ok(self
+                .text(request!["INFO", "keyspace"])?
+                .lines()
+                .filter_map(number)
+                .collect());
+        }
+        // Flin's INFO leaves out partitions that do not reply.
+        let mut databases = Vec::new();
+        for database in 0..FLIN_DATABASES {
+            match self.call(database, request!["DBSIZE"])? {
+                Value::Integer(0) => {}
+                // Clusters at feature level 1 have only one.
+                Value::Error(reason) if database > 0 && reason.starts_with("ERR") => break,
+                Value::Error(reason) => return Err(self.endpoint.refused(reason)),
+                _ => databases.push(database),
+            }
+        }
+        Ok(databases)
+    }
+
+    /// Visits the keys of all databases, a page at a time.
+    pub(crate) fn scan(
+        &mut self,
+        mut visit: impl FnMut(&mut Self, u64, &[Bytes]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        for database in self.databases()? {
+            let mut next = Some(Bytes::from("0"));
+            while let Some(cursor) = next {
+                let request = request!["SCAN", cursor, "COUNT", SCAN_KEYS];
+                let (cursor, names) = self.query(database, request, reply::scan_page)?;
+                visit(self, database, &names)?;
+                next = Some(cursor).filter(|cursor| cursor != "0");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Repeats `attempt` with growing pauses while its server is unavailable.
+pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
+    let (start, mut pause) = (Instant::now(), PAUSE_MIN);
+    loop {
+        match attempt() {
+            Err(Error::Unavailable { .. }) if start.elapsed() < RETRY_TIME => sleep(pause),
+            result => return result,
+        }
+        pause = PAUSE_MAX.min(pause * 2);
+    }
+}
+
+/// The text of an error that goes away by itself.
+pub(crate) fn transient_error(reply: &Value) -> Option<&str> {
+    let Value::Error(reason) = reply else { return None };
+    let codes = ["TRYAGAIN ", "CLUSTERDOWN ", "LOADING ", "BUSY ", "UNKNOWNOUTCOME "];
+    codes.iter().any(|code| reason.starts_with(code)).then_some(reason)
+}
+
+/// Whether an error is about one key, unlike a full disk or missing rights.
+pub(crate) fn concerns_key(reason: &str) -> bool {
+    ["ERR ", "WRONGTYPE ", "NOGROUP ", "BUSYGROUP "].iter().any(|code| reason.starts_with(code))
+}

@@ -1,0 +1,168 @@
+//! Follows a source until the cut-over: its snapshot, its writes, and at last the keys whose writes
+//! could not be replayed (ADR 43).
+
+mod expiry;
+mod replay;
+mod stale;
+
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use flin_rdb::{Element, Event, Key, request};
+
+use crate::client::{Client, SCAN_KEYS};
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+use crate::load::{Target, load};
+use crate::monitor::{Monitor, Stage};
+use crate::source::replication::Replica;
+use crate::source::scan;
+use expiry::PostponedExpiries;
+use replay::{Replayer, database_number};
+use stale::StaleKeys;
+
+/// A source without writes for this time is taken to have no more writers.
+const QUIET_TIME: Duration = Duration::from_secs(1);
+/// How often the source is asked for its position.
+const LAG_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What the followers of all shards of a source share.
+pub(crate) struct Followers<'a> {
+    target: &'a Target,
+    monitor: &'a Monitor,
+    expiries: PostponedExpiries,
+    shards: usize,
+    /// The number of shards that are ready for the cut-over.
+    complete: AtomicUsize,
+}
+
+impl<'a> Followers<'a> {
+    pub(crate) fn new(target: &'a Target, shards: usize, monitor: &'a Monitor) -> Self {
+        Self {
+            target,
+            monitor,
+            expiries: PostponedExpiries::default(),
+            shards,
+            complete: AtomicUsize::new(0),
+        }
+    }
+
+    /// Follows one shard until the target has everything of all shards.
+    pub(crate) fn follow(&self, source: &Endpoint) -> Result<(), Error> {
+        let mut replica = Replica::start(source, true)?;
+        self.monitor.set_source(&source.address, Stage::Copying, 0);
+        let mut replayer = self.load_snapshot(source, &mut replica)?;
+        let (mut written_at, mut is_complete) = (Instant::now(), false);
+        while !is_complete || self.complete.load(SeqCst) < self.shards {
+            let may_complete = !is_complete
+                && self.monitor.is_cutting_over()
+                && written_at.elapsed() >= QUIET_TIME;
+            if may_complete {
+                self.copy_stale_keys(&mut replayer)?;
+            }
+            let was_complete = is_complete;
+            // The copies count only if the source was not written meanwhile.
+            if self.catch_up(&mut replica, &mut replayer)? {
+                (written_at, is_complete) = (Instant::now(), false);
+            } else {
+                is_complete |= may_complete;
+            }
+            match (was_complete, is_complete) {
+                (false, true) => _ = self.complete.fetch_add(1, SeqCst),
+                // Once all were complete, the others have stopped to follow.
+                (true, false) if self.complete.fetch_sub(1, SeqCst) == self.shards => {
+                    return Err(Error::Diverged("it was written during the cut-over".to_owned()));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the keys of the target expire. It is also due after a failure.
+    pub(crate) fn finish(&self) -> Result<(), Error> {
+        self.monitor.update(|progress| progress.stage = Stage::Finishing);
+        self.expiries.restore(&mut Client::lazy(&self.target.endpoint))
+    }
+
+    fn load_snapshot(
+        &self,
+        source: &Endpoint,
+        replica: &mut Replica,
+    ) -> Result<Replayer<'_>, Error> {
+        let stale = Mutex::new(StaleKeys::default());
+        let mark = |key: &Key| {
+            stale.lock().unwrap_or_else(PoisonError::into_inner).insert(key.database, &key.name)
+        };
+        let (mut current, mut database) = (Key::default(), 0);
+        load(&self.target.endpoint, self.monitor, &mark, |loader| {
+            replica.read_snapshot(|event| {
+                match &event {
+                    Event::Key(key) => current = key.clone(),
+                    // The expiry of fields is not postponed.
+                    Event::Element(Element::ExpiringHash) => mark(&current),
+                    // A source that is a replica itself does not begin its writes with SELECT.
+                    Event::Property(name, value) if name == "repl-stream-db" => {
+                        database = database_number(Some(value))?
+                    }
+                    Event::Library(_) => return Ok(()),
+                    _ => {}
+                }
+                loader.write(self.postponed(event))
+            })
+        })?;
+        Ok(Replayer {
+            source: Client::lazy(source),
+            target: Client::lazy(&self.target.endpoint),
+            expiries: &self.expiries,
+            stale: stale.into_inner().unwrap_or_else(PoisonError::into_inner),
+            database,
+            owns_target: self.shards == 1 && !self.target.replace,
+        })
+    }
+
+    /// Replays at least what the source has executed by now. Returns whether that had writes of
+    /// clients, or made keys stale.
+    fn catch_up(&self, replica: &mut Replica, replayer: &mut Replayer<'_>) -> Result<bool, Error> {
+        let offset = replayer.source.info("replication", "master_repl_offset")?;
+        let goal: u64 = offset
+            .and_then(|text| text.parse().ok())
+            .ok_or_else(|| Error::Diverged("its INFO has no replication offset".to_owned()))?;
+        let (start, mut has_changed) = (Instant::now(), false);
+        while replica.offset < goal || start.elapsed() < LAG_INTERVAL {
+            self.monitor.check_aborted()?;
+            let replayed = replayer.replay(replica.next_writes()?)?;
+            has_changed |= replayed.writes > replayed.deletions || replayed.has_failures;
+            let stage =
+                if self.monitor.is_cutting_over() { Stage::Draining } else { Stage::Following };
+            let lag_bytes = goal.saturating_sub(replica.offset);
+            self.monitor.update(|progress| progress.writes += replayed.writes);
+            self.monitor.set_source(&replayer.source.endpoint.address, stage, lag_bytes);
+        }
+        Ok(has_changed)
+    }
+
+    fn copy_stale_keys(&self, replayer: &mut Replayer<'_>) -> Result<(), Error> {
+        load(&self.target.endpoint, self.monitor, &|_| {}, |loader| {
+            let emit = &mut |event| loader.write(self.postponed(event));
+            for (database, names) in replayer.stale.by_database() {
+                for names in names.chunks(SCAN_KEYS) {
+                    // The source may no longer have them. What the target refuses, it does not have.
+                    let deletions: Vec<_> =
+                        names.iter().map(|name| request!["DEL", name]).collect();
+                    replayer.target.pipeline(database, &deletions)?;
+                    scan::read_keys(&mut replayer.source, database, names, emit)?;
+                }
+            }
+            scan::read_libraries(&mut replayer.source, emit)
+        })
+    }
+
+    fn postponed(&self, mut event: Event) -> Event {
+        if let Event::Key(Key { expiry_ms: Some(ms), .. }) = &mut event {
+            *ms = self.expiries.postpone(*ms, 1);
+        }
+        event
+    }
+}

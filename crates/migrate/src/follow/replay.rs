@@ -1,0 +1,199 @@
+//! Replays the writes of the source, each at most once. If one fails, has an unknown outcome or
+//! cannot be replayed, its keys become stale, and so do keys that are computed from stale ones.
+
+use std::collections::BTreeMap;
+use std::{mem, thread};
+
+use bytes::Bytes;
+use flin_rdb::commands::{Request, reply};
+use flin_rdb::request;
+use flin_resp::{Value, commands};
+
+use super::expiry::PostponedExpiries;
+use super::stale::StaleKeys;
+use crate::client::{Client, PAUSE_MAX, concerns_key, transient_error};
+use crate::error::Error;
+use crate::load::exceeds_limits;
+
+/// Flin trims at most this many entries of a stream at a time.
+const TRIMMED_MAX: i64 = 100_000;
+
+pub(super) struct Replayer<'a> {
+    pub(super) source: Client,
+    pub(super) target: Client,
+    pub(super) expiries: &'a PostponedExpiries,
+    pub(super) stale: StaleKeys,
+    /// The database that the source has selected.
+    pub(super) database: u64,
+    /// Whether all keys of the target are from this source.
+    pub(super) owns_target: bool,
+}
+
+/// The numbers of replayed requests.
+#[derive(Default)]
+pub(super) struct Replayed {
+    pub(super) writes: u64,
+    /// Those of the writes that a source also sends without clients, when something expires.
+    pub(super) deletions: u64,
+    /// Whether the target was unavailable for some of them.
+    pub(super) has_failures: bool,
+}
+
+struct Write {
+    keys: Vec<Bytes>,
+    /// `None` if it cannot be replayed.
+    request: Option<Request>,
+}
+
+/// The writes of each database, in their order.
+type Pipelines = BTreeMap<u64, Vec<Write>>;
+
+impl Replayer<'_> {
+    pub(super) fn replay(&mut self, requests: Vec<Request>) -> Result<Replayed, Error> {
+        let (mut pipelines, mut replayed) = (Pipelines::new(), Replayed::default());
+        for request in requests {
+            match &request[0].to_ascii_lowercase()[..] {
+                b"select" => self.database = database_number(request.get(1))?,
+                // The target has no clients yet that would need messages or isolation.
+                b"ping" | b"replconf" | b"multi" | b"exec" | b"publish" | b"spublish"
+                | b"script" => {}
+                command => {
+                    replayed.writes += 1;
+                    replayed.deletions +=
+                        u64::from(matches!(command, b"del" | b"unlink" | b"hdel"));
+                    self.add(command, request, &mut pipelines)?;
+                }
+            }
+        }
+        replayed.has_failures = self.send(pipelines)?;
+        self.stale.check().map(|()| replayed)
+    }
+
+    fn add(
+        &mut self,
+        command: &[u8],
+        mut request: Request,
+        pipelines: &mut Pipelines,
+    ) -> Result<(), Error> {
+        let write = match (command, commands::find(command)) {
+            // Libraries are copied at the cut-over.
+            (b"function", _) => return Ok(()),
+            (b"flushall" | b"flushdb", _) if self.owns_target => {
+                self.send(mem::take(pipelines))?;
+                return self.target.execute(self.database, &[request]).map(drop);
+            }
+            (b"flushall" | b"flushdb" | b"swapdb" | b"eval" | b"evalsha", _) => {
+                return Err(not_replayable(&request));
+            }
+            (_, Some(known)) if known.accepts(request.len()) && command != b"sort" => {
+                let keys: Vec<_> = known.keys(&request).cloned().collect();
+                let other = other_database(command, &request)?;
+                if let Some(other) = other {
+                    pipelines
+                        .entry(other)
+                        .or_default()
+                        .push(Write { keys: keys.clone(), request: None });
+                }
+                self.expiries.rewrite(command, &mut request);
+                let is_replayable =
+                    other.is_none() && !has_inner_expiry(command) && !exceeds_limits(&request);
+                Write { keys, request: is_replayable.then_some(request) }
+            }
+            // SORT reads keys that it does not name, which may be stale.
+            _ => Write { keys: self.ask_for_keys(&request)?, request: None },
+        };
+        pipelines.entry(self.database).or_default().push(write);
+        Ok(())
+    }
+
+    fn ask_for_keys(&mut self, request: &Request) -> Result<Vec<Bytes>, Error> {
+        let keys = self.source.call(0, [&request!["COMMAND", "GETKEYS"][..], request].concat())?;
+        reply::list(keys, reply::string).ok_or_else(|| not_replayable(request))
+    }
+
+    /// Returns whether the target was unavailable.
+    fn send(&mut self, pipelines: Pipelines) -> Result<bool, Error> {
+        let mut has_failures = false;
+        for (database, writes) in pipelines {
+            let requests = writes.iter().filter_map(|write| write.request.as_ref());
+            let replies = match self.target.attempt(database, requests) {
+                Err(Error::Unavailable { .. }) => {
+                    has_failures = true;
+                    // This waits until the target is back.
+                    self.target.call(0, request!["PING"])?;
+                    Vec::new()
+                }
+                replies => replies?,
+            };
+            if replies.iter().any(|reply| transient_error(reply).is_some()) {
+                has_failures = true;
+                // Every write during an election makes more keys stale.
+                thread::sleep(PAUSE_MAX);
+            }
+            let mut replies = replies.iter();
+            for write in writes {
+                let outcome =
+                    write.request.as_ref().and_then(|request| Some((&request[0], replies.next()?)));
+                self.track(database, &write.keys, outcome)?;
+            }
+        }
+        Ok(has_failures)
+    }
+
+    /// Updates the stale keys after a write, whose `outcome` is its command and reply.
+    fn track(
+        &mut self,
+        database: u64,
+        keys: &[Bytes],
+        outcome: Option<(&Bytes, &Value)>,
+    ) -> Result<(), Error> {
+        let is =
+            |name: &[u8]| outcome.is_some_and(|(command, _)| command.eq_ignore_ascii_case(name));
+        let are_stale = match outcome.map(|(_, reply)| reply) {
+            Some(reply @ Value::Error(reason))
+                if !concerns_key(reason) && transient_error(reply).is_none() =>
+            {
+                return Err(self.target.endpoint.refused(reason));
+            }
+            None | Some(Value::Error(_)) => true,
+            Some(Value::Integer(TRIMMED_MAX..)) if is(b"xtrim") => true,
+            Some(_) if is(b"del") || is(b"unlink") => false,
+            Some(_) => keys.iter().any(|key| self.stale.contains(database, key)),
+        };
+        for key in keys {
+            if are_stale {
+                self.stale.insert(database, key)
+            } else {
+                self.stale.remove(database, key)
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether it may set an expiry that is not postponed.
+fn has_inner_expiry(command: &[u8]) -> bool {
+    matches!(command, b"restore" | b"hpexpireat" | b"hsetex" | b"hgetex")
+}
+
+/// The database that `MOVE` or `COPY` writes to.
+fn other_database(command: &[u8], request: &[Bytes]) -> Result<Option<u64>, Error> {
+    let position = match command {
+        b"move" => Some(2),
+        b"copy" => (4..request.len()).rfind(|at| request[at - 1].eq_ignore_ascii_case(b"db")),
+        _ => None,
+    };
+    position.map(|at| database_number(request.get(at))).transpose()
+}
+
+pub(super) fn database_number(text: Option<&Bytes>) -> Result<u64, Error> {
+    let number = text.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
+    number.ok_or_else(|| Error::Diverged("it sent a malformed database number".to_owned()))
+}
+
+fn not_replayable(request: &Request) -> Error {
+    Error::Diverged(format!(
+        "it executed {}, which cannot be replayed here",
+        request[0].escape_ascii()
+    ))
+}

@@ -1,0 +1,28 @@
+//! Copies data between Redis, RDB files and Flin, for `flin import` and `flin export`.
+//!
+//! ```text
+//! an RDB file                  \                     / a server, with ordinary commands (load)
+//! a server, as its replica      >  flin_rdb::Event  <
+//! a server, with SCAN and DUMP /                     \ an RDB file
+//! ```
+//!
+//! Whatever is left out is named to the [`Monitor`]. All functions block, and must not be called
+//! on a thread of an asynchronous runtime.
+
+mod client;
+mod connection;
+mod endpoint;
+mod error;
+mod file;
+mod follow;
+mod load;
+mod monitor;
+mod server;
+mod source;
+
+pub use endpoint::Endpoint;
+pub use error::Error;
+pub use file::{export_file, import_file};
+pub use load::Target;
+pub use monitor::{Monitor, Notice, Progress, Stage};
+pub use server::{Method, copy_server};

@@ -1,0 +1,144 @@
+//! Writes events to a server, in pipelines over several connections.
+//!
+//! A key is cut into pieces that can each be sent twice, so that a lost connection or a change of
+//! leaders does no harm. All pieces of a key use the same connection, one after the other.
+
+mod piece;
+mod worker;
+
+pub(crate) use piece::exceeds_limits;
+
+use std::mem;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread;
+
+use bytes::Bytes;
+use flin_rdb::{Event, Key, request};
+use flin_resp::Value;
+
+use crate::client::Client;
+use crate::endpoint::Endpoint;
+use crate::error::{Error, join, root_cause};
+use crate::monitor::Monitor;
+use piece::{BYTES_GOAL, Piece, REQUESTS_GOAL, Splitter};
+use worker::Worker;
+
+const CONNECTIONS: usize = 8;
+const SLOTS: usize = 16_384;
+
+/// The server that gets the data.
+#[derive(Clone)]
+pub struct Target {
+    /// Its address and credentials.
+    pub endpoint: Endpoint,
+    /// Whether it may have keys already. Those with the name of a copied key are overwritten.
+    pub replace: bool,
+}
+
+impl Target {
+    /// Checks that it can be written.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let mut client = Client::connect(&self.endpoint)?;
+        if client.is_cluster()? {
+            return Err(Error::ClusterTarget(self.endpoint.address.clone()));
+        }
+        if !self.replace && !client.databases()?.is_empty() {
+            return Err(Error::NotEmpty(self.endpoint.address.clone()));
+        }
+        Ok(())
+    }
+}
+
+/// Writes what `source` passes to the loader, and returns when all of it is acknowledged. A key
+/// that cannot be written is removed, named to the monitor, and passed to `on_omitted`.
+pub(crate) fn load(
+    target: &Endpoint,
+    monitor: &Monitor,
+    on_omitted: &(dyn Fn(&Key) + Sync),
+    source: impl FnOnce(&mut Loader<'_>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    thread::scope(|scope| {
+        let start_worker = |_| {
+            let (sender, batches) = sync_channel(1);
+            let worker = scope.spawn(move || Worker::new(target, monitor, on_omitted).run(batches));
+            (Batcher { sender, pieces: Vec::new(), requests: 0, bytes: 0 }, worker)
+        };
+        let (batchers, workers): (_, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();
+        let mut loader = Loader { client: Client::lazy(target), monitor, batchers, current: None };
+        let result = source(&mut loader)
+            .and_then(|()| loader.batchers.iter_mut().try_for_each(Batcher::flush));
+        drop(loader);
+        root_cause(workers.into_iter().map(join).chain([result]))
+    })
+}
+
+pub(crate) struct Loader<'a> {
+    client: Client,
+    monitor: &'a Monitor,
+    batchers: Vec<Batcher>,
+    current: Option<Splitter>,
+}
+
+impl Loader<'_> {
+    pub(crate) fn write(&mut self, event: Event) -> Result<(), Error> {
+        self.monitor.check_aborted()?;
+        let mut send = |piece: Piece| self.batchers[connection_of(&piece.key)].push(piece);
+        match (event, &mut self.current) {
+            (Event::Key(key), current) => *current = Some(Splitter::new(key)),
+            (Event::Element(element), Some(key)) => key.push(element, &mut send)?,
+            (Event::Unsupported(reason), Some(key)) => key.reject(reason),
+            (Event::Unsupported(what), None) => self.monitor.omit(what),
+            (Event::EndOfKey, current) => {
+                current.take().map_or(Ok(()), |key| key.finish(&mut send))?
+            }
+            (Event::Library(code), _) => self.load_library(&code)?,
+            (Event::Property(..) | Event::Element(_), _) => {}
+        }
+        Ok(())
+    }
+
+    fn load_library(&mut self, code: &Bytes) -> Result<(), Error> {
+        match self.client.call(0, request!["FUNCTION", "LOAD", "REPLACE", code])? {
+            Value::Error(reason) => {
+                let header = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+                self.monitor.omit(format!("library \"{}\": {reason}", header.escape_ascii()));
+            }
+            _ => self.monitor.update(|progress| progress.libraries += 1),
+        }
+        Ok(())
+    }
+}
+
+/// Gives each connection a range of slots, so that its pipelines become few and large log entries.
+fn connection_of(key: &Key) -> usize {
+    usize::from(crc16::State::<crc16::XMODEM>::calculate(&key.name)) % SLOTS * CONNECTIONS / SLOTS
+}
+
+/// Collects the next pipeline of a connection: pieces of different keys of one database.
+struct Batcher {
+    sender: SyncSender<Vec<Piece>>,
+    pieces: Vec<Piece>,
+    requests: usize,
+    bytes: usize,
+}
+
+impl Batcher {
+    fn push(&mut self, piece: Piece) -> Result<(), Error> {
+        if self.pieces.first().is_some_and(|first| first.key.database != piece.key.database) {
+            self.flush()?;
+        }
+        let is_whole_key = piece.is_first && piece.is_last;
+        self.requests += piece.requests.len().max(1);
+        self.bytes += piece.bytes;
+        self.pieces.push(piece);
+        if !is_whole_key || self.requests >= REQUESTS_GOAL || self.bytes >= BYTES_GOAL {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), Error> {
+        (self.requests, self.bytes) = (0, 0);
+        self.sender.send(mem::take(&mut self.pieces)).map_err(|_| Error::Aborted)
+    }
+}

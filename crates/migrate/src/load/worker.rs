@@ -1,0 +1,122 @@
+//! Sends the pipelines of one connection, and checks every reply.
+
+use std::sync::mpsc::Receiver;
+
+use flin_rdb::{Key, request};
+use flin_resp::Value;
+
+use super::piece::Piece;
+use crate::client::{Client, concerns_key, retry, transient_error};
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+use crate::monitor::Monitor;
+
+pub(super) struct Worker<'a> {
+    client: Client,
+    monitor: &'a Monitor,
+    on_omitted: &'a (dyn Fn(&Key) + Sync),
+    /// The key whose further pieces are dropped.
+    omitted: Option<Key>,
+}
+
+impl<'a> Worker<'a> {
+    pub(super) fn new(
+        target: &Endpoint,
+        monitor: &'a Monitor,
+        on_omitted: &'a (dyn Fn(&Key) + Sync),
+    ) -> Self {
+        Self { client: Client::lazy(target), monitor, on_omitted, omitted: None }
+    }
+
+    pub(super) fn run(mut self, batches: Receiver<Vec<Piece>>) -> Result<(), Error> {
+        for mut pieces in batches {
+            pieces.retain(|piece| self.omitted.as_ref() != Some(&piece.key));
+            retry(|| self.attempt(&mut pieces)).inspect_err(|_| self.monitor.abort())?;
+        }
+        Ok(())
+    }
+
+    /// Sends the pieces, and leaves those that have to be sent again.
+    fn attempt(&mut self, pieces: &mut Vec<Piece>) -> Result<(), Error> {
+        self.monitor.check_aborted()?;
+        let Some(first) = pieces.first() else { return Ok(()) };
+        let requests = pieces.iter().flat_map(|piece| &piece.requests);
+        let replies = self.client.attempt(first.key.database, requests)?;
+        let (mut rest, mut result, mut is_left) = (&replies[..], Ok(()), Vec::new());
+        for piece in pieces.iter() {
+            let own = rest.split_off(..piece.requests.len()).expect("each request has a reply");
+            let transient = own.iter().find_map(transient_error);
+            is_left.push(transient.is_some());
+            match (transient, self.refusal(piece, own)) {
+                (Some(reason), _) => result = Err(self.client.endpoint.unavailable(reason)),
+                (None, refusal) => self.settle(piece, own, refusal?)?,
+            }
+        }
+        let mut is_left = is_left.into_iter();
+        pieces.retain(|_| is_left.next() == Some(true));
+        result
+    }
+
+    /// Why the key cannot be written.
+    fn refusal(&self, piece: &Piece, replies: &[Value]) -> Result<Option<String>, Error> {
+        for (request, reply) in piece.requests.iter().zip(replies) {
+            match reply {
+                Value::Error(reason) if !concerns_key(reason) => {
+                    return Err(self.client.endpoint.refused(reason));
+                }
+                // An earlier attempt has created the group.
+                Value::Error(reason) if reason.starts_with("BUSYGROUP") => {}
+                Value::Error(reason) if request[0] != "HPEXPIREAT" => {
+                    return Ok(Some(reason.to_string()));
+                }
+                Value::Integer(length)
+                    if request[0] == "XLEN" && *length != piece.entries as i64 =>
+                {
+                    return Ok(Some("the target refused some of its entries".to_owned()));
+                }
+                _ => {}
+            }
+        }
+        Ok(piece.rejection.clone())
+    }
+
+    fn settle(
+        &mut self,
+        piece: &Piece,
+        replies: &[Value],
+        refusal: Option<String>,
+    ) -> Result<(), Error> {
+        let key = &piece.key;
+        let Some(reason) = refusal else {
+            self.name_lost_details(piece, replies);
+            self.monitor.copied(piece.is_last.into(), piece.bytes);
+            return Ok(());
+        };
+        self.monitor.omit_key(key, &reason);
+        (self.on_omitted)(key);
+        if !piece.is_last {
+            self.omitted = Some(key.clone());
+        }
+        if !piece.is_first || !replies.iter().all(Value::is_error) {
+            // A part of a value must not pass for the whole.
+            self.client.execute(key.database, &[request!["DEL", key.name]])?;
+        }
+        Ok(())
+    }
+
+    fn name_lost_details(&self, piece: &Piece, replies: &[Value]) {
+        for (request, reply) in piece.requests.iter().zip(replies) {
+            let detail = match (&request[0][..], reply) {
+                (b"HPEXPIREAT", Value::Error(_)) => {
+                    "only the expiry times of its fields".to_owned()
+                }
+                (b"XCLAIM", Value::Array(ids)) if ids.is_empty() => format!(
+                    "only the pending ids of group \"{}\" whose entries were deleted",
+                    request[2].escape_ascii()
+                ),
+                _ => continue,
+            };
+            self.monitor.omit_key(&piece.key, &detail);
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! What a running migration and its caller tell each other.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fmt;
+use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use flin_rdb::Key;
+
+use crate::error::Error;
+
+/// So many omissions are remembered, in order to name each only once.
+const REMEMBERED_MAX: usize = 1 << 20;
+/// Longer names of keys are shortened in notices.
+const NAME_BYTES_MAX: usize = 256;
+
+/// Shows the progress of a migration, and ends one that follows its source.
+pub struct Monitor {
+    notify: Box<dyn Fn(Notice) + Send + Sync>,
+    keys: AtomicU64,
+    bytes: AtomicU64,
+    state: Mutex<State>,
+    is_cutting_over: AtomicBool,
+    is_aborted: AtomicBool,
+}
+
+#[derive(Default)]
+struct State {
+    progress: Progress,
+    /// Stage and lag of each source.
+    sources: BTreeMap<String, (Stage, u64)>,
+    omissions: HashSet<u64>,
+}
+
+/// Something that the user must know.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// This was not carried over.
+    Omitted(String),
+    /// The source is scanned, because it does not replicate for this reason.
+    Scanning(String),
+}
+
+/// What a migration is doing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// It checks a file, or waits for a snapshot.
+    #[default]
+    Preparing,
+    /// It copies keys.
+    Copying,
+    /// It replays the writes of the source.
+    Following,
+    /// It was asked to cut over, and waits until the source gets no more writes.
+    Draining,
+    /// It sets the final expiry times.
+    Finishing,
+}
+
+/// The counters of a migration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The stage; that of the slowest shard of a Redis Cluster.
+    pub stage: Stage,
+    /// The keys that were copied.
+    pub keys: u64,
+    /// About their size.
+    pub bytes: u64,
+    /// The libraries of functions that were copied.
+    pub libraries: u64,
+    /// The writes of the source after its snapshot.
+    pub writes: u64,
+    /// The bytes of writes that are not replayed yet.
+    pub lag_bytes: u64,
+    /// How many things were not carried over.
+    pub omitted: u64,
+}
+
+impl Monitor {
+    /// A monitor that passes each notice to `notify` at once.
+    pub fn new(notify: impl Fn(Notice) + Send + Sync + 'static) -> Self {
+        Self {
+            notify: Box::new(notify),
+            keys: AtomicU64::default(),
+            bytes: AtomicU64::default(),
+            state: Mutex::default(),
+            is_cutting_over: AtomicBool::default(),
+            is_aborted: AtomicBool::default(),
+        }
+    }
+
+    /// The counters now.
+    pub fn progress(&self) -> Progress {
+        let state = self.state();
+        let stages = state.sources.values().map(|(stage, _)| *stage);
+        Progress {
+            stage: stages.min().unwrap_or_default().max(state.progress.stage),
+            keys: self.keys.load(Relaxed),
+            bytes: self.bytes.load(Relaxed),
+            lag_bytes: state.sources.values().map(|(_, lag)| lag).sum(),
+            ..state.progress
+        }
+    }
+
+    /// Lets a migration that follows end, as soon as its source gets no more writes.
+    pub fn cut_over(&self) {
+        self.is_cutting_over.store(true, Relaxed);
+    }
+
+    /// Whether [`Monitor::cut_over`] was called.
+    pub fn is_cutting_over(&self) -> bool {
+        self.is_cutting_over.load(Relaxed)
+    }
+
+    pub(crate) fn abort(&self) {
+        self.is_aborted.store(true, Relaxed);
+    }
+
+    pub(crate) fn check_aborted(&self) -> Result<(), Error> {
+        if self.is_aborted.load(Relaxed) { Err(Error::Aborted) } else { Ok(()) }
+    }
+
+    pub(crate) fn copied(&self, keys: u64, bytes: usize) {
+        self.keys.fetch_add(keys, Relaxed);
+        self.bytes.fetch_add(bytes as u64, Relaxed);
+    }
+
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Progress)) {
+        change(&mut self.state().progress);
+    }
+
+    pub(crate) fn set_source(&self, address: &str, stage: Stage, lag_bytes: u64) {
+        self.state().sources.insert(address.to_owned(), (stage, lag_bytes));
+    }
+
+    pub(crate) fn notify(&self, notice: Notice) {
+        (self.notify)(notice);
+    }
+
+    pub(crate) fn omit_key(&self, key: &Key, reason: &str) {
+        let name = key.name[..key.name.len().min(NAME_BYTES_MAX)].escape_ascii();
+        let reason = reason.trim_start_matches("ERR ");
+        self.omit(format!("key \"{name}\" of database {}: {reason}", key.database));
+    }
+
+    pub(crate) fn omit(&self, what: String) {
+        let mut state = self.state();
+        let hash = state.omissions.hasher().hash_one(&what);
+        if state.omissions.len() >= REMEMBERED_MAX || state.omissions.insert(hash) {
+            state.progress.omitted += 1;
+            drop(state);
+            self.notify(Notice::Omitted(what));
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Omitted(what) => write!(out, "not carried over: {what}"),
+            Self::Scanning(reason) => write!(
+                out,
+                "the source does not replicate ({reason}); it is scanned, which can miss writes that happen meanwhile"
+            ),
+        }
+    }
+}

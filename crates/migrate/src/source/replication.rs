@@ -1,0 +1,140 @@
+//! The replica's side of the replication of Redis: a snapshot, and then every write.
+
+use std::io::{self, ErrorKind, Read};
+use std::time::{Duration, Instant};
+
+use flin_rdb::commands::Request;
+use flin_rdb::{Event, read_file, request};
+use flin_resp::RequestDecoder;
+
+use crate::client::retry;
+use crate::connection::{Connection, REDIS_LIMITS, TIMEOUT};
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+
+/// How long [`Replica::next_writes`] waits for the first one.
+const POLL_TIME: Duration = Duration::from_millis(100);
+const BUFFER_HINT: &str = "its log says why; `client-output-buffer-limit replica` may be too low";
+
+pub(crate) struct Replica {
+    source: Endpoint,
+    connection: Connection,
+    replication_id: String,
+    /// The position after the last request that was returned.
+    pub(crate) offset: u64,
+    decoder: RequestDecoder,
+    /// How much of the next request the decoder has taken.
+    partial_bytes: usize,
+    heard_at: Instant,
+}
+
+impl Replica {
+    /// Asks for a snapshot, and for the writes after it if it `follows`.
+    pub(crate) fn start(source: &Endpoint, follows: bool) -> Result<Self, Error> {
+        let mut connection = Connection::open(source)?;
+        // Proxies close the connection instead of refusing.
+        let reply = handshake(&mut connection, follows, &request!["PSYNC", "?", "-1"])
+            .unwrap_or_else(|error| error.to_string());
+        let position = reply.strip_prefix("+FULLRESYNC ").and_then(|rest| rest.split_once(' '));
+        let Some((id, Ok(offset))) = position.map(|(id, offset)| (id, offset.parse())) else {
+            return Err(Error::NoReplication(reply.trim_start_matches('-').to_owned()));
+        };
+        Ok(Self {
+            source: source.clone(),
+            connection,
+            replication_id: id.to_owned(),
+            offset,
+            decoder: RequestDecoder::new(REDIS_LIMITS),
+            partial_bytes: 0,
+            heard_at: Instant::now(),
+        })
+    }
+
+    pub(crate) fn read_snapshot(
+        &mut self,
+        emit: impl FnMut(Event) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let broken = |error| self.source.unavailable(format!("{error}\n{BUFFER_HINT}"));
+        let header = line(&mut self.connection).map_err(broken)?;
+        if !header.starts_with('$') {
+            return Err(Error::NoReplication(header));
+        }
+        read_file(&mut self.connection, emit).map_err(|error| match error {
+            Error::Rdb(flin_rdb::Error::Io(error)) => broken(error),
+            Error::Rdb(flin_rdb::Error::NotRdb | flin_rdb::Error::Version(_)) => {
+                Error::NoReplication("its snapshots have a newer format than Redis 7.4".to_owned())
+            }
+            other => other,
+        })?;
+        // A snapshot that is not sent from a disk has a delimiter in place of a length.
+        let delimiter = header.strip_prefix("$EOF:").unwrap_or_default();
+        self.heard_at = Instant::now();
+        self.connection.read_exact(&mut vec![0; delimiter.len()]).map_err(broken)
+    }
+
+    /// Acknowledges the earlier requests, and returns those that have arrived since.
+    pub(crate) fn next_writes(&mut self) -> Result<Vec<Request>, Error> {
+        let acknowledged = self.connection.send(&request!["REPLCONF", "ACK", self.offset]);
+        match acknowledged.and_then(|()| self.connection.receive(POLL_TIME)) {
+            Ok(()) => self.heard_at = Instant::now(),
+            Err(error)
+                if error.kind() == ErrorKind::TimedOut && self.heard_at.elapsed() < TIMEOUT => {}
+            Err(_) => retry(|| self.resume())?,
+        }
+        let (input, mut requests) = (&mut self.connection.input, Vec::new());
+        loop {
+            let before = input.len();
+            let request =
+                self.decoder.decode(input).map_err(|error| Error::Diverged(error.to_string()))?;
+            self.partial_bytes += before - input.len();
+            let Some(request) = request else { return Ok(requests) };
+            self.offset += std::mem::take(&mut self.partial_bytes) as u64;
+            requests.push(request);
+        }
+    }
+
+    /// Continues on a new connection, from the backlog of the source.
+    fn resume(&mut self) -> Result<(), Error> {
+        self.connection = Connection::open(&self.source)?;
+        let psync =
+            request!["PSYNC", bytes::Bytes::from(self.replication_id.clone()), self.offset + 1];
+        let reply = handshake(&mut self.connection, true, &psync)
+            .map_err(|error| self.source.unavailable(error))?;
+        match reply.strip_prefix("+CONTINUE").map(str::trim) {
+            Some("") => {}
+            Some(new_id) => new_id.clone_into(&mut self.replication_id),
+            None if reply.starts_with('-') => return Err(self.source.unavailable(reply)),
+            None => {
+                let reason = "it dropped the connection and no longer has the missed writes";
+                return Err(Error::Diverged(format!("{reason} ({BUFFER_HINT})")));
+            }
+        }
+        (self.decoder, self.partial_bytes) = (RequestDecoder::new(REDIS_LIMITS), 0);
+        self.heard_at = Instant::now();
+        Ok(())
+    }
+}
+
+/// Returns the reply to `psync`. Replication also works if the options before it are refused.
+fn handshake(connection: &mut Connection, follows: bool, psync: &Request) -> io::Result<String> {
+    connection.call(&request!["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+    if !follows {
+        connection.call(&request!["REPLCONF", "rdb-only", "1"])?;
+    }
+    connection.send(psync)?;
+    line(connection)
+}
+
+/// The next line with content. The source sends empty ones while it prepares a snapshot.
+fn line(connection: &mut Connection) -> io::Result<String> {
+    let (mut line, mut byte) = (String::new(), [0]);
+    while line.len() < REDIS_LIMITS.inline_bytes_max {
+        connection.read_exact(&mut byte)?;
+        match byte {
+            [b'\n'] if !line.is_empty() => break,
+            [b'\n' | b'\r'] => {}
+            [other] => line.push(other.into()),
+        }
+    }
+    Ok(line)
+}

@@ -1,0 +1,163 @@
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use flin_migrate::{export_file, import_file};
+use flin_rdb::request;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use super::*;
+
+fn import(folder: &Path, flin: &Server) -> Migration {
+    let (file, target) = (folder.join("dump.rdb"), flin.target());
+    Migration::start(move |monitor| import_file(&file, &target, monitor))
+}
+
+fn export(flin: &Server, folder: &Path, replace: bool) -> Migration {
+    let (file, source) = (folder.join("dump.rdb"), flin.endpoint.clone());
+    Migration::start(move |monitor| export_file(&source, &file, replace, monitor))
+}
+
+#[tokio::test]
+async fn intact_file_is_imported_and_redis_loads_the_export() {
+    let folder = tempfile::tempdir().unwrap();
+    let (folder, file) = (folder.path(), folder.path().join("dump.rdb"));
+    let (mut redis, mut flin) = tokio::join!(Server::redis_in(folder), Server::flin());
+    redis.fill().await;
+    redis.fill_large().await;
+    redis.run("DEBUG POPULATE 5000 | SADD set b c d e f g | SAVE").await;
+    let intact = std::fs::read(&file).unwrap();
+    for damaged in [intact[..intact.len() - 1].to_vec(), [&intact[..], b"*1\r\n"].concat()] {
+        std::fs::write(&file, damaged).unwrap();
+        import(folder, &flin).result().await.unwrap_err();
+        assert_eq!(flin.run("DBSIZE").await, Value::Integer(0));
+    }
+    std::fs::write(&file, intact).unwrap();
+    import(folder, &flin).complete().await;
+    assert!(matches!(import(folder, &flin).result().await, Err(Error::NotEmpty(_))));
+    assert!(matches!(export(&flin, folder, false).result().await, Err(Error::NotEmpty(_))));
+
+    std::fs::write(&file, "an older export").unwrap();
+    flin.run("Q.PUSH jobs one").await;
+    let queue = "not carried over: key \"jobs\" of database 0: the type queue has no counterpart";
+    assert_eq!(export(&flin, folder, true).result().await.unwrap(), [queue]);
+    assert_eq!(Server::redis_in(folder).await.content().await, redis.content().await);
+}
+
+#[tokio::test]
+async fn server_is_scanned_if_it_refuses_replication_or_also_dump() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.fill().await;
+    (redis.endpoint.user, redis.endpoint.password) = (Some("reader".into()), Some("secret".into()));
+    for rules in ["on >secret ~* +@all -psync", "-dump -memory"] {
+        redis.run(&format!("ACL SETUSER reader {rules}")).await;
+        let following = Migration::copy(&redis, flin.target(), Method::Follow).result().await;
+        assert!(matches!(following, Err(Error::NoReplication(_))));
+        let notices =
+            Migration::copy(&redis, flin.target(), Method::Snapshot).result().await.unwrap();
+        assert!(
+            matches!(&notices[..], [notice] if notice.contains("it is scanned")),
+            "{notices:?}"
+        );
+        assert_eq!(flin.exported().await.content().await, redis.content().await);
+        flin.run("FLUSHALL").await;
+    }
+}
+
+#[tokio::test]
+async fn what_does_not_fit_is_named_and_leaves_no_part() {
+    let options = "--databases 17 --repl-diskless-sync no --rdbcompression no";
+    let (mut redis, mut flin) = tokio::join!(Server::redis(options), Server::flin());
+    let script = "RPUSH huge x1100000 a x17000000 b | SET x70000 v
+        XADD s 1-0 f v | XGROUP CREATE s g 0 | XREADGROUP GROUP g c STREAMS s > | XDEL s 1-0
+        SELECT 16 | SET far v";
+    redis.run(script).await;
+    let notices = Migration::copy(&redis, flin.target(), Method::Snapshot).result().await.unwrap();
+    let expected = ["\"far\" of database 16", "over 16 MiB", "pending ids of group \"g\"", "\"xxx"];
+    assert_eq!(notices.len(), expected.len(), "{notices:?}");
+    assert!(
+        notices.iter().zip(expected).all(|(notice, part)| notice.contains(part)),
+        "{notices:?}"
+    );
+    assert_eq!(flin.run("KEYS *").await, Value::Array(vec![Value::text("s")]));
+}
+
+#[tokio::test]
+async fn streams_travel_with_dump_and_restore() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.fill().await;
+    let before = redis.content().await;
+    for key in ["stream", "unused", "trimmed"] {
+        let mut payload = redis.run(&format!("DUMP {key}")).await;
+        for server in [&mut flin, &mut redis] {
+            let restore = request!["RESTORE", key, "0", reply::string(payload).unwrap(), "REPLACE"];
+            assert_eq!(server.connection.ask(&restore).await, Value::OK);
+            payload = server.run(&format!("DUMP {key}")).await;
+        }
+    }
+    assert_eq!(redis.content().await, before);
+}
+
+#[tokio::test]
+async fn fields_keep_their_expiry_through_files_and_payloads() {
+    let (folder, mut flin) = (tempfile::tempdir().unwrap(), Server::flin().await);
+    let read = "HPEXPIRETIME h FIELDS 2 f g";
+    let before =
+        flin.run(&format!("HSET h f 1 g 2 | HPEXPIREAT h 4102444800123 FIELDS 1 g | {read}")).await;
+    export(&flin, folder.path(), false).complete().await;
+    flin.run("DEL h").await;
+    import(folder.path(), &flin).complete().await;
+    let payload = reply::string(flin.run("DUMP h").await).unwrap();
+    assert_eq!(
+        flin.connection.ask(&request!["RESTORE", "h", "0", payload, "REPLACE"]).await,
+        Value::OK
+    );
+    assert_eq!(flin.run(read).await, before);
+}
+
+/// Passes requests on, but closes the connection in place of the replies to the second megabyte.
+async fn lose_replies(
+    mut client: TcpStream,
+    server: String,
+    losses: Arc<AtomicUsize>,
+) -> std::io::Result<()> {
+    let mut server = TcpStream::connect(server).await?;
+    let ((mut requests, mut to_client), (mut replies, mut to_server)) =
+        (client.split(), server.split());
+    let mut first = (&mut requests).take(2_000_000);
+    tokio::select! {
+        sent = copy(&mut first, &mut to_server) => sent?,
+        _ = copy(&mut replies, &mut to_client) => return Ok(()),
+    };
+    losses.fetch_add((first.limit() == 0).into(), Relaxed);
+    // Whether the rest of the pipeline arrives in this time does not matter for the result.
+    let _ =
+        tokio::time::timeout(Duration::from_millis(50), copy(&mut requests, &mut to_server)).await;
+    to_server.shutdown().await?;
+    copy(&mut replies, &mut tokio::io::sink()).await.map(drop)
+}
+
+#[tokio::test]
+async fn pieces_whose_replies_are_lost_take_effect_once() {
+    let (mut redis, flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.fill().await;
+    redis.fill_large().await;
+    let (proxy, mut target) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), flin.target());
+    target.endpoint.address = proxy.local_addr().unwrap().to_string();
+    let (losses, mut connections) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+    let serve = async {
+        while let Ok((client, _)) = proxy.accept().await {
+            connections.spawn(lose_replies(
+                client,
+                flin.endpoint.address.clone(),
+                Arc::clone(&losses),
+            ));
+        }
+    };
+    tokio::select! {
+        () = Migration::copy(&redis, target, Method::Snapshot).complete() => {}
+        () = serve => panic!("the proxy has failed"),
+    }
+    assert!(losses.load(Relaxed) >= 6);
+    assert_eq!(flin.exported().await.content().await, redis.content().await);
+}

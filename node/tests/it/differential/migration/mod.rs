@@ -1,0 +1,190 @@
+//! Data travels from a real Redis to Flin and on to another Redis, which must then have the same.
+
+mod copying;
+mod following;
+
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use flin_migrate::{Endpoint, Error, Method, Monitor, Target, copy_server};
+use flin_rdb::commands::reply;
+use flin_resp::Value;
+use flin_tls::Connector;
+
+use super::connection::Connection;
+use super::server::RedisServer;
+use super::{Request, shown};
+use crate::processes::cluster::{Cluster, TIMEOUT};
+use crate::processes::place::free_ports;
+
+/// Every type, in small and large encodings. `xN` is a string of N bytes.
+const DATA: &str = "
+    SET number -300 | SET empty x0 | SET text x5000 PXAT 4102444800123 | PFADD visitors a b c
+    RPUSH list a 5 -9000000000 x200 x20000 | PEXPIREAT list 4102444800456
+    SADD integers 1 -70000 | SADD set a x200 | HSET small f 1 | HSET hash f x200 g x0
+    ZADD scores -inf a 0.1 b 1e300 c | ZADD ranks 0.30000000000000004 x200 inf b
+    XADD stream 1-5 f 1 | XADD stream 2-0 f 2 | XADD stream 3-0 g x100 h 4 | XADD stream 99999-0 f x17000
+    XDEL stream 2-0 | XGROUP CREATE stream group 3-0 | XGROUP CREATECONSUMER stream group idle
+    XCLAIM stream group ada 0 1-5 RETRYCOUNT 3 FORCE | XCLAIM stream group bob 0 3-0 FORCE
+    XGROUP CREATE unused group 0 MKSTREAM | XADD trimmed MAXLEN 0 7-7 f v
+    SELECT 15 | SET number 15 | SELECT 0";
+const LIBRARY: &str =
+    "#!lua name=greetings\nredis.register_function('hello', function() return 1 end)";
+
+/// A Redis or Flin.
+struct Server {
+    endpoint: Endpoint,
+    connection: Connection,
+    _process: Box<dyn Send>,
+}
+
+impl Server {
+    async fn flin() -> Self {
+        let cluster = Cluster::start(1, 4, &[]).await;
+        Self::at(cluster.resp_address(0), Box::new(cluster)).await
+    }
+
+    async fn redis(options: &str) -> Self {
+        let [port, bus, ..] = free_ports();
+        let options = format!(
+            "--bind 127.0.0.1 --port {port} --cluster-port {bus} --enable-debug-command yes --sanitize-dump-payload yes \
+             --repl-diskless-sync-delay 0 --proto-max-bulk-len 512mb {options}"
+        );
+        let process = RedisServer::start_with(&options).await;
+        let mut server = Self::at(format!("127.0.0.1:{port}"), Box::new(process)).await;
+        server.wait_for("INFO persistence", "\\nloading:0").await;
+        server
+    }
+
+    /// A Redis that loads and saves `dump.rdb` in `folder`.
+    async fn redis_in(folder: &Path) -> Self {
+        Self::redis(&format!("--dir {}", folder.display())).await
+    }
+
+    async fn at(address: String, process: Box<dyn Send>) -> Self {
+        let connection = Connection::tcp(&address).await;
+        let (connector, reconnect_delay) = (Connector::plain(), Duration::ZERO);
+        let endpoint = Endpoint { address, user: None, password: None, connector, reconnect_delay };
+        Self { endpoint, connection, _process: process }
+    }
+
+    fn target(&self) -> Target {
+        Target { endpoint: self.endpoint.clone(), replace: false }
+    }
+
+    /// Runs commands that must succeed, and returns the last reply.
+    async fn run(&mut self, script: &str) -> Value {
+        let word = |word: &str| match word.strip_prefix('x').map(str::parse) {
+            Some(Ok(length)) => Bytes::from("x".repeat(length)),
+            _ => word.replace("LIBRARY", LIBRARY).into(),
+        };
+        let lines = script.trim().split(['|', '\n']);
+        let requests: Vec<Request> =
+            lines.map(|line| line.split_whitespace().map(word).collect()).collect();
+        let mut replies = self.connection.ask_all(&requests).await;
+        for (request, reply) in requests.iter().zip(&replies) {
+            assert!(!reply.is_error(), "{}: {reply:?}", shown(request));
+        }
+        replies.pop().unwrap()
+    }
+
+    async fn wait_for(&mut self, command: &str, text: &str) {
+        wait_until(async || format!("{:?}", self.run(command).await).contains(text)).await;
+    }
+
+    async fn fill(&mut self) {
+        self.run(DATA).await;
+        self.run("FUNCTION LOAD LIBRARY").await;
+    }
+
+    /// Adds keys that are read in pages and written in pieces.
+    async fn fill_large(&mut self) {
+        for n in 1..=80 {
+            self.run(&format!(
+                "RPUSH long {n} x60000 | XADD log {n} f x60000 | HSET wide {n} x60000"
+            ))
+            .await;
+        }
+    }
+
+    /// The content of a Redis with [`DATA`]: its digest, and what the digest leaves out.
+    async fn content(&mut self) -> Vec<Value> {
+        let mut content = Vec::new();
+        for read in
+            ["DEBUG DIGEST", "PEXPIRETIME text", "PEXPIRETIME list", "FUNCTION LIST WITHCODE"]
+        {
+            content.push(self.run(read).await);
+        }
+        for key in ["stream", "unused", "trimmed"] {
+            let info = reply::items(self.run(&format!("XINFO STREAM {key}")).await).unwrap();
+            let names =
+                ["last-generated-id", "max-deleted-entry-id", "entries-added", "last-entry"];
+            content.extend(names.map(|name| reply::field(&info, name).unwrap()));
+            let groups = self.run(&format!("XINFO GROUPS {key}")).await;
+            content.extend(
+                reply::list(groups, reply::items)
+                    .unwrap()
+                    .iter()
+                    .flat_map(|group| group[..8].to_vec()),
+            );
+        }
+        let pending =
+            reply::list(self.run("XPENDING stream group - + 10").await, reply::tuple).unwrap();
+        content.extend(
+            pending.into_iter().flat_map(|[id, consumer, _idle, count]| [id, consumer, count]),
+        );
+        content
+    }
+
+    /// A new Redis with the data of this Flin.
+    async fn exported(&self) -> Server {
+        let copy = Server::redis("").await;
+        Migration::copy(self, copy.target(), Method::Scan).complete().await;
+        copy
+    }
+}
+
+/// A migration on a thread of its own.
+struct Migration {
+    monitor: Arc<Monitor>,
+    notices: Arc<Mutex<Vec<String>>>,
+    thread: std::thread::JoinHandle<Result<(), Error>>,
+}
+
+impl Migration {
+    fn start(run: impl FnOnce(&Monitor) -> Result<(), Error> + Send + 'static) -> Self {
+        let notices = Arc::new(Mutex::new(Vec::new()));
+        let sink = Arc::clone(&notices);
+        let monitor =
+            Arc::new(Monitor::new(move |notice| sink.lock().unwrap().push(notice.to_string())));
+        let shared = Arc::clone(&monitor);
+        Self { monitor, notices, thread: std::thread::spawn(move || run(&shared)) }
+    }
+
+    fn copy(source: &Server, target: Target, method: Method) -> Self {
+        let source = source.endpoint.clone();
+        Self::start(move |monitor| copy_server(&source, &target, method, monitor))
+    }
+
+    /// Waits for the end, and returns the sorted notices.
+    async fn result(self) -> Result<Vec<String>, Error> {
+        wait_until(async || self.thread.is_finished()).await;
+        let mut notices = self.notices.lock().unwrap().clone();
+        notices.sort();
+        self.thread.join().unwrap().map(|()| notices)
+    }
+
+    async fn complete(self) {
+        assert_eq!(self.result().await.unwrap(), [""; 0]);
+    }
+}
+
+async fn wait_until(mut holds: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + 3 * TIMEOUT;
+    while !holds().await {
+        assert!(Instant::now() < deadline, "the condition does not come true");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
