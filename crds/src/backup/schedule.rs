@@ -1,0 +1,136 @@
+//! The resource FlinBackupSchedule.
+#![allow(clippy::duplicated_attributes, reason = "each column that is printed has its own type")]
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::{CustomResource, KubeSchema};
+use serde::{Deserialize, Serialize};
+
+use super::status::BackupSummary;
+use super::store::{BackupStore, Retention};
+
+/// Regular backups of a cluster.
+#[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[kube(
+    group = "flin.io",
+    version = "v1alpha1",
+    kind = "FlinBackupSchedule",
+    plural = "flinbackupschedules",
+    singular = "flinbackupschedule",
+    shortname = "fbs",
+    namespaced,
+    status = "FlinBackupScheduleStatus",
+    derive = "PartialEq",
+    doc = "Regular backups of a FlinCluster, and an archive of its log.",
+    cel,
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status",
+        description = "Whether backups are made and succeed"
+    ),
+    printcolumn(
+        name = "Cluster",
+        type_ = "string",
+        json_path = ".spec.cluster",
+        description = "FlinCluster that is backed up"
+    ),
+    printcolumn(
+        name = "Schedule",
+        type_ = "string",
+        json_path = ".spec.schedule",
+        description = "When backups start"
+    ),
+    printcolumn(
+        name = "Suspend",
+        type_ = "boolean",
+        json_path = ".spec.suspend",
+        description = "Whether backups are suspended"
+    ),
+    printcolumn(
+        name = "Last-Backup",
+        type_ = "date",
+        json_path = ".status.lastBackup.time",
+        description = "Age of the last successful backup"
+    ),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].message",
+        description = "Message of the condition Ready",
+        priority = 1
+    ),
+    validation = Rule::new("size(self.metadata.name) <= 40")
+        .message("the name of a FlinBackupSchedule may have at most 40 characters, because names of Jobs are derived from it")
+)]
+#[serde(rename_all = "camelCase")]
+pub struct FlinBackupScheduleSpec {
+    /// The FlinCluster to back up, in the same namespace. It cannot be changed.
+    #[schemars(length(min = 1, max = 40))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster is fixed: make another FlinBackupSchedule for another cluster"))]
+    pub cluster: String,
+
+    /// When full backups start, in cron format and UTC, for example `0 3 * * *` or `@daily`. The
+    /// first one starts at once. A backup that is due waits for the previous one.
+    #[schemars(length(min = 1, max = 256))]
+    pub schedule: String,
+
+    /// Where the backups are stored.
+    pub store: BackupStore,
+
+    /// Which backups of the cluster stay in the store. By default all stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<Retention>,
+
+    /// Start no backups, and stop the log archive. A running backup is finished.
+    #[serde(default)]
+    pub suspend: bool,
+
+    /// Also archive the log, so that any point in time can be restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_archive: Option<LogArchive>,
+}
+
+/// The archive of the log.
+#[derive(KubeSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LogArchive {
+    /// How often new writes are copied to the store, in seconds.
+    #[serde(default = "default_interval_seconds")]
+    #[schemars(range(min = 1, max = 300))]
+    pub interval_seconds: i32,
+}
+
+const fn default_interval_seconds() -> i32 {
+    10
+}
+
+/// The observed state of a schedule.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FlinBackupScheduleStatus {
+    /// The generation of the spec that the status is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+
+    /// When the last FlinBackup was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_schedule_time: Option<Time>,
+
+    /// When the next backup is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_schedule_time: Option<Time>,
+
+    /// The last successful backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<BackupSummary>,
+
+    /// The log is archived at least up to this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_until: Option<Time>,
+
+    /// The condition Ready: whether the last backup succeeded and the log archive keeps up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
+    pub conditions: Vec<Condition>,
+}

@@ -1,0 +1,101 @@
+//! The resource FlinBackup.
+#![allow(clippy::duplicated_attributes, reason = "each column that is printed has its own type")]
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::{CustomResource, KubeSchema};
+use serde::{Deserialize, Serialize};
+
+use super::status::{TransferPhase, TransferStatus};
+use super::store::{BackupStore, Retention};
+
+/// A full backup that is made once. It cannot be changed.
+#[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[kube(
+    group = "flin.io",
+    version = "v1alpha1",
+    kind = "FlinBackup",
+    plural = "flinbackups",
+    singular = "flinbackup",
+    shortname = "fb",
+    namespaced,
+    status = "FlinBackupStatus",
+    derive = "PartialEq",
+    doc = "A full backup of a FlinCluster. Deleting the resource keeps the data in the store.",
+    cel,
+    printcolumn(
+        name = "Cluster",
+        type_ = "string",
+        json_path = ".spec.cluster",
+        description = "FlinCluster that is backed up"
+    ),
+    printcolumn(
+        name = "Phase",
+        type_ = "string",
+        json_path = ".status.phase",
+        description = "State of the backup"
+    ),
+    printcolumn(
+        name = "Backup",
+        type_ = "string",
+        json_path = ".status.backup.name",
+        description = "Name in the store"
+    ),
+    printcolumn(
+        name = "Bytes",
+        type_ = "integer",
+        json_path = ".status.backup.storedBytes",
+        description = "Size in the store"
+    ),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.message",
+        description = "Progress, or the reason of a failure",
+        priority = 1
+    ),
+    validation = Rule::new("size(self.metadata.name) <= 54")
+        .message("the name of a FlinBackup may have at most 54 characters, because names of Jobs are derived from it")
+)]
+#[x_kube(validation = Rule::new("self == oldSelf").message("a FlinBackup cannot be changed: create another one"))]
+#[serde(rename_all = "camelCase")]
+pub struct FlinBackupSpec {
+    /// The FlinCluster to back up, in the same namespace.
+    #[schemars(length(min = 1, max = 40))]
+    pub cluster: String,
+
+    /// Where the backup is stored.
+    pub store: BackupStore,
+
+    /// Which backups of the cluster stay in the store after this one. By default all stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<Retention>,
+}
+
+impl FlinBackup {
+    /// Its phase.
+    #[must_use]
+    pub fn phase(&self) -> TransferPhase {
+        self.status.as_ref().map(|status| status.transfer.phase).unwrap_or_default()
+    }
+
+    /// Whether it has succeeded or failed, which is final.
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        matches!(self.phase(), TransferPhase::Succeeded | TransferPhase::Failed)
+    }
+}
+
+/// The observed state of a backup.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FlinBackupStatus {
+    /// Phase, progress and result.
+    #[serde(flatten)]
+    pub transfer: TransferStatus,
+
+    /// The condition Ready: whether the backup is complete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
+    pub conditions: Vec<Condition>,
+}

@@ -1,0 +1,18 @@
+use flin_crds::FlinBackupSchedule;
+use serde_json::json;
+
+#[test]
+fn store_needs_one_place_and_one_kind_of_credentials() {
+    let example = include_str!("../../../examples/backup.yaml");
+    let mut schedule: FlinBackupSchedule = serde_yaml::from_str(example).unwrap();
+    schedule.validate_cel().unwrap();
+    let s3 = json!(schedule.spec.store.s3);
+    for (store, message) in [
+        (json!({}), "either s3 or volume"),
+        (json!({"s3": s3, "volume": {"claimName": "c"}}), "either s3 or volume"),
+        (json!({"s3": {"bucket": "b"}}), "either credentialsSecretName or serviceAccountName"),
+    ] {
+        schedule.spec.store = serde_json::from_value(store).unwrap();
+        assert!(schedule.validate_cel().unwrap_err().to_string().contains(message));
+    }
+}

@@ -1,0 +1,14 @@
+# Nightly backups of the cluster in flincluster.yaml, and an archive of its log: see docs/BACKUPS-ON-KUBERNETES.md.
+apiVersion: flin.io/v1alpha1
+kind: FlinBackupSchedule
+metadata:
+  name: nightly
+  namespace: flin
+spec:
+  cluster: demo
+  schedule: "0 3 * * *"
+  retention: {days: 14}
+  logArchive: {}
+  store:
+    s3: {bucket: my-backups, region: eu-central-1, credentialsSecretName: s3-keys}
+    path: demo

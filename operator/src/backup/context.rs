@@ -1,0 +1,67 @@
+//! What the passes over FlinBackups and FlinBackupSchedules share.
+
+use std::sync::Arc;
+
+use flin_crds::{FlinCluster, Phase, names};
+use k8s_openapi::api::apps::v1::StatefulSet;
+
+use super::pod::{FEATURE_LEVEL_MIN, PodBuilder};
+use crate::apply::{Applier, Namespaced};
+use crate::observe::read;
+use crate::reconcile::{self, Error, Failures, replace_status};
+
+/// What the passes over one kind share.
+pub struct Context {
+    pub(super) operator: Arc<reconcile::Context>,
+    pub(super) failures: Failures,
+}
+
+impl Context {
+    /// The context of a controller that has just started.
+    #[must_use]
+    pub fn new(operator: &Arc<reconcile::Context>) -> Arc<Self> {
+        Arc::new(Self { operator: Arc::clone(operator), failures: Failures::default() })
+    }
+
+    pub(super) fn applier(&self) -> Applier<'_> {
+        self.operator.applier()
+    }
+
+    pub(super) async fn write_status<K: Namespaced>(&self, object: K) -> Result<(), Error> {
+        replace_status(&self.operator.client, object).await?;
+        self.operator.metrics.count_write(crate::apply::kind_of::<K>());
+        Ok(())
+    }
+
+    /// The builder of pods for a cluster, or why the cluster cannot be backed up.
+    pub(super) async fn find_cluster(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Result<PodBuilder, String>, Error> {
+        let at = (&self.operator.client, namespace);
+        let cluster = read::<FlinCluster>(at, "FlinCluster", name.to_owned()).await?;
+        let nodes = read::<StatefulSet>(at, "StatefulSet", names::statefulset(name)).await?;
+        let builder = cluster.ok_or("does not exist in this namespace").and_then(|cluster| {
+            check_cluster(&cluster)?;
+            nodes.and_then(|nodes| PodBuilder::new(&cluster, &nodes)).ok_or("has no nodes")
+        });
+        Ok(builder.map_err(|problem| format!("FlinCluster {name} {problem}")))
+    }
+}
+
+fn check_cluster(cluster: &FlinCluster) -> Result<(), &'static str> {
+    let status = cluster.status.as_ref();
+    let level =
+        status.and_then(|status| status.upgrade.as_ref()).map(|upgrade| upgrade.feature_level);
+    match level {
+        _ if cluster.metadata.deletion_timestamp.is_some() => Err("is being deleted"),
+        _ if cluster.is_restoring() => Err("is being restored"),
+        _ if status.and_then(|status| status.phase) == Some(Phase::Hibernated) => {
+            Err("is hibernated")
+        }
+        None => Err("is not formed yet, or its nodes are older than 0.2.0"),
+        Some(..FEATURE_LEVEL_MIN) => Err("needs a finalized upgrade to 0.2.0 or later"),
+        Some(_) => Ok(()),
+    }
+}

@@ -1,0 +1,207 @@
+//! The pod that runs `flin backup`. It has the image, the user and the placement of the nodes.
+
+use std::collections::BTreeMap;
+
+use flin_crds::{BackupStore, FlinCluster, S3Store, names};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{
+    Affinity, Container, EmptyDirVolumeSource, EnvVar, EnvVarSource,
+    PersistentVolumeClaimVolumeSource, PodAffinity, PodAffinityTerm, PodSpec, PodTemplateSpec,
+    ResourceRequirements, SecretKeySelector, Volume, VolumeMount,
+};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::core::ObjectMeta;
+use kube::{Resource, ResourceExt};
+use sha2::{Digest, Sha256};
+
+use crate::tls::connect_pod;
+
+/// The feature level from which clusters can be backed up and restored.
+pub(super) const FEATURE_LEVEL_MIN: i32 = 2;
+pub(super) const CONTAINER: &str = "flin";
+/// The label of a pod with the name of its Job or Deployment.
+pub(super) const LABEL_TASK: &str = "flin.io/backup-task";
+/// The label of a pod with a hash of the claim of its store.
+const LABEL_VOLUME: &str = "flin.io/backup-volume";
+
+const DIRECTORY_STORE: &str = "/backups";
+const DIRECTORY_SCRATCH: &str = "/scratch";
+/// The only key that a Secret may lack.
+const OPTIONAL_KEY: &str = "AWS_SESSION_TOKEN";
+
+pub(super) struct PodBuilder {
+    cluster: FlinCluster,
+    node_pod: PodSpec,
+    node: Container,
+}
+
+impl PodBuilder {
+    pub(super) fn new(cluster: &FlinCluster, nodes: &StatefulSet) -> Option<Self> {
+        let node_pod = nodes.spec.template.spec.clone()?;
+        let node =
+            node_pod.containers.iter().find(|one| one.name == names::CONTAINER_NODE)?.clone();
+        Some(Self { cluster: cluster.clone(), node_pod, node })
+    }
+
+    /// The pod of the Job or Deployment `task`, which runs `flin backup` with `arguments`.
+    pub(super) fn build(
+        &self,
+        task: &str,
+        store: &BackupStore,
+        arguments: Vec<String>,
+    ) -> PodTemplateSpec {
+        let nodes = self.node_pod.clone();
+        let account = store.s3.as_ref().and_then(|s3| s3.service_account_name.clone());
+        let mut pod = PodSpec {
+            containers: vec![self.container(store, arguments)],
+            service_account_name: account.or(nodes.service_account_name),
+            automount_service_account_token: Some(false),
+            enable_service_links: Some(false),
+            security_context: nodes.security_context,
+            image_pull_secrets: nodes.image_pull_secrets,
+            node_selector: nodes.node_selector,
+            tolerations: nodes.tolerations,
+            ..PodSpec::default()
+        };
+        let mut labels = labels([
+            ("app.kubernetes.io/name", "flin"),
+            ("app.kubernetes.io/component", "backup"),
+            ("app.kubernetes.io/instance", &self.cluster.name_any()),
+            (LABEL_TASK, task),
+        ]);
+        let empty_dir = Some(EmptyDirVolumeSource::default());
+        mount(&mut pod, DIRECTORY_SCRATCH, Volume { empty_dir, ..Volume::default() });
+        if let Some(volume) = &store.volume {
+            labels.extend(mount_store(&mut pod, &volume.claim_name));
+        }
+        connect_pod(&mut pod, &self.cluster);
+        let metadata = ObjectMeta { labels: Some(labels), ..ObjectMeta::default() };
+        PodTemplateSpec { metadata: Some(metadata), spec: Some(pod) }
+    }
+
+    fn container(&self, store: &BackupStore, arguments: Vec<String>) -> Container {
+        let amount = |name: &str, amount: &str| (name.to_owned(), Quantity(amount.to_owned()));
+        Container {
+            name: CONTAINER.to_owned(),
+            image: self.node.image.clone(),
+            image_pull_policy: self.node.image_pull_policy.clone(),
+            command: Some(["flin", "--output=json", "backup"].map(String::from).into()),
+            args: Some(arguments),
+            env: Some(environment(store)),
+            resources: Some(ResourceRequirements {
+                requests: Some([amount("cpu", "50m"), amount("memory", "128Mi")].into()),
+                limits: Some([amount("memory", "1Gi")].into()),
+                ..ResourceRequirements::default()
+            }),
+            security_context: self.node.security_context.clone(),
+            termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
+            ..Container::default()
+        }
+    }
+}
+
+/// The metadata of an object that is deleted with `owner`.
+pub(super) fn owned_by(owner: &impl Resource<DynamicType = ()>, name: &str) -> ObjectMeta {
+    ObjectMeta {
+        name: Some(name.to_owned()),
+        namespace: owner.namespace(),
+        labels: Some(labels([(names::LABEL_MANAGED_BY, names::OPERATOR)])),
+        owner_references: owner.controller_owner_ref(&()).map(|owner| vec![owner]),
+        ..ObjectMeta::default()
+    }
+}
+
+pub(super) fn is_owned_by(object: &impl Resource, owner: &impl Resource) -> bool {
+    object.owner_references().iter().any(|found| Some(&found.uid) == owner.meta().uid.as_ref())
+}
+
+/// A name that an earlier resource with the name of `owner` did not use.
+pub(super) fn unique_name(owner: &impl Resource, infix: &str) -> String {
+    format!("{}{infix}-{}", owner.name_any(), short_hash(&owner.uid().unwrap_or_default()))
+}
+
+pub(super) fn short_hash(text: &str) -> String {
+    hex::encode(&Sha256::digest(text)[..4])
+}
+
+pub(super) fn labels<const N: usize>(pairs: [(&str, &str); N]) -> BTreeMap<String, String> {
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+}
+
+fn environment(store: &BackupStore) -> Vec<EnvVar> {
+    let root =
+        store.s3.as_ref().map_or(DIRECTORY_STORE.to_owned(), |s3| format!("s3://{}", s3.bucket));
+    let location = format!("{root}/{}", store.path.as_deref().unwrap_or_default());
+    let mut variables = vec![
+        text("FLIN_BACKUP_STORE", location.trim_end_matches('/')),
+        text("FLIN_BACKUP_SCRATCH", DIRECTORY_SCRATCH),
+        text("FLIN_BACKUP_RESULT_FILE", "/dev/termination-log"),
+    ];
+    variables.extend(store.bytes_per_second.iter().map(|rate| text("FLIN_BACKUP_RATE", rate)));
+    let passphrase = |name: &String| secret("FLIN_BACKUP_KEY", name, "passphrase");
+    variables.extend(store.encryption_secret_name.iter().map(passphrase));
+    variables.extend(store.s3.iter().flat_map(s3_environment));
+    variables
+}
+
+fn s3_environment(s3: &S3Store) -> Vec<EnvVar> {
+    let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", OPTIONAL_KEY];
+    let credentials =
+        s3.credentials_secret_name.iter().flat_map(|name| keys.map(|key| secret(key, name, key)));
+    credentials
+        .chain(
+            s3.service_account_name.iter().map(|_| text("FLIN_BACKUP_AMBIENT_CREDENTIALS", "true")),
+        )
+        .chain(s3.endpoint.iter().map(|url| text("AWS_ENDPOINT_URL", url)))
+        .chain(s3.region.iter().map(|region| text("AWS_REGION", region)))
+        .collect()
+}
+
+fn text(name: &str, value: &str) -> EnvVar {
+    EnvVar { name: name.to_owned(), value: Some(value.to_owned()), value_from: None }
+}
+
+fn secret(name: &str, secret: &str, key: &str) -> EnvVar {
+    let selector = SecretKeySelector {
+        name: secret.to_owned(),
+        key: key.to_owned(),
+        optional: Some(key == OPTIONAL_KEY),
+    };
+    let source = EnvVarSource { secret_key_ref: Some(selector), ..EnvVarSource::default() };
+    EnvVar { name: name.to_owned(), value: None, value_from: Some(source) }
+}
+
+/// Most volumes attach to one machine at a time, so pods with the same claim run on the same one.
+/// Returns the label by which they find each other.
+fn mount_store(pod: &mut PodSpec, claim: &str) -> BTreeMap<String, String> {
+    let source =
+        PersistentVolumeClaimVolumeSource { claim_name: claim.to_owned(), read_only: None };
+    mount(
+        pod,
+        DIRECTORY_STORE,
+        Volume { persistent_volume_claim: Some(source), ..Volume::default() },
+    );
+    let label = labels([(LABEL_VOLUME, &short_hash(claim))]);
+    let same_machine = PodAffinityTerm {
+        topology_key: "kubernetes.io/hostname".to_owned(),
+        label_selector: Some(LabelSelector {
+            match_labels: Some(label.clone()),
+            ..Default::default()
+        }),
+        ..PodAffinityTerm::default()
+    };
+    let pod_affinity = Some(PodAffinity {
+        required_during_scheduling_ignored_during_execution: Some(vec![same_machine]),
+        ..PodAffinity::default()
+    });
+    pod.affinity = Some(Affinity { pod_affinity, ..Affinity::default() });
+    label
+}
+
+fn mount(pod: &mut PodSpec, directory: &str, volume: Volume) {
+    let name = directory.trim_start_matches('/').to_owned();
+    pod.volumes.get_or_insert_default().push(Volume { name: name.clone(), ..volume });
+    let mount = VolumeMount { name, mount_path: directory.to_owned(), ..VolumeMount::default() };
+    pod.containers[0].volume_mounts.get_or_insert_default().push(mount);
+}

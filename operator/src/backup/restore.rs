@@ -1,0 +1,141 @@
+//! `spec.bootstrap.restoreFrom`, as a step of the pass over a FlinCluster.
+//!
+//! A restore begins only in a cluster that is forming. Its Services select no pods from their
+//! creation until the success is recorded in the status. So a closed Service shows an unfinished
+//! restore even if the status is lost, and a cluster that has served clients is never restored.
+
+use flin_crds::TransferPhase::{Failed, Pending, Skipped, Succeeded};
+use flin_crds::{BootstrapPhase, FlinCluster, RestoreFrom, TransferStatus};
+use k8s_openapi::api::batch::v1::Job;
+use kube::ResourceExt;
+use serde_json::json;
+
+use super::pod::{FEATURE_LEVEL_MIN, PodBuilder, labels, owned_by, short_hash, unique_name};
+use super::{job, output};
+use crate::apply::{self, Applier};
+use crate::desired::DesiredObjects;
+use crate::observe::{self, Observed, read};
+use crate::plan::{DesiredState, Mode, Restore};
+
+/// A closed Service selects this value of this label, which no pod has.
+const CLOSED: (&str, &str) = ("app.kubernetes.io/component", "none-until-restored");
+/// The annotation of the Job with a hash of `restoreFrom`.
+const ANNOTATION_SOURCE: &str = "flin.io/restore-from";
+
+/// A request to the API server failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A read.
+    #[error(transparent)]
+    Observe(#[from] observe::Error),
+    /// A write.
+    #[error(transparent)]
+    Apply(#[from] apply::Error),
+}
+
+/// Starts or observes the restore of a cluster, if it has one.
+pub(crate) async fn reconcile(
+    applier: Applier<'_>,
+    cluster: &FlinCluster,
+    state: &DesiredState,
+    observed: &Observed,
+) -> Result<Option<Restore>, Error> {
+    let prior = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
+    let is_forming = state.bootstrap.phase == BootstrapPhase::Forming;
+    let closed = |status| Restore { status, blocks_clients: true };
+    let open = |status| Restore { status, blocks_clients: false };
+    Ok(match (prior, cluster.restore_from()) {
+        (_, from) if is_forming => from
+            .map(|_| closed(TransferStatus::new(Pending, "waiting until the cluster is formed"))),
+        (Some(prior), _) if !cluster.is_restoring() => Some(open(prior.clone())),
+        (None, from) if !is_closed(observed) => from.map(|_| {
+            open(TransferStatus::new(Skipped, "the cluster already existed, and keeps its data"))
+        }),
+        (_, Some(from)) => Some(closed(advance(applier, cluster, from, state, observed).await?)),
+        (_, None) => Some(closed(TransferStatus::new(
+            Failed,
+            "spec.bootstrap.restoreFrom was removed before the restore was complete: add it again, or \
+             delete the cluster and its volumes",
+        ))),
+    })
+}
+
+/// Lets the Services for clients select no pods.
+pub(crate) fn close_services(objects: &mut DesiredObjects) {
+    for service in objects.external_services.values_mut().chain([&mut objects.client_service]) {
+        service
+            .spec
+            .get_or_insert_default()
+            .selector
+            .get_or_insert_default()
+            .extend(labels([CLOSED]));
+    }
+}
+
+fn is_closed(observed: &Observed) -> bool {
+    let selector =
+        observed.client_service.as_ref().and_then(|one| one.spec.as_ref()?.selector.as_ref());
+    selector.and_then(|selector| selector.get(CLOSED.0)).is_some_and(|value| value == CLOSED.1)
+}
+
+async fn advance(
+    applier: Applier<'_>,
+    cluster: &FlinCluster,
+    from: &RestoreFrom,
+    state: &DesiredState,
+    observed: &Observed,
+) -> Result<TransferStatus, Error> {
+    let (namespace, name) =
+        (cluster.namespace().unwrap_or_default(), unique_name(cluster, "-restore"));
+    let source = short_hash(&json!(from).to_string());
+    let replacing = TransferStatus::new(Pending, "waiting until the previous Job has stopped");
+    if let Some(job) = read::<Job>((applier.client, &namespace), "Job", name.clone()).await? {
+        let mut status = job::observe(applier.client, &job).await?;
+        let is_outdated = job.annotations().get(ANNOTATION_SOURCE) != Some(&source);
+        if is_outdated && status.phase != Succeeded && state.mode == Mode::Active {
+            applier.delete_observed::<Job>(&job.metadata).await?;
+            return Ok(replacing);
+        }
+        if status.phase == Failed {
+            status.message += "; to try again, change spec.bootstrap.restoreFrom or delete the Job";
+        }
+        return Ok(status);
+    }
+    if !output::pods(applier.client, &namespace, &name).await?.is_empty() {
+        return Ok(replacing);
+    }
+    let pod = match pod_builder(cluster, state, observed) {
+        Ok(pods) => pods.build(&name, &from.store, arguments(from)),
+        Err(waiting) => return Ok(TransferStatus::new(Pending, waiting)),
+    };
+    let mut metadata = owned_by(cluster, &name);
+    metadata.annotations = Some(labels([(ANNOTATION_SOURCE, &source)]));
+    Ok(job::start(applier, metadata, pod).await?)
+}
+
+/// The builder, once the restore can start.
+fn pod_builder(
+    cluster: &FlinCluster,
+    state: &DesiredState,
+    observed: &Observed,
+) -> Result<PodBuilder, &'static str> {
+    const NOT_READY: &str = "waiting until all nodes are ready";
+    if state.mode != Mode::Active {
+        return Err("the cluster is paused or hibernated");
+    }
+    if observed.ready() < state.scale.replicas as usize {
+        return Err(NOT_READY);
+    }
+    if state.upgrade.status.feature_level < FEATURE_LEVEL_MIN {
+        return Err("waiting for feature level 2, which needs nodes of version 0.2.0 or later");
+    }
+    observed.statefulset.as_ref().and_then(|nodes| PodBuilder::new(cluster, nodes)).ok_or(NOT_READY)
+}
+
+fn arguments(from: &RestoreFrom) -> Vec<String> {
+    let mut arguments = vec!["restore".to_owned()];
+    arguments.extend(from.backup_name.clone());
+    arguments.extend(from.cluster_id.iter().map(|id| format!("--cluster-id={id}")));
+    arguments.extend(from.time.iter().map(|time| format!("--time={time}")));
+    arguments
+}

@@ -1,0 +1,171 @@
+//! The status of backups, schedules and restores as metrics.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use flin_crds::{
+    BackupSummary, FlinBackup, FlinBackupSchedule, FlinCluster, TransferPhase, TransferProgress,
+    names,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::{Resource, ResourceExt};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::ConstGauge;
+
+use crate::stores::Stores;
+
+type Labels = Vec<(&'static str, String)>;
+/// Name, help and value.
+type Gauge = (&'static str, &'static str, fn(&Series) -> Option<f64>);
+
+const GAUGES: [Gauge; 7] = [
+    ("backup_last_success_timestamp_seconds", "Time of the last successful backup", |series| {
+        series.last.as_ref().map(|last| seconds(&last.time))
+    }),
+    ("backup_last_size_bytes", "Size of the last successful backup", |series| {
+        Some(series.last.as_ref()?.stored_bytes? as f64)
+    }),
+    ("backup_last_failed", "Whether the last finished backup failed", |series| {
+        series.has_failed.map(f64::from)
+    }),
+    ("backup_progress_ratio", "Progress of the running backup", |series| series.backup.map(ratio)),
+    ("backup_next_timestamp_seconds", "Time when the next backup is due", |series| {
+        series.next.as_ref().map(seconds)
+    }),
+    ("backup_archive_timestamp_seconds", "Time up to which the log is archived", |series| {
+        series.archived.as_ref().map(seconds)
+    }),
+    ("restore_progress_ratio", "Progress of the running restore", |series| {
+        series.restore.map(ratio)
+    }),
+];
+
+/// Reads the statuses for each scrape, so that deleted resources leave no series.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BackupCollector {
+    pub(crate) backups: Stores<FlinBackup>,
+    pub(crate) schedules: Stores<FlinBackupSchedule>,
+    pub(super) clusters: Stores<FlinCluster>,
+}
+
+/// The values for one set of labels.
+#[derive(Default)]
+struct Series {
+    last: Option<BackupSummary>,
+    has_failed: Option<bool>,
+    backup: Option<TransferProgress>,
+    next: Option<Time>,
+    archived: Option<Time>,
+    restore: Option<TransferProgress>,
+}
+
+impl Collector for BackupCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let all = self.series();
+        for (name, help, value) in GAUGES {
+            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for (labels, value) in
+                all.iter().filter_map(|(labels, series)| Some((labels, value(series)?)))
+            {
+                ConstGauge::new(value).encode(family.encode_family(labels)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl BackupCollector {
+    fn series(&self) -> BTreeMap<Labels, Series> {
+        let mut all = BTreeMap::<_, Series>::new();
+        for schedule in self.schedules.all() {
+            let status = schedule.status.clone().unwrap_or_default();
+            let series = all
+                .entry(labels(&*schedule, &schedule.spec.cluster, Some(schedule.name_any())))
+                .or_default();
+            (series.last, series.next) = (status.last_backup, status.next_schedule_time);
+            series.archived = status.archived_until;
+        }
+        let mut backups = self.backups.all();
+        backups.sort_by_key(|backup| backup.creation_timestamp());
+        for backup in backups {
+            let schedule =
+                backup.labels().get(names::LABEL_BACKUP_SCHEDULE).cloned().unwrap_or_default();
+            let series =
+                all.entry(labels(&*backup, &backup.spec.cluster, Some(schedule))).or_default();
+            let status = backup.status.clone().unwrap_or_default().transfer;
+            series.last =
+                series.last.take().into_iter().chain(status.backup).max_by_key(|one| one.time.0);
+            series.backup = status.progress.or(series.backup);
+            if backup.is_finished() {
+                series.has_failed = Some(status.phase == TransferPhase::Failed);
+            }
+        }
+        for cluster in self.clusters.all() {
+            let restore =
+                cluster.status.as_ref().and_then(|status| status.restore.as_ref()?.progress);
+            all.entry(labels(&*cluster, &cluster.name_any(), None)).or_default().restore = restore;
+        }
+        all
+    }
+}
+
+fn labels(resource: &impl Resource, cluster: &str, schedule: Option<String>) -> Labels {
+    let namespace = resource.namespace().unwrap_or_default();
+    // The name is from a spec, and the encoder does not escape it.
+    let cluster = cluster.replace(['"', '\\', '\n'], "_");
+    let mut labels = vec![("namespace", namespace), ("flin_cluster", cluster)];
+    labels.extend(schedule.map(|name| ("schedule", name)));
+    labels
+}
+
+fn seconds(time: &Time) -> f64 {
+    time.0.as_second() as f64
+}
+
+fn ratio(progress: TransferProgress) -> f64 {
+    f64::from(progress.partitions_done) / f64::from(progress.partitions.max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::runtime::{reflector, watcher};
+    use serde_json::json;
+
+    use crate::metrics::Metrics;
+
+    #[test]
+    fn failed_backup_keeps_the_time_of_the_last_good_one() {
+        let (metrics, (store, mut writer)) = (Metrics::default(), reflector::store());
+        metrics.backups.backups.insert(None, store);
+        let good =
+            json!({"name": "a", "clusterId": "c", "time": "1970-01-01T00:01:00Z", "keys": 1});
+        for (day, status) in [
+            (1, json!({"phase": "Succeeded", "backup": good})),
+            (2, json!({"phase": "Failed"})),
+            (
+                3,
+                json!({"phase": "Running", "progress": {"partitionsDone": 1, "partitions": 4, "bytes": 9}}),
+            ),
+        ] {
+            let created = format!("2026-01-0{day}T00:00:00Z");
+            let backup = json!({
+                "metadata": {"name": created, "namespace": "shop", "creationTimestamp": created},
+                "spec": {"cluster": "demo", "store": {}},
+                "status": status,
+            });
+            writer.apply_watcher_event(&watcher::Event::Apply(
+                serde_json::from_value(backup).unwrap(),
+            ));
+        }
+        let text =
+            metrics.text().replace(r#"{namespace="shop",flin_cluster="demo",schedule=""}"#, "");
+        let values: Vec<_> =
+            text.lines().filter_map(|line| line.strip_prefix("flin_operator_backup_")).collect();
+        assert_eq!(
+            values,
+            ["last_success_timestamp_seconds 60.0", "last_failed 1.0", "progress_ratio 0.25"]
+        );
+    }
+}

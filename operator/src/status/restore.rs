@@ -1,0 +1,30 @@
+//! How a restore shows in the phase and the conditions.
+
+use flin_crds::{Phase, TransferPhase, TransferStatus, reason};
+
+use super::conditions::ConditionStatus::{False, True};
+use super::conditions::{ConditionState, ConditionStates};
+use crate::plan::DesiredState;
+
+pub(super) fn phase(of_nodes: Phase, state: &DesiredState) -> Phase {
+    let would_serve =
+        matches!(of_nodes, Phase::Running | Phase::Scaling | Phase::RollingOut | Phase::Degraded);
+    if would_serve && blocking(state).is_some() { Phase::Restoring } else { of_nodes }
+}
+
+/// A cluster is not available before its restore is complete. Problems of the nodes come first.
+pub(super) fn amend(mut conditions: ConditionStates, state: &DesiredState) -> ConditionStates {
+    if let Some(restore) = blocking(state).filter(|_| conditions.available.status == True) {
+        let (progresses, reason) = match restore.phase {
+            TransferPhase::Failed => (False, reason::RESTORE_FAILED),
+            _ => (True, reason::RESTORING),
+        };
+        conditions.available = ConditionState::new(False, reason, &restore.message);
+        conditions.progressing = ConditionState::new(progresses, reason, &restore.message);
+    }
+    conditions
+}
+
+fn blocking(state: &DesiredState) -> Option<&TransferStatus> {
+    state.restore.as_ref().filter(|restore| restore.blocks_clients).map(|restore| &restore.status)
+}

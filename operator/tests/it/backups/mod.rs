@@ -1,0 +1,86 @@
+//! Backups, schedules and restores. The tests play the controller of Jobs and the kubelet.
+
+mod restores;
+mod schedules;
+mod single;
+
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::test_cluster::TestCluster;
+
+const BACKUPS: &str = "/apis/flin.io/v1alpha1/namespaces/flin/flinbackups";
+const JOBS: &str = "/apis/batch/v1/namespaces/flin/jobs";
+const POD: &str = "/api/v1/namespaces/flin/pods/task";
+
+fn store() -> Value {
+    json!({"volume": {"claimName": "backups"}})
+}
+
+/// What `flin backup` reports after a success.
+fn result(time: &str) -> Value {
+    json!({"name": "b", "cluster_id": "c", "time": time, "keys": 7, "stored_bytes": 99})
+}
+
+fn name(object: &Value) -> &str {
+    object["metadata"]["name"].as_str().expect("it has a name")
+}
+
+fn container(workload: &Value) -> &Value {
+    &workload["spec"]["template"]["spec"]["containers"][0]
+}
+
+impl TestCluster {
+    /// Starts nodes that can be backed up and restored.
+    async fn with_backups(self) -> Self {
+        let test = self.started().await;
+        test.run_versions(["0.2.0"; 3]);
+        test.change_report(|report| report.feature_level = 2);
+        test.passes(2).await;
+        test
+    }
+
+    fn resource<K: DeserializeOwned>(&self, path: &str) -> Arc<K> {
+        Arc::new(
+            serde_json::from_value(self.api.get(path).expect("it exists")).expect("it is valid"),
+        )
+    }
+
+    fn only(&self, collection: &str) -> Value {
+        let [only] = self.api.all(collection).try_into().expect("there is exactly one");
+        only
+    }
+
+    fn put_task_pod(&self, owner: &Value, state: Value) {
+        let labels = &owner["spec"]["template"]["metadata"]["labels"];
+        let metadata =
+            json!({"labels": labels, "ownerReferences": [{"uid": owner["metadata"]["uid"]}]});
+        let status = json!({"containerStatuses": [{"name": "flin", "state": state}]});
+        self.api.put(POD, json!({"metadata": metadata, "status": status}));
+    }
+
+    fn print(&self, owner: &Value, line: Value) {
+        self.put_task_pod(owner, json!({"running": {}}));
+        self.api.put(&format!("{POD}/log"), line);
+    }
+
+    fn end_job(&self, code: i32, message: &Value) {
+        let job = self.only(JOBS);
+        self.put_task_pod(
+            &job,
+            json!({"terminated": {"exitCode": code, "message": message.to_string()}}),
+        );
+        let condition =
+            json!({"type": if code == 0 { "Complete" } else { "Failed" }, "status": "True"});
+        self.api.change(&format!("{JOBS}/{}", name(&job)), |job| {
+            job["status"] = json!({"conditions": [condition]})
+        });
+    }
+
+    fn remove_job(&self) {
+        self.api.remove(&format!("{JOBS}/{}", name(&self.only(JOBS))));
+        self.api.remove(POD);
+    }
+}

@@ -1,0 +1,89 @@
+use flin_crds::{Phase, TransferPhase};
+
+use super::*;
+use crate::fake_api_server::Fault;
+use crate::test_cluster::{DEMO, SERVICE};
+
+fn bootstrap() -> Value {
+    json!({"restoreFrom": {"store": store(), "backupName": "b", "time": "latest"}})
+}
+
+fn new_cluster() -> TestCluster {
+    TestCluster::with_spec(json!({"storage": {"size": "2Gi"}, "bootstrap": bootstrap()}))
+}
+
+fn serves_clients(test: &TestCluster) -> bool {
+    test.field(SERVICE, "/spec/selector") == json!(flin_crds::names::selector("demo"))
+}
+
+async fn lose_status(test: &TestCluster) {
+    test.api.change(DEMO, |demo| demo["status"] = Value::Null);
+    test.passes(3).await;
+}
+
+#[tokio::test]
+async fn clients_are_served_only_after_the_success_is_recorded() {
+    let test = new_cluster();
+    test.passes(1).await;
+    assert!(!serves_clients(&test) && test.api.all(JOBS).is_empty());
+    let test = test.with_backups().await;
+    assert_eq!(container(&test.only(JOBS))["args"], json!(["restore", "b", "--time=latest"]));
+    assert_eq!(test.status().phase, Some(Phase::Restoring));
+    test.assert_at_rest().await;
+    test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
+    test.api.fail(Some(Fault { after_writes: 0, takes_effect: false }));
+    test.pass().await.unwrap_err();
+    test.passes(1).await;
+    assert!(!serves_clients(&test));
+    assert_eq!(test.condition_summary("Ready"), "False Restoring");
+    test.passes(1).await;
+    assert!(serves_clients(&test));
+    assert_eq!(test.condition("Ready").status, "True");
+}
+
+#[tokio::test]
+async fn restore_is_not_repeated_when_job_spec_and_status_change() {
+    let test = new_cluster().with_backups().await;
+    test.end_job(0, &result("2026-03-01T03:00:00.250Z"));
+    test.passes(2).await;
+    test.remove_job();
+    test.change_spec(|spec| spec["bootstrap"]["restoreFrom"]["backupName"] = json!("other"));
+    test.passes(2).await;
+    test.assert_at_rest().await;
+    lose_status(&test).await;
+    assert!(serves_clients(&test) && test.api.all(JOBS).is_empty());
+}
+
+#[tokio::test]
+async fn running_cluster_is_never_restored() {
+    let test = TestCluster::new().with_backups().await;
+    test.change_spec(|spec| spec["bootstrap"] = bootstrap());
+    test.passes(2).await;
+    assert_eq!(test.status().restore.unwrap().phase, TransferPhase::Skipped);
+    assert!(serves_clients(&test) && test.api.all(JOBS).is_empty());
+}
+
+#[tokio::test]
+async fn half_restored_cluster_stays_closed_without_status_and_spec() {
+    let test = new_cluster().with_backups().await;
+    lose_status(&test).await;
+    assert_eq!(test.condition_summary("Available"), "False Restoring");
+    test.change_spec(|spec| spec["bootstrap"] = Value::Null);
+    test.passes(2).await;
+    assert_eq!(test.condition_summary("Available"), "False RestoreFailed");
+    assert!(!serves_clients(&test));
+}
+
+#[tokio::test]
+async fn failed_restore_starts_again_after_a_correction_once_its_pod_is_gone() {
+    let test = new_cluster().with_backups().await;
+    test.end_job(65, &json!({"error": "no such backup"}));
+    test.passes(1).await;
+    assert!(test.condition("Ready").message.contains("no such backup"));
+    test.change_spec(|spec| spec["bootstrap"]["restoreFrom"]["backupName"] = json!("other"));
+    test.passes(2).await;
+    assert!(!serves_clients(&test) && test.api.all(JOBS).is_empty());
+    test.api.remove(POD);
+    test.passes(1).await;
+    assert_eq!(container(&test.only(JOBS))["args"][1], "other");
+}

@@ -1,0 +1,102 @@
+use flin_operator::backup::{Context, schedule};
+
+use super::*;
+
+const SCHEDULE: &str = "/apis/flin.io/v1alpha1/namespaces/flin/flinbackupschedules/nightly";
+const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/flin/deployments";
+
+/// A schedule for 03:00, whose first backup has succeeded at noon of March 1.
+async fn scheduled() -> TestCluster {
+    let test = TestCluster::new().with_backups().await;
+    let spec = json!({"cluster": "demo", "schedule": "0 3 * * *", "store": store()});
+    test.api.put(SCHEDULE, json!({"spec": spec}));
+    assert_eq!(pass(&test, "01T12:00").await, "WaitingForBackup");
+    finish(&test, json!({"phase": "Succeeded", "backup": result("2026-03-01T12:00:05Z")}));
+    assert_eq!(pass(&test, "01T12:01").await, "Settled");
+    test
+}
+
+/// A pass on a day of March. Returns the reason of the condition Ready.
+async fn pass(test: &TestCluster, time: &str) -> Value {
+    let now = format!("2026-03-{time}:00Z");
+    let context = Context::new(&test.context);
+    schedule::reconcile(test.resource(SCHEDULE), context, now.parse().expect("a time"))
+        .await
+        .expect("nothing fails");
+    for name in backups(test) {
+        test.api.change(&format!("{BACKUPS}/{name}"), |backup| {
+            let metadata = backup["metadata"].as_object_mut().expect("it has metadata");
+            metadata.entry("creationTimestamp").or_insert(json!(now));
+        });
+    }
+    test.field(SCHEDULE, "/status/conditions/0/reason")
+}
+
+fn backups(test: &TestCluster) -> Vec<String> {
+    test.api.all(BACKUPS).iter().map(|backup| name(backup).to_owned()).collect()
+}
+
+fn finish(test: &TestCluster, status: Value) {
+    let newest = backups(test).pop().expect("there is a backup");
+    test.api.change(&format!("{BACKUPS}/{newest}"), |backup| backup["status"] = status);
+}
+
+fn set(test: &TestCluster, field: &str, value: Value) {
+    test.api.change(SCHEDULE, |schedule| schedule["spec"][field] = value);
+}
+
+#[tokio::test]
+async fn backups_never_overlap_and_missed_times_lead_to_one() {
+    let test = scheduled().await;
+    test.api.writes();
+    pass(&test, "02T02:59").await;
+    assert_eq!(test.api.writes(), [""; 0]);
+    assert_eq!(pass(&test, "02T03:00").await, "Settled");
+    assert_eq!(pass(&test, "05T08:00").await, "WaitingForBackup");
+    for time in ["05T09:00", "05T10:00"] {
+        finish(&test, json!({"phase": "Succeeded"}));
+        pass(&test, time).await;
+    }
+    assert_eq!(
+        backups(&test),
+        ["nightly-20260301-1200", "nightly-20260302-0300", "nightly-20260305-0900"]
+    );
+}
+
+#[tokio::test]
+async fn last_good_backup_outlives_the_history() {
+    let test = scheduled().await;
+    for day in 2..6 {
+        pass(&test, &format!("0{day}T03:00")).await;
+        finish(&test, json!({"phase": "Failed"}));
+    }
+    assert_eq!(pass(&test, "05T04:00").await, "BackupFailed");
+    assert_eq!(backups(&test).len(), 3);
+    assert_eq!(test.field(SCHEDULE, "/status/lastBackup/time"), "2026-03-01T12:00:05Z");
+}
+
+#[tokio::test]
+async fn wrong_expression_and_missing_cluster_start_nothing() {
+    let test = scheduled().await;
+    test.api.remove(crate::test_cluster::DEMO);
+    assert_eq!(pass(&test, "02T03:00").await, "ClusterNotAvailable");
+    set(&test, "schedule", json!("at night"));
+    assert_eq!(pass(&test, "02T03:00").await, "InvalidSpec");
+    assert_eq!(backups(&test).len(), 1);
+}
+
+#[tokio::test]
+async fn archive_is_watched_until_the_schedule_is_suspended() {
+    let test = scheduled().await;
+    set(&test, "logArchive", json!({}));
+    assert_eq!(pass(&test, "01T13:00").await, "ArchiveBehind");
+    test.print(&test.only(DEPLOYMENTS), json!({"archived_until": "2026-03-01T13:00:30.5Z"}));
+    assert_eq!(pass(&test, "01T13:01").await, "Settled");
+    test.api.writes();
+    pass(&test, "01T13:02").await;
+    assert_eq!(test.api.writes(), [""; 0]);
+    assert_eq!(pass(&test, "01T13:10").await, "ArchiveBehind");
+    set(&test, "suspend", json!(true));
+    assert_eq!(pass(&test, "02T03:00").await, "Suspended");
+    assert_eq!((test.api.all(DEPLOYMENTS).len(), backups(&test).len()), (0, 1));
+}
