@@ -50,7 +50,7 @@ impl Machine {
             engine: Box::new(MemtableEngine::new(self.engine.clone(), self.table_bytes_max)),
             log: Box::new(log),
             clock: Clock::from(move || Timestamp(clock_ms.load(Ordering::Relaxed))),
-            _directory: None,
+            directory: None,
         };
         Database::open(dependencies, durability)
     }

@@ -41,7 +41,7 @@ pub(crate) struct Dependencies {
     pub log: Box<dyn Log>,
     pub clock: Clock,
     /// Locked until engine and log are closed; `None` if they are in memory.
-    pub _directory: Option<EmbeddedDir>,
+    pub directory: Option<EmbeddedDir>,
 }
 
 /// An open database, shared by threads.
@@ -144,14 +144,26 @@ impl Database {
 
     /// Reads several keys from a snapshot.
     pub fn read_snapshot(&self, read: &Read) -> Result<Reply> {
-        let mut reply = Ok(Reply::Nil);
-        self.dependencies.engine.with_snapshot(&mut |view| {
+        self.with_snapshot(|view, now| {
             let state = GroupState::load(view, GROUP)?;
             let state = state.unwrap_or_else(|| GroupState::initial(Configuration::default()));
-            reply = read_at(view, state, self.dependencies.clock.now(), read);
+            read_at(view, state, now, read)
+        })?
+    }
+
+    /// Calls `read` with a view that later writes do not change, and with its time.
+    pub fn with_snapshot<T>(&self, read: impl Fn(&dyn Reader, Timestamp) -> T) -> Result<T> {
+        let mut output = None;
+        self.dependencies.engine.with_snapshot(&mut |view| {
+            output = Some(read(view, self.dependencies.clock.now()));
             Ok(())
         })?;
-        reply
+        Ok(output.expect("the engine has called the function"))
+    }
+
+    /// Keeps older versions from opening the directory, before it gets data that they cannot read.
+    pub fn raise_format(&self) -> Result<()> {
+        Ok(self.dependencies.directory.iter().try_for_each(EmbeddedDir::raise_format)?)
     }
 
     /// Makes everything written so far durable.
@@ -170,6 +182,7 @@ impl Database {
     pub fn remove_expired(&self) -> Result<()> {
         loop {
             let from = match self.state.lock().as_deref() {
+                Ok(Ok(state)) if state.restore.is_running => return Ok(()),
                 Ok(Ok(state)) => state.due_from,
                 _ => Timestamp(0),
             };
@@ -177,7 +190,11 @@ impl Database {
             if due.is_none_or(|moment| moment > self.dependencies.clock.now()) {
                 return Ok(());
             }
-            self.write(Write::ExpireDue { limit: EXPIRED_PER_WRITE_MAX })?;
+            match self.write(Write::ExpireDue { limit: EXPIRED_PER_WRITE_MAX }) {
+                // Only a restore that has just begun refuses it.
+                Ok(_) | Err(Error::Refused(_)) => {}
+                Err(error) => return Err(error),
+            }
         }
     }
 

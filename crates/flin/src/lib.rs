@@ -27,6 +27,7 @@
 //!
 //! One process at a time can open a directory.
 
+mod backup;
 mod batch;
 mod clock;
 #[cfg(test)]
@@ -42,6 +43,7 @@ mod queue;
 mod scan;
 mod stream;
 
+pub use backup::Backups;
 pub use batch::Batch;
 pub use bytes::Bytes;
 pub use error::{Cause, Error, Result};

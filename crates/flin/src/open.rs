@@ -73,6 +73,6 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies> {
         engine: Box::new(engine),
         log: Box::new(log),
         clock: Clock::system(),
-        _directory: Some(directory),
+        directory: Some(directory),
     })
 }

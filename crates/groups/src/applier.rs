@@ -39,6 +39,7 @@ use flin_state::transaction::is_locked;
 use tokio::sync::oneshot;
 
 use crate::apply_progress::{ApplyProgress, GroupProgress};
+use crate::change_feed::{ChangeFeed, written_keys};
 use crate::clock::Clock;
 use crate::cluster_view::ClusterView;
 use crate::completion::ReplySender;
@@ -73,7 +74,7 @@ pub(crate) enum ApplyTask {
     /// Replace the group's state by the staged snapshot, and return the new state.
     InstallSnapshot { group: GroupId, done: SyncSender<GroupState> },
     /// Begin to apply entries of a group whose replica was just created here.
-    AddGroup { group: GroupId, state: GroupState },
+    AddGroup { group: GroupId, state: Box<GroupState> },
     /// Delete the state of a group whose replica was removed from this node.
     RemoveGroup { group: GroupId, done: SyncSender<()> },
     /// Look for expired keys in groups that are led here, evict, and estimate sizes.
@@ -176,7 +177,7 @@ impl Applier {
                     self.worker.tell(Input::Applied);
                 }
                 ApplyTask::AddGroup { group, state } => {
-                    self.groups.insert(group, StateMachine::new(state));
+                    self.groups.insert(group, StateMachine::new(*state));
                 }
                 ApplyTask::RemoveGroup { group, done } => {
                     self.apply_and_read(mem::take(&mut commits))?;
@@ -219,7 +220,16 @@ impl Applier {
                 apply_changes(group, machine, cluster, commits, &mut configurations, &mut effects)?;
             } else {
                 let engine = &*self.engine;
-                apply_writes(engine, group, machine, commits, &mut configurations, &mut effects)?;
+                let feed = self.worker.change_feeds.get(group, &*self.clock);
+                apply_writes(
+                    engine,
+                    group,
+                    machine,
+                    commits,
+                    feed.as_deref(),
+                    &mut configurations,
+                    &mut effects,
+                )?;
             }
             self.worker.leases.of(group).announce(&machine.state);
             let (applied, configurations) = (machine.state.applied, configurations.applied);
@@ -236,6 +246,9 @@ impl Applier {
         }
         for (group, _) in &progress {
             self.worker.leases.of(*group).publish(&self.groups[group].state);
+            if let Some(feed) = self.worker.change_feeds.get(*group, &*self.clock) {
+                feed.applied.send_replace(self.groups[group].state.applied);
+            }
         }
         if let Some(cluster) = &self.cluster {
             self.publish(cluster);
@@ -377,6 +390,7 @@ fn apply_writes(
     group: GroupId,
     machine: &mut StateMachine,
     commits: Commits,
+    feed: Option<&ChangeFeed>,
     configurations: &mut AppliedConfigurations,
     Effects { batch, replies: pending, added, event_log }: &mut Effects,
 ) -> Result<(), Fatal> {
@@ -392,15 +406,18 @@ fn apply_writes(
             };
             command.writes.iter().for_each(|write| write.each_filled(&mut note));
         }
-        apply.event_log().is_enabled =
+        let written = feed.and_then(|_| written_keys(&entry.content));
+        let reports_events =
             event_log.is_enabled && waiters.peek().is_some_and(|(waited, _)| *waited == index);
+        apply.event_log().is_enabled = reports_events || feed.is_some();
         let mut replies = apply.entry(entry)?.into_iter();
-        event_log.events.append(&mut apply.event_log().events);
-        added.extend(apply.take_installed().into_iter().map(|key| AddedItems {
-            group,
-            key,
-            count: usize::MAX,
-        }));
+        let (events, installed) =
+            (mem::take(&mut apply.event_log().events), apply.take_installed());
+        if let Some(feed) = feed {
+            feed.record(index, written, &installed, &events);
+        }
+        event_log.events.extend(events.into_iter().filter(|_| reports_events));
+        added.extend(installed.into_iter().map(|key| AddedItems { group, key, count: usize::MAX }));
         if let Some((_, waiters)) = waiters.next_if(|(waited, _)| *waited == index) {
             pending.extend(waiters.into_iter().map(|waiter| match waiter {
                 Waiter::Writes { count, answer, guard } => {

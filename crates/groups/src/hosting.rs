@@ -139,7 +139,7 @@ pub(crate) fn add_replicas(
             // It does not delay the node's readiness: it gets a vote only after it has caught up.
             group.catch_up = CatchUp::Done;
         }
-        apply_queue.push(ApplyTask::AddGroup { group: new_replica.group, state })?;
+        apply_queue.push(ApplyTask::AddGroup { group: new_replica.group, state: state.into() })?;
         created.push((new_replica.group, group));
     }
     Ok(created)

@@ -42,19 +42,18 @@ impl EmbeddedDir {
         match read_owner(&path)? {
             Some(Owner::Embedded) => {}
             Some(Owner::Node(_)) => return Err(DataDirError::NodeData { path }),
-            None => {
-                let text = format!("{TITLE}\nformat = {FORMAT}\n{EMBEDDED_LINE}\n");
-                write_atomically(
-                    &path,
-                    IDENTITY_UNFINISHED,
-                    IDENTITY,
-                    &text,
-                    "write the identity in",
-                )?;
-            }
+            None => write_identity(&path, FORMAT)?,
         }
         create_subdirs(&path)?;
         Ok(EmbeddedDir { path, _lock: lock })
+    }
+
+    /// Marks the directory with the newest format, so that older versions refuse it.
+    ///
+    /// # Errors
+    /// If the mark cannot be written.
+    pub fn raise_format(&self) -> Result<(), DataDirError> {
+        write_identity(&self.path, FeatureLevel::NEWEST)
     }
 
     /// The path of the directory.
@@ -80,4 +79,9 @@ impl EmbeddedDir {
     pub fn is_without_state(&self) -> Result<bool, DataDirError> {
         is_empty_dir(&self.state_dir())
     }
+}
+
+fn write_identity(path: &Path, format: FeatureLevel) -> Result<(), DataDirError> {
+    let text = format!("{TITLE}\nformat = {format}\n{EMBEDDED_LINE}\n");
+    write_atomically(path, IDENTITY_UNFINISHED, IDENTITY, &text, "write the identity in")
 }

@@ -1,0 +1,141 @@
+//! Lists the backups of a store, and finds the one to restore.
+
+use flin_state::ids::ClusterId;
+
+use crate::error::{Error, Result};
+use crate::format::manifest::{EMBEDDED, Manifest};
+use crate::parallel;
+use crate::repository::Repository;
+
+/// The complete backups of a store.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    /// The oldest first.
+    pub backups: Vec<Manifest>,
+    /// Why other manifests cannot be read.
+    pub unreadable: Vec<Error>,
+}
+
+/// Narrows down the backups of a store.
+#[derive(Clone, Debug, Default)]
+pub struct Selection {
+    /// Only those of this cluster.
+    pub cluster_id: Option<String>,
+    /// Only those with this name.
+    pub name: Option<String>,
+}
+
+/// The time to restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Until {
+    /// That of the backup.
+    #[default]
+    Backup,
+    /// This one, in milliseconds since 1970.
+    Time(u64),
+    /// The end of the archived log.
+    Latest,
+}
+
+impl Selection {
+    /// All backups of one cluster.
+    pub fn of_cluster(cluster_id: &str) -> Selection {
+        Selection { cluster_id: Some(cluster_id.to_owned()), name: None }
+    }
+}
+
+impl Repository {
+    /// The selected backups.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub fn list(&self, selection: &Selection) -> Result<Catalog> {
+        let read =
+            |(cluster_id, name): &(String, String)| match self.read_manifest(cluster_id, name) {
+                Err(error) if error.is_transient() => Err(error),
+                read => Ok(read),
+            };
+        let mut catalog = Catalog::default();
+        for read in parallel::map(&self.names(selection)?, read)? {
+            match read {
+                Ok(found) => catalog.backups.extend(found.map(|(manifest, _)| manifest)),
+                Err(error) => catalog.unreadable.push(error),
+            }
+        }
+        catalog.backups.sort_by_key(|backup| backup.time_ms);
+        Ok(catalog)
+    }
+
+    /// The time up to which the log of a backup is archived; its own time if none is.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub fn restorable_until_ms(&self, backup: &Manifest) -> Result<u64> {
+        let chunks = self.without_key(&backup.cluster_id, &backup.id).chunks()?;
+        Ok(chunks.iter().filter_map(|chunk| chunk.time_ms).fold(backup.time_ms, u64::max))
+    }
+
+    /// The newest of the selected backups that reaches `until`, and the time that this means.
+    pub(crate) fn find(&self, selection: &Selection, until: Until) -> Result<(Manifest, u64)> {
+        let Catalog { backups, mut unreadable } = self.list(selection)?;
+        // It may be the newest, and an older one must not be taken for that.
+        if let Some(error) = unreadable.pop() {
+            return Err(error);
+        }
+        check_one_cluster(backups.iter().map(|backup| &backup.cluster_id))?;
+        let mut best: Option<(&Manifest, u64)> = None;
+        for backup in backups.iter().rev() {
+            match until {
+                Until::Backup => return Ok((backup.clone(), backup.time_ms)),
+                Until::Time(time)
+                    if backup.time_ms <= time && time <= self.restorable_until_ms(backup)? =>
+                {
+                    return Ok((backup.clone(), time));
+                }
+                Until::Time(_) => {}
+                Until::Latest => {
+                    let end = self.restorable_until_ms(backup)?;
+                    best = best.filter(|(_, latest)| *latest >= end).or(Some((backup, end)));
+                }
+            }
+        }
+        let missing = || match &selection.name {
+            _ if !backups.is_empty() => {
+                "no backup covers that time: `flin backup list` shows which they cover".into()
+            }
+            Some(name) => format!("the store has no backup {name}"),
+            None => "the store has no such backup".into(),
+        };
+        best.map(|(backup, end)| (backup.clone(), end)).ok_or_else(|| Error::Refused(missing()))
+    }
+
+    /// The cluster and the name of each selected backup, sorted.
+    pub(crate) fn names(&self, selection: &Selection) -> Result<Vec<(String, String)>> {
+        let allows = |wanted: &Option<String>, found: &str| {
+            wanted.as_ref().is_none_or(|wanted| wanted == found)
+        };
+        let mut names = Vec::new();
+        for folder in self.store.list("")? {
+            let is_cluster = folder == EMBEDDED || folder.parse::<ClusterId>().is_ok();
+            if is_cluster && allows(&selection.cluster_id, &folder) {
+                let files = self.store.list(&folder)?;
+                let found = files.iter().filter_map(|file| file.strip_suffix(".json"));
+                let found =
+                    found.filter(|name| !name.starts_with('.') && allows(&selection.name, name));
+                names.extend(found.map(|name| (folder.clone(), name.to_owned())));
+            }
+        }
+        names.sort();
+        Ok(names)
+    }
+}
+
+/// Refuses to guess which of several clusters is meant.
+pub(crate) fn check_one_cluster<'a>(mut ids: impl Iterator<Item = &'a String>) -> Result<()> {
+    let Some(first) = ids.next() else { return Ok(()) };
+    ids.find(|id| *id != first).map_or(Ok(()), |other| {
+        Err(Error::Refused(format!(
+            "the store has such backups of several clusters: give a cluster id, such as {first} or {other}"
+        )))
+    })
+}

@@ -1,0 +1,50 @@
+//! What a backup reads from, and what a restore writes to.
+
+use bytes::Bytes;
+use flin_state::ids::{FeatureLevel, PartitionId};
+use flin_state::operation::{Reply, Write};
+
+use crate::error::Result;
+use crate::format::payload::Position;
+
+/// A cluster to back up. The contracts are those of `backup.proto`.
+pub trait Source: Sync {
+    /// Where the logs are. Every write that was acknowledged before the call is included.
+    fn positions(&self) -> Result<Positions>;
+
+    /// Calls `take` with the record of the partition's group, then with the pages of its rows, all of one moment.
+    fn snapshot(
+        &self,
+        partition: PartitionId,
+        take: &mut dyn FnMut(Bytes) -> Result<()>,
+    ) -> Result<()>;
+
+    /// The commands of at least one entry after `after` and up to `until`, and the term of the last.
+    fn log(&self, partition: PartitionId, after: Position, until: u64)
+    -> Result<(Vec<Bytes>, u64)>;
+}
+
+/// The end of each partition's log.
+#[derive(Clone, Debug)]
+pub struct Positions {
+    /// The cluster.
+    pub cluster_id: String,
+    /// Its feature level.
+    pub feature_level: FeatureLevel,
+    /// Its time before the first position was read, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The last entry of each partition.
+    pub ends: Vec<Position>,
+}
+
+impl Positions {
+    pub(crate) fn indexes(&self) -> Vec<u64> {
+        self.ends.iter().map(|position| position.index).collect()
+    }
+}
+
+/// A cluster or an embedded database to restore into.
+pub trait Target: Sync {
+    /// Applies a [`Write::Restore`]: rows in the partitions of their keys, other steps in all. Returns the reply of each.
+    fn restore(&self, write: Write) -> Result<Vec<Reply>>;
+}

@@ -1,0 +1,229 @@
+//! Makes a full backup.
+
+use std::mem;
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_state::database::Database;
+use flin_state::engine::Reader;
+use flin_state::ids::{FeatureLevel, PartitionId};
+use flin_state::keys::GroupState;
+use flin_state::restore::read_pages;
+
+use crate::cluster::{Positions, Source};
+use crate::error::{Error, Result};
+use crate::format::key::random;
+use crate::format::manifest::{EMBEDDED, Manifest, Snapshot};
+use crate::format::payload::{PAYLOAD_BYTES, Part, Position};
+use crate::log_writer::LogWriter;
+use crate::objects::{Objects, part_path};
+use crate::parallel;
+use crate::repository::Repository;
+
+/// How often the log is copied while snapshots are taken.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a snapshot is begun. It breaks when its node stops.
+const SNAPSHOT_ATTEMPTS: usize = 4;
+const NAME_BYTES_MAX: usize = 200;
+
+/// What the objects of a backup hold.
+struct Content {
+    snapshots: Vec<Snapshot>,
+    floors: Vec<u64>,
+    time_ms: u64,
+}
+
+impl Repository {
+    /// Backs up a cluster. Without a name the backup gets one from its time. If the cluster has a backup of that name, it is
+    /// returned and nothing is written.
+    ///
+    /// # Errors
+    /// Those of the cluster and of the store.
+    pub fn create(&self, source: &dyn Source, name: Option<&str>) -> Result<Manifest> {
+        let start = source.positions()?;
+        self.write_backup(&start, name, |objects, log| {
+            let snapshots = self.copy_snapshots(source, start.ends.len(), objects, log)?;
+            let floors = source.positions()?.indexes();
+            Ok(Content { snapshots, floors, time_ms: log.checkpoint(source, objects)? })
+        })
+    }
+
+    /// Backs up an embedded database, of which `view` is a snapshot at `time_ms`.
+    ///
+    /// # Errors
+    /// Those of the engine and of the store.
+    pub fn create_embedded(&self, view: &dyn Reader, time_ms: u64) -> Result<Manifest> {
+        let partition = PartitionId(0);
+        let state = GroupState::load(view, partition.group())?.unwrap_or_else(GroupState::blank);
+        let ends = vec![Position { index: state.applied.0, term: state.applied_term.0 }];
+        let at = Positions {
+            cluster_id: EMBEDDED.into(),
+            feature_level: FeatureLevel::NEWEST,
+            time_ms,
+            ends,
+        };
+        self.write_backup(&at, None, |objects, log| {
+            let snapshot = self.write_snapshot(objects, partition, |take| {
+                take(state.encode())?;
+                read_pages(view, partition.group(), take)?
+            })?;
+            log.put_checkpoint(objects, Vec::new(), &at, &at.ends)?;
+            Ok(Content { snapshots: vec![snapshot], floors: at.indexes(), time_ms })
+        })
+    }
+
+    /// Lets `write` store the objects, then stores the manifest.
+    fn write_backup(
+        &self,
+        start: &Positions,
+        name: Option<&str>,
+        write: impl FnOnce(&Objects<'_>, &mut LogWriter) -> Result<Content>,
+    ) -> Result<Manifest> {
+        let Positions { cluster_id, feature_level, .. } = start.clone();
+        let name = name.map_or_else(|| default_name(start.time_ms), str::to_owned);
+        check_name(&name)?;
+        if feature_level > FeatureLevel::NEWEST {
+            return Err(Error::Refused(
+                "the cluster is newer than this program: use the same version".into(),
+            ));
+        }
+        if let Some((existing, _)) = self.read_manifest(&cluster_id, &name)? {
+            return self.open(&existing).map(|_| existing);
+        }
+        let id = format!("{}-{}", start.time_ms, hex::encode(random::<16>()));
+        let passphrase = self.passphrase.as_ref();
+        let key = passphrase.map(|passphrase| passphrase.key(&id, passphrase.iterations));
+        let objects = Objects::new(&*self.store, &cluster_id, &id, key);
+        self.progress.begin(start.ends.len());
+        let written = write(&objects, &mut LogWriter::new(&cluster_id, start.ends.clone(), 0));
+        // What cannot be deleted now is deleted by `prune`.
+        let Content { snapshots, floors, time_ms } =
+            written.inspect_err(|_| drop(objects.delete_all()))?;
+        let manifest = Manifest {
+            name,
+            cluster_id,
+            time_ms,
+            keys: snapshots.iter().map(|snapshot| snapshot.keys).sum(),
+            data_bytes: objects.data_bytes.load(Relaxed),
+            stored_bytes: objects.stored_bytes.load(Relaxed),
+            id,
+            feature_level,
+            key_iterations: passphrase.map(|passphrase| passphrase.iterations),
+            snapshots,
+            floors,
+        };
+        let path = Manifest::path(&manifest.cluster_id, &manifest.name);
+        self.store.put(&path, manifest.encode(objects.key.as_ref()))?;
+        Ok(manifest)
+    }
+
+    /// Copies all snapshots, and meanwhile the log, which nodes do not keep for long.
+    fn copy_snapshots(
+        &self,
+        source: &dyn Source,
+        partitions: usize,
+        objects: &Objects<'_>,
+        log: &mut LogWriter,
+    ) -> Result<Vec<Snapshot>> {
+        let partitions: Vec<_> = (0..).map(PartitionId).take(partitions).collect();
+        let log_error = OnceLock::new();
+        let snapshots = std::thread::scope(|scope| {
+            let ((_running, ended), log_error) = (sync_channel::<()>(0), &log_error);
+            scope.spawn(move || {
+                while ended.recv_timeout(LOG_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    if let Err(error) = log.catch_up(source, objects) {
+                        return drop(log_error.set(error));
+                    }
+                }
+            });
+            parallel::map(&partitions, |partition| match log_error.get() {
+                Some(_) => Err(Error::Cancelled),
+                None => self.copy_snapshot(source, objects, *partition),
+            })
+        });
+        log_error.into_inner().map_or(snapshots, Err)
+    }
+
+    fn copy_snapshot(
+        &self,
+        source: &dyn Source,
+        objects: &Objects<'_>,
+        partition: PartitionId,
+    ) -> Result<Snapshot> {
+        let attempt =
+            || self.write_snapshot(objects, partition, |take| source.snapshot(partition, take));
+        let mut earlier = std::iter::repeat_with(attempt).take(SNAPSHOT_ATTEMPTS - 1);
+        earlier.find(|result| !matches!(result, Err(Error::Unavailable(_)))).unwrap_or_else(attempt)
+    }
+
+    /// Stores what `read` yields: the group's record, then pages.
+    fn write_snapshot(
+        &self,
+        objects: &Objects<'_>,
+        partition: PartitionId,
+        read: impl FnOnce(&mut dyn FnMut(Bytes) -> Result<()>) -> Result<()>,
+    ) -> Result<Snapshot> {
+        let (mut snapshot, mut part) = (Snapshot::default(), Part::default());
+        let put = |snapshot: &mut Snapshot, part: &mut Part| {
+            snapshot.parts += 1;
+            objects.put(&part_path(snapshot, snapshot.parts - 1), mem::take(part))
+        };
+        read(&mut |page| {
+            if snapshot.parts == 0 && part.state.is_empty() {
+                (snapshot, part.state) = (describe(partition, page.clone())?, page);
+                return Ok(());
+            }
+            self.progress.add_bytes(page.len())?;
+            part.pages.push(page);
+            let is_full = part.pages.iter().map(Bytes::len).sum::<usize>() >= PAYLOAD_BYTES;
+            if is_full { put(&mut snapshot, &mut part) } else { Ok(()) }
+        })?;
+        put(&mut snapshot, &mut part)?;
+        self.progress.finish_partition();
+        Ok(snapshot)
+    }
+}
+
+/// The snapshot that begins with this record of a group.
+fn describe(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
+    let state = GroupState::decode(record).map_err(|error| {
+        Error::Refused(format!("use a program of the cluster's version: {error}"))
+    })?;
+    if state.restore.is_running {
+        return Err(Error::Unavailable("a restore has begun there and not finished".into()));
+    }
+    let keys =
+        state.keys.saturating_sub(state.database_keys.get(&Database::SYSTEM).copied().unwrap_or(0));
+    Ok(Snapshot {
+        partition,
+        index: state.applied.0,
+        index_offset: state.restore.index_offset,
+        keys,
+        parts: 0,
+    })
+}
+
+/// Checks that `name` can be that of a backup.
+///
+/// # Errors
+/// [`Error::Refused`] with the rules.
+pub fn check_name(name: &str) -> Result<()> {
+    let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-');
+    if name.starts_with(char::is_alphanumeric)
+        && name.len() <= NAME_BYTES_MAX
+        && name.bytes().all(is_allowed)
+    {
+        return Ok(());
+    }
+    Err(Error::Refused(format!(
+        "a name has at most {NAME_BYTES_MAX} lower-case letters, digits, dots and dashes, and begins with a letter or digit"
+    )))
+}
+
+fn default_name(time_ms: u64) -> String {
+    let time = jiff::Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or_default();
+    format!("{}-{}", time.strftime("%Y%m%d-%H%M%S"), hex::encode(random::<3>()))
+}

@@ -1,0 +1,69 @@
+//! Errors, by whether another attempt can help.
+
+use std::fmt::Display;
+
+use flin_state::engine::EngineError;
+use flin_state::ids::PartitionId;
+
+/// The result of everything in this crate.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// Why a backup could not be written, read or restored.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The store or a disk failed.
+    #[error("cannot {act}: {reason}")]
+    Storage {
+        /// What was attempted.
+        act: String,
+        /// Why it failed.
+        reason: String,
+    },
+    /// The cluster cannot do it now.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The nodes have dropped log entries that were not copied yet.
+    #[error(
+        "the nodes no longer have the log of partition {0}: the store was too slow for their log budget, or the \
+         partition was recovered"
+    )]
+    Gap(PartitionId),
+    /// [`crate::Progress::cancel`] was called.
+    #[error("interrupted")]
+    Cancelled,
+    /// An object is missing, or is not as it was written.
+    #[error("the backup is damaged: {object}: {what}")]
+    Damaged {
+        /// Its name.
+        object: String,
+        /// What is wrong.
+        what: String,
+    },
+    /// The key is wrong, missing, or given for a backup without encryption.
+    #[error("{0}")]
+    Key(String),
+    /// The request does not fit the store or the cluster.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl Error {
+    /// Whether the same request may succeed later.
+    pub fn is_transient(&self) -> bool {
+        !matches!(self, Error::Damaged { .. } | Error::Key(_) | Error::Refused(_))
+    }
+
+    pub(crate) fn storage(act: impl Display, reason: impl Display) -> Error {
+        Error::Storage { act: act.to_string(), reason: reason.to_string() }
+    }
+
+    pub(crate) fn damaged(object: impl Display, what: impl Display) -> Error {
+        Error::Damaged { object: object.to_string(), what: what.to_string() }
+    }
+}
+
+impl From<EngineError> for Error {
+    fn from(error: EngineError) -> Error {
+        Error::storage(error.act, error.source)
+    }
+}

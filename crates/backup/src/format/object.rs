@@ -1,0 +1,52 @@
+//! The envelope of an object: a Zstandard frame, encrypted if there is a key, then its XXH3-64 (big endian).
+//!
+//! Checksum and encryption cover the object's name, so that one object cannot stand in for another.
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::error::{Error, Result};
+use crate::format::key::Key;
+
+/// The fastest regular level of Zstandard.
+const COMPRESSION_LEVEL: i32 = 1;
+/// Room for the largest entry of a log.
+const OBJECT_BYTES_MAX: u64 = 272 << 20;
+
+pub(crate) fn encode(name: &str, key: Option<&Key>, payload: &[u8]) -> Result<Bytes> {
+    let compressed = zstd::bulk::compress(payload, COMPRESSION_LEVEL);
+    let mut content =
+        compressed.map_err(|error| Error::storage(format!("compress {name}"), error))?;
+    if let Some(key) = key {
+        content = key.seal(name.as_bytes(), content);
+    }
+    content.extend(checksum(name, &content));
+    Ok(content.into())
+}
+
+pub(crate) fn decode(name: &str, key: Option<&Key>, object: Bytes) -> Result<Bytes> {
+    let mut object = Vec::from(object);
+    let content = match object.split_last_chunk_mut() {
+        Some((content, sum)) if *sum == checksum(name, content) => content,
+        _ => return Err(Error::damaged(name, "its checksum is wrong")),
+    };
+    let frame = match key {
+        Some(key) => key
+            .open(name.as_bytes(), content)
+            .ok_or_else(|| Error::damaged(name, "it was altered"))?,
+        None => content,
+    };
+    let bytes = zstd::zstd_safe::get_frame_content_size(frame).ok().flatten().unwrap_or(0);
+    check_size(name, bytes)?;
+    let payload = zstd::bulk::decompress(frame, bytes as usize);
+    payload.map(Bytes::from).map_err(|error| Error::damaged(name, error))
+}
+
+/// Refuses an object before it takes more memory than any that was written.
+pub(crate) fn check_size(name: &str, bytes: u64) -> Result<()> {
+    if bytes > OBJECT_BYTES_MAX { Err(Error::damaged(name, "it is too large")) } else { Ok(()) }
+}
+
+fn checksum(name: &str, content: &[u8]) -> [u8; 8] {
+    xxh3_64_with_seed(content, xxh3_64(name.as_bytes())).to_be_bytes()
+}

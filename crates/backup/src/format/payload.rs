@@ -1,0 +1,62 @@
+//! The content of objects, as Protocol Buffers. Never use a tag twice.
+
+use bytes::Bytes;
+use prost::Message;
+
+/// A part or a chunk is complete at this size.
+pub(crate) const PAYLOAD_BYTES: usize = 4 << 20;
+
+/// A part of a partition's snapshot.
+#[derive(Message)]
+pub(crate) struct Part {
+    /// The group's record; only in the first part.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub state: Bytes,
+    /// Pages of rows.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub pages: Vec<Bytes>,
+}
+
+/// A piece of the log of all partitions. It may repeat entries of earlier chunks.
+#[derive(Message)]
+pub(crate) struct Chunk {
+    #[prost(message, repeated, tag = "1")]
+    pub runs: Vec<Run>,
+    #[prost(message, optional, tag = "2")]
+    pub checkpoint: Option<Checkpoint>,
+}
+
+/// Consecutive entries of one partition.
+#[derive(Message)]
+pub(crate) struct Run {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The index before the first entry.
+    #[prost(uint64, tag = "2")]
+    pub after: u64,
+    /// That of an entry without writes is empty.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub commands: Vec<Bytes>,
+}
+
+/// Says that the chunks so far can be restored up to the time in the name of the last.
+#[derive(Message)]
+pub(crate) struct Checkpoint {
+    /// The last index of each partition that such a restore may include, read after that time.
+    #[prost(uint64, repeated, tag = "1")]
+    pub ceilings: Vec<u64>,
+    /// How far the chunks reach. These were read after all ceilings, so they include whatever an entry up to a ceiling depends on.
+    #[prost(message, repeated, tag = "2")]
+    pub ends: Vec<Position>,
+}
+
+/// An entry of a partition's log.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Position {
+    /// Its index.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// Its term.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+}

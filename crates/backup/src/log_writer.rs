@@ -1,0 +1,131 @@
+//! Copies the log of all partitions to a backup.
+
+use std::mem;
+
+use flin_state::ids::PartitionId;
+
+use crate::cluster::{Positions, Source};
+use crate::error::{Error, Result};
+use crate::format::key::random;
+use crate::format::payload::{Checkpoint, Chunk, PAYLOAD_BYTES, Position, Run};
+use crate::objects::{ChunkName, Objects};
+use crate::parallel::{self, WORKERS};
+
+/// The end of a backup's log. After an error it continues with what is not stored yet.
+pub(crate) struct LogWriter {
+    cluster_id: String,
+    /// The last entry of each partition that is in the store.
+    stored: Vec<Position>,
+    next: ChunkName,
+}
+
+impl LogWriter {
+    /// Continues after the entries at `stored`, with the chunk of this number.
+    pub fn new(cluster_id: &str, stored: Vec<Position>, sequence: u64) -> LogWriter {
+        let next = ChunkName { sequence, writer: u64::from_be_bytes(random()), time_ms: None };
+        LogWriter { cluster_id: cluster_id.to_owned(), stored, next }
+    }
+
+    /// Copies what is committed now.
+    pub fn catch_up(&mut self, source: &dyn Source, objects: &Objects<'_>) -> Result<()> {
+        let ends = self.positions(source)?.ends;
+        let runs = self.copy(source, objects, &ends)?;
+        if runs.is_empty() {
+            Ok(())
+        } else {
+            self.put(objects, Chunk { runs, checkpoint: None }, None, &ends)
+        }
+    }
+
+    /// Makes the present time restorable, and returns it.
+    pub fn checkpoint(&mut self, source: &dyn Source, objects: &Objects<'_>) -> Result<u64> {
+        let ceilings = self.positions(source)?;
+        let ends = self.positions(source)?.ends;
+        let runs = self.copy(source, objects, &ends)?;
+        self.put_checkpoint(objects, runs, &ceilings, &ends)?;
+        Ok(ceilings.time_ms)
+    }
+
+    pub fn put_checkpoint(
+        &mut self,
+        objects: &Objects<'_>,
+        runs: Vec<Run>,
+        ceilings: &Positions,
+        ends: &[Position],
+    ) -> Result<()> {
+        let checkpoint = Some(Checkpoint { ceilings: ceilings.indexes(), ends: ends.to_vec() });
+        self.put(objects, Chunk { runs, checkpoint }, Some(ceilings.time_ms), ends)
+    }
+
+    fn positions(&self, source: &dyn Source) -> Result<Positions> {
+        let positions = source.positions()?;
+        if positions.cluster_id != self.cluster_id || positions.ends.len() != self.stored.len() {
+            return Err(Error::Unavailable("another cluster answers at this address now".into()));
+        }
+        Ok(positions)
+    }
+
+    /// Stores full chunks with the entries up to `ends`, and returns the rest.
+    fn copy(
+        &mut self,
+        source: &dyn Source,
+        objects: &Objects<'_>,
+        ends: &[Position],
+    ) -> Result<Vec<Run>> {
+        let (mut reached, mut runs, mut bytes) = (self.stored.clone(), Vec::new(), 0);
+        while reached != ends {
+            // In turns, because nodes drop the oldest entries of all partitions together.
+            let behind: Vec<usize> = (0..ends.len()).filter(|p| reached[*p] != ends[*p]).collect();
+            for partitions in behind.chunks(WORKERS) {
+                let read =
+                    |p: &usize| read_run(source, PartitionId(*p as u16), reached[*p], ends[*p]);
+                for (run, last) in parallel::map(partitions, read)? {
+                    reached[run.partition as usize] = last;
+                    bytes += prost::Message::encoded_len(&run);
+                    runs.push(run);
+                    if bytes >= PAYLOAD_BYTES {
+                        self.put(
+                            objects,
+                            Chunk { runs: mem::take(&mut runs), checkpoint: None },
+                            None,
+                            &reached,
+                        )?;
+                        bytes = 0;
+                    }
+                }
+            }
+        }
+        Ok(runs)
+    }
+
+    fn put(
+        &mut self,
+        objects: &Objects<'_>,
+        chunk: Chunk,
+        time_ms: Option<u64>,
+        reached: &[Position],
+    ) -> Result<()> {
+        let name = ChunkName { time_ms, ..self.next };
+        // Also after an error: the store may still get that object.
+        self.next.sequence += 1;
+        objects.put(&name.path(), chunk)?;
+        self.stored = reached.to_vec();
+        Ok(())
+    }
+}
+
+/// Some entries after `after`, and the position of the last.
+fn read_run(
+    source: &dyn Source,
+    partition: PartitionId,
+    after: Position,
+    end: Position,
+) -> Result<(Run, Position)> {
+    // Only a forced recovery takes committed entries back.
+    if end.index <= after.index {
+        return Err(Error::Gap(partition));
+    }
+    let (commands, term) = source.log(partition, after, end.index)?;
+    let last = Position { index: after.index + commands.len() as u64, term };
+    Ok((Run { partition: partition.0.into(), after: after.index, commands }, last))
+}

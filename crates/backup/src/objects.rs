@@ -1,0 +1,124 @@
+//! Reads and writes the objects of one backup.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use bytes::Bytes;
+use flin_state::ids::PartitionId;
+use prost::Message;
+
+use crate::error::{Error, Result};
+use crate::format::key::Key;
+use crate::format::manifest::{Manifest, Snapshot};
+use crate::format::object;
+use crate::format::payload::{Checkpoint, Chunk};
+use crate::parallel::{self, WORKERS};
+use crate::store::Store;
+
+/// The folder with the rows and the log of a backup.
+pub(crate) struct Objects<'a> {
+    store: &'a dyn Store,
+    folder: String,
+    pub key: Option<Key>,
+    /// What was written, before compression.
+    pub data_bytes: AtomicU64,
+    /// What was written, after compression.
+    pub stored_bytes: AtomicU64,
+}
+
+/// The name of a chunk of the log. Each writer's chunks are complete by themselves, so two at a time do no harm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ChunkName {
+    pub sequence: u64,
+    pub writer: u64,
+    /// The time of its checkpoint, if it has one.
+    pub time_ms: Option<u64>,
+}
+
+impl ChunkName {
+    pub fn path(&self) -> String {
+        let time = self.time_ms.map(|time| format!("-{time}")).unwrap_or_default();
+        format!("log/{:010}-{}{time}", self.sequence, self.writer)
+    }
+
+    fn parse(name: &str) -> Option<ChunkName> {
+        let numbers: Vec<u64> =
+            name.split('-').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+        let [sequence, writer, ref time @ ..] = numbers[..] else { return None };
+        Some(ChunkName { sequence, writer, time_ms: time.first().copied() })
+    }
+}
+
+pub(crate) fn part_path(snapshot: &Snapshot, number: u32) -> String {
+    format!("rows/{:04}-{}-{number:06}", snapshot.partition.0, snapshot.index)
+}
+
+impl<'a> Objects<'a> {
+    pub fn new(store: &'a dyn Store, cluster_id: &str, id: &str, key: Option<Key>) -> Self {
+        let (data_bytes, stored_bytes) = Default::default();
+        Objects { store, folder: format!("{cluster_id}/data/{id}"), key, data_bytes, stored_bytes }
+    }
+
+    pub fn put(&self, path: &str, payload: impl Message) -> Result<()> {
+        let name = format!("{}/{path}", self.folder);
+        let object = object::encode(&name, self.key.as_ref(), &payload.encode_to_vec())?;
+        self.data_bytes.fetch_add(payload.encoded_len() as u64, Relaxed);
+        self.stored_bytes.fetch_add(object.len() as u64, Relaxed);
+        drop(payload);
+        self.store.put(&name, object)
+    }
+
+    pub fn get<M: Message + Default>(&self, path: &str) -> Result<M> {
+        let name = format!("{}/{path}", self.folder);
+        let object =
+            self.store.get(&name)?.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
+        M::decode(object::decode(&name, self.key.as_ref(), object)?)
+            .map_err(|error| Error::damaged(&name, error))
+    }
+
+    pub fn delete_all(&self) -> Result<()> {
+        self.store.delete_folder(&self.folder)
+    }
+
+    /// The chunks of the log, in order.
+    pub fn chunks(&self) -> Result<Vec<ChunkName>> {
+        let names = self.store.list(&format!("{}/log", self.folder))?;
+        let mut chunks: Vec<_> = names.iter().filter_map(|name| ChunkName::parse(name)).collect();
+        chunks.sort_unstable();
+        Ok(chunks)
+    }
+
+    /// Calls `take` once with each entry from the snapshots on to the first checkpoint at or after `time_ms`, which it returns.
+    pub fn read_log(
+        &self,
+        manifest: &Manifest,
+        time_ms: u64,
+        mut take: impl FnMut(PartitionId, u64, Bytes) -> Result<()>,
+    ) -> Result<Checkpoint> {
+        let incomplete = || Error::damaged(format!("{}/log", self.folder), "a chunk is missing");
+        let chunks = self.chunks()?;
+        let last = chunks
+            .iter()
+            .position(|chunk| chunk.time_ms >= Some(time_ms))
+            .ok_or_else(incomplete)?;
+        let mut reached: Vec<u64> =
+            manifest.snapshots.iter().map(|snapshot| snapshot.index).collect();
+        let mut checkpoint = None;
+        for names in chunks[..=last].chunks(WORKERS) {
+            let mut chunks = parallel::map(names, |name| self.get::<Chunk>(&name.path()))?;
+            checkpoint = chunks.last_mut().and_then(|chunk| chunk.checkpoint.take());
+            for run in chunks.into_iter().flat_map(|chunk| chunk.runs) {
+                let reached = reached.get_mut(run.partition as usize).ok_or_else(incomplete)?;
+                let known = reached.checked_sub(run.after).ok_or_else(incomplete)?;
+                for command in run.commands.into_iter().skip(known as usize) {
+                    *reached += 1;
+                    take(PartitionId(run.partition as u16), *reached, command)?;
+                }
+            }
+        }
+        let is_reached = |Checkpoint { ceilings, ends }: &Checkpoint| {
+            [ceilings.len(), ends.len()] == [reached.len(); 2]
+                && ends.iter().zip(&reached).all(|(end, reached)| end.index <= *reached)
+        };
+        checkpoint.filter(is_reached).ok_or_else(incomplete)
+    }
+}

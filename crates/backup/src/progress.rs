@@ -1,0 +1,105 @@
+//! How far a backup or restore is, how fast it may go, and whether it should stop.
+
+use std::num::NonZeroU64;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use crate::error::{Error, Result};
+
+/// Shared between the work and whoever watches it.
+#[derive(Debug, Default)]
+pub struct Progress {
+    bytes_per_second: Option<NonZeroU64>,
+    state: Mutex<State>,
+    cancelled: Condvar,
+}
+
+/// What is done so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Counts {
+    /// The partitions that are complete.
+    pub partitions_done: usize,
+    /// All partitions.
+    pub partitions: usize,
+    /// The bytes of rows, before compression.
+    pub bytes: u64,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    counts: Counts,
+    /// When the rate allows the next bytes.
+    next: Option<Instant>,
+    is_cancelled: bool,
+}
+
+impl Progress {
+    /// Limits rows to a rate. The log has no limit: it has to keep up with the cluster.
+    pub fn with_rate(bytes_per_second: Option<NonZeroU64>) -> Progress {
+        Progress { bytes_per_second, ..Progress::default() }
+    }
+
+    /// What is done so far.
+    pub fn counts(&self) -> Counts {
+        self.state().counts
+    }
+
+    /// Lets the work end soon, with [`Error::Cancelled`].
+    pub fn cancel(&self) {
+        self.state().is_cancelled = true;
+        self.cancelled.notify_all();
+    }
+
+    /// Waits for some time.
+    ///
+    /// # Errors
+    /// [`Error::Cancelled`], at once.
+    pub fn pause(&self, time: Duration) -> Result<()> {
+        drop(self.cancelled.wait_timeout_while(self.state(), time, |state| !state.is_cancelled));
+        self.check()
+    }
+
+    pub(crate) fn check(&self) -> Result<()> {
+        if self.state().is_cancelled { Err(Error::Cancelled) } else { Ok(()) }
+    }
+
+    pub(crate) fn begin(&self, partitions: usize) {
+        self.state().counts = Counts { partitions, ..Counts::default() };
+    }
+
+    pub(crate) fn finish_partition(&self) {
+        self.state().counts.partitions_done += 1;
+    }
+
+    /// Counts rows, and waits until the rate allows them.
+    pub(crate) fn add_bytes(&self, bytes: usize) -> Result<()> {
+        self.pause(self.reserve(bytes as u64, Instant::now()))
+    }
+
+    fn reserve(&self, bytes: u64, now: Instant) -> Duration {
+        let mut state = self.state();
+        state.counts.bytes += bytes;
+        let Some(rate) = self.bytes_per_second else { return Duration::ZERO };
+        let start = state.next.map_or(now, |next| next.max(now));
+        state.next = Some(start + Duration::from_secs_f64(bytes as f64 / rate.get() as f64));
+        start - now
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_wait_for_those_before_them_and_idle_time_is_not_saved_up() {
+        let (progress, now) = (Progress::with_rate(NonZeroU64::new(100)), Instant::now());
+        let wait = |second| progress.reserve(200, now + Duration::from_secs(second)).as_secs();
+        assert_eq!([0, 0, 1, 60, 60].map(wait), [0, 2, 3, 0, 2]);
+    }
+}

@@ -1,0 +1,67 @@
+//! Keeps transactions whole where the logs are cut.
+//!
+//! The rule is that of the commit protocol (ADR-0035): **a transaction is restored if and only if all its partitions have
+//! prepared it before the cut.** It does not depend on clocks.
+
+use std::collections::BTreeSet;
+
+use flin_state::ids::PartitionId;
+use flin_state::keys::GroupState;
+use flin_state::transaction::{Phase, TransactionId};
+
+use crate::error::Result;
+use crate::restore::log::{Log, Table};
+
+/// Moves the cut back until no partition commits a transaction that another prepares after the cut, as happens if clocks differ.
+///
+/// It never passes a snapshot: the floors were read after all snapshots, so a `Prepare` beyond them is later than every snapshot,
+/// and so is all that is cut off because of it.
+pub(super) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
+    let mut late = BTreeSet::new();
+    loop {
+        let known = late.len();
+        for (partition, last) in log.partitions() {
+            log.steps(Table::Prepares, partition, last + 1..=u64::MAX, |_, id| {
+                _ = late.insert(id)
+            })?;
+        }
+        if late.len() == known {
+            return Ok(());
+        }
+        for (partition, mut last) in log.partitions() {
+            log.steps(Table::Commits, partition, 0..=last, |index, id| {
+                if late.contains(&id) {
+                    last = last.min(index - 1);
+                }
+            })?;
+            log.cut[usize::from(partition.0)] = last;
+        }
+    }
+}
+
+/// Which of the transactions that are prepared in `states`, those of the partitions at the cut, are committed.
+pub(super) fn committed(log: &Log<'_>, states: &[GroupState]) -> Result<BTreeSet<TransactionId>> {
+    let (mut committed, mut undecided) = (BTreeSet::new(), BTreeSet::new());
+    let entries = states.iter().flat_map(|state| &state.transactions.entries);
+    for (id, entry) in entries.filter(|(_, entry)| entry.phase == Phase::Prepared) {
+        let has_prepared = |partition: &PartitionId| {
+            let entry = states
+                .get(usize::from(partition.0))
+                .and_then(|state| state.transactions.entries.get(id));
+            entry.is_some_and(|entry| entry.phase != Phase::Running)
+        };
+        match entry.participants.iter().all(has_prepared) {
+            true => committed.insert(*id),
+            false => undecided.insert(*id),
+        };
+    }
+    // A partition that does not know a transaction may be done with it: only committed ones are forgotten.
+    for (partition, last) in log.partitions() {
+        if !undecided.is_empty() {
+            log.steps(Table::Forgets, partition, 0..=last, |_, id| {
+                committed.extend(undecided.take(&id))
+            })?;
+        }
+    }
+    Ok(committed)
+}

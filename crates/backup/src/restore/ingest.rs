@@ -1,0 +1,76 @@
+//! The steps of a restore in its target.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use flin_state::database::Database;
+use flin_state::keys::is_user_record;
+use flin_state::operation::Write;
+use flin_state::restore::RestoreStatus::{self, Finished, FinishedEmpty, Free, Occupied, Running};
+use flin_state::restore::{RestoreWrite, Row};
+
+use crate::cluster::Target;
+use crate::error::{Error, Result};
+
+/// One restore in one target. Attempts with the same id send the same rows, so they may follow or overlap each other.
+pub(super) struct Ingest<'a> {
+    target: &'a dyn Target,
+    id: u64,
+    keys: AtomicU64,
+}
+
+impl<'a> Ingest<'a> {
+    pub fn new(target: &'a dyn Target, id: u64) -> Self {
+        Ingest { target, id, keys: AtomicU64::new(0) }
+    }
+
+    /// Whether an earlier attempt has sent all rows. A target with other keys is refused.
+    pub fn is_complete(&self) -> Result<bool> {
+        let statuses = self.step(RestoreWrite::Inquire)?;
+        // No partition finishes before all have their rows.
+        let is_complete = statuses.contains(&Finished);
+        if statuses.contains(&Occupied) || (is_complete && statuses.contains(&Free)) {
+            return Err(Error::Refused(
+                "the target is not empty: restore into a new one, or empty it with FLUSHALL".into(),
+            ));
+        }
+        Ok(is_complete)
+    }
+
+    pub fn begin(&self, index_offset: u64) -> Result<()> {
+        self.expect(RestoreWrite::Begin { index_offset }, &[Running])
+    }
+
+    pub fn send(&self, rows: Vec<Row>) -> Result<()> {
+        let keys = rows.iter().filter(|row| is_user_record(&row.key)).filter_map(Row::user_key);
+        self.keys.fetch_add(
+            keys.filter(|key| Database::of(key) != Database::SYSTEM).count() as u64,
+            Relaxed,
+        );
+        self.expect(RestoreWrite::Rows(rows), &[Running, Finished, FinishedEmpty])
+    }
+
+    pub fn finish(&self) -> Result<()> {
+        self.expect(RestoreWrite::Finish, &[Finished, FinishedEmpty])
+    }
+
+    /// How many keys of clients were sent.
+    pub fn keys(&self) -> u64 {
+        self.keys.load(Relaxed)
+    }
+
+    fn expect(&self, write: RestoreWrite, expected: &[RestoreStatus]) -> Result<()> {
+        if self.step(write)?.iter().all(|status| expected.contains(status)) {
+            return Ok(());
+        }
+        Err(Error::Refused("a client or another restore has changed the target: stop it, run FLUSHALL, and restore again".into()))
+    }
+
+    fn step(&self, write: RestoreWrite) -> Result<Vec<RestoreStatus>> {
+        let replies = self.target.restore(Write::Restore { id: self.id, write })?;
+        let status = |reply| {
+            RestoreStatus::from_reply(reply)
+                .ok_or_else(|| Error::Unavailable(format!("a partition replied {reply:?}")))
+        };
+        replies.iter().map(status).collect()
+    }
+}

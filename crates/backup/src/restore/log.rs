@@ -1,0 +1,133 @@
+//! The log of a backup in the scratch engine, sorted by partition.
+
+use std::ops::RangeInclusive;
+
+use bytes::{Buf, Bytes};
+use flin_state::command::Command;
+use flin_state::ids::{PartitionId, Timestamp};
+use flin_state::operation::Write;
+use flin_state::restore::RestoreWrite;
+use flin_state::transaction::{TransactionId, TransactionWrite};
+
+use crate::error::{Error, Result};
+use crate::format::manifest::Manifest;
+use crate::objects::Objects;
+use crate::restore::scratch::Scratch;
+
+/// The entries after the snapshots.
+pub(super) struct Log<'a> {
+    scratch: &'a Scratch<'a>,
+    /// The last entry of each partition that is restored.
+    pub cut: Vec<u64>,
+    /// No id and no version was made of a greater index.
+    pub index_max: u64,
+}
+
+/// What is stored by partition and index: commands, and the transactions that take each kind of step.
+#[derive(Clone, Copy)]
+pub(super) enum Table {
+    Commands,
+    Prepares,
+    Commits,
+    Forgets,
+}
+
+impl<'a> Log<'a> {
+    /// Downloads the log, and cuts each partition after its last entry that was proposed by `time_ms`.
+    pub fn download(
+        scratch: &'a Scratch<'a>,
+        objects: &Objects<'_>,
+        backup: &Manifest,
+        time_ms: u64,
+    ) -> Result<Self> {
+        let mut cut = backup.floors.clone();
+        let mut offset =
+            backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
+        let checkpoint = objects.read_log(backup, time_ms, |partition, index, encoded| {
+            scratch.put(key(Table::Commands, partition, index).into(), encoded.clone())?;
+            let Some(Command { stamp, writes }) = decode_command(encoded)? else { return Ok(()) };
+            if stamp.0 <= time_ms {
+                let last = &mut cut[usize::from(partition.0)];
+                *last = index.max(*last);
+            }
+            for write in &writes {
+                if let Write::Restore { write: RestoreWrite::Begin { index_offset }, .. } = write {
+                    offset = offset.max(*index_offset);
+                }
+                if let Some((table, id)) = step(write) {
+                    let id = [id.started.0, id.nonce].map(u64::to_be_bytes).concat();
+                    scratch
+                        .put([key(table, partition, index), id].concat().into(), Bytes::new())?;
+                }
+            }
+            Ok(())
+        })?;
+        let cut = cut.into_iter().zip(checkpoint.ceilings).map(|(last, ceiling)| last.min(ceiling));
+        let end = checkpoint.ends.iter().map(|end| end.index).fold(0, u64::max);
+        // One more for the entry that finishes prepared transactions.
+        Ok(Log { scratch, cut: cut.collect(), index_max: offset + end + 1 })
+    }
+
+    /// Each partition with its last restored entry.
+    pub fn partitions(&self) -> Vec<(PartitionId, u64)> {
+        (0..).map(PartitionId).zip(self.cut.iter().copied()).collect()
+    }
+
+    /// Visits the commands of a partition up to the cut, with their sizes.
+    pub fn commands(
+        &self,
+        partition: PartitionId,
+        mut visit: impl FnMut(Option<Command>, usize) -> Result<()>,
+    ) -> Result<()> {
+        let [from, to] = [0, self.cut[usize::from(partition.0)] + 1]
+            .map(|index| key(Table::Commands, partition, index));
+        self.scratch.scan(&from, &to, |_, command| {
+            visit(decode_command(Bytes::copy_from_slice(command))?, command.len())
+        })
+    }
+
+    /// Visits the steps of one kind, with the indexes of their entries.
+    pub fn steps(
+        &self,
+        table: Table,
+        partition: PartitionId,
+        indexes: RangeInclusive<u64>,
+        mut visit: impl FnMut(u64, TransactionId),
+    ) -> Result<()> {
+        let [from, to] = [*indexes.start(), indexes.end().saturating_add(1)]
+            .map(|index| key(table, partition, index));
+        self.scratch.scan(&from, &to, |key, _| {
+            let mut numbers = &key[from.len() - size_of::<u64>()..];
+            let index = numbers.get_u64();
+            visit(
+                index,
+                TransactionId { started: Timestamp(numbers.get_u64()), nonce: numbers.get_u64() },
+            );
+            Ok(())
+        })
+    }
+}
+
+/// The command of an entry; `None` if it has no writes.
+pub(crate) fn decode_command(encoded: Bytes) -> Result<Option<Command>> {
+    let command = (!encoded.is_empty()).then(|| Command::decode(encoded)).transpose();
+    command
+        .map_err(|error| Error::Refused(format!("the log needs a newer version of Flin: {error}")))
+}
+
+fn step(write: &Write) -> Option<(Table, TransactionId)> {
+    let Write::Transaction { id, write } = write else { return None };
+    match write {
+        TransactionWrite::Prepare(share) if share.participants.len() > 1 => {
+            Some((Table::Prepares, *id))
+        }
+        TransactionWrite::Finish { commit: true } => Some((Table::Commits, *id)),
+        TransactionWrite::Forget { .. } => Some((Table::Forgets, *id)),
+        _ => None,
+    }
+}
+
+/// No key of a group begins with 0xFF.
+fn key(table: Table, partition: PartitionId, index: u64) -> Vec<u8> {
+    [&[0xFF, table as u8][..], &partition.0.to_be_bytes(), &index.to_be_bytes()].concat()
+}

@@ -1,0 +1,105 @@
+//! Restores a backup into any number of partitions.
+//!
+//! Entries can only be applied to the partition that they were written for, so the log is replayed here and not in the target:
+//!
+//! 1. [`log`] downloads it into a temporary engine ([`scratch`]), and [`cut`] chooses the last entry of each partition.
+//! 2. [`replay`] loads the keys that the log touches into that engine, and applies the log. All other keys go straight on.
+//! 3. Transactions that are prepared at the cut are finished, in all their partitions alike.
+//! 4. [`ingest`] sends the rows to the target.
+
+mod cut;
+mod ingest;
+mod log;
+mod replay;
+mod scratch;
+mod touched;
+
+use std::path::Path;
+
+use flin_state::keys::GroupState;
+use flin_state::transaction::Phase;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::catalog::{Selection, Until};
+use crate::cluster::Target;
+use crate::error::Result;
+use crate::format::manifest::{Manifest, Snapshot};
+use crate::parallel;
+use crate::repository::Repository;
+use ingest::Ingest;
+use log::Log;
+pub(crate) use log::decode_command;
+use replay::Replay;
+use scratch::Scratch;
+
+/// A finished restore.
+#[derive(Clone, Debug)]
+pub struct Restored {
+    /// The backup that it began with.
+    pub backup: Manifest,
+    /// The time of the data, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The number of keys that were sent, including those that have expired since; `None` if an earlier attempt had sent all.
+    pub keys: Option<u64>,
+}
+
+impl Repository {
+    /// Restores the newest selected backup that reaches `until`. It may be repeated, also after it has finished. The log and the
+    /// keys that it touches are kept in a temporary folder in `scratch`.
+    ///
+    /// # Errors
+    /// [`crate::Error::Refused`] if there is no such backup, or the target has other keys. After an error in the middle, the
+    /// target refuses writes until a restore finishes or it is emptied.
+    pub fn restore(
+        &self,
+        selection: &Selection,
+        until: Until,
+        target: &dyn Target,
+        scratch: &Path,
+    ) -> Result<Restored> {
+        let (backup, time_ms) = self.find(selection, until)?;
+        let objects = self.open(&backup)?;
+        let ingest =
+            Ingest::new(target, xxh3_64(format!("{} {time_ms}", backup.id).as_bytes()).max(1));
+        if ingest.is_complete()? {
+            ingest.finish()?;
+            return Ok(Restored { backup, time_ms, keys: None });
+        }
+        self.progress.begin(backup.partitions());
+        let scratch = Scratch::create(scratch, &self.progress)?;
+        let mut log = Log::download(&scratch, &objects, &backup, time_ms)?;
+        cut::make_consistent(&mut log)?;
+        ingest.begin(log.index_max)?;
+        let replay = Replay {
+            objects: &objects,
+            scratch: &scratch,
+            log: &log,
+            ingest: &ingest,
+            progress: &self.progress,
+        };
+        send_partitions(&replay, &backup.snapshots)?;
+        ingest.finish()?;
+        Ok(Restored { backup, time_ms, keys: Some(ingest.keys()) })
+    }
+}
+
+/// A partition with prepared transactions waits in the scratch engine until all others have been replayed.
+fn send_partitions(replay: &Replay<'_>, snapshots: &[Snapshot]) -> Result<()> {
+    let waits = |state: &GroupState| {
+        state.transactions.entries.values().any(|entry| entry.phase == Phase::Prepared)
+    };
+    let states = parallel::map(snapshots, |snapshot| {
+        let state = replay.run(snapshot)?;
+        if !waits(&state) {
+            replay.send(snapshot.partition)?;
+        }
+        Ok(state)
+    })?;
+    let committed = cut::committed(replay.log, &states)?;
+    let waiting: Vec<_> = snapshots.iter().zip(&states).filter(|(_, state)| waits(state)).collect();
+    let finish = |(snapshot, state): &(&Snapshot, &GroupState)| {
+        replay.commit(snapshot.partition, (*state).clone(), &committed)?;
+        replay.send(snapshot.partition)
+    };
+    parallel::map(&waiting, finish).map(drop)
+}

@@ -1,0 +1,167 @@
+//! Brings a partition from its snapshot to the cut, with the state machine that the nodes have.
+
+use std::collections::BTreeSet;
+use std::mem;
+
+use bytes::Bytes;
+use flin_state::command::Command;
+use flin_state::engine::Engine;
+use flin_state::ids::{GroupId, PartitionId, Timestamp};
+use flin_state::keys::{EngineKey, GroupState, group_deletion};
+use flin_state::operation::Write;
+use flin_state::restore::{RestoreState, RestoreWrite, Row, read_pages};
+use flin_state::transaction::{TransactionId, TransactionWrite};
+
+use crate::error::{Error, Result};
+use crate::format::manifest::Snapshot;
+use crate::format::payload::Part;
+use crate::objects::{Objects, part_path};
+use crate::progress::Progress;
+use crate::restore::ingest::Ingest;
+use crate::restore::log::Log;
+use crate::restore::scratch::Scratch;
+use crate::restore::touched::TouchedKeys;
+
+/// The bytes of commands that are applied together.
+const RUN_BYTES: usize = 256 << 10;
+
+/// The way of rows from the store to the target.
+pub(super) struct Replay<'a> {
+    pub objects: &'a Objects<'a>,
+    pub scratch: &'a Scratch<'a>,
+    pub log: &'a Log<'a>,
+    pub ingest: &'a Ingest<'a>,
+    pub progress: &'a Progress,
+}
+
+impl Replay<'_> {
+    /// Sends the keys that the log does not touch, and leaves the others in the scratch engine. Returns the state at the cut.
+    pub fn run(&self, snapshot: &Snapshot) -> Result<GroupState> {
+        let group = snapshot.partition.group();
+        let (mut touched, mut last_stamp) = (TouchedKeys::new(), Timestamp(0));
+        self.log.commands(snapshot.partition, |command, _| {
+            if let Some(Command { stamp, writes }) = command {
+                last_stamp = last_stamp.max(stamp);
+                writes.iter().for_each(|write| touched.add(write));
+            }
+            Ok(())
+        })?;
+        let mut state = self.read_snapshot(snapshot, touched, last_stamp)?;
+        let (mut run, mut run_bytes) = (Vec::new(), 0);
+        self.log.commands(snapshot.partition, |command, bytes| {
+            run.push(command);
+            run_bytes += bytes;
+            if run_bytes >= RUN_BYTES {
+                run_bytes = 0;
+                self.scratch.apply(group, &mut state, mem::take(&mut run))?;
+            }
+            Ok(())
+        })?;
+        self.scratch.apply(group, &mut state, run)?;
+        if state.restore.is_running {
+            return Err(Error::Refused(
+                "at that time the cluster was being restored itself: choose another".into(),
+            ));
+        }
+        Ok(state)
+    }
+
+    /// Makes the changes of those transactions that the partition has prepared and that are `committed`.
+    pub fn commit(
+        &self,
+        partition: PartitionId,
+        mut state: GroupState,
+        committed: &BTreeSet<TransactionId>,
+    ) -> Result<()> {
+        let finish = |id: &TransactionId| Write::Transaction {
+            id: *id,
+            write: TransactionWrite::Finish { commit: true },
+        };
+        self.write(partition.group(), &mut state, committed.iter().map(finish).collect())
+    }
+
+    /// Moves the keys of a partition from the scratch engine to the target. Intents and locks stay behind.
+    pub fn send(&self, partition: PartitionId) -> Result<()> {
+        read_pages(&self.scratch.engine, partition.group(), |page| {
+            let mut rows = decode("the scratch folder", page)?;
+            rows.retain(|row| row.user_key().is_some());
+            self.send_rows(rows)
+        })??;
+        self.scratch.engine.write(group_deletion(partition.group()))?;
+        self.progress.finish_partition();
+        Ok(())
+    }
+
+    fn read_snapshot(
+        &self,
+        snapshot: &Snapshot,
+        mut touched: TouchedKeys,
+        last_stamp: Timestamp,
+    ) -> Result<GroupState> {
+        let mut state = GroupState::blank();
+        for number in 0..snapshot.parts {
+            let path = part_path(snapshot, number);
+            let part: Part = self.objects.get(&path)?;
+            if number == 0 {
+                // A copy, because the state would keep the whole part in memory.
+                let record = Bytes::copy_from_slice(&part.state);
+                state = GroupState::decode(record).map_err(|error| Error::damaged(&path, error))?;
+            }
+            for page in part.pages {
+                let (needed, others) =
+                    self.split(decode(&path, page)?, &mut touched, &state, last_stamp)?;
+                self.load(snapshot.partition.group(), needed)?;
+                self.send_rows(others)?;
+            }
+        }
+        Ok(state)
+    }
+
+    /// Returns the records and elements that the replay needs, and the others. It stores intents.
+    fn split(
+        &self,
+        rows: Vec<Row>,
+        touched: &mut TouchedKeys,
+        state: &GroupState,
+        last_stamp: Timestamp,
+    ) -> Result<(Vec<Row>, Vec<Row>)> {
+        let (mut needed, mut others) = (Vec::new(), Vec::new());
+        for row in rows {
+            match EngineKey::parse(&row.key).map(|(_, key)| key) {
+                Some(EngineKey::Data(key) | EngineKey::Element(key, _)) => {
+                    let is_needed = touched.contains(key) || state.transactions.is_locked(key);
+                    if is_needed { needed.push(row) } else { others.push(row) }
+                }
+                // One entry removes a limited number of expired keys, so each of them decides what happens to the others.
+                Some(EngineKey::Expiry(at, key) | EngineKey::FieldExpiry(at, key))
+                    if at <= last_stamp.max(state.last_time) =>
+                {
+                    touched.insert(key)
+                }
+                Some(EngineKey::Intent(_)) => self.scratch.put(row.key, row.value)?,
+                _ => {}
+            }
+        }
+        Ok((needed, others))
+    }
+
+    /// Stores rows in the scratch engine as a target does, which builds their indexes.
+    fn load(&self, group: GroupId, rows: Vec<Row>) -> Result<()> {
+        let restore = RestoreState { id: 1, is_running: true, index_offset: 0 };
+        let write = Write::Restore { id: restore.id, write: RestoreWrite::Rows(rows) };
+        self.write(group, &mut GroupState { restore, ..GroupState::blank() }, vec![write])
+    }
+
+    fn write(&self, group: GroupId, state: &mut GroupState, writes: Vec<Write>) -> Result<()> {
+        self.scratch.apply(group, state, [Some(Command { stamp: Timestamp(0), writes })])
+    }
+
+    fn send_rows(&self, rows: Vec<Row>) -> Result<()> {
+        self.progress.add_bytes(rows.iter().map(Row::size_bytes).sum())?;
+        if rows.is_empty() { Ok(()) } else { self.ingest.send(rows) }
+    }
+}
+
+fn decode(origin: &str, page: Bytes) -> Result<Vec<Row>> {
+    Row::decode_page(page).map_err(|error| Error::damaged(origin, error))
+}

@@ -1,0 +1,89 @@
+//! A temporary engine, so that a restore needs little memory however large its log and keys are.
+
+use std::mem;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use bytes::Bytes;
+use flin_engine::rocks::{RocksEngine, RocksOptions};
+use flin_state::apply::Apply;
+use flin_state::command::{Command, Committed, Content};
+use flin_state::engine::{Edit, Engine, Reader, WriteBatch};
+use flin_state::ids::GroupId;
+use flin_state::keys::GroupState;
+use tempfile::TempDir;
+
+use crate::error::{Error, Result};
+use crate::progress::Progress;
+
+/// An engine that is deleted when it is dropped. Its operations fail once the restore is cancelled.
+pub(super) struct Scratch<'a> {
+    pub engine: RocksEngine,
+    progress: &'a Progress,
+    _folder: TempDir,
+}
+
+impl<'a> Scratch<'a> {
+    pub fn create(parent: &Path, progress: &'a Progress) -> Result<Self> {
+        let folder = TempDir::with_prefix_in("flin-restore-", parent);
+        let folder = folder.map_err(|error| Error::storage("create a scratch folder", error))?;
+        let options = RocksOptions {
+            block_cache_bytes: 32 << 20,
+            write_buffer_bytes: 16 << 20,
+            open_files_max: 256,
+            ..RocksOptions::default()
+        };
+        Ok(Scratch {
+            engine: RocksEngine::open(folder.path(), options)?,
+            progress,
+            _folder: folder,
+        })
+    }
+
+    pub fn put(&self, key: Bytes, value: Bytes) -> Result<()> {
+        self.progress.check()?;
+        Ok(self.engine.write(WriteBatch { edits: vec![Edit::Put { key, value }] })?)
+    }
+
+    /// Visits the pairs with `from <= key < to`.
+    pub fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let mut visited = Ok(());
+        self.engine.scan(from, to, &mut |key, value| {
+            visited = self.progress.check().and_then(|()| visit(key, value));
+            if visited.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        visited
+    }
+
+    /// Applies `commands` as the entries that follow `state`.
+    pub fn apply(
+        &self,
+        group: GroupId,
+        state: &mut GroupState,
+        commands: impl IntoIterator<Item = Option<Command>>,
+    ) -> Result<()> {
+        let (mut index, term, mut batch) =
+            (state.applied, state.applied_term, WriteBatch::default());
+        let mut run = Apply::begin(&self.engine, group, state);
+        for command in commands {
+            if run.is_full() {
+                run.finish(&mut batch)?;
+                self.engine.write(mem::take(&mut batch))?;
+                run = Apply::begin(&self.engine, group, state);
+            }
+            index = index.next();
+            run.entry(Committed {
+                index,
+                term,
+                content: command.map_or(Content::Nothing, Content::Command),
+            })?;
+        }
+        run.finish(&mut batch)?;
+        Ok(self.engine.write(batch)?)
+    }
+}

@@ -1,0 +1,200 @@
+//! A bucket of S3, or of a compatible server, as a store.
+
+use std::error::Error as _;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting};
+use object_store::path::Path;
+use object_store::{ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt};
+use tokio::runtime::Handle;
+use url::Url;
+
+use crate::error::{Error, Result};
+use crate::format::object::check_size;
+use crate::store::Store;
+
+/// How long one request may take. Failed ones are repeated for at most three minutes.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The objects under a prefix of a bucket. Its methods must not be called on the threads of an asynchronous runtime.
+#[derive(Debug)]
+pub struct S3 {
+    client: AmazonS3,
+    prefix: Path,
+    runtime: Handle,
+}
+
+impl S3 {
+    /// The store at `location`, which is `BUCKET` or `BUCKET/PREFIX`, with the settings in the `AWS_*` ones of `variables`.
+    /// Only with `ambient_credentials` may it ask the platform for credentials. Nothing is sent yet.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] for missing credentials and malformed settings.
+    pub fn new(
+        location: &str,
+        variables: impl IntoIterator<Item = (String, String)>,
+        ambient_credentials: bool,
+        runtime: Handle,
+    ) -> Result<S3> {
+        let refused =
+            |reason: String| Error::Refused(format!("cannot use s3://{location}: {reason}"));
+        let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
+        let prefix = Path::parse(prefix).map_err(|error| refused(error.to_string()))?;
+        let builder = configure(variables).map_err(refused)?.with_bucket_name(bucket);
+        check(&builder, ambient_credentials).map_err(refused)?;
+        // An error says that a provider is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let client = builder.build().map_err(|error| refused(explain(&error)))?;
+        Ok(S3 { client, prefix, runtime })
+    }
+
+    fn path(&self, name: &str) -> Path {
+        self.prefix.parts().chain(Path::from(name).parts()).collect()
+    }
+
+    fn run<T>(
+        &self,
+        verb: &str,
+        path: &Path,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T> {
+        let done = self.runtime.block_on(request);
+        done.map_err(|error| Error::storage(format!("{verb} /{path}"), explain(&error)))
+    }
+}
+
+impl Store for S3 {
+    fn put(&self, name: &str, content: Bytes) -> Result<()> {
+        let path = self.path(name);
+        self.run("write", &path, self.client.put(&path, content.into())).map(drop)
+    }
+
+    fn get(&self, name: &str) -> Result<Option<Bytes>> {
+        let path = self.path(name);
+        let Some(object) = self.run("read", &path, if_found(self.client.get(&path)))? else {
+            return Ok(None);
+        };
+        check_size(name, object.meta.size)?;
+        self.run("read", &path, object.bytes()).map(Some)
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<String>> {
+        let path = self.path(folder);
+        let listed = self.run("list", &path, self.client.list_with_delimiter(Some(&path)))?;
+        let paths =
+            listed.objects.iter().map(|object| &object.location).chain(&listed.common_prefixes);
+        Ok(paths.filter_map(Path::filename).map(str::to_owned).collect())
+    }
+
+    fn delete(&self, name: &str) -> Result<()> {
+        let path = self.path(name);
+        self.run("delete", &path, if_found(self.client.delete(&path))).map(drop)
+    }
+
+    fn delete_folder(&self, folder: &str) -> Result<()> {
+        let path = self.path(folder);
+        let objects = self.client.list(Some(&path)).map_ok(|object| object.location).boxed();
+        self.run("delete", &path, self.client.delete_stream(objects).try_for_each(async |_| Ok(())))
+    }
+}
+
+fn configure(
+    variables: impl IntoIterator<Item = (String, String)>,
+) -> std::result::Result<AmazonS3Builder, String> {
+    let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+    let mut builder = AmazonS3Builder::new().with_client_options(options);
+    for (name, value) in variables.into_iter().filter(|(name, _)| name.starts_with("AWS_")) {
+        // Values of Secrets often end with a newline.
+        let value = value.trim();
+        let Ok(setting) = name.to_ascii_lowercase().parse::<Setting>() else { continue };
+        if value.is_empty() {
+            continue;
+        }
+        if !value.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(format!("{name} has a character that is not visible ASCII"));
+        }
+        if matches!(setting, Setting::Endpoint | Setting::S3Endpoint) {
+            builder = match Url::parse(value).as_ref().map(Url::scheme) {
+                Ok("https") => builder,
+                // The client does not start without certificates of the system, unless it is told to need none.
+                Ok("http") => builder
+                    .with_allow_http(true)
+                    .with_config(Setting::Client(ClientConfigKey::NoSystemCertificates), "true"),
+                _ => {
+                    return Err(format!(
+                        "{name} is not of the form https://HOST or http://HOST:PORT"
+                    ));
+                }
+            };
+        }
+        builder = builder.with_config(setting, value);
+    }
+    Ok(builder)
+}
+
+fn check(builder: &AmazonS3Builder, ambient_credentials: bool) -> std::result::Result<(), String> {
+    let value = |setting| builder.get_config_value(&setting);
+    let is_name = |name: String| {
+        !name.is_empty()
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+    };
+    if ![Setting::Bucket, Setting::Region].into_iter().filter_map(value).all(is_name) {
+        return Err(
+            "names of buckets and regions consist of letters, digits, dots and dashes".into()
+        );
+    }
+    if !ambient_credentials
+        && value(Setting::AccessKeyId).and(value(Setting::SecretAccessKey)).is_none()
+    {
+        return Err(
+            "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or allow --ambient-credentials"
+                .into(),
+        );
+    }
+    Ok(())
+}
+
+async fn if_found<T>(
+    request: impl Future<Output = object_store::Result<T>>,
+) -> object_store::Result<Option<T>> {
+    match request.await {
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        done => done.map(Some),
+    }
+}
+
+/// The error in one line, with its innermost cause.
+fn explain(error: &object_store::Error) -> String {
+    let mut text = error.to_string();
+    let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
+    if let Some(cause) = cause.map(ToString::to_string).filter(|cause| !text.contains(cause)) {
+        text = format!("{text}: {cause}");
+    }
+    text.replace('\n', " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_are_checked_before_there_is_a_client() {
+        let checked = |bucket: &str, endpoint: &str, secret: &str| {
+            let variables = [
+                ("AWS_ENDPOINT_URL", endpoint),
+                ("AWS_ACCESS_KEY_ID", "id"),
+                ("AWS_SECRET_ACCESS_KEY", secret),
+            ];
+            let builder = configure(variables.map(|(name, value)| (name.into(), value.into())))?;
+            check(&builder.with_bucket_name(bucket), false)
+        };
+        let endpoint = "http://127.0.0.1:1";
+        assert_eq!(checked("bucket", endpoint, "secret\r\n"), Ok(()));
+        assert!(checked("bucket", endpoint, "").unwrap_err().contains("set AWS_ACCESS_KEY_ID"));
+        assert!(checked("bucket", endpoint, "\u{feff}secret").unwrap_err().contains("ASCII"));
+        assert!(checked("bucket", "localhost:1", "secret").unwrap_err().contains("https://HOST"));
+        assert!(checked("a bucket", endpoint, "secret").unwrap_err().contains("names of buckets"));
+    }
+}

@@ -1,0 +1,216 @@
+//! Partitions in memory, with the real state machine and a clock that tests set.
+
+use std::sync::{Mutex, MutexGuard};
+
+use bytes::Bytes;
+use flin_backup::{
+    Error, Position, Positions, Repository, Restored, Result, Selection, Source, Target, Until,
+};
+use flin_engine::memory::MemoryEngine;
+use flin_state::apply::apply_partition;
+use flin_state::command::{Command, Committed, Content};
+use flin_state::engine::{Engine, WriteBatch};
+use flin_state::ids::{ClusterId, FeatureLevel, PartitionId, Term, Timestamp};
+use flin_state::keys::{GroupState, Kind};
+use flin_state::operation::{MembersWrite, Read, Reply, Write};
+use flin_state::read::{ReadOutcome, read_partition};
+use flin_state::restore::{RestoreWrite, Row, read_pages};
+use flin_state::slot::partition_of_key;
+use flin_state::transaction::{
+    self, Abort, Fetch, Rows, TransactionRead, TransactionWrite, Workspace,
+};
+
+pub struct Cluster {
+    partitions: u16,
+    engine: MemoryEngine,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub struct State {
+    pub id: u128,
+    pub now_ms: u64,
+    /// Entries up to this index are dropped.
+    pub compacted: u64,
+    /// After so many writes of a restore, all others fail.
+    pub restore_writes_left: Option<usize>,
+    pub groups: Vec<(GroupState, Vec<Bytes>)>,
+}
+
+pub fn put_field(key: &str, field: &str) -> Write {
+    let write = MembersWrite::Put {
+        members: vec![(field.to_owned().into(), "value".into())],
+        if_absent: false,
+    };
+    Write::Members { key: key.to_owned().into(), kind: Kind::Hash, write }
+}
+
+impl Cluster {
+    pub fn new(partitions: u16) -> Cluster {
+        let groups = vec![(GroupState::blank(), Vec::new()); partitions.into()];
+        Cluster {
+            partitions,
+            engine: MemoryEngine::new(),
+            state: Mutex::new(State { id: 7, groups, ..State::default() }),
+        }
+    }
+
+    /// A new cluster with three partitions, restored.
+    pub fn restored(repository: &Repository, until: Until) -> Cluster {
+        let cluster = Cluster::new(3);
+        cluster.restore_from(repository, until).unwrap();
+        cluster
+    }
+
+    pub fn restore_from(&self, repository: &Repository, until: Until) -> Result<Restored> {
+        repository.restore(&Selection::default(), until, self, &std::env::temp_dir())
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+
+    /// Sets the clock.
+    pub fn at(&self, now_ms: u64) -> &Cluster {
+        self.lock().now_ms = now_ms;
+        self
+    }
+
+    pub fn write(&self, write: Write) -> Reply {
+        self.write_to(partition_of_key(&write.keys()[0], self.partitions), write)
+    }
+
+    pub fn write_to(&self, partition: PartitionId, write: Write) -> Reply {
+        let mut state = self.lock();
+        let command = Command { stamp: Timestamp(state.now_ms), writes: vec![write] }.encode();
+        let (group, log) = &mut state.groups[usize::from(partition.0)];
+        log.push(command.clone());
+        let content = Content::Command(Command::decode(command).unwrap());
+        let (entry, mut batch) = (
+            Committed { index: group.applied.next(), term: Term(0), content },
+            WriteBatch::default(),
+        );
+        let mut replies =
+            apply_partition(&self.engine, partition.group(), group, [entry], &mut batch).unwrap();
+        self.engine.write(batch).unwrap();
+        replies.remove(0).remove(0)
+    }
+
+    pub fn read(&self, read: Read) -> Reply {
+        transaction::Source::read(self, partition_of_key(&read.keys()[0], self.partitions), read)
+            .unwrap()
+    }
+
+    /// Those of the keys, each one letter, that exist.
+    pub fn existing(&self, keys: &str) -> String {
+        let exists = |key: &char| {
+            self.read(Read::Exists { keys: vec![key.to_string().into()] }) == Reply::Int(1)
+        };
+        keys.chars().filter(exists).collect()
+    }
+
+    /// All records and elements, without their groups.
+    pub fn rows(&self) -> Vec<(Bytes, Bytes)> {
+        let mut rows = Vec::new();
+        for partition in (0..self.partitions).map(PartitionId) {
+            let take = |page| Row::decode_page(page).map(|page| rows.extend(page));
+            read_pages(&self.engine, partition.group(), take).unwrap().unwrap();
+        }
+        let mut rows: Vec<_> =
+            rows.into_iter().map(|row| (row.key.slice(2..), row.value)).collect();
+        rows.sort();
+        rows
+    }
+
+    /// Runs a transaction, and returns the `Prepare` of each of its partitions, in their order.
+    pub fn prepares(&self, writes: impl IntoIterator<Item = Write>) -> Vec<TransactionWrite> {
+        let mut workspace = Workspace::new(self.partitions, Timestamp(self.lock().now_ms));
+        for write in writes {
+            workspace.transaction(self).write(write).unwrap();
+        }
+        workspace
+            .into_prepares()
+            .unwrap()
+            .into_values()
+            .map(|share| TransactionWrite::Prepare(share.into()))
+            .collect()
+    }
+}
+
+impl Source for Cluster {
+    fn positions(&self) -> Result<Positions> {
+        let state = self.lock();
+        Ok(Positions {
+            cluster_id: ClusterId(state.id).to_string(),
+            feature_level: FeatureLevel::NEWEST,
+            time_ms: state.now_ms,
+            ends: state
+                .groups
+                .iter()
+                .map(|(group, _)| Position { index: group.applied.0, term: 0 })
+                .collect(),
+        })
+    }
+
+    fn snapshot(
+        &self,
+        partition: PartitionId,
+        take: &mut dyn FnMut(Bytes) -> Result<()>,
+    ) -> Result<()> {
+        let state = self.lock();
+        take(state.groups[usize::from(partition.0)].0.encode())?;
+        read_pages(&self.engine, partition.group(), take)?
+    }
+
+    fn log(&self, partition: PartitionId, after: Position, _: u64) -> Result<(Vec<Bytes>, u64)> {
+        let state = self.lock();
+        if after.index < state.compacted {
+            return Err(Error::Gap(partition));
+        }
+        Ok((vec![state.groups[usize::from(partition.0)].1[after.index as usize].clone()], 0))
+    }
+}
+
+/// Each row is a write of its own, so that a restore can be interrupted anywhere.
+impl Target for Cluster {
+    fn restore(&self, write: Write) -> Result<Vec<Reply>> {
+        let Write::Restore { id, write } = write else { panic!("{write:?}") };
+        let apply = |partition, write| {
+            if let Some(left) = &mut self.lock().restore_writes_left {
+                *left = left.checked_sub(1).ok_or(Error::Cancelled)?;
+            }
+            Ok(self.write_to(partition, Write::Restore { id, write }))
+        };
+        let store = |row: Row| {
+            apply(
+                partition_of_key(row.user_key().unwrap(), self.partitions),
+                RestoreWrite::Rows(vec![row]),
+            )
+        };
+        match write {
+            RestoreWrite::Rows(rows) => rows.into_iter().map(store).collect(),
+            write => (0..self.partitions)
+                .map(|partition| apply(PartitionId(partition), write.clone()))
+                .collect(),
+        }
+    }
+}
+
+impl transaction::Source for Cluster {
+    fn fetch(&self, key: &Bytes, fetch: Fetch) -> std::result::Result<Rows, Abort> {
+        Ok(Rows::from_reply(
+            self.read(Read::Transaction(TransactionRead::Rows { key: key.clone(), fetch })),
+        )
+        .unwrap())
+    }
+
+    fn read(&self, partition: PartitionId, read: Read) -> std::result::Result<Reply, Abort> {
+        let group = &self.lock().groups[usize::from(partition.0)].0;
+        match read_partition(&self.engine, partition.group(), group, group.last_time, &read)
+            .unwrap()
+        {
+            ReadOutcome::Reply(reply) => Ok(reply),
+            ReadOutcome::ExpireFirst => panic!("the read has the partition's time"),
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Backups of partitions in memory. `node/tests/it/processes/backup.rs` has those of real nodes.
+
+#![allow(clippy::unwrap_used)]
+
+mod archive;
+mod cluster;
+mod damage;
+mod restore;
+mod store;
+mod transactions;

@@ -1,0 +1,54 @@
+//! A store in memory that can be full.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use flin_backup::{Error, Result, Store};
+
+#[derive(Clone, Default)]
+pub struct MemoryStore(Arc<Mutex<Content>>);
+
+#[derive(Default)]
+pub struct Content {
+    pub objects: BTreeMap<String, Bytes>,
+    pub objects_max: Option<usize>,
+}
+
+impl MemoryStore {
+    pub fn lock(&self) -> MutexGuard<'_, Content> {
+        self.0.lock().unwrap()
+    }
+}
+
+impl Store for MemoryStore {
+    fn put(&self, name: &str, object: Bytes) -> Result<()> {
+        let mut content = self.lock();
+        if content.objects_max.is_some_and(|max| content.objects.len() >= max) {
+            return Err(Error::Storage { act: "write".into(), reason: "full".into() });
+        }
+        content.objects.insert(name.into(), object);
+        Ok(())
+    }
+
+    fn get(&self, name: &str) -> Result<Option<Bytes>> {
+        Ok(self.lock().objects.get(name).cloned())
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<String>> {
+        let child = |name: &String| {
+            name.strip_prefix(folder)?.trim_start_matches('/').split('/').next().map(str::to_owned)
+        };
+        Ok(Vec::from_iter(self.lock().objects.keys().filter_map(child).collect::<BTreeSet<_>>()))
+    }
+
+    fn delete(&self, name: &str) -> Result<()> {
+        self.lock().objects.remove(name);
+        Ok(())
+    }
+
+    fn delete_folder(&self, folder: &str) -> Result<()> {
+        self.lock().objects.retain(|name, _| !name.starts_with(folder));
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! Transactions stay whole wherever the logs are cut, and whatever the clocks of their partitions say.
+
+use flin_backup::{Archiver, Repository, Until};
+use flin_state::ids::{PartitionId, Timestamp};
+use flin_state::keys::Kind;
+use flin_state::operation::{ExpireCondition, ExpireTime, MembersWrite, Write};
+use flin_state::transaction::{TransactionId, TransactionWrite};
+
+use crate::cluster::{Cluster, put_field};
+use crate::store::MemoryStore;
+
+type Step = (PartitionId, Write);
+
+/// The steps of a transaction over both of two partitions: prepare, finish and forget, each in partition 0 and then in 1.
+fn steps(cluster: &Cluster, nonce: u64, keys: [&str; 2]) -> Vec<Step> {
+    let mut writes = cluster.prepares(keys.map(|key| put_field(key, "new")));
+    assert_eq!(writes.len(), 2, "{keys:?} are in different partitions");
+    writes.extend(vec![TransactionWrite::Finish { commit: true }; 2]);
+    writes.extend(vec![TransactionWrite::Forget { by_coordinator: true }; 2]);
+    let id = TransactionId { started: Timestamp(0), nonce };
+    [0, 1]
+        .map(PartitionId)
+        .into_iter()
+        .cycle()
+        .zip(writes.into_iter().map(|write| Write::Transaction { id, write }))
+        .collect()
+}
+
+fn take(cluster: &Cluster, (partition, write): &Step) {
+    cluster.write_to(*partition, write.clone());
+}
+
+fn archive_and_restore(source: &Cluster, repository: &Repository, time_ms: u64) -> Cluster {
+    Archiver::new(repository, source.at(1_000)).round(|gap| panic!("{gap}")).unwrap();
+    let target = Cluster::restored(repository, Until::Time(time_ms));
+    assert!(target.lock().groups.iter().all(|(group, _)| group.transactions.entries.is_empty()));
+    target
+}
+
+#[test]
+fn transaction_is_restored_if_and_only_if_both_partitions_prepared_it_by_then() {
+    for early in (0..4).flat_map(|first| (0..4).map(move |second| [first, second])) {
+        let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+        repository.create(&source, None).unwrap();
+        for (number, step) in steps(&source, 1, ["a", "b"]).iter().enumerate() {
+            take(source.at(if number / 2 < early[number % 2] { 10 } else { 30 }), step);
+        }
+        let expected = if early.contains(&0) { "" } else { "ab" };
+        assert_eq!(
+            archive_and_restore(&source, &repository, 20).existing("ab"),
+            expected,
+            "steps before the cut: {early:?}"
+        );
+    }
+}
+
+#[test]
+fn transaction_in_the_snapshots_is_finished_or_dropped() {
+    for taken in 1..=5 {
+        let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+        for key in ["a", "b"] {
+            source.write(put_field(key, "old"));
+        }
+        steps(&source, 1, ["a", "b"])[..taken].iter().for_each(|step| take(&source, step));
+        repository.create(&source, None).unwrap();
+        let target = Cluster::restored(&repository, Until::Backup);
+        let fields = if taken == 1 { 1 } else { 2 };
+        assert_eq!(target.rows().len(), 2 * (1 + fields), "after {taken} steps");
+    }
+}
+
+#[test]
+fn transaction_is_left_out_if_one_of_its_prepares_follows_a_commit_that_is_left_out() {
+    let (source, repository) = (Cluster::new(3), Repository::new(MemoryStore::default()));
+    repository.create(&source, None).unwrap();
+    // `b`, `c` and `a` are in partitions 0, 1 and 2. Only the clock of partition 0 is beyond the cut.
+    for (partition, write) in steps(&source, 1, ["b", "c"]) {
+        source.at(if partition.0 == 0 { 30 } else { 10 }).write_to(partition, write);
+    }
+    for (partition, write) in steps(&source, 2, ["c", "a"]) {
+        source.write_to(PartitionId(partition.0 + 1), write);
+    }
+    assert_eq!(source.existing("abc"), "abc");
+    assert_eq!(archive_and_restore(&source, &repository, 20).existing("abc"), "");
+}
+
+#[test]
+fn replay_validates_as_the_nodes_did_although_keys_expire_that_no_write_names() {
+    let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+    for (key, at) in [("{b}first", 5), ("b", 6)] {
+        source.write(put_field(key, "stays"));
+        source.write(put_field(key, "expires"));
+        let write = MembersWrite::Expire {
+            members: vec!["expires".into()],
+            at: ExpireTime::At(at),
+            condition: ExpireCondition::Always,
+        };
+        source.write(Write::Members { key: key.into(), kind: Kind::Hash, write });
+    }
+    repository.create(&source, None).unwrap();
+    source.at(10).write_to(PartitionId(0), Write::ExpireDue { limit: 1 });
+    steps(&source, 1, ["a", "b"]).iter().for_each(|step| take(&source, step));
+    assert_eq!(archive_and_restore(&source, &repository, 20).rows(), source.rows());
+}

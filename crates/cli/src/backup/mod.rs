@@ -1,0 +1,85 @@
+//! `flin backup`: runs a command on a thread of its own, shows its progress, and stops it at a signal.
+
+mod job;
+mod options;
+mod report;
+
+use std::panic::resume_unwind;
+use std::time::Duration;
+
+use flin_backup::{Counts, Error, Progress};
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::connection::Target;
+use crate::failure::Failure;
+use crate::output::{Format, Printable, print_item};
+use crate::progress::ProgressLine;
+use job::Job;
+pub(crate) use options::Options;
+use report::Report;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a command may take after a signal to remove what it has begun.
+const CLEANUP_TIME: Duration = Duration::from_secs(5);
+
+/// Runs a command, and prints its result.
+///
+/// # Errors
+/// Those of the command.
+pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<(), Failure> {
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let result_file = options.result_file.clone();
+    let repository = options.repository(runtime.handle());
+    let result = repository.and_then(|repository| {
+        runtime.block_on(supervise(Job { options, repository, target, output }))
+    });
+    // The command may still wait for a store that has stalled, and would panic without its runtime.
+    std::mem::forget(runtime);
+    if let Some(path) = result_file {
+        let json = result
+            .as_ref()
+            .map_or_else(|failure| json!({ "error": failure.to_string() }), |report| json!(report));
+        if let Err(error) = std::fs::write(&path, json.to_string()) {
+            eprintln!("flin: cannot write {}: {error}", path.display());
+        }
+    }
+    print_item(&result?, output)
+}
+
+async fn supervise(job: Job) -> Result<Report, Failure> {
+    let (mut terminate, mut interrupt) =
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let (progress, output) = (job.repository.progress.clone(), job.output);
+    let work = tokio::task::spawn_blocking(move || job.run());
+    let interrupted = async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+            () = show(&progress, output) => {}
+        }
+        progress.cancel();
+        tokio::time::sleep(CLEANUP_TIME).await;
+    };
+    tokio::select! {
+        ended = work => ended.unwrap_or_else(|error| resume_unwind(error.into_panic())),
+        () = interrupted => Err(Error::Cancelled.into()),
+    }
+}
+
+/// Shows each change, and never returns.
+async fn show(progress: &Progress, output: Format) {
+    let (mut line, mut shown) = (ProgressLine::new(), Counts::default());
+    loop {
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        let counts = progress.counts();
+        match output {
+            _ if counts == shown => {}
+            Format::Table => line.show(Report::Progress(counts).table().trim_end()),
+            // A reader that has gone must not end a restore.
+            _ => drop(print_item(&Report::Progress(counts), output)),
+        }
+        shown = counts;
+    }
+}

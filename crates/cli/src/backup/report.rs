@@ -1,0 +1,137 @@
+//! What `flin backup` prints.
+
+use flin_backup::{Counts, Manifest, Restored};
+use jiff::Timestamp;
+use serde::Serialize;
+
+use crate::output::{Printable, columns, or_none};
+use crate::units::{bytes, counted};
+
+/// A result, or the progress towards it.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub(super) enum Report {
+    Progress(Counts),
+    Created(Backup),
+    Verified(Backup),
+    Restored {
+        #[serde(flatten)]
+        data: Backup,
+        already_restored: bool,
+    },
+    Archived {
+        archived_until: Option<String>,
+    },
+    Listed {
+        backups: Vec<Backup>,
+    },
+    Deleted {
+        deleted: Vec<String>,
+    },
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Backup {
+    name: String,
+    cluster_id: String,
+    time: String,
+    time_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restorable_until: Option<String>,
+    partitions: usize,
+    keys: u64,
+    data_bytes: u64,
+    stored_bytes: u64,
+    encrypted: bool,
+}
+
+impl Backup {
+    pub fn new(manifest: Manifest, until_ms: Option<u64>) -> Backup {
+        let (partitions, encrypted) = (manifest.partitions(), manifest.is_encrypted());
+        let Manifest { name, cluster_id, time_ms, keys, data_bytes, stored_bytes, .. } = manifest;
+        let (time, restorable_until) = (rfc_3339(time_ms), until_ms.map(rfc_3339));
+        Backup {
+            name,
+            cluster_id,
+            time,
+            time_ms,
+            restorable_until,
+            partitions,
+            keys,
+            data_bytes,
+            stored_bytes,
+            encrypted,
+        }
+    }
+
+    fn summary(&self) -> String {
+        format!(
+            "{} as of {}, {} in the store",
+            counted(self.keys, "key"),
+            self.time,
+            bytes(self.stored_bytes)
+        )
+    }
+
+    fn row(&self) -> Vec<String> {
+        vec![
+            self.name.clone(),
+            self.time.clone(),
+            or_none(self.restorable_until.as_ref()),
+            self.keys.to_string(),
+            bytes(self.stored_bytes),
+            if self.encrypted { "yes" } else { "no" }.into(),
+            self.cluster_id.clone(),
+        ]
+    }
+}
+
+impl From<Restored> for Report {
+    fn from(Restored { mut backup, time_ms, keys }: Restored) -> Report {
+        (backup.time_ms, backup.keys) = (time_ms, keys.unwrap_or(backup.keys));
+        Report::Restored { data: Backup::new(backup, None), already_restored: keys.is_none() }
+    }
+}
+
+impl Printable for Report {
+    fn table(&self) -> String {
+        match self {
+            Report::Progress(done) => format!(
+                "{} of {} partitions, {}\n",
+                done.partitions_done,
+                done.partitions,
+                bytes(done.bytes)
+            ),
+            Report::Created(backup) => format!("backup {}: {}\n", backup.name, backup.summary()),
+            Report::Verified(backup) => {
+                format!("backup {} is intact: {}\n", backup.name, backup.summary())
+            }
+            Report::Restored { data, already_restored: true } => {
+                format!(
+                    "backup {} was restored here before; no key was changed. To restore it again, run FLUSHALL first\n",
+                    data.name
+                )
+            }
+            Report::Restored { data, .. } => format!(
+                "restored {} as of {} from backup {}\n",
+                counted(data.keys, "key"),
+                data.time,
+                data.name
+            ),
+            Report::Archived { archived_until } => {
+                format!("archived until {}\n", or_none(archived_until.as_ref()))
+            }
+            Report::Listed { backups } => columns(
+                &["NAME", "TIME", "RESTORABLE UNTIL", "KEYS", "SIZE", "ENCRYPTED", "CLUSTER"],
+                &["KEYS", "SIZE"],
+                backups.iter().map(Backup::row),
+            ),
+            Report::Deleted { deleted } if deleted.is_empty() => "no backup was deleted\n".into(),
+            Report::Deleted { deleted } => format!("deleted {}\n", deleted.join(", ")),
+        }
+    }
+}
+
+pub(super) fn rfc_3339(time_ms: u64) -> String {
+    format!("{:.3}", Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or_default())
+}

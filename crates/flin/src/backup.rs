@@ -1,0 +1,78 @@
+//! Backups in a folder, in the format of a cluster's.
+
+use std::path::Path;
+use std::sync::OnceLock;
+
+use flin_backup::{Folder, Passphrase, Repository, Selection, Target, Until};
+use flin_state::operation::{Reply, Write};
+use flin_state::restore::RestoreWrite;
+
+use crate::database::Database;
+use crate::error::{Error, Result};
+use crate::handle::Flin;
+
+/// The backups in a folder. `flin backup` lists, verifies and prunes them, and restores them into a cluster.
+pub struct Backups(Repository);
+
+impl Backups {
+    /// The backups in the folder `path`, which is created with the first. Each database needs a folder of its own.
+    pub fn folder(path: impl AsRef<Path>) -> Backups {
+        Backups(Repository::new(Folder::new(path.as_ref())))
+    }
+
+    /// Encrypts new backups, and restores only those that are encrypted with this passphrase.
+    ///
+    /// # Errors
+    /// [`Error::Unusable`] unless it is one line of at least 12 characters.
+    pub fn encrypted(self, passphrase: &str) -> Result<Backups> {
+        let passphrase = Some(Passphrase::new(passphrase).map_err(failure)?);
+        Ok(Backups(Repository { passphrase, ..self.0 }))
+    }
+}
+
+impl Flin {
+    /// Writes a backup of this moment while other threads go on, and returns its name.
+    ///
+    /// # Errors
+    /// [`Error::TryLater`] if the folder cannot be written.
+    pub fn backup(&self, backups: &Backups) -> Result<String> {
+        let created =
+            self.database.with_snapshot(|view, now| backups.0.create_embedded(view, now.0))?;
+        Ok(created.map_err(failure)?.name)
+    }
+
+    /// Fills this empty database from the backup `name`, or from the newest; it may be that of a cluster. If it is interrupted,
+    /// the database refuses writes until it is repeated. Repeating a finished restore changes nothing. Version 0.1.0 cannot open
+    /// the directory afterwards.
+    ///
+    /// # Errors
+    /// [`Error::Unusable`] if the database has other keys, or the backup is missing, damaged or has another passphrase.
+    pub fn restore(&self, backups: &Backups, name: Option<&str>) -> Result<()> {
+        let selection = Selection { cluster_id: None, name: name.map(str::to_owned) };
+        let target = DatabaseTarget { database: &self.database, error: OnceLock::new() };
+        let restored = backups.0.restore(&selection, Until::Backup, &target, &std::env::temp_dir());
+        restored.map_err(|error| target.error.into_inner().unwrap_or_else(|| failure(error)))?;
+        self.database.sync()
+    }
+}
+
+/// A database that is being restored, and its first error.
+struct DatabaseTarget<'a> {
+    database: &'a Database,
+    error: OnceLock<Error>,
+}
+
+impl Target for DatabaseTarget<'_> {
+    fn restore(&self, write: Write) -> flin_backup::Result<Vec<Reply>> {
+        let is_first = matches!(write, Write::Restore { write: RestoreWrite::Inquire, .. });
+        let ready = if is_first { self.database.raise_format() } else { Ok(()) };
+        let reply = ready.and_then(|()| self.database.write(write));
+        reply.map(|reply| vec![reply]).map_err(|error| {
+            flin_backup::Error::Unavailable(self.error.get_or_init(|| error).to_string())
+        })
+    }
+}
+
+fn failure(error: flin_backup::Error) -> Error {
+    if error.is_transient() { Error::try_later(error) } else { Error::unusable(error) }
+}

@@ -1,0 +1,35 @@
+//! Backups of embedded databases, and those of clusters restored into one.
+
+use std::time::Duration;
+
+use flin::{Backups, Error, Flin};
+
+#[test]
+fn backup_restores_keys_and_leases_and_new_messages_get_greater_ids() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = |name| Flin::open(folder.path().join(name)).unwrap();
+    let (source, backups) = (open("source"), Backups::folder(folder.path().join("backups")));
+    source.set("key", "before").unwrap();
+    let last_id = (0..20).map(|_| source.queue("jobs").push("job").unwrap()).max().unwrap();
+    let leased = source.queue("jobs").take(Duration::from_secs(3_600)).unwrap().unwrap();
+    let name = source.backup(&backups).unwrap();
+    source.set("key", "after").unwrap();
+    assert!(matches!(source.restore(&backups, None), Err(Error::Unusable(_))));
+
+    open("target").restore(&backups, Some(&name)).unwrap();
+    let target = open("target");
+    assert_eq!(target.get("key").unwrap().unwrap(), "before");
+    assert!(target.queue("jobs").ack(&leased).unwrap());
+    assert!(target.queue("jobs").push("new").unwrap() > last_id);
+}
+
+#[test]
+fn backup_of_a_cluster_is_restored() {
+    let folder = tempfile::tempdir().unwrap();
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../backup/tests/stored-data/format-1");
+    let db = Flin::open(folder.path()).unwrap();
+    db.restore(&Backups::folder(sample).encrypted("a passphrase for tests").unwrap(), None)
+        .unwrap();
+    assert_eq!(db.get("text").unwrap().unwrap(), "hello");
+    assert_eq!(db.queue("jobs").lengths().unwrap().ready, 2);
+}

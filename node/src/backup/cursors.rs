@@ -1,0 +1,94 @@
+//! The snapshots that backups are reading. Each has a thread that holds a view of the engine and reads a page ahead.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_state::engine::{self, Engine, Reader};
+use flin_state::ids::GroupId;
+use flin_state::keys::GroupState;
+use flin_state::restore::read_pages;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::Status;
+use tracing::warn;
+
+/// A view keeps old files of the engine on the disk, so one that nobody reads is closed.
+const IDLE_TIME: Duration = Duration::from_secs(120);
+/// With more, the one that was not read for the longest time is closed.
+const CURSORS_MAX: usize = 18;
+
+/// The pages of a snapshot, then `None` if it is complete.
+pub(super) type Pages = mpsc::Receiver<Option<Bytes>>;
+
+/// The open snapshots of a node.
+pub(super) struct Cursors {
+    open: Mutex<VecDeque<(u64, Pages)>>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+impl Cursors {
+    pub fn new(tasks: TaskTracker, stop: CancellationToken) -> Self {
+        Cursors { open: Mutex::default(), tasks, stop }
+    }
+
+    /// Begins a snapshot.
+    pub fn begin(&self, engine: Arc<dyn Engine>, group: GroupId) -> Pages {
+        let ((sender, pages), stop) = (mpsc::channel(1), self.stop.clone());
+        self.tasks.spawn_blocking(move || {
+            let send = |page| {
+                let sending = stop.run_until_cancelled(sender.send_timeout(page, IDLE_TIME));
+                Handle::current().block_on(sending).is_some_and(|sent| sent.is_ok())
+            };
+            if let Err(error) = engine.with_snapshot(&mut |view| read(view, group, send)) {
+                warn!(%group, ?error, "cannot read a snapshot for a backup");
+            }
+        });
+        pages
+    }
+
+    /// Keeps the rest of a snapshot. The id that it returns is good for one page, so that none can be skipped.
+    pub fn keep(&self, pages: Pages) -> u64 {
+        let (mut open, id) = (self.open(), rand::random());
+        if open.len() == CURSORS_MAX {
+            open.pop_front();
+        }
+        open.push_back((id, pages));
+        id
+    }
+
+    pub fn take(&self, id: u64) -> Result<Pages, Status> {
+        let mut open = self.open();
+        let found = open.iter().position(|(other, _)| *other == id).and_then(|at| open.remove(at));
+        found.map(|(_, pages)| pages).ok_or_else(closed)
+    }
+
+    fn open(&self) -> MutexGuard<'_, VecDeque<(u64, Pages)>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) fn closed() -> Status {
+    Status::unavailable(
+        "a snapshot was closed: its node stopped or failed, or it was read too slowly",
+    )
+}
+
+/// Calls `send` until it returns false.
+fn read(
+    view: &dyn Reader,
+    group: GroupId,
+    send: impl Fn(Option<Bytes>) -> bool,
+) -> engine::Result<()> {
+    if let Some(state) = GroupState::load(view, group)?
+        && send(Some(state.encode()))
+        && read_pages(view, group, |page| send(Some(page)).then_some(()).ok_or(()))?.is_ok()
+    {
+        send(None);
+    }
+    Ok(())
+}

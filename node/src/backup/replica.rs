@@ -1,0 +1,167 @@
+//! Reads positions, snapshots and log entries of this node's replicas.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_groups::requests::{Operations, Requests, Route};
+use flin_groups::router::Router;
+use flin_proto::admin::backup_replica_server::{BackupReplica, BackupReplicaServer};
+use flin_proto::admin::{
+    GetPositionRequest, LogPosition, ReadLogRequest, ReadLogResponse, ReadSnapshotRequest,
+    ReadSnapshotResponse, SnapshotCursor,
+};
+use flin_state::engine::Engine;
+use flin_state::ids::{GroupId, LogIndex, PartitionId};
+use flin_state::keys::GroupState;
+use flin_state::log::{Entry, EntryKind, Log, LogError};
+use flin_state::operation::Read;
+use flin_state::slot::PARTITIONS_MAX;
+use tokio::task::block_in_place;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Request, Response, Status};
+
+use super::cursors::{Cursors, closed};
+use crate::transport::handshake::Credentials;
+
+/// The size at which a response with entries is complete.
+const ENTRIES_BYTES: u64 = 1 << 20;
+
+/// The replicas of this node.
+pub(crate) struct LocalReplicas {
+    pub(super) router: Router,
+    engine: Arc<dyn Engine>,
+    log: Arc<dyn Log>,
+    cursors: Cursors,
+    pub(super) tasks: TaskTracker,
+    pub(super) stop: CancellationToken,
+}
+
+impl LocalReplicas {
+    pub(crate) fn new(
+        router: Router,
+        engine: Arc<dyn Engine>,
+        log: Arc<dyn Log>,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    ) -> Arc<Self> {
+        Arc::new(LocalReplicas {
+            router,
+            engine,
+            log,
+            cursors: Cursors::new(tasks.clone(), stop.clone()),
+            tasks,
+            stop,
+        })
+    }
+
+    /// The service for the other nodes of the cluster.
+    pub(crate) fn for_peers(
+        self: Arc<Self>,
+        credentials: Arc<Credentials>,
+    ) -> InterceptedService<
+        BackupReplicaServer<Self>,
+        impl Interceptor + Clone + Send + Sync + 'static,
+    > {
+        let check =
+            move |request: Request<()>| credentials.check(request.metadata()).map(|_| request);
+        InterceptedService::new(BackupReplicaServer::from_arc(self), check)
+    }
+
+    /// Returns once the engine has all that was committed before the call, if this node leads the partition.
+    async fn read_barrier(&self, partition: PartitionId) -> Result<(), Status> {
+        let read = Operations::Reads(vec![Read::Type { key: Bytes::new() }]);
+        self.router.run(partition, read, Route::LOCAL).await.map(drop).map_err(unavailable)
+    }
+
+    fn state(&self, group: GroupId) -> Result<GroupState, Status> {
+        let state = GroupState::load(&*self.engine, group).map_err(unavailable)?;
+        state.ok_or_else(|| Status::unavailable("the replica has moved"))
+    }
+
+    fn entries(
+        &self,
+        group: GroupId,
+        after: LogPosition,
+        until: u64,
+    ) -> Result<ReadLogResponse, Status> {
+        // Entries that are not applied may still be replaced.
+        let GroupState { applied, applied_term, .. } = self.state(group)?;
+        let (index, until) = (LogIndex(after.index), LogIndex(until).min(applied));
+        // While a snapshot is being installed, the log may end in entries that were never committed.
+        if until <= index || self.log.term(group, applied).ok() != Some(applied_term) {
+            return Err(Status::unavailable("the replica is behind"));
+        }
+        if self.log.term(group, index).map_err(log_failure)?.0 != after.term {
+            return Err(Status::out_of_range("the log was replaced"));
+        }
+        let entries = self
+            .log
+            .entries(group, index.next(), until.next(), ENTRIES_BYTES)
+            .map_err(log_failure)?;
+        let term = entries.last().map_or(after.term, |entry| entry.term.0);
+        let command =
+            |entry: Entry| if entry.kind == EntryKind::Command { entry.data } else { Bytes::new() };
+        Ok(ReadLogResponse { commands: entries.into_iter().map(command).collect(), term })
+    }
+}
+
+#[tonic::async_trait]
+impl BackupReplica for LocalReplicas {
+    async fn get_position(
+        &self,
+        request: Request<GetPositionRequest>,
+    ) -> Result<Response<LogPosition>, Status> {
+        let partition = partition_id(request.get_ref().partition)?;
+        self.read_barrier(partition).await?;
+        let state = block_in_place(|| self.state(partition.group()))?;
+        Ok(Response::new(LogPosition { index: state.applied.0, term: state.applied_term.0 }))
+    }
+
+    async fn read_snapshot(
+        &self,
+        request: Request<ReadSnapshotRequest>,
+    ) -> Result<Response<ReadSnapshotResponse>, Status> {
+        let partition = partition_id(request.get_ref().partition)?;
+        let mut pages = match request.get_ref().cursor {
+            Some(cursor) => self.cursors.take(cursor.id)?,
+            None => {
+                self.read_barrier(partition).await?;
+                self.cursors.begin(self.engine.clone(), partition.group())
+            }
+        };
+        let page = pages.recv().await.ok_or_else(closed)?;
+        let node_id = self.router.topology().node.0;
+        let cursor =
+            page.is_some().then(|| SnapshotCursor { node_id, id: self.cursors.keep(pages) });
+        Ok(Response::new(ReadSnapshotResponse { page: page.unwrap_or_default(), cursor }))
+    }
+
+    async fn read_log(
+        &self,
+        request: Request<ReadLogRequest>,
+    ) -> Result<Response<ReadLogResponse>, Status> {
+        let ReadLogRequest { partition, after, until } = request.into_inner();
+        let group = partition_id(partition)?.group();
+        block_in_place(|| self.entries(group, after.unwrap_or_default(), until)).map(Response::new)
+    }
+}
+
+pub(super) fn partition_id(number: u32) -> Result<PartitionId, Status> {
+    let id = u16::try_from(number).ok().filter(|number| *number < PARTITIONS_MAX).map(PartitionId);
+    id.ok_or_else(|| Status::invalid_argument(format!("there is no partition {number}")))
+}
+
+pub(super) fn unavailable(error: impl Display) -> Status {
+    Status::unavailable(error.to_string())
+}
+
+fn log_failure(error: LogError) -> Status {
+    match error {
+        LogError::Compacted { .. } => Status::out_of_range(error.to_string()),
+        error => unavailable(error),
+    }
+}

@@ -1,0 +1,153 @@
+//! The service that `flin backup` calls on any node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use flin_groups::clock::Clock;
+use flin_groups::requests::{Batch, Operations, Requests, Route};
+use flin_groups::router::Router;
+use flin_proto::admin::backup_server::{Backup, BackupServer};
+use flin_proto::admin::{
+    GetPositionRequest, GetPositionsRequest, GetPositionsResponse, ReadLogRequest, ReadLogResponse,
+    ReadSnapshotRequest, ReadSnapshotResponse, RestoreRequest, RestoreResponse,
+};
+use flin_state::cluster::ClusterState;
+use flin_state::ids::{NodeId, PartitionId};
+use flin_state::operation::{Reply, Write};
+use flin_state::restore::{RestoreWrite, Row};
+use flin_state::slot::partition_of_key;
+use futures::{StreamExt, TryStreamExt, stream};
+use tonic::service::Routes;
+use tonic::{Code, Request, Response, Status};
+
+use super::relay::{Answer, Relay};
+use super::replica::{LocalReplicas, partition_id, unavailable};
+use crate::keyspace::OperationError;
+use crate::transport::peers::Peers;
+
+/// How many positions are asked for at a time.
+const POSITIONS_AT_ONCE: usize = 64;
+/// Room for a page that ends with the longest field and value.
+const REQUEST_BYTES_MAX: usize = 64 << 20;
+
+/// Backups of the whole cluster.
+pub(crate) struct BackupService {
+    router: Router,
+    relay: Relay,
+    clock: Arc<dyn Clock>,
+}
+
+impl BackupService {
+    /// The service, for the gRPC port.
+    pub(crate) fn routes(
+        local: Arc<LocalReplicas>,
+        peers: Arc<Peers>,
+        clock: Arc<dyn Clock>,
+    ) -> Routes {
+        let service =
+            BackupService { router: local.router.clone(), relay: Relay::new(local, peers), clock };
+        Routes::new(BackupServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX))
+    }
+
+    fn cluster(&self) -> Result<Arc<ClusterState>, Status> {
+        self.router.topology().cluster.clone().ok_or_else(|| unavailable("the node is starting"))
+    }
+
+    fn leader(&self, partition: u32) -> Result<NodeId, Status> {
+        let leader = self.router.topology().leaders.get(partition as usize).copied().flatten();
+        leader.ok_or_else(|| unavailable(format!("partition {partition} has no leader")))
+    }
+}
+
+#[tonic::async_trait]
+impl Backup for BackupService {
+    async fn get_positions(&self, _: Request<GetPositionsRequest>) -> Answer<GetPositionsResponse> {
+        let (cluster, time_ms) = (self.cluster()?, self.clock.now().0);
+        let position = |partition| async move {
+            let answer =
+                self.relay.get_position(self.leader(partition)?, GetPositionRequest { partition });
+            answer.await.map(Response::into_inner)
+        };
+        let positions = stream::iter(0..u32::from(cluster.partitions))
+            .map(position)
+            .buffered(POSITIONS_AT_ONCE);
+        Ok(Response::new(GetPositionsResponse {
+            cluster_id: cluster.cluster_id.to_string(),
+            feature_level: cluster.feature_level.0,
+            time_ms,
+            positions: positions.try_collect().await?,
+        }))
+    }
+
+    async fn read_snapshot(
+        &self,
+        request: Request<ReadSnapshotRequest>,
+    ) -> Answer<ReadSnapshotResponse> {
+        let request = request.into_inner();
+        let node = match request.cursor {
+            Some(cursor) => NodeId(cursor.node_id),
+            None => self.leader(request.partition)?,
+        };
+        self.relay.read_snapshot(node, request).await
+    }
+
+    async fn read_log(&self, request: Request<ReadLogRequest>) -> Answer<ReadLogResponse> {
+        let request = request.into_inner();
+        let leader = self.leader(request.partition)?;
+        let gone = match self.relay.read_log(leader, request).await {
+            Err(status) if status.code() == Code::OutOfRange => status,
+            answer => return answer,
+        };
+        // The leader may have begun with a snapshot.
+        let (cluster, group) = (self.cluster()?, partition_id(request.partition)?.group());
+        for replica in cluster.replicas_of(group) {
+            if replica.node != leader
+                && let Ok(answer) = self.relay.read_log(replica.node, request).await
+            {
+                return Ok(answer);
+            }
+        }
+        Err(gone)
+    }
+
+    async fn restore(&self, request: Request<RestoreRequest>) -> Answer<RestoreResponse> {
+        let writes = Write::decode_all(request.into_inner().write).unwrap_or_default();
+        let Ok([Write::Restore { id: id @ 1.., write }]) = <[Write; 1]>::try_from(writes) else {
+            return Err(Status::invalid_argument(
+                "this is not a step of a restore that the node knows",
+            ));
+        };
+        let batch = |(partition, write)| Batch {
+            partition,
+            operations: Operations::Writes(vec![Write::Restore { id, write }]),
+            route: Route::LEADER,
+        };
+        let batches =
+            by_partition(write, self.cluster()?.partitions)?.into_iter().map(batch).collect();
+        let mut replies = Vec::new();
+        for result in self.router.run_all(batches).await {
+            replies
+                .extend(result.map_err(|error| OperationError::Failed { error, is_write: true })?);
+        }
+        Ok(Response::new(RestoreResponse { replies: Reply::encode_all(&replies) }))
+    }
+}
+
+/// Rows go to the partitions of their keys, other steps to all.
+fn by_partition(
+    write: RestoreWrite,
+    partitions: u16,
+) -> Result<Vec<(PartitionId, RestoreWrite)>, Status> {
+    let RestoreWrite::Rows(rows) = write else {
+        return Ok((0..partitions)
+            .map(|partition| (PartitionId(partition), write.clone()))
+            .collect());
+    };
+    let mut shares: BTreeMap<PartitionId, Vec<Row>> = BTreeMap::new();
+    for row in rows {
+        let key =
+            row.user_key().ok_or_else(|| Status::invalid_argument("a row belongs to no key"))?;
+        shares.entry(partition_of_key(key, partitions)).or_default().push(row);
+    }
+    Ok(shares.into_iter().map(|(partition, rows)| (partition, RestoreWrite::Rows(rows))).collect())
+}

@@ -1,0 +1,259 @@
+//! Backups of real nodes, restored into clusters of other sizes.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::{Instant, SystemTime};
+
+use bytes::Bytes;
+use flin_backup::{
+    Archiver, Error, Folder, GrpcCluster, Passphrase, Position, Positions, Repository, Selection,
+    Source, Until,
+};
+use flin_state::ids::PartitionId;
+use redis::aio::MultiplexedConnection;
+use redis::{FromRedisValue, Value};
+use tokio::runtime::Handle;
+use tokio::task::block_in_place;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Endpoint;
+use tonic::{Request, Status};
+
+use super::cluster::{Cluster, TIMEOUT};
+use super::{retried, settled};
+
+/// One of everything. A `~` stands for a space.
+const WRITES: [&str; 21] = [
+    "SET text hello PXAT 4102444800000",
+    "HSET hash a 1 b 2",
+    "HPEXPIREAT hash 4102444800000 FIELDS 1 a",
+    "SADD set a b c",
+    "RPUSH list a b c",
+    "ZADD ranks 2 b 1 a 3 c",
+    "XADD stream 1-1 n 1",
+    "XADD stream 2-1 n 2",
+    "XGROUP CREATE stream readers 0",
+    "XREADGROUP GROUP readers ada COUNT 1 STREAMS stream >",
+    "Q.PUSH jobs VALUES first second",
+    "Q.CONFIG spread shards 4",
+    "Q.PUSH spread VALUES a b c d",
+    "T.CREATE topic 2",
+    "XADD topic[0] 5-1 n 1",
+    "T.SEEK topic billing 3-0",
+    "SCRIPT LOAD return~1",
+    "FUNCTION LOAD #!lua~name=library\nredis.register_function('two',function()~return~2~end)",
+    "SELECT 7",
+    "SET text seven",
+    "SELECT 0",
+];
+const READS: [&str; 20] = [
+    "GET text",
+    "PEXPIRETIME text",
+    "HGETALL hash",
+    "HPEXPIRETIME hash FIELDS 2 a b",
+    "SMEMBERS set",
+    "LRANGE list 0 -1",
+    "ZRANGE ranks 0 -1 WITHSCORES",
+    "XRANGE stream - +",
+    "XINFO GROUPS stream",
+    "XPENDING stream readers",
+    "Q.LEN jobs",
+    "Q.LEN spread",
+    "Q.CONFIG spread",
+    "T.GROUP topic billing",
+    "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0",
+    "FCALL two 0",
+    "SELECT 7",
+    "GET text",
+    "KEYS *",
+    "SELECT 0",
+];
+/// Changes keys of several partitions, once for each argument.
+const TRANSFER: &str = "EVAL if~redis.call('SADD','done',ARGV[1])==1~then~redis.call('DECR','a')~redis.call('INCR','b')~\
+                        redis.call('Q.PUSH','journal',ARGV[1])~end 0";
+
+type Remote = GrpcCluster<fn(Request<()>) -> Result<Request<()>, Status>>;
+
+async fn say<T: FromRedisValue>(redis: &MultiplexedConnection, line: &str) -> T {
+    let mut command = redis::Cmd::new();
+    command.arg(line.split(' ').map(|word| word.replace('~', " ")).collect::<Vec<_>>());
+    retried(|| async { command.query_async(&mut redis.clone()).await }).await
+}
+
+async fn say_all(redis: &MultiplexedConnection, lines: &[&str]) -> String {
+    let mut replies = String::new();
+    for line in lines {
+        replies += &format!("{line}: {:?}\n", say::<Value>(redis, line).await);
+    }
+    replies
+}
+
+async fn start(nodes: usize, partitions: u16) -> (Cluster, Remote, MultiplexedConnection) {
+    let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
+    let cluster = Cluster::start(nodes, partitions, &small).await;
+    cluster.wait_for(0, |answer| settled(answer, nodes)).await;
+    let channel = Endpoint::from_shared(cluster.grpc_address(0))
+        .expect("a URL")
+        .timeout(TIMEOUT)
+        .connect_lazy();
+    let redis = cluster.redis(0).await;
+    (cluster, Remote::new(InterceptedService::new(channel, Ok), Handle::current()), redis)
+}
+
+fn encrypted(folder: &Path) -> Repository {
+    let passphrase =
+        Passphrase::new("a passphrase for tests").expect("it is long enough").without_stretching();
+    Repository { passphrase: Some(passphrase), ..Repository::new(Folder::new(folder)) }
+}
+
+fn restore(repository: &Repository, until: Until, target: &Remote) {
+    block_in_place(|| {
+        repository.restore(&Selection::default(), until, target, &std::env::temp_dir())
+    })
+    .expect("restored");
+}
+
+/// A millisecond that has ended when this returns.
+fn past_moment_ms() -> u64 {
+    let now_ms = || SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as u64;
+    let moment = now_ms();
+    while now_ms() <= moment {
+        std::thread::yield_now();
+    }
+    moment
+}
+
+/// A cluster whose snapshots wait for a function after each page, as they do for a store.
+struct Delayed<'a, F>(&'a Remote, F);
+
+impl<F: Fn() + Sync> Source for Delayed<'_, F> {
+    fn positions(&self) -> flin_backup::Result<Positions> {
+        self.0.positions()
+    }
+
+    fn snapshot(
+        &self,
+        partition: PartitionId,
+        take: &mut dyn FnMut(Bytes) -> flin_backup::Result<()>,
+    ) -> flin_backup::Result<()> {
+        self.0.snapshot(partition, &mut |page| take(page).map(|()| self.1()))
+    }
+
+    fn log(
+        &self,
+        partition: PartitionId,
+        after: Position,
+        until: u64,
+    ) -> flin_backup::Result<(Vec<Bytes>, u64)> {
+        self.0.log(partition, after, until)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partitions() {
+    let ((cluster, source, redis), folder) = (start(3, 8).await, tempfile::tempdir().unwrap());
+    say_all(&redis, &WRITES).await;
+    let [message]: [Vec<Value>; 1] = say(&redis, "Q.TAKE jobs COUNT 1 VISIBLE 3600000").await;
+    let receipt = String::from_redis_value_ref(&message[1]).unwrap();
+    let expected = say_all(&redis, &READS).await;
+    say::<()>(&redis, &format!("{TRANSFER} 0")).await;
+
+    let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(1)));
+    let (stopped, count) = (stop.clone(), acknowledged.clone());
+    let load = tokio::spawn(async move {
+        while !stopped.load(SeqCst) {
+            say::<()>(&redis, &format!("{TRANSFER} {}", count.load(SeqCst))).await;
+            count.fetch_add(1, SeqCst);
+        }
+    });
+    let (cluster, pages, least) = (Mutex::new(cluster), AtomicUsize::new(0), AtomicUsize::new(0));
+    let disturbed = Delayed(&source, || {
+        if pages.fetch_add(1, SeqCst) == 5 {
+            cluster.lock().unwrap().kill(2);
+        }
+        let before = acknowledged.load(SeqCst);
+        while acknowledged.load(SeqCst) == before && !load.is_finished() {
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+        least.fetch_max(before + 1, SeqCst);
+    });
+    let repository = encrypted(folder.path());
+    block_in_place(|| repository.create(&disturbed, None)).unwrap();
+    stop.store(true, SeqCst);
+    load.await.unwrap();
+    drop(cluster);
+
+    let (_cluster, target, redis) = start(1, 5).await;
+    restore(&repository, Until::Backup, &target);
+    assert_eq!(say_all(&redis, &READS).await, expected);
+    assert_eq!(say::<u64>(&redis, &format!("Q.ACK jobs {receipt}")).await, 1);
+    let done: usize = say(&redis, "SCARD done").await;
+    assert!(done >= least.load(SeqCst), "{done} of {least:?} acknowledged transfers");
+    assert_eq!(say::<[isize; 2]>(&redis, "MGET a b").await, [-(done as isize), done as isize]);
+    // New messages get greater ids than the restored ones, in a transaction and outside.
+    say_all(&redis, &[&format!("{TRANSFER} {done}"), &format!("Q.PUSH journal {}", done + 1)])
+        .await;
+    let journal: Vec<Vec<Value>> = say(&redis, "Q.TAKE journal COUNT 1000").await;
+    let column = |at: usize| {
+        journal.iter().map(move |message| usize::from_redis_value_ref(&message[at]).unwrap())
+    };
+    assert!(column(0).is_sorted() && column(2).eq((0..done + 2).take(1_000)), "{journal:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
+    let ((_cluster, remote, redis), folder) = (start(1, 4).await, tempfile::tempdir().unwrap());
+    let repository = encrypted(folder.path());
+    block_in_place(|| repository.create(&remote, None)).unwrap();
+    say_all(&redis, &WRITES).await;
+    let expected = say_all(&redis, &READS).await;
+    say::<()>(&redis, &format!("{TRANSFER} first")).await;
+    let moment = past_moment_ms();
+    say_all(&redis, &["SET b second", "FLUSHALL", "FUNCTION FLUSH"]).await;
+    block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}"))).unwrap();
+    restore(&repository, Until::Time(moment), &remote);
+    assert_eq!(say::<[String; 2]>(&redis, "MGET a b").await, ["-1", "1"]);
+    assert_eq!(say_all(&redis, &READS).await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals() {
+    let ((_cluster, remote, redis), folder) = (start(1, 1).await, tempfile::tempdir().unwrap());
+    let (repository, runtime) = (encrypted(folder.path()), Handle::current());
+    let write = format!("SET large {}", "x".repeat(200_000));
+    say::<()>(&redis, "SET first 1").await;
+    block_in_place(|| {
+        repository.create(&remote, None).unwrap();
+        let (end, deadline) = (remote.positions().unwrap().ends[0], Instant::now() + TIMEOUT);
+        let mut stall = |_| loop {
+            assert!(Instant::now() < deadline, "the log is not compacted");
+            runtime.block_on(say::<()>(&redis, &write));
+            remote.log(PartitionId(0), end, end.index + 1)?;
+        };
+        assert!(matches!(remote.snapshot(PartitionId(0), &mut stall), Err(Error::Gap(_))));
+        Archiver::new(&repository, &remote)
+            .round(|reason| assert!(matches!(reason, Error::Gap(_))))
+            .unwrap();
+    });
+    assert_eq!(repository.verify(&Selection::default()).unwrap().keys, 2);
+}
+
+/// `NEW_BACKUP_FORMAT=1` writes the sample first: half of it in the snapshots, and half in the log.
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_backup_of_format_1_is_restored() {
+    let folder =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/backup/tests/stored-data/format-1");
+    let (repository, replies) = (encrypted(&folder), folder.with_extension("txt"));
+    if std::env::var("NEW_BACKUP_FORMAT").is_ok_and(|format| format == "1") {
+        let (_cluster, source, redis) = start(1, 2).await;
+        say_all(&redis, &WRITES[..11]).await;
+        block_in_place(|| repository.create(&source, Some("sample"))).unwrap();
+        say_all(&redis, &WRITES[11..]).await;
+        std::fs::write(&replies, say_all(&redis, &READS).await).unwrap();
+        block_in_place(|| Archiver::new(&repository, &source).round(|gap| panic!("{gap}")))
+            .unwrap();
+    }
+    let (_cluster, target, redis) = start(3, 7).await;
+    restore(&repository, Until::Latest, &target);
+    assert_eq!(say_all(&redis, &READS).await, std::fs::read_to_string(replies).unwrap());
+}
