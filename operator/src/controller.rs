@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use flin_crds::{FlinCluster, names};
 use futures::StreamExt;
+use futures::stream::BoxStream;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::core::{NamespaceResourceScope, PartialObjectMeta};
 use kube::runtime::controller::{self, Config, Controller};
-use kube::runtime::reflector::{self, ObjectRef};
+use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
@@ -31,6 +32,8 @@ const DEBOUNCE: std::time::Duration = std::time::Duration::from_millis(100);
 pub struct ControllerOptions {
     /// The namespace to watch; all if `None`.
     pub namespace: Option<String>,
+    /// The class of the resources to manage; those without a class if `None`.
+    pub class: Option<String>,
     /// How many objects of a kind are reconciled at the same time.
     pub concurrency: u16,
 }
@@ -39,18 +42,36 @@ impl ControllerOptions {
     pub(crate) fn controller_config(&self) -> Config {
         Config::default().concurrency(self.concurrency).debounce(DEBOUNCE)
     }
+
+    /// Watches the resources of a kind that this operator manages. The stream updates the store.
+    pub(crate) fn watch<K>(
+        &self,
+        client: &Client,
+    ) -> (Store<K>, BoxStream<'static, Result<K, watcher::Error>>)
+    where
+        K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
+        K: Clone + std::fmt::Debug + DeserializeOwned + Send + Sync + 'static,
+    {
+        let config = watcher_config().labels(&match &self.class {
+            Some(class) => format!("{}={class}", names::LABEL_OPERATOR_CLASS),
+            None => format!("!{}", names::LABEL_OPERATOR_CLASS),
+        });
+        let (store, writer) = reflector::store();
+        let resources = watcher(api::<K>(client, self.namespace.as_deref()), config)
+            .default_backoff()
+            .modify(|resource| resource.managed_fields_mut().clear())
+            .reflect(writer)
+            .applied_objects();
+        (store, resources.boxed())
+    }
 }
 
 /// Runs the controller until the future is dropped.
 pub async fn run(context: Arc<Context>, options: ControllerOptions) {
     let client = context.client.clone();
     let namespace = options.namespace.as_deref();
-    let (reader, writer) = reflector::store();
-    let clusters = watcher(api::<FlinCluster>(&client, namespace), watcher_config())
-        .default_backoff()
-        .modify(|cluster| cluster.managed_fields_mut().clear())
-        .reflect(writer)
-        .applied_objects();
+    let (reader, clusters) = options.watch::<FlinCluster>(&client);
+    context.metrics.report_clusters(options.namespace.clone(), reader.clone());
     let controller = Controller::for_stream(clusters, reader)
         .with_config(options.controller_config())
         .owns_stream(watch_managed::<StatefulSet>(&client, namespace))
@@ -75,7 +96,7 @@ pub async fn run(context: Arc<Context>, options: ControllerOptions) {
 }
 
 /// Watches the metadata of objects that the operator created, also their deletion.
-fn watch_managed<K>(
+pub(crate) fn watch_managed<K>(
     client: &Client,
     namespace: Option<&str>,
 ) -> impl futures::Stream<Item = Result<PartialObjectMeta<K>, watcher::Error>> + Send + 'static

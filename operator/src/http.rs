@@ -1,6 +1,6 @@
 //! The HTTP server of the operator: `/healthz`, `/readyz` and `/metrics`.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -24,12 +24,21 @@ pub async fn serve(
     ready: watch::Receiver<bool>,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let listener =
-        TcpListener::bind(address).await.with_context(|| format!("listen on {address}"))?;
+    let listener = listen(address).await.with_context(|| format!("listen on {address}"))?;
     axum::serve(listener, router(metrics, ready))
         .with_graceful_shutdown(stop.cancelled_owned())
         .await
         .context("serve HTTP")
+}
+
+/// `[::]` stands for all addresses, also on a machine without IPv6.
+async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+    match TcpListener::bind(address).await {
+        Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
+        }
+        result => result,
+    }
 }
 
 fn router(metrics: Arc<Metrics>, ready: watch::Receiver<bool>) -> Router {

@@ -1,83 +1,186 @@
 //! Leader election: only the operator that holds the lease runs its controllers.
 //!
-//! A holder may notice late that it lost the lease, so two operators can overlap. What must not
-//! happen twice is therefore written with a compare-and-set on the resource version of the
-//! FlinCluster.
+//! Clocks of different machines are never compared, as in client-go. A standby takes the lease
+//! after it has seen no change of it for [`LEASE_TIME`]. The holder stops its work earlier, after
+//! [`RENEW_DEADLINE`] without a renewal.
+//!
+//! A request of the former holder may still be on its way. What must not happen twice is therefore
+//! written with a compare-and-set on the resource version of the FlinCluster.
 
-use std::future::Future;
+use std::time::Duration;
 
 use anyhow::Context;
-use kube::Client;
-use kube_lease_manager::LeaseManagerBuilder;
-use tokio::sync::watch;
+use flin_crds::names;
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use kube::api::{ObjectMeta, Patch, PatchParams, PostParams};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
 
-/// The name of the lease.
-const LEASE: &str = "flin-operator";
 /// How long the lease is valid after its last renewal.
-const LEASE_SECONDS: u64 = 15;
-/// How long before its end the lease is renewed.
-const LEASE_GRACE_SECONDS: u64 = 5;
+const LEASE_TIME: Duration = Duration::from_secs(15);
+/// How long the holder works after it has sent its last successful renewal.
+const RENEW_DEADLINE: Duration = Duration::from_secs(10);
+/// The pause between attempts to acquire or renew the lease.
+const RETRY_PERIOD: Duration = Duration::from_secs(2);
+/// How long one attempt may take.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// An operator that takes part in the election.
 pub(crate) struct Candidate {
-    pub(crate) client: Client,
-    pub(crate) namespace: String,
-    pub(crate) identity: String,
+    leases: Api<Lease>,
+    lease_name: String,
+    identity: String,
+    /// The lease as it was last read, and when it was first seen like that.
+    observed: LeaseSpec,
+    observed_at: Instant,
 }
 
-/// Runs `work` whenever this operator holds the lease, until `stop`. When the lease is lost the
-/// future is dropped: a reconcile pass can be interrupted at any point.
-///
-/// # Errors
-/// If the lease cannot be read or created.
-pub(crate) async fn lead<W, F>(
-    candidate: Candidate,
-    metrics: &Metrics,
-    stop: &CancellationToken,
-    mut work: W,
-) -> anyhow::Result<()>
-where
-    W: FnMut() -> F,
-    F: Future<Output = ()>,
-{
-    let manager = LeaseManagerBuilder::new(candidate.client, LEASE)
-        .with_namespace(candidate.namespace)
-        .with_identity(candidate.identity)
-        .with_duration(LEASE_SECONDS)
-        .with_grace(LEASE_GRACE_SECONDS)
-        .build()
-        .await
-        .context("read or create the lease")?;
-    let (mut held, renewal) = manager.watch().await;
-    info!("waiting for the lease");
-    while wait_until(&mut held, true, stop).await {
-        info!("holding the lease");
-        metrics.set_leading(true);
-        tokio::select! {
-            () = work() => warn!("the controllers ended unexpectedly"),
-            _ = wait_until(&mut held, false, stop) => info!("lost the lease"),
+impl Candidate {
+    /// Each class of operators has its own lease.
+    pub(crate) fn new(leases: Api<Lease>, class: Option<&str>, identity: String) -> Self {
+        let lease_name = match class {
+            Some(class) => format!("{}-{class}", names::OPERATOR),
+            None => names::OPERATOR.to_owned(),
+        };
+        let (observed, observed_at) = (LeaseSpec::default(), Instant::now());
+        Self { leases, lease_name, identity, observed, observed_at }
+    }
+
+    /// Runs `work` whenever this operator holds the lease, until `stop`. When the lease is lost the
+    /// future is dropped: a reconcile pass can be interrupted at any point.
+    ///
+    /// # Errors
+    /// If the lease cannot be read or created at the start, which usually means missing rights.
+    pub(crate) async fn lead<F: Future<Output = ()>>(
+        mut self,
+        metrics: &Metrics,
+        stop: &CancellationToken,
+        mut work: impl FnMut() -> F,
+    ) -> anyhow::Result<()> {
+        self.read().await.context("read or create the lease")?;
+        info!(lease = self.lease_name, "waiting for the lease");
+        while let Some(acquired_at) = stop.run_until_cancelled(self.acquire()).await {
+            info!("holding the lease");
+            metrics.set_leading(true);
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                () = self.hold(acquired_at) => warn!("lost the lease"),
+                () = work() => warn!("the controllers ended unexpectedly"),
+            }
+            metrics.set_leading(false);
         }
-        metrics.set_leading(false);
+        attempt("release", self.release()).await;
+        Ok(())
     }
-    // Without a receiver the renewal ends and releases the lease, so that another operator can take
-    // over at once.
-    drop(held);
-    renewal.await.context("renew the lease")?.context("release the lease")?;
-    Ok(())
+
+    /// Waits for the lease. Returns when the successful attempt began.
+    async fn acquire(&mut self) -> Instant {
+        loop {
+            let began = Instant::now();
+            if attempt("acquire", self.claim()).await == Some(true) {
+                return began;
+            }
+            sleep(RETRY_PERIOD).await;
+        }
+    }
+
+    /// Renews the lease until another operator has it, or soon may have it.
+    async fn hold(&mut self, mut renewed_at: Instant) {
+        loop {
+            let renewal = async {
+                sleep(RETRY_PERIOD).await;
+                (Instant::now(), attempt("renew", self.claim()).await)
+            };
+            match timeout_at(renewed_at + RENEW_DEADLINE, renewal).await {
+                Ok((began, Some(true))) => renewed_at = began,
+                Ok((_, None)) => {}
+                Ok((_, Some(false))) | Err(_) => return,
+            }
+        }
+    }
+
+    /// Acquires or renews the lease. Returns false if another operator holds it.
+    async fn claim(&mut self) -> kube::Result<bool> {
+        let version = self.read().await?;
+        let now = MicroTime(Timestamp::now());
+        let mut spec = json!({"renewTime": now, "leaseDurationSeconds": LEASE_TIME.as_secs()});
+        if self.holder() != self.identity {
+            if !self.holder().is_empty() && self.observed_at.elapsed() < LEASE_TIME {
+                return Ok(false);
+            }
+            let transitions = self.observed.lease_transitions.unwrap_or(0);
+            spec["holderIdentity"] = json!(self.identity);
+            spec["acquireTime"] = json!(now);
+            spec["leaseTransitions"] = json!(transitions.saturating_add(1));
+        }
+        self.write(version, spec).await.map(|()| true)
+    }
+
+    /// Lets another operator take over at once.
+    async fn release(&mut self) -> kube::Result<()> {
+        let version = self.read().await?;
+        if self.holder() != self.identity {
+            return Ok(());
+        }
+        let spec = json!({
+            "holderIdentity": null, "acquireTime": null, "renewTime": null, "leaseDurationSeconds": null,
+        });
+        self.write(version, spec).await
+    }
+
+    fn holder(&self) -> &str {
+        self.observed.holder_identity.as_deref().unwrap_or_default()
+    }
+
+    /// Reads the lease into `observed`, and returns its resource version.
+    async fn read(&mut self) -> kube::Result<Option<String>> {
+        let lease = match self.leases.get_opt(&self.lease_name).await? {
+            Some(lease) => lease,
+            None => self.create().await?,
+        };
+        let spec = lease.spec.unwrap_or_default();
+        if spec != self.observed {
+            (self.observed, self.observed_at) = (spec, Instant::now());
+        }
+        Ok(lease.metadata.resource_version)
+    }
+
+    async fn create(&self) -> kube::Result<Lease> {
+        let metadata = ObjectMeta { name: Some(self.lease_name.clone()), ..ObjectMeta::default() };
+        match self.leases.create(&PostParams::default(), &Lease { metadata, spec: None }).await {
+            Err(kube::Error::Api(status)) if status.is_already_exists() => {
+                self.leases.get(&self.lease_name).await
+            }
+            result => result,
+        }
+    }
+
+    /// Changes the lease if it still has this resource version.
+    async fn write(&self, version: Option<String>, spec: Value) -> kube::Result<()> {
+        let patch = Patch::Merge(json!({"metadata": {"resourceVersion": version}, "spec": spec}));
+        self.leases.patch(&self.lease_name, &PatchParams::default(), &patch).await.map(drop)
+    }
 }
 
-/// Waits until the lease is held, or lost if `wanted` is false. Returns false on `stop`.
-async fn wait_until(
-    held: &mut watch::Receiver<bool>,
-    wanted: bool,
-    stop: &CancellationToken,
-) -> bool {
-    tokio::select! {
-        () = stop.cancelled() => false,
-        seen = held.wait_for(|held| *held == wanted) => seen.is_ok(),
-    }
+/// Runs requests with a timeout, and logs a failure.
+async fn attempt<T>(action: &str, requests: impl Future<Output = kube::Result<T>>) -> Option<T> {
+    let error = match timeout(ATTEMPT_TIMEOUT, requests).await {
+        Ok(Ok(result)) => return Some(result),
+        Ok(Err(error)) => error_chain(&error),
+        Err(elapsed) => elapsed.to_string(),
+    };
+    warn!(action, error, "request for the lease failed");
+    None
 }
+
+#[cfg(test)]
+mod tests;

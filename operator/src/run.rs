@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use flin_crds::{FlinQueue, FlinTopic};
 use futures::FutureExt;
-use kube::Client;
+use futures::future::join_all;
+use kube::{Api, Client};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -16,15 +17,18 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 use tracing_subscriber::EnvFilter;
 
+use crate::backup;
 use crate::collection;
 use crate::controller::{self, ControllerOptions};
 use crate::failpoint::Failpoints;
 use crate::http;
-use crate::leadership::{Candidate, lead};
+use crate::leadership::Candidate;
 use crate::metrics::Metrics;
 use crate::nodes::RemoteNodes;
+use crate::platform::Platform;
 use crate::reconcile::Context;
 use crate::settings::{LogFormat, Settings};
+use crate::user;
 use crate::validate::Defaults;
 
 /// The delay before a controller that ended unexpectedly is started again.
@@ -73,39 +77,40 @@ async fn run_as_leader(
     let defaults = Defaults {
         node_image: settings.node_image.clone(),
         cluster_domain: settings.cluster_domain.clone(),
+        platform: Platform::detect(&client).await.context("list the API groups")?,
     };
-    let context = Arc::new(Context::new(
+    let mut context = Context::new(
         client.clone(),
         Arc::new(RemoteNodes),
         defaults,
         Arc::clone(&metrics),
         settings.pod_name.clone(),
         Failpoints::new(settings.failpoint.clone(), settings.failpoint_memory.clone()),
-    ));
-    let options = ControllerOptions {
-        namespace: Some(settings.watch_namespace.clone()).filter(|name| !name.is_empty()),
-        concurrency: settings.concurrency,
-    };
-    let candidate = Candidate {
-        client,
-        namespace: settings.namespace.clone(),
-        identity: settings.pod_name.clone(),
-    };
+    );
+    context.pod_monitor_labels.clone_from(&settings.pod_monitor_labels);
+    let context = Arc::new(context);
+    let scopes = settings.controller_options();
+    let leases = Api::namespaced(client, &settings.namespace);
+    let candidate = Candidate::new(leases, settings.class.as_deref(), settings.pod_name.clone());
     let stop_on_signal = async {
         shutdown_signal().await?;
         info!("stopping after a signal");
         stop.cancel();
         anyhow::Ok(())
     };
-    let controllers = || run_controllers(&context, &options);
-    tokio::try_join!(lead(candidate, &metrics, stop, controllers), stop_on_signal)?;
+    let controllers =
+        || join_all(scopes.iter().map(|options| run_controllers(&context, options))).map(drop);
+    tokio::try_join!(candidate.lead(&metrics, stop, controllers), stop_on_signal)?;
     Ok(())
 }
 
-/// Runs the controllers of all kinds until the future is dropped.
+/// Runs the controllers of all kinds for one namespace, or for all, until the future is dropped.
 async fn run_controllers(context: &Arc<Context>, options: &ControllerOptions) {
     tokio::join!(
         restart_when_ended("clusters", || controller::run(Arc::clone(context), options.clone())),
+        restart_when_ended("users", || user::run(context, options.clone())),
+        restart_when_ended("backups", || backup::run_backups(context, options.clone())),
+        restart_when_ended("schedules", || backup::run_schedules(context, options.clone())),
         restart_when_ended("queues", || collection::run::<FlinQueue>(context, options.clone())),
         restart_when_ended("topics", || collection::run::<FlinTopic>(context, options.clone())),
     );

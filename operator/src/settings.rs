@@ -1,7 +1,10 @@
 //! The settings of the operator: flags or environment variables.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use clap::{Parser, ValueEnum};
 
+use crate::controller::ControllerOptions;
 use crate::failpoint::Failpoint;
 
 /// The image of nodes if a FlinCluster names none: that of the operator's own version.
@@ -11,9 +14,14 @@ const NODE_IMAGE: &str = concat!("flin-node:", env!("CARGO_PKG_VERSION"));
 #[derive(Clone, Debug, Parser)]
 #[command(name = "flin-operator", version)]
 pub struct Settings {
-    /// Watch only this namespace; all namespaces if empty.
-    #[arg(long, env = "FLIN_OPERATOR_WATCH_NAMESPACE", default_value = "")]
+    /// Watch only these namespaces, separated by commas; all namespaces if empty.
+    #[arg(long, env = "FLIN_OPERATOR_WATCH_NAMESPACE", default_value = "", value_parser = namespaces)]
     pub watch_namespace: String,
+
+    /// Manage the resources whose label `flin.io/operator-class` has this value, instead of those
+    /// without the label.
+    #[arg(long, env = "FLIN_OPERATOR_CLASS", value_parser = dns_label)]
+    pub class: Option<String>,
 
     /// The namespace of the operator, in which it has its lease.
     #[arg(long, env = "FLIN_OPERATOR_NAMESPACE", default_value = "flin-system")]
@@ -32,13 +40,18 @@ pub struct Settings {
     pub cluster_domain: String,
 
     /// The address for /healthz, /readyz and /metrics.
-    #[arg(long, env = "FLIN_OPERATOR_HTTP_ADDRESS", default_value = "0.0.0.0:8080")]
+    #[arg(long, env = "FLIN_OPERATOR_HTTP_ADDRESS", default_value = "[::]:8080")]
     pub http_address: std::net::SocketAddr,
 
     /// How many objects of a kind are reconciled at the same time.
     #[arg(long, env = "FLIN_OPERATOR_CONCURRENCY", default_value_t = 4,
           value_parser = clap::value_parser!(u16).range(1..=64))]
     pub concurrency: u16,
+
+    /// Create a PodMonitor for each cluster, with the labels in this JSON object.
+    #[arg(long, env = "FLIN_OPERATOR_POD_MONITOR_LABELS", value_name = "JSON",
+          value_parser = |json: &str| serde_json::from_str::<BTreeMap<String, String>>(json))]
+    pub pod_monitor_labels: Option<BTreeMap<String, String>>,
 
     /// The log filter, for example `info` or `flin_operator=debug,info`.
     #[arg(long, env = "FLIN_OPERATOR_LOG", default_value = "info")]
@@ -64,6 +77,38 @@ pub struct Settings {
     pub failpoint_memory: Option<std::path::PathBuf>,
 }
 
+impl Settings {
+    /// The options of the controllers, once for each watched namespace.
+    pub(crate) fn controller_options(&self) -> Vec<ControllerOptions> {
+        let options = |namespace: &str| ControllerOptions {
+            namespace: (!namespace.is_empty()).then(|| namespace.to_owned()),
+            class: self.class.clone(),
+            concurrency: self.concurrency,
+        };
+        // Two controllers must never reconcile the same resource.
+        BTreeSet::from_iter(self.watch_namespace.split(',')).into_iter().map(options).collect()
+    }
+}
+
+fn namespaces(list: &str) -> Result<String, String> {
+    let names: Result<Vec<_>, _> =
+        list.split_terminator(',').map(str::trim).map(dns_label).collect();
+    Ok(names?.join(","))
+}
+
+fn dns_label(name: &str) -> Result<String, String> {
+    let is_valid = (1..=63).contains(&name.len())
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+        && name.trim_matches('-') == name;
+    if is_valid {
+        Ok(name.to_owned())
+    } else {
+        Err(format!(
+            "{name:?} must have 1 to 63 lower-case letters, digits, and dashes between them"
+        ))
+    }
+}
+
 /// The format of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
@@ -71,4 +116,28 @@ pub enum LogFormat {
     Text,
     /// One JSON object in each line.
     Json,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn watched(list: &str) -> Option<Vec<Option<String>>> {
+        let settings =
+            Settings::try_parse_from(["flin-operator", "--watch-namespace", list]).ok()?;
+        Some(settings.controller_options().into_iter().map(|options| options.namespace).collect())
+    }
+
+    #[test]
+    fn each_namespace_is_watched_once() {
+        assert_eq!(watched(""), Some(vec![None]));
+        assert_eq!(watched("b, a,b,"), Some(vec![Some("a".into()), Some("b".into())]));
+    }
+
+    #[test]
+    fn mistyped_list_of_namespaces_is_refused() {
+        for list in [",", "a,,b", "a b", "Shop", "a-"] {
+            assert_eq!(watched(list), None, "{list}");
+        }
+    }
 }
