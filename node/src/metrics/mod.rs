@@ -5,15 +5,19 @@
 
 mod process;
 mod resp;
+mod running;
 
 use std::sync::Arc;
 
 use flin_groups::metrics::RaftMetrics;
 use flin_groups::rebalance::RebalanceMetrics;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
+use crate::auth::AuthMetrics;
 use crate::client_memory::ClientMemory;
+use crate::listener::TlsMetrics;
 use crate::resp::Stats;
 
 /// All metrics of a node, and the registry that encodes them.
@@ -22,12 +26,17 @@ pub struct Metrics {
     pub core: RaftMetrics,
     /// Those of the balancer.
     pub rebalance: RebalanceMetrics,
+    /// Those of logins.
+    pub auth: AuthMetrics,
     /// Those of the RESP ports.
     pub resp: Arc<Stats>,
     /// The memory that clients use.
     pub client_memory: Arc<ClientMemory>,
     /// What [`crate::http::routes`] serves.
     pub registry: Arc<Registry>,
+    pub(crate) tls: TlsMetrics,
+    pub(crate) running: running::RunningCollector,
+    pub(crate) leaderless: Gauge,
 }
 
 impl Metrics {
@@ -39,14 +48,31 @@ impl Metrics {
         let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
         registry.register("build", "The version that runs", build);
         let core = RaftMetrics::register(&mut registry);
+        let auth = AuthMetrics::register(&mut registry);
         let rebalance = RebalanceMetrics::register(&mut registry);
         registry.register_collector(Box::new(resp::RespCollector {
             stats: resp.clone(),
             memory: client_memory.clone(),
         }));
         registry.register_collector(Box::new(process::ProcessCollector));
+        resp.transactions.register(&mut registry);
+        let (running, leaderless) = (running::RunningCollector::default(), Gauge::default());
+        registry.register_collector(Box::new(running.clone()));
+        let help = "Partitions of which this node knows no leader";
+        registry.register("partitions_leaderless", help, leaderless.clone());
+        let tls = TlsMetrics::register(&mut registry);
         let registry = Arc::new(registry);
-        Arc::new(Metrics { core, rebalance, resp, client_memory, registry })
+        Arc::new(Metrics {
+            auth,
+            tls,
+            running,
+            leaderless,
+            core,
+            rebalance,
+            resp,
+            client_memory,
+            registry,
+        })
     }
 }
 

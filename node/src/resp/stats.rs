@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use flin_resp::commands;
 
+use super::diagnostics::hot_keys::HotKeys;
+use super::diagnostics::slow_log::SlowLog;
+use super::transaction_metrics::TransactionMetrics;
+
 /// The upper bounds of the latency buckets, in microseconds; the last bucket has none.
 pub const LATENCY_BOUNDS_US: [u64; 14] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
@@ -25,6 +29,9 @@ pub struct Stats {
     input_bytes: AtomicU64,
     output_bytes: AtomicU64,
     latency: Histogram,
+    pub(crate) transactions: TransactionMetrics,
+    pub(crate) slow_log: SlowLog,
+    pub(super) hot_keys: HotKeys,
 }
 
 #[derive(Debug, Default)]
@@ -104,6 +111,9 @@ impl Default for Stats {
             input_bytes: AtomicU64::new(0),
             output_bytes: AtomicU64::new(0),
             latency: Histogram::default(),
+            transactions: TransactionMetrics::default(),
+            slow_log: SlowLog::default(),
+            hot_keys: HotKeys::default(),
         }
     }
 }

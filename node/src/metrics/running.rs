@@ -1,0 +1,60 @@
+//! Metrics of the parts that exist only once a node has opened its data: its volume, and publish and subscribe.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use flin_groups::cluster_view::{ClusterView, DiskSpace};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::ConstGauge;
+
+use crate::pubsub::Broker;
+
+/// Its metrics have no values until [`RunningCollector::attach`]: a zero would look like a full disk.
+#[derive(Clone, Default)]
+pub(crate) struct RunningCollector(Arc<OnceLock<(Arc<ClusterView>, Arc<Broker>)>>);
+
+impl RunningCollector {
+    pub(crate) fn attach(&self, cluster_view: Arc<ClusterView>, broker: Arc<Broker>) {
+        self.0.get_or_init(|| (cluster_view, broker));
+    }
+
+    fn disk(&self) -> Option<DiskSpace> {
+        self.0.get().map(|(view, _)| view.disk(view.node())).filter(|disk| disk.total > 0)
+    }
+}
+
+impl fmt::Debug for RunningCollector {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("RunningCollector")
+    }
+}
+
+impl Collector for RunningCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let (disk, broker) = (self.disk(), self.0.get().map(|(_, broker)| broker));
+        let subscriptions = broker.map(|broker| broker.subscriptions().total());
+        for (name, help, value) in [
+            ("disk_size_bytes", "Size of the data volume", disk.map(|disk| disk.total)),
+            ("disk_free_bytes", "Its free space", disk.map(|disk| disk.free)),
+            (
+                "disk_full",
+                "Whether only the reserve is free",
+                disk.map(|disk| disk.is_short.into()),
+            ),
+            ("pubsub_subscriptions", "Subscriptions to channels and patterns", subscriptions),
+        ] {
+            let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            value.map_or(Ok(()), |value| ConstGauge::new(value.cast_signed()).encode(family))?;
+        }
+        for (name, help, counter) in [
+            ("pubsub_published", "Messages published here", broker.map(|it| &it.published)),
+            ("pubsub_delivered", "Messages for subscribers here", broker.map(|it| &it.delivered)),
+        ] {
+            let family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+            counter.map_or(Ok(()), |counter| counter.encode(family))?;
+        }
+        Ok(())
+    }
+}

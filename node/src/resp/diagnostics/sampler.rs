@@ -1,0 +1,93 @@
+//! What a connection reports to the slow log and the hot keys. A request that is neither slow nor sampled takes no lock,
+//! allocates nothing and reads no clock.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_resp::commands::Command;
+use flin_state::database::Database;
+use rand::rngs::SmallRng;
+use rand::{RngCore, SeedableRng};
+
+use super::hot_keys::SAMPLE_RATE;
+use super::slow_log::Entry;
+use crate::resp::RespOptions;
+use crate::resp::clients::ConnectionInfo;
+
+/// Longer keys and names of clients are cut.
+const NAME_BYTES_MAX: usize = 128;
+/// How many keys of a sampled request are counted.
+const KEYS_MAX: usize = 16;
+
+/// Watches the requests of one connection.
+pub(in crate::resp) struct Sampler {
+    random: SmallRng,
+    /// The number of requests in the pipeline.
+    requests: usize,
+    /// The request that stands for the pipeline: the first one with a key, or else the last.
+    command: &'static str,
+    key: Vec<u8>,
+    other_arguments: usize,
+}
+
+impl Sampler {
+    pub(in crate::resp) fn new() -> Self {
+        let random = SmallRng::from_rng(&mut rand::rng());
+        Sampler { random, requests: 0, command: "", key: Vec::new(), other_arguments: 0 }
+    }
+
+    /// Notes a request of the current pipeline.
+    pub(in crate::resp) fn request(
+        &mut self,
+        options: &RespOptions,
+        database: Database,
+        command: &'static Command,
+        arguments: &[Bytes],
+    ) {
+        self.requests += 1;
+        if self.key.is_empty() {
+            self.command = command.name;
+            self.key.extend_from_slice(command.keys(arguments).next().map_or(&[], |key| cut(key)));
+            self.other_arguments = arguments.len() - 1 - usize::from(!self.key.is_empty());
+        }
+        if self.random.next_u32().is_multiple_of(SAMPLE_RATE) {
+            let now_ms = options.clock.monotonic_ms();
+            for key in command.keys(arguments).take(KEYS_MAX) {
+                options.stats.hot_keys.record((database.number(), cut(key).to_vec()), now_ms);
+            }
+        }
+    }
+
+    /// Ends the pipeline, and logs it if it was slow. One that may have waited for data has no `duration`.
+    pub(in crate::resp) fn finish(
+        &mut self,
+        options: &RespOptions,
+        client: &ConnectionInfo,
+        duration: Option<Duration>,
+    ) {
+        let log = &options.stats.slow_log;
+        if let Some(duration) = duration.filter(|time| self.requests > 0 && log.is_slow(*time)) {
+            let client_name = client.labels().name.chars().take(NAME_BYTES_MAX).collect();
+            let unix_seconds = options.clock.now().0 / 1_000;
+            let (words, peer) = (self.words(), client.peer);
+            log.push(Entry { unix_seconds, duration, words, peer, client_name });
+        }
+        self.requests = 0;
+        self.key.clear();
+    }
+
+    fn words(&self) -> Vec<Bytes> {
+        let more = |count, what| (count > 0).then(|| format!("... ({count} more {what})").into());
+        let words = [
+            Some(self.command.to_uppercase().into()),
+            (!self.key.is_empty()).then(|| self.key.clone().into()),
+            more(self.other_arguments, "arguments"),
+            more(self.requests - 1, "commands"),
+        ];
+        words.into_iter().flatten().collect()
+    }
+}
+
+fn cut(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(NAME_BYTES_MAX)]
+}

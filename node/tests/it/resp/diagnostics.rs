@@ -1,0 +1,49 @@
+//! SLOWLOG and FLIN.HOTKEYS. The ports of these tests log every request as slow.
+
+use super::fake::proxy;
+use super::wire::Wire;
+
+#[tokio::test]
+async fn slow_log_has_commands_and_keys_but_no_other_arguments() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    for request in
+        ["AUTH hunter2", "HELLO 2 AUTH me hunter2", "hunter2", "EVAL hunter2 1 lock hunter2"]
+    {
+        wire.ask(request).await;
+    }
+    wire.ask(&format!("SET {} hunter2", "k".repeat(500))).await;
+    let log = wire.ask("SLOWLOG GET").await;
+    assert!(!log.to_lowercase().contains("hunter2") && !log.contains(&"k".repeat(129)), "{log}");
+    for word in ["AUTH", "EVAL", "lock", "... (3 more arguments)", &"k".repeat(128)] {
+        assert!(log.contains(word), "{word} is not in {log}");
+    }
+}
+
+#[tokio::test]
+async fn slow_log_is_bounded_and_leaves_out_blocking_commands() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    for _ in 0..130 {
+        wire.ask("RPUSH list a").await;
+    }
+    assert_eq!(wire.ask("SLOWLOG LEN").await, ":128");
+    assert_eq!(
+        wire.ask("SLOWLOG GET -2").await,
+        "-ERR count should be greater than or equal to -1"
+    );
+    assert_eq!(wire.ask("SLOWLOG RESET").await, "OK");
+    wire.ask("BLPOP list 0").await;
+    assert_eq!(wire.ask("SLOWLOG LEN").await, ":1", "RESET itself is logged");
+}
+
+#[tokio::test]
+async fn key_with_many_requests_is_hot() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    // Fewer than two samples have a probability below 1e-15.
+    let reads = "GET hot\r\n".repeat(10_000);
+    wire.ask(&format!("CLIENT REPLY OFF\r\nGET cold\r\n{reads}CLIENT REPLY ON")).await;
+    let keys = wire.ask("FLIN.HOTKEYS").await;
+    assert!(keys.contains("hot") && !keys.contains("cold"), "{keys}");
+}
