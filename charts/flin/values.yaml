@@ -14,8 +14,12 @@ nodeImage:
 # The number of operators. One is active, the others wait.
 replicas: 1
 
-# Watch only this namespace, which must exist, with rights in no other one. All namespaces if empty.
+# Watch only these namespaces, which must exist, with rights in no other one. All namespaces if both are empty.
 watchNamespace: ""
+watchNamespaces: []
+
+# Manage the resources with this value of the label flin.io/operator-class, instead of those without the label.
+operatorClass: ""
 
 # The DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
@@ -30,10 +34,41 @@ log:
   format: text
 
 crds:
-  # Install and upgrade the CustomResourceDefinitions of FlinCluster, FlinQueue and FlinTopic with the chart.
+  # Install and upgrade the CustomResourceDefinitions with the chart.
   install: true
   # Keep them when the release is uninstalled. Otherwise `helm uninstall` deletes every FlinCluster.
   keep: true
+
+rbac:
+  # Add Flin's resources to the roles view, edit and admin. Needs crds.install.
+  aggregate: true
+  # Let an operator that watches only some namespaces read Nodes and StorageClasses.
+  clusterReads: false
+
+# Needs the Prometheus Operator. See docs/MONITORING.md.
+monitoring:
+  enabled: false
+  labels: {}
+  alerts:
+    enabled: true
+    disabled: []
+    labels: {}
+    backupAgeHours: 26
+    runbookUrl: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md
+  dashboards:
+    enabled: true
+    namespace: ""
+    labels: {grafana_dashboard: "1"}
+
+# Limit who may connect to nodes and operator. `clients` and `monitoring` are lists of NetworkPolicy peers.
+networkPolicy:
+  enabled: false
+  namespaces: []
+  clients:
+    - podSelector: {}
+  monitoring:
+    - namespaceSelector:
+        matchLabels: {kubernetes.io/metadata.name: monitoring}
 
 serviceAccount:
   # Annotations of the operator's ServiceAccount.

@@ -1,4 +1,4 @@
-# One namespace, a registry of one's own, and everything else that can be set.
+# Two namespaces, a registry of one's own, and everything else that can be set.
 image:
   repository: registry.example.com/flin-operator
   tag: 0.1.0-custom
@@ -8,7 +8,16 @@ nodeImage:
   repository: registry.example.com/flin-node
   tag: 0.1.0-custom
 replicas: 2
+enabled: true
 watchNamespace: data
+watchNamespaces: [shop, data]
+operatorClass: canary
+monitoring:
+  enabled: true
+  labels: {release: prometheus}
+  alerts: {disabled: [FlinDeadLetters], labels: {team: storage}, backupAgeHours: 170}
+  dashboards: {enabled: false}
+networkPolicy: {enabled: true}
 clusterDomain: example.local
 concurrency: 8
 log: {level: "flin_operator=debug,info", format: json}

@@ -1,10 +1,12 @@
 //! The metrics of the operator.
 
+mod backups;
+mod clusters;
+
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use flin_crds::{FlinQueue, MessagesStatus, condition};
+use flin_crds::{FlinCluster, FlinQueue, MessagesStatus, condition};
 use kube::runtime::reflector::Store;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
@@ -15,6 +17,10 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+
+use crate::stores::Stores;
+use backups::BackupCollector;
+use clusters::ClusterCollector;
 
 /// Upper bounds of the histogram of reconcile durations, in seconds.
 const DURATION_BUCKETS: [f64; 8] = [0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0, 30.0];
@@ -27,7 +33,9 @@ pub struct Metrics {
     durations: Histogram,
     writes: Family<Kind, Counter>,
     leading: Gauge,
+    clusters: Stores<FlinCluster>,
     queues: QueueCollector,
+    pub(crate) backups: BackupCollector,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -56,7 +64,11 @@ impl Default for Metrics {
         registry.register("leading", "Whether this operator holds the lease", leading.clone());
         let queues = QueueCollector::default();
         registry.register_collector(Box::new(queues.clone()));
-        Self { registry, reconciles, durations, writes, leading, queues }
+        let clusters = Stores::default();
+        registry.register_collector(Box::new(ClusterCollector(clusters.clone())));
+        let backups = BackupCollector { clusters: clusters.clone(), ..BackupCollector::default() };
+        registry.register_collector(Box::new(backups.clone()));
+        Self { registry, backups, clusters, reconciles, durations, writes, leading, queues }
     }
 }
 
@@ -78,13 +90,21 @@ impl Metrics {
         self.leading.set(i64::from(is_leading));
         if !is_leading {
             // Nothing updates the store any more.
-            *self.queues.store() = None;
+            self.clusters.clear();
+            self.backups.backups.clear();
+            self.backups.schedules.clear();
+            self.queues.0.clear();
         }
     }
 
+    /// Reports the conditions of the clusters in a watched namespace until the lease is lost.
+    pub fn report_clusters(&self, namespace: Option<String>, clusters: Store<FlinCluster>) {
+        self.clusters.insert(namespace, clusters);
+    }
+
     /// Reports the messages of these queues until the lease is lost.
-    pub fn report_queues(&self, queues: Store<FlinQueue>) {
-        *self.queues.store() = Some(queues);
+    pub fn report_queues(&self, namespace: Option<String>, queues: Store<FlinQueue>) {
+        self.queues.0.insert(namespace, queues);
     }
 
     /// All metrics in the text format of Prometheus.
@@ -98,17 +118,11 @@ impl Metrics {
 
 /// Reads the status of each FlinQueue for each scrape, so that a deleted one leaves no series.
 #[derive(Clone, Debug, Default)]
-struct QueueCollector(Arc<Mutex<Option<Store<FlinQueue>>>>);
-
-impl QueueCollector {
-    fn store(&self) -> MutexGuard<'_, Option<Store<FlinQueue>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+struct QueueCollector(Stores<FlinQueue>);
 
 impl Collector for QueueCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let queues = self.store().as_ref().map(Store::state).unwrap_or_default();
+        let queues = self.0.all();
         let help = "Messages of each FlinQueue, by state";
         let mut family =
             encoder.encode_descriptor("queue_messages", help, None, MetricType::Gauge)?;

@@ -14,21 +14,31 @@ use crate::workspace::{Key, Workspace, fill_once, remove_older};
 /// Makes sure of RabbitMQ, and says in which folder it is.
 pub(crate) fn ensure_rabbitmq(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let folder = workspace.cache.join("peers/rabbitmq");
-    let server = folder.join("usr/lib/rabbitmq/lib");
-    once(step, &folder, || {
-        let download = || run("apt-get").dir(&folder).args(["download", "rabbitmq-server"]);
+    unpack_debian_package(step, "rabbitmq-server", &folder)?;
+    Ok(folder.join("usr/lib/rabbitmq/lib"))
+}
+
+/// Makes sure of `prometheus` and `promtool`, and says in which folder they are.
+pub(crate) fn ensure_prometheus(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
+    let folder = workspace.cache.join("peers/prometheus");
+    unpack_debian_package(step, "prometheus", &folder)?;
+    Ok(folder.join("usr/bin"))
+}
+
+fn unpack_debian_package(step: &Step, name: &str, folder: &Path) -> Result<()> {
+    once(step, folder, || {
+        let download = || run("apt-get").dir(folder).args(["download", name]);
         // The lists of packages may be absent or old.
         if download().logged(step.log()).is_err() {
             run("apt-get").arg("update").logged(step.log())?;
             download().logged(step.log())?;
         }
-        let packages = std::fs::read_dir(&folder)?.flatten().map(|entry| entry.path());
+        let packages = std::fs::read_dir(folder)?.flatten().map(|entry| entry.path());
         let package =
             packages.into_iter().find(|path| path.extension().is_some_and(|e| e == "deb"));
-        let package = package.context("apt-get brought no package of RabbitMQ")?;
-        run("dpkg-deb").arg("--extract").arg(package).arg(&folder).logged(step.log())
-    })?;
-    Ok(server)
+        let package = package.with_context(|| format!("apt-get brought no package {name}"))?;
+        run("dpkg-deb").arg("--extract").arg(package).arg(folder).logged(step.log())
+    })
 }
 
 /// Makes sure of Kafka in the pinned version, and says in which folder its jars are.

@@ -21,7 +21,7 @@ const START_TIME: Duration = Duration::from_secs(90);
 
 /// Below the ports of outgoing connections, and away from well-known servers.
 const FIRST_PORT: u16 = 21_000;
-const LAST_PORT: u16 = 30_000;
+const LAST_PORT: u16 = 32_000;
 
 /// What kind of server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -58,6 +58,11 @@ impl ServerOptions {
         }
         rocksdb::ensure(workspace, step)?;
         cargo::build(workspace, step, &["flin-node"])
+    }
+
+    /// A port from which on those at these offsets are free.
+    pub(crate) fn free_ports(&self, offsets: &[u16]) -> Result<u16> {
+        free_ports(self.first_port.unwrap_or(FIRST_PORT), offsets)
     }
 
     pub(crate) fn node(&self, workspace: &Workspace) -> PathBuf {

@@ -16,40 +16,78 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 
+{{- /* The watched namespaces, separated by commas; empty for all. */ -}}
+{{- define "flin.namespaces" -}}
+{{- append (.Values.watchNamespaces | default list) .Values.watchNamespace | compact | uniq | join "," -}}
+{{- end -}}
+
 {{- /* The rights of the operator in the namespaces that it watches. */ -}}
 {{- define "flin.rules" -}}
 # The resources that the operator reconciles, and their status.
 - apiGroups: [flin.io]
   resources: [flinclusters]
-  verbs: [get, list, watch]
+  # The patch writes the annotation with the id of the cluster.
+  verbs: [get, list, watch, patch]
 - apiGroups: [flin.io]
-  resources: [flinqueues, flintopics]
+  resources: [flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
   # The patch adds and removes the finalizer.
-  verbs: [list, watch, patch]
+  verbs: [get, list, watch, patch]
+# The backups of a schedule.
 - apiGroups: [flin.io]
-  resources: [flinclusters/status, flinqueues/status, flintopics/status]
+  resources: [flinbackups]
+  verbs: [create, delete]
+- apiGroups: [flin.io]
+  resources:
+    - flinclusters/status
+    - flinqueues/status
+    - flintopics/status
+    - flinusers/status
+    - flinbackups/status
+    - flinbackupschedules/status
+  verbs: [update, patch]
+# OpenShift requires this right to create an object that blocks the deletion of its owner.
+- apiGroups: [flin.io]
+  resources: [flinclusters/finalizers, flinusers/finalizers, flinbackups/finalizers, flinbackupschedules/finalizers]
   verbs: [update]
 # The objects that it creates for a FlinCluster.
 - apiGroups: [apps]
   resources: [statefulsets]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [services, configmaps, serviceaccounts]
   verbs: [get, list, watch, create, patch]
+- apiGroups: [""]
+  resources: [services]
+  verbs: [delete]
+{{- if (.Values.monitoring).enabled }}
+- apiGroups: [monitoring.coreos.com]
+  resources: [podmonitors]
+  verbs: [get, create, patch]
+{{- end }}
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, list, watch, create, patch]
 # The Secret with the passwords, which it reads by name.
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get, create]
-# The pods, which it deletes to restart nodes, and the volumes of earlier clusters.
+  verbs: [get, create, update]
+# The pods, which it deletes to restart nodes, and their volume claims.
 - apiGroups: [""]
   resources: [pods]
-  verbs: [list, watch, delete]
+  verbs: [list, watch, patch, delete]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [list]
+  verbs: [get, list, create, patch, delete]
+# Backups, restores and the log archive, whose progress is in the log of their pods.
+- apiGroups: [batch]
+  resources: [jobs]
+  verbs: [get, list, watch, create, delete]
+- apiGroups: [apps]
+  resources: [deployments]
+  verbs: [get, create, patch, delete]
+- apiGroups: [""]
+  resources: [pods/log]
+  verbs: [get]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]

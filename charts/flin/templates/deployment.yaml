@@ -40,9 +40,8 @@ spec:
         {{- end }}
       {{- end }}
       securityContext:
+        # The user is that of the image, unless the platform assigns one, as OpenShift does.
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -61,7 +60,15 @@ spec:
             - name: FLIN_OPERATOR_NODE_IMAGE
               value: {{ printf "%s:%s" .Values.nodeImage.repository (.Values.nodeImage.tag | default .Chart.AppVersion) | quote }}
             - name: FLIN_OPERATOR_WATCH_NAMESPACE
-              value: {{ .Values.watchNamespace | quote }}
+              value: {{ include "flin.namespaces" . | quote }}
+            {{- with .Values.operatorClass }}
+            - name: FLIN_OPERATOR_CLASS
+              value: {{ quote . }}
+            {{- end }}
+            {{- if (.Values.monitoring).enabled }}
+            - name: FLIN_OPERATOR_POD_MONITOR_LABELS
+              value: {{ .Values.monitoring.labels | default dict | toJson | quote }}
+            {{- end }}
             - name: FLIN_OPERATOR_CLUSTER_DOMAIN
               value: {{ .Values.clusterDomain | quote }}
             - name: FLIN_OPERATOR_CONCURRENCY

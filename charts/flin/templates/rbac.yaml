@@ -1,63 +1,62 @@
-{{- $scope := ternary "" "Cluster" (ne .Values.watchNamespace "") -}}
-apiVersion: rbac.authorization.k8s.io/v1
-kind: {{ $scope }}Role
-metadata:
-  name: {{ include "flin.name" . }}
-  {{- with .Values.watchNamespace }}
-  namespace: {{ . }}
-  {{- end }}
-  labels:
-    {{- include "flin.labels" . | nindent 4 }}
-rules:
-  {{- include "flin.rules" . | nindent 2 }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: {{ $scope }}RoleBinding
-metadata:
-  name: {{ include "flin.name" . }}
-  {{- with .Values.watchNamespace }}
-  namespace: {{ . }}
-  {{- end }}
-  labels:
-    {{- include "flin.labels" . | nindent 4 }}
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: {{ $scope }}Role
-  name: {{ include "flin.name" . }}
-subjects:
-  - kind: ServiceAccount
-    name: {{ include "flin.name" . }}
-    namespace: {{ .Release.Namespace }}
----
+{{- $namespaces := include "flin.namespaces" . -}}
+{{- range splitList "," $namespaces }}
+{{ include "flin.grant" (dict "root" $ "suffix" "" "namespace" . "rules" (include "flin.rules" $)) }}
+{{- end }}
+{{- if or (not $namespaces) (.Values.rbac).clusterReads }}
+{{ include "flin.grant" (dict "root" . "suffix" "-cluster-reads" "namespace" "" "rules" (include "flin.clusterRules" .)) }}
+{{- end }}
+{{ include "flin.grant" (dict "root" . "suffix" "-lease" "namespace" .Release.Namespace "rules" (include "flin.leaseRules" .)) }}
+
+{{- define "flin.clusterRules" -}}
+# The zones of machines, and whether volumes can grow.
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [get]
+- apiGroups: [storage.k8s.io]
+  resources: [storageclasses]
+  verbs: [get]
+{{- end }}
+
+{{- define "flin.leaseRules" -}}
 # The lease, which the active operator holds.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: {{ include "flin.name" . }}-lease
-  namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "flin.labels" . | nindent 4 }}
-rules:
-  - apiGroups: [coordination.k8s.io]
-    resources: [leases]
-    resourceNames: [flin-operator]
-    verbs: [get, patch]
-  - apiGroups: [coordination.k8s.io]
-    resources: [leases]
-    verbs: [create]
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  resourceNames: [flin-operator{{ with .Values.operatorClass }}-{{ . }}{{ end }}]
+  verbs: [get, patch]
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  verbs: [create]
+{{- end }}
+
+{{- /* Gives the operator rights in a namespace, or everywhere if that is empty. */ -}}
+{{- define "flin.grant" -}}
+{{- $kind := ternary "ClusterRole" "Role" (empty .namespace) -}}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: {{ include "flin.name" . }}-lease
-  namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "flin.labels" . | nindent 4 }}
+kind: {{ $kind }}
+{{ include "flin.grantMetadata" . }}
+rules:
+  {{- .rules | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}Binding
+{{ include "flin.grantMetadata" . }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: {{ include "flin.name" . }}-lease
+  kind: {{ $kind }}
+  name: {{ include "flin.name" .root }}{{ .suffix }}
 subjects:
   - kind: ServiceAccount
-    name: {{ include "flin.name" . }}
-    namespace: {{ .Release.Namespace }}
+    name: {{ include "flin.name" .root }}
+    namespace: {{ .root.Release.Namespace }}
+{{- end }}
+
+{{- define "flin.grantMetadata" -}}
+metadata:
+  name: {{ include "flin.name" .root }}{{ .suffix }}
+  {{- with .namespace }}
+  namespace: {{ quote . }}
+  {{- end }}
+  labels:
+    {{- include "flin.labels" .root | nindent 4 }}
+{{- end }}

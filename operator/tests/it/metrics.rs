@@ -55,7 +55,7 @@ fn messages_of_a_queue_are_reported_while_the_counts_are_current() {
     let dead = r#"flin_operator_queue_messages{namespace="shop",name="mails",state="dead"} 2"#;
     let metrics = Metrics::default();
     let (queues, mut writer) = reflector::store::<FlinQueue>();
-    metrics.report_queues(queues);
+    metrics.report_queues(None, queues);
     for (event, is_reported) in [
         (Event::Apply(queue("False")), false),
         (Event::Apply(queue("True")), true),
@@ -67,4 +67,28 @@ fn messages_of_a_queue_are_reported_while_the_counts_are_current() {
     }
     metrics.set_leading(false);
     assert!(!metrics.text().contains(dead));
+}
+
+#[test]
+fn conditions_of_clusters_in_every_watched_namespace_are_reported() {
+    let metrics = Metrics::default();
+    for (namespace, status) in [("shop", "True"), ("blog", "False")] {
+        let cluster = json!({
+            "metadata": {"name": "demo", "namespace": namespace},
+            "spec": {"storage": {"size": "2Gi"}},
+            "status": {"conditions": [{
+                "type": "Available", "status": status, "reason": "Why", "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            }]},
+        });
+        let (clusters, mut writer) = reflector::store();
+        writer.apply_watcher_event(&Event::Apply(serde_json::from_value(cluster).unwrap()));
+        metrics.report_clusters(Some(namespace.to_owned()), clusters);
+    }
+    for series in [
+        r#"{namespace="shop",flin_cluster="demo",condition="Available",reason="Why"} 1"#,
+        r#"{namespace="blog",flin_cluster="demo",condition="Available",reason="Why"} 0"#,
+    ] {
+        assert!(metrics.text().contains(series), "{}", metrics.text());
+    }
 }

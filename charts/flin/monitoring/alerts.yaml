@@ -1,0 +1,79 @@
+# The alerting rules. Each has a runbook in docs/MONITORING.md and tests in charts/tests/alerts.yaml.
+- alert: FlinClusterUnavailable
+  # The nodes report it without an operator, and the operator without nodes.
+  expr: |
+    min by (namespace, flin_cluster) (flin_partitions_leaderless) > 0
+    or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Available", reason!~"Forming|Hibernated|Restoring"}) == 0
+  for: 2m
+  labels: {severity: critical}
+  annotations:
+    summary: "Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} does not serve all its keys."
+- alert: FlinClusterDegraded
+  expr: |
+    max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Degraded", reason!~"NodeInMaintenance|NodeRestarting"}) == 1
+  for: 15m
+  labels: {severity: warning}
+  annotations:
+    summary: "Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} lacks a node, replica or Secret."
+- alert: FlinRolloutBlocked
+  expr: |
+    count by (namespace, flin_cluster) (flin_operator_cluster_condition{reason="RolloutBlocked"})
+  for: 10m
+  labels: {severity: warning}
+  annotations:
+    summary: "A restarted node of {{ $labels.namespace }}/{{ $labels.flin_cluster }} does not become ready."
+- alert: FlinDiskFillingUp
+  expr: |
+    flin_disk_full == 1
+    or (flin_disk_free_bytes / flin_disk_size_bytes < 0.4 and predict_linear(flin_disk_free_bytes[6h], 24 * 3600) < 0)
+  for: 5m
+  labels: {severity: critical}
+  annotations:
+    summary: "The volume of {{ $labels.namespace }}/{{ $labels.pod }} is full, or will be within a day."
+- alert: FlinSlowDisk
+  expr: |
+    histogram_quantile(0.99, rate(flin_log_sync_seconds_bucket[5m])) > 0.1
+  for: 10m
+  labels: {severity: warning}
+  annotations:
+    summary: "One in a hundred fsyncs of {{ $labels.namespace }}/{{ $labels.pod }} takes over 100 ms."
+- alert: FlinClientsRefused
+  expr: |
+    rate(flin_client_memory_refusals_total[5m]) > 0 or rate(flin_front_connections_refused_total[5m]) > 0
+  for: 10m
+  labels: {severity: warning}
+  annotations:
+    summary: "{{ $labels.namespace }}/{{ $labels.pod }} refuses requests for lack of memory, or connections."
+- alert: FlinCertificateExpiring
+  expr: |
+    min by (namespace, flin_cluster, certificate) (flin_tls_certificate_expiry_timestamp_seconds) - time() < 7 * 24 * 3600
+  for: 10m
+  labels: {severity: warning}
+  annotations:
+    summary: "The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.flin_cluster }} expires within a week."
+- alert: FlinBackupMissing
+  # Only for clusters with a schedule that is not suspended.
+  expr: |
+    (
+      time() - max by (namespace, flin_cluster) (flin_operator_backup_last_success_timestamp_seconds) > BACKUP_AGE_HOURS * 3600
+      or max by (namespace, flin_cluster) (flin_operator_backup_last_failed{schedule!=""}) == 1
+    )
+    and on (namespace, flin_cluster) flin_operator_backup_next_timestamp_seconds
+  for: 10m
+  labels: {severity: warning}
+  annotations:
+    summary: "The last backup of {{ $labels.namespace }}/{{ $labels.flin_cluster }} failed or is over BACKUP_AGE_HOURS hours old."
+- alert: FlinDeadLetters
+  expr: |
+    max by (namespace, name) (flin_operator_queue_messages{state="dead"}) > 0
+  for: 15m
+  labels: {severity: warning}
+  annotations:
+    summary: "FlinQueue {{ $labels.namespace }}/{{ $labels.name }} has {{ $value }} dead messages."
+- alert: FlinOperatorDown
+  expr: |
+    max by (job) (flin_operator_leading) == 0 or absent(flin_operator_leading)
+  for: 10m
+  labels: {severity: warning}
+  annotations:
+    summary: No Flin operator is active.

@@ -1,0 +1,21 @@
+{{- /* The operator creates the PodMonitors of nodes: each must be in the namespace of its Secret. */ -}}
+{{- if (.Values.monitoring).enabled -}}
+{{- if not .Values.monitoring.alerts -}}
+{{- fail "the defaults of `monitoring` are missing: use --reset-then-reuse-values instead of --reuse-values" -}}
+{{- end -}}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "flin.name" . }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- merge (include "flin.labels" . | fromYaml) .Values.monitoring.labels | toYaml | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "flin.selector" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: http
+      # The label `namespace` is that of the resource, not that of the operator.
+      honorLabels: true
+{{- end }}

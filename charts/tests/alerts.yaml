@@ -1,0 +1,140 @@
+# For `promtool test rules`, which `cargo xtask monitoring` runs. Each test has cases that fire and similar ones that must not.
+rule_files: [rules.yaml]
+tests:
+  - name: FlinClusterUnavailable
+    interval: 1m
+    input_series:
+      - {series: 'flin_partitions_leaderless{flin_cluster="no-quorum", pod="a"}', values: 8x30}
+      - {series: 'flin_partitions_leaderless{flin_cluster="one-cut-off", pod="a"}', values: 8x30}
+      - {series: 'flin_partitions_leaderless{flin_cluster="one-cut-off", pod="b"}', values: 0x30}
+      - {series: 'flin_partitions_leaderless{flin_cluster="election", pod="a"}', values: 0x29 8}
+      - {series: 'flin_operator_cluster_condition{flin_cluster="no-nodes", condition="Available", reason="NodesUnreachable"}', values: 0x30}
+      - {series: 'flin_operator_cluster_condition{flin_cluster="asleep", condition="Available", reason="Hibernated"}', values: 0x30}
+      - {series: 'flin_operator_cluster_condition{flin_cluster="healthy", condition="Available", reason="AllPartitionsLed"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (flin_cluster) (ALERTS{alertname="FlinClusterUnavailable", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{flin_cluster="no-quorum"}', value: 1}
+          - {labels: '{flin_cluster="no-nodes"}', value: 1}
+  - name: FlinClusterDegraded
+    interval: 1m
+    input_series:
+      - {series: 'flin_operator_cluster_condition{flin_cluster="long", condition="Degraded", reason="NodesMissing"}', values: 1x20 stale}
+      - {series: 'flin_operator_cluster_condition{flin_cluster="long", condition="Degraded", reason="PartitionsUnderReplicated"}', values: _x20 1x10}
+      - {series: 'flin_operator_cluster_condition{flin_cluster="short", condition="Degraded", reason="NodesMissing"}', values: 0x20 1x10}
+      - {series: 'flin_operator_cluster_condition{flin_cluster="planned", condition="Degraded", reason="NodeInMaintenance"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (flin_cluster) (ALERTS{alertname="FlinClusterDegraded", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{flin_cluster="long"}', value: 1}
+  - name: FlinRolloutBlocked
+    interval: 1m
+    input_series:
+      - {series: 'flin_operator_cluster_condition{flin_cluster="blocked", condition="Progressing", reason="RolloutBlocked"}', values: 0x30}
+      - {series: 'flin_operator_cluster_condition{flin_cluster="rolling", condition="Progressing", reason="RollingOut"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (flin_cluster) (ALERTS{alertname="FlinRolloutBlocked", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{flin_cluster="blocked"}', value: 1}
+  - name: FlinDiskFillingUp
+    interval: 1m
+    input_series:
+      - {series: 'flin_disk_full{pod="full"}', values: 1x30}
+      - {series: 'flin_disk_free_bytes{pod="filling"}', values: 300-1x30}
+      - {series: 'flin_disk_size_bytes{pod="filling"}', values: 1000x30}
+      - {series: 'flin_disk_free_bytes{pod="steady"}', values: 300x30}
+      - {series: 'flin_disk_size_bytes{pod="steady"}', values: 1000x30}
+      - {series: 'flin_disk_free_bytes{pod="new"}', values: 900-1x30}
+      - {series: 'flin_disk_size_bytes{pod="new"}', values: 1000x30}
+    promql_expr_test:
+      - expr: count by (pod) (ALERTS{alertname="FlinDiskFillingUp", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{pod="full"}', value: 1}
+          - {labels: '{pod="filling"}', value: 1}
+  - name: FlinSlowDisk
+    interval: 1m
+    input_series:
+      - {series: 'flin_log_sync_seconds_bucket{pod="slow", le="0.01"}', values: 0+950x30}
+      - {series: 'flin_log_sync_seconds_bucket{pod="slow", le="0.5"}', values: 0+1000x30}
+      - {series: 'flin_log_sync_seconds_bucket{pod="slow", le="+Inf"}', values: 0+1000x30}
+      - {series: 'flin_log_sync_seconds_bucket{pod="fast", le="0.01"}', values: 0+995x30}
+      - {series: 'flin_log_sync_seconds_bucket{pod="fast", le="0.5"}', values: 0+1000x30}
+      - {series: 'flin_log_sync_seconds_bucket{pod="fast", le="+Inf"}', values: 0+1000x30}
+    promql_expr_test:
+      - expr: count by (pod) (ALERTS{alertname="FlinSlowDisk", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{pod="slow"}', value: 1}
+  - name: FlinClientsRefused
+    interval: 1m
+    input_series:
+      - {series: 'flin_client_memory_refusals_total{pod="memory"}', values: 0+1x30}
+      - {series: 'flin_client_memory_refusals_total{pod="once"}', values: 0x27 9x3}
+      - {series: 'flin_front_connections_refused_total{pod="connections"}', values: 0+1x30}
+    promql_expr_test:
+      - expr: count by (pod) (ALERTS{alertname="FlinClientsRefused", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{pod="memory"}', value: 1}
+          - {labels: '{pod="connections"}', value: 1}
+  - name: FlinCertificateExpiring
+    interval: 1m
+    input_series:
+      - {series: 'flin_tls_certificate_expiry_timestamp_seconds{flin_cluster="six-days"}', values: 518400x30}
+      - {series: 'flin_tls_certificate_expiry_timestamp_seconds{flin_cluster="eight-days"}', values: 691200x30}
+    promql_expr_test:
+      - expr: count by (flin_cluster) (ALERTS{alertname="FlinCertificateExpiring", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{flin_cluster="six-days"}', value: 1}
+  - name: FlinBackupMissing
+    interval: 1m
+    input_series:
+      - {series: 'flin_operator_backup_last_success_timestamp_seconds{flin_cluster="old"}', values: -100000x30}
+      - {series: 'flin_operator_backup_last_success_timestamp_seconds{flin_cluster="suspended"}', values: -100000x30}
+      - {series: 'flin_operator_backup_last_success_timestamp_seconds{flin_cluster="fresh"}', values: -80000x30}
+      - {series: 'flin_operator_backup_last_failed{flin_cluster="failed", schedule="daily"}', values: 1x30}
+      - {series: 'flin_operator_backup_next_timestamp_seconds{flin_cluster="old"}', values: 9000x30}
+      - {series: 'flin_operator_backup_next_timestamp_seconds{flin_cluster="fresh"}', values: 9000x30}
+      - {series: 'flin_operator_backup_next_timestamp_seconds{flin_cluster="failed"}', values: 9000x30}
+    promql_expr_test:
+      - expr: count by (flin_cluster) (ALERTS{alertname="FlinBackupMissing", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{flin_cluster="old"}', value: 1}
+          - {labels: '{flin_cluster="failed"}', value: 1}
+  - name: FlinDeadLetters
+    interval: 1m
+    input_series:
+      - {series: 'flin_operator_queue_messages{name="failing", state="dead"}', values: 2x30}
+      - {series: 'flin_operator_queue_messages{name="busy", state="dead"}', values: 0x30}
+      - {series: 'flin_operator_queue_messages{name="busy", state="ready"}', values: 9x30}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="FlinDeadLetters", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{name="failing"}', value: 1}
+  - name: FlinOperatorDown
+    interval: 1m
+    input_series:
+      - {series: 'flin_operator_leading{job="no-leader", pod="a"}', values: 0x30}
+      - {series: 'flin_operator_leading{job="healthy", pod="a"}', values: 0x30}
+      - {series: 'flin_operator_leading{job="healthy", pod="b"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FlinOperatorDown", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{job="no-leader"}', value: 1}
+  - name: FlinOperatorDown
+    interval: 1m
+    input_series:
+      - {series: 'flin_operator_leading{job="gone"}', values: 1x10 stale}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FlinOperatorDown", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{}', value: 1}

@@ -1,0 +1,45 @@
+//! Keeps the PodMonitor of a cluster.
+
+use flin_crds::{FlinClusterStatus, TlsMode, names};
+use kube::ResourceExt;
+use tracing::warn;
+
+use super::{Context, Error};
+use crate::desired::pod_monitor::{PodMonitor, ScrapeSecurity, pod_monitor};
+use crate::error_chain::error_chain;
+use crate::observe;
+use crate::plan::{DesiredState, Mode};
+use crate::validate::ValidatedCluster;
+
+/// A failure is only logged: a broken monitoring stack must not stop the management of a cluster.
+pub(super) async fn reconcile(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    state: &DesiredState,
+    status: &FlinClusterStatus,
+) {
+    let Some(labels) = &context.pod_monitor_labels else { return };
+    if state.mode == Mode::Paused {
+        return;
+    }
+    let tls = status.tls.as_ref().is_some_and(|tls| tls.mode != TlsMode::Off);
+    let security = ScrapeSecurity { tls, password: state.pod_config.http_auth };
+    if let Err(error) = apply(context, cluster, &pod_monitor(cluster, labels, security)).await {
+        warn!(error = %error_chain(&error), "cannot write the PodMonitor");
+    }
+}
+
+/// Leaves a user's own PodMonitor with the same name as it is.
+async fn apply(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    desired: &PodMonitor,
+) -> Result<(), Error> {
+    let at = (&context.client, cluster.namespace.as_str());
+    let observed = observe::read::<PodMonitor>(at, "PodMonitor", desired.name_any()).await?;
+    let manager = |monitor: &PodMonitor| monitor.labels().get(names::LABEL_MANAGED_BY).cloned();
+    if observed.as_ref().is_none_or(|observed| manager(observed) == manager(desired)) {
+        context.applier().apply(desired, observed.as_ref()).await?;
+    }
+    Ok(())
+}
