@@ -14,7 +14,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
     && strip --strip-debug -o /flin target/release/flin
 
 FROM debian:bookworm-slim
-RUN apt-get update && apt-get install -y --no-install-recommends libstdc++6 && rm -rf /var/lib/apt/lists/* \
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libstdc++6 && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 65532 flin && useradd --uid 65532 --gid 65532 --no-create-home --shell /usr/sbin/nologin flin
 COPY --from=build /flin-node /usr/local/bin/flin-node
 # For administration: kubectl exec demo-0 -- flin cluster status

@@ -15,6 +15,9 @@ use crate::shell::run;
 /// The path that programs of an image are looked for on.
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
+/// That of this machine, as registries call it.
+pub(crate) const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+
 /// One image to be.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Image {
@@ -107,9 +110,10 @@ pub(crate) fn write(dir: &Path, images: &[Image]) -> Result<Vec<String>> {
     Ok(identities)
 }
 
-fn configuration(config: &Config, layer: &str) -> Value {
+/// The configuration of an image, given the digest of its uncompressed layer.
+pub(crate) fn configuration(config: &Config, layer: &str) -> Value {
     json!({
-        "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
+        "architecture": ARCHITECTURE,
         "os": "linux",
         "created": "1970-01-01T00:00:00Z",
         "config": config,
@@ -119,7 +123,7 @@ fn configuration(config: &Config, layer: &str) -> Value {
 }
 
 /// Layers are large and this program is built for speed of building: hash them elsewhere.
-fn sha256sum(file: &Path) -> Result<String> {
+pub(crate) fn sha256sum(file: &Path) -> Result<String> {
     let said = run("sha256sum").arg("--binary").arg(file).output()?;
     let digest = said.trim_start_matches('\\').split_whitespace().next();
     digest.map(str::to_owned).context("sha256sum said nothing")

@@ -1,5 +1,7 @@
 //! The Helm chart: checked, rendered, installed.
 
+mod values;
+
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
@@ -15,7 +17,7 @@ pub(crate) const NAMESPACE: &str = "flin-system";
 /// The name of the release.
 const RELEASE: &str = "flin";
 /// The folder of the chart, and in it that of the renderings kept for comparison.
-const CHART: &str = "charts/flin";
+pub(crate) const CHART: &str = "charts/flin";
 const SNAPSHOTS: &str = "charts/snapshots";
 /// What the chart renders to without any values.
 const DEFAULT_SNAPSHOT: &str = "charts/snapshots/default.yaml";
@@ -24,7 +26,7 @@ const SNAPSHOT_KEY: &str = "charts/snapshots/chart.key";
 /// How long the operator may take until it is ready.
 const READY_TIMEOUT: &str = "180s";
 
-fn helm(workspace: &Workspace) -> Run {
+pub(crate) fn helm(workspace: &Workspace) -> Run {
     run(workspace.tool("helm")).dir(&workspace.root)
 }
 
@@ -91,7 +93,7 @@ pub(crate) fn lint(workspace: &Workspace, step: &Step) -> Result<()> {
     helm(workspace).args(["lint", "--strict", CHART]).logged(step.log())
 }
 
-/// What the chart renders to, for each file of values in the snapshot folder, and for none.
+/// What the chart renders to, for each file of values in the snapshot folder, and for none; and its README.
 fn renderings(workspace: &Workspace) -> Result<Vec<(PathBuf, String)>> {
     let folder = workspace.root.join(SNAPSHOTS);
     let mut cases = vec![("default".to_owned(), None)];
@@ -110,7 +112,9 @@ fn renderings(workspace: &Workspace) -> Result<Vec<(PathBuf, String)>> {
         }
         Ok((folder.join(format!("{case}.yaml")), helm.output()? + "\n"))
     };
-    cases.into_iter().map(render).collect()
+    let chart = workspace.root.join(CHART);
+    let readme = values::readme(&chart).map(|text| (chart.join("README.md"), text));
+    cases.into_iter().map(render).chain([readme]).collect()
 }
 
 /// Fails if the chart no longer renders to what is committed.

@@ -24,6 +24,9 @@ const LABEL: &str = "flin.io/made-from";
 /// Where programs are in an image: on its search path.
 const PROGRAMS_DIR: &str = "/usr/local/bin";
 
+/// The public CAs, by which backups verify an object store.
+const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
+
 /// A program and how its image runs it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Program {
@@ -52,6 +55,12 @@ impl Program {
         format!("{}:{version}", self.name)
     }
 
+    /// How its image runs it.
+    pub(crate) fn config(&self) -> Config {
+        let cmd = self.command.iter().map(|&word| word.to_owned()).collect();
+        Config { user: USER.to_owned(), cmd, ..running(self.name) }
+    }
+
     /// The names of all programs in its image.
     pub(crate) fn programs(&self) -> impl Iterator<Item = &'static str> {
         std::iter::once(self.name).chain(self.beside.iter().copied())
@@ -74,13 +83,8 @@ pub(crate) fn ensure_from(
     folder: &Path,
     image: &str,
 ) -> Result<String> {
-    let config = Config {
-        user: USER.to_owned(),
-        cmd: program.command.iter().map(|&word| word.to_owned()).collect(),
-        ..running(program.name)
-    };
     let binaries: Vec<_> = program.programs().map(|name| folder.join(name)).collect();
-    build(workspace, step, &binaries, image, config)
+    build(workspace, step, &binaries, image, program.config())
 }
 
 /// Makes an image of programs; a label in Docker remembers what it was made from.
@@ -116,13 +120,7 @@ pub(crate) fn build(
     }
     let work = workspace.cache.join("images").join(name.replace(':', "-"));
     std::fs::remove_dir_all(&work).ok();
-    let root = work.join("root");
-    furnish(&root)?;
-    for binary in binaries {
-        put(&root, binary)?;
-    }
-    let layer = work.join("layer.tar");
-    archive::layer(&root, &layer)?;
+    let layer = layer(&work, binaries)?;
     let mut config = config;
     config.labels.insert(LABEL.to_owned(), key.clone());
     let parts = work.join("archive");
@@ -136,16 +134,30 @@ pub(crate) fn build(
     Ok(key)
 }
 
-/// What every program finds: a place for temporary files and what the C library reads.
+/// Packs the file system of an image in the folder `work`, and returns the tar file.
+pub(crate) fn layer(work: &Path, binaries: &[PathBuf]) -> Result<PathBuf> {
+    let root = work.join("root");
+    furnish(&root)?;
+    for binary in binaries {
+        put(&root, binary)?;
+    }
+    let layer = work.join("layer.tar");
+    archive::layer(&root, &layer)?;
+    Ok(layer)
+}
+
+/// What every program finds: a place for temporary files, trusted CAs and what the C library reads.
 fn furnish(root: &Path) -> Result<()> {
     let (etc, tmp) = (root.join("etc"), root.join("tmp"));
-    for folder in [&etc, &tmp, &inside(root, PROGRAMS_DIR)] {
+    for folder in [&etc.join("ssl/certs"), &tmp, &inside(root, PROGRAMS_DIR)] {
         std::fs::create_dir_all(folder)?;
     }
     std::fs::set_permissions(tmp, std::fs::Permissions::from_mode(0o1777))?;
     std::fs::write(etc.join("passwd"), "root:x:0:0::/:/none\nflin:x:65532:65532::/:/none\n")?;
     std::fs::write(etc.join("group"), "root:x:0:\nflin:x:65532:\n")?;
     std::fs::write(etc.join("nsswitch.conf"), "hosts: files dns\n")?;
+    std::fs::copy(CA_BUNDLE, inside(root, CA_BUNDLE))
+        .with_context(|| format!("copy {CA_BUNDLE} of the package ca-certificates"))?;
     Ok(())
 }
 

@@ -1,0 +1,92 @@
+//! What a release consists of: the chart, and the images with their SBOMs, as files that any registry client can push.
+
+mod oci;
+mod sbom;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::images::{self, Program};
+use crate::shell::run;
+use crate::workspace::{Workspace, files_below};
+use crate::{archive, chart};
+use oci::Layout;
+
+/// Writes the chart as an archive and as an OCI layout.
+pub(crate) fn write_chart(workspace: &Workspace, output: &Path) -> Result<()> {
+    chart::helm(workspace).args(["package", chart::CHART, "--destination"]).arg(output).quiet()?;
+    let archive = output.join(format!("flin-{}.tgz", workspace.version));
+    let metadata = chart::helm(workspace).args(["show", "chart"]).arg(&archive).output()?;
+    let metadata: Value = serde_yaml::from_str(&metadata)?;
+    let layout = Layout::create(output.join("oci/flin"))?;
+    let config = layout.add_json("application/vnd.cncf.helm.config.v1+json", &metadata)?;
+    let content =
+        layout.add_file("application/vnd.cncf.helm.chart.content.v1.tar+gzip", &archive)?;
+    layout.tag(layout.add_manifest(config, content)?, &workspace.version)
+}
+
+/// Writes the image of a program for this machine's architecture and its SBOM. The images in `others`, which are outputs of
+/// other machines, get the same tag.
+pub(crate) fn write_image(
+    workspace: &Workspace,
+    program: Program,
+    programs: &Path,
+    others: &[PathBuf],
+    output: &Path,
+) -> Result<()> {
+    let binaries: Vec<_> = program.programs().map(|name| programs.join(name)).collect();
+    let folder = Path::new("oci").join(program.name);
+    let layout = Layout::create(output.join(&folder))?;
+    let mut manifests = vec![add_image(&layout, program, &binaries, &output.join("work"))?];
+    let sboms = output.join("sbom");
+    fs::create_dir_all(&sboms)?;
+    for other in others {
+        let imported = layout.import(&other.join(&folder), &workspace.version);
+        manifests.extend(imported.with_context(|| format!("merge {}", other.display()))?);
+        copy_files(&other.join("sbom"), &sboms)?;
+    }
+    layout.tag(layout.add_index(&manifests)?, &workspace.version)?;
+    let sbom = sbom::of_image(workspace, program, &binaries)?;
+    let file = sboms.join(format!("{}-{}.cdx.json", program.name, archive::ARCHITECTURE));
+    fs::write(&file, format!("{sbom:#}\n")).with_context(|| format!("write {}", file.display()))
+}
+
+fn add_image(
+    layout: &Layout,
+    program: Program,
+    binaries: &[PathBuf],
+    work: &Path,
+) -> Result<Value> {
+    let layer = images::layer(work, binaries)?;
+    let config = archive::configuration(&program.config(), &archive::sha256sum(&layer)?);
+    run("gzip").arg("--no-name").arg(&layer).quiet()?;
+    let mut manifest = layout.add_manifest(
+        layout.add_json("application/vnd.oci.image.config.v1+json", &config)?,
+        layout.add_file(
+            "application/vnd.oci.image.layer.v1.tar+gzip",
+            &layer.with_extension("tar.gz"),
+        )?,
+    )?;
+    manifest["platform"] = json!({"os": "linux", "architecture": archive::ARCHITECTURE});
+    fs::remove_dir_all(work)?;
+    Ok(manifest)
+}
+
+/// Creates the folder of a release, which must not have files of an earlier one.
+pub(crate) fn create_folder(output: &Path) -> Result<()> {
+    fs::create_dir_all(output).with_context(|| format!("make {}", output.display()))?;
+    let is_empty = fs::read_dir(output)?.next().is_none();
+    ensure!(is_empty, "{} is not empty: remove it, or choose another --output", output.display());
+    Ok(())
+}
+
+fn copy_files(from: &Path, to: &Path) -> Result<()> {
+    for file in files_below(from)? {
+        fs::copy(&file, to.join(file.strip_prefix(from)?))
+            .with_context(|| format!("copy {}", file.display()))?;
+    }
+    Ok(())
+}

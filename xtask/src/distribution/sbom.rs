@@ -1,0 +1,98 @@
+//! The software bill of materials of an image, in CycloneDX: its crates, and the Debian packages of its shared libraries.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use crate::cargo::cargo_without_rocksdb;
+use crate::images::{Program, libraries};
+use crate::shell::run;
+use crate::workspace::Workspace;
+
+pub(super) fn of_image(
+    workspace: &Workspace,
+    program: Program,
+    binaries: &[PathBuf],
+) -> Result<Value> {
+    let packages = program.programs().map(|name| if name == "flin" { "flin-cli" } else { name });
+    let tree = cargo_without_rocksdb(workspace)
+        .args([
+            "tree",
+            "--locked",
+            "--edges=normal,no-proc-macro",
+            "--prefix=none",
+            "--format={p}|{l}|",
+        ])
+        .args(packages.map(|name| format!("--package={name}")))
+        .output()?;
+    Ok(json!({
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "version": 1,
+        "metadata": {"component": {"type": "container", "name": program.name, "version": workspace.version}},
+        "components": ([crates(&tree), debian_packages(binaries)?].concat()),
+    }))
+}
+
+/// Reads lines such as `serde v1.0.0|MIT|`. Crates of this workspace have their folder after the version, and no package URL.
+fn crates(tree: &str) -> Vec<Value> {
+    let lines: BTreeSet<_> = tree.lines().map(|line| line.trim_end_matches(" (*)")).collect();
+    let component = |line: &str| {
+        let (package, license) = line.strip_suffix('|')?.split_once('|')?;
+        let mut words = package.split(' ');
+        let (name, version) = (words.next()?, words.next()?.strip_prefix('v')?);
+        let mut component = json!({"type": "library", "name": name, "version": version});
+        if words.next().is_none() {
+            component["purl"] = package_url("cargo", name, version).into();
+        }
+        if !license.is_empty() {
+            let choices: Vec<_> = license.split('/').map(str::trim).collect();
+            component["licenses"] = json!([{"expression": choices.join(" OR ")}]);
+        }
+        Some(component)
+    };
+    lines.into_iter().filter_map(component).collect()
+}
+
+fn debian_packages(binaries: &[PathBuf]) -> Result<Vec<Value>> {
+    let mut packages = BTreeSet::new();
+    for library in libraries(&run("ldd").args(binaries).output()?) {
+        // The package may have it below /usr.
+        let owners = run("dpkg-query").args(["--search", &format!("*{library}")]).output();
+        let owners = owners.with_context(|| format!("find the Debian package of {library}"))?;
+        let owners = owners.lines().filter(|line| !line.starts_with("diversion"));
+        packages.extend(owners.filter_map(|line| Some(line.split_once(": ")?.0.to_owned())));
+    }
+    let vendor =
+        format!("deb/{}", run("dpkg-vendor").args(["--query", "vendor"]).output()?.to_lowercase());
+    let versions = run("dpkg-query")
+        .args(["--show", "--showformat=${Package} ${Version}\n"])
+        .args(packages)
+        .output()?;
+    let component = |(name, version)| json!({"type": "library", "name": name, "version": version, "purl": package_url(&vendor, name, version)});
+    Ok(versions.lines().filter_map(|line| line.split_once(' ')).map(component).collect())
+}
+
+fn package_url(kind: &str, name: &str, version: &str) -> String {
+    format!("pkg:{kind}/{name}@{version}").replace('+', "%2B")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crates_are_listed_once_and_without_local_paths() {
+        let tree = "flin v0.2.0 (/src/flin)||\n\nlz4 v1.1.0+x|MIT/ISC|\nlz4 v1.1.0+x|MIT/ISC| (*)";
+        let lz4 = json!({
+            "type": "library", "name": "lz4", "version": "1.1.0+x", "purl": "pkg:cargo/lz4@1.1.0%2Bx",
+            "licenses": [{"expression": "MIT OR ISC"}],
+        });
+        assert_eq!(
+            crates(tree),
+            [json!({"type": "library", "name": "flin", "version": "0.2.0"}), lz4]
+        );
+    }
+}
