@@ -46,7 +46,7 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
     for release in RELEASES {
         let folder = release.folder(workspace);
         if PROGRAMS.iter().any(|name| !folder.join(name).is_file()) {
-            build(workspace, step, &release)
+            build(workspace, step, &release, &PROGRAMS)
                 .with_context(|| format!("build {}", release.version))?;
             built.push(release.version);
         }
@@ -55,7 +55,23 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
     Ok(())
 }
 
-fn build(workspace: &Workspace, step: &Step, release: &Release) -> Result<()> {
+/// The chart of the last release, once [`ensure_operator`] has run.
+pub(crate) fn last_chart(workspace: &Workspace) -> PathBuf {
+    RELEASES[RELEASES.len() - 1].folder(workspace).join("source/charts/flin")
+}
+
+/// Makes sure of the operator and the chart of the last release, which only long tests need.
+pub(crate) fn ensure_operator(workspace: &Workspace, step: &Step) -> Result<Release> {
+    let release = RELEASES[RELEASES.len() - 1];
+    let folder = release.folder(workspace);
+    if !folder.join("flin-operator").is_file() {
+        build(workspace, step, &release, &["flin-operator"])?;
+    }
+    extract_source(workspace, step, &release, &folder.join("source"))?;
+    Ok(release)
+}
+
+fn build(workspace: &Workspace, step: &Step, release: &Release, programs: &[&str]) -> Result<()> {
     let work = workspace.cache.join("released/build");
     std::fs::remove_dir_all(&work).ok();
     let (source, target) = (work.join("source"), work.join("target"));
@@ -73,12 +89,12 @@ fn build(workspace: &Workspace, step: &Step, release: &Release) -> Result<()> {
         let library = rocksdb::folder(workspace)?;
         cargo = cargo.env("ROCKSDB_LIB_DIR", library).env("ROCKSDB_STATIC", "1");
     }
-    let bins = PROGRAMS.iter().flat_map(|program| ["--bin", program]);
+    let bins = programs.iter().flat_map(|program| ["--bin", program]);
     let same_profile = ["--config", r#"profile.release.package."*".debug=false"#];
     cargo.args(SELECTION).args(bins).args(same_profile).low_priority().logged(step.log())?;
     let folder = release.folder(workspace);
     std::fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
-    for program in PROGRAMS {
+    for program in programs {
         let unfinished = folder.join("unfinished");
         let built = target.join("release").join(program);
         std::fs::copy(&built, &unfinished).with_context(|| format!("copy {}", built.display()))?;

@@ -8,6 +8,7 @@ use kube::api::PostParams;
 use serde_json::json;
 
 use super::kubernetes::Kubernetes;
+use crate::client::Credentials;
 
 /// A namespace.
 #[derive(Clone)]
@@ -25,16 +26,32 @@ impl TestNamespace {
         self.kubernetes.api(&self.name)
     }
 
-    /// Puts a client password where Jobs of this namespace find it, as that of `cluster`.
+    /// Puts credentials into a Secret for Jobs of this namespace.
     ///
     /// # Errors
     /// When the API server refuses.
-    pub(crate) async fn copy_password(&self, cluster: &str, password: &str) -> Result<()> {
+    pub(crate) async fn copy_credentials(
+        &self,
+        name: &str,
+        credentials: &Credentials,
+    ) -> Result<()> {
         let secret: Secret = serde_json::from_value(json!({
-            "metadata": {"name": format!("{cluster}-auth")},
-            "stringData": {"client-password": password},
+            "metadata": {"name": name},
+            "stringData": credentials,
         }))?;
-        self.api().create(&PostParams::default(), &secret).await.context("copy the password")?;
+        self.api().create(&PostParams::default(), &secret).await.context("copy the credentials")?;
         Ok(())
+    }
+
+    /// Creates an object in a collection such as `apis/flin.io/v1alpha1/{ns}/flinqueues`.
+    pub(crate) async fn post(
+        &self,
+        collection: &str,
+        object: serde_json::Value,
+    ) -> Result<serde_json::Value> {
+        let path = format!("/{}", collection.replace("{ns}", &format!("namespaces/{}", self.name)));
+        let request = http::Request::post(&path).header("content-type", "application/json");
+        let request = request.body(serde_json::to_vec(&object)?)?;
+        self.kubernetes.client.request(request).await.with_context(|| format!("POST {path}"))
     }
 }

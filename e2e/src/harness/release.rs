@@ -1,0 +1,79 @@
+//! An operator of a scenario's own, installed with Helm into the scenario's namespace.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use kube::api::ListParams;
+use tokio::process::Command;
+
+use super::condition::{Poll, await_condition};
+use super::metrics::metric_value;
+use super::namespace::TestNamespace;
+
+/// The chart of this checkout, from its root.
+pub(crate) const CHART: &str = "charts/flin";
+
+/// A release without CustomResourceDefinitions. All its objects go with the namespaces that it watches.
+pub(crate) struct Release<'a>(pub(crate) &'a TestNamespace);
+
+impl Release<'_> {
+    /// Installs or upgrades it, with the values of before and these, and waits until the operator is ready.
+    pub(crate) async fn install(&self, chart: &str, values: &[&str]) -> Result<()> {
+        let TestNamespace { kubernetes, name } = self.0;
+        let mut helm = Command::new(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()));
+        helm.args([
+            "upgrade",
+            "--install",
+            "own",
+            chart,
+            "--reuse-values",
+            "--wait",
+            "--timeout=3m",
+        ])
+        .args(["--kube-context", &kubernetes.context, "--namespace", name])
+        .arg(format!("--set=crds.install=false,watchNamespace={name}"))
+        .args(values.iter().map(|value| format!("--set={value}")));
+        let output = helm.kill_on_drop(true).output().await.context("run $HELM or helm")?;
+        ensure!(output.status.success(), "helm: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    }
+
+    /// The operator's pod; an error while there are none or several.
+    pub(crate) async fn pod(&self) -> Result<Pod> {
+        let selector = ListParams::default().labels("app.kubernetes.io/component=operator");
+        let mut pods = self.0.api::<Pod>().list(&selector).await?.items;
+        ensure!(pods.len() == 1, "there are {} operators", pods.len());
+        Ok(pods.remove(0))
+    }
+
+    pub(crate) async fn metrics(&self) -> Result<String> {
+        let (namespace, pod) = (&self.0.name, self.pod().await?.name_any());
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:8080/proxy/metrics");
+        Ok(self
+            .0
+            .kubernetes
+            .client
+            .request_text(http::Request::get(path).body(Vec::new())?)
+            .await?)
+    }
+
+    /// Waits until the operator has made so many successful passes since its start, and returns its metrics.
+    pub(crate) async fn await_passes(&self, count: u64, timeout: Duration) -> Result<String> {
+        await_condition(&format!("{count} passes have succeeded"), timeout, async || {
+            let metrics = self.metrics().await?;
+            let passes = Self::passes(&metrics);
+            Ok(if passes >= count {
+                Poll::Ready(metrics)
+            } else {
+                Poll::Pending(passes.to_string())
+            })
+        })
+        .await
+    }
+
+    pub(crate) fn passes(metrics: &str) -> u64 {
+        metric_value(metrics, r#"flin_operator_reconciles_total{outcome="ok"}"#).unwrap_or(0)
+    }
+}

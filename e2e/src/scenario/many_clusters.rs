@@ -1,0 +1,87 @@
+//! What 1,000 FlinClusters cost an operator. They have all their objects, but a quota allows them no pods.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use kube::ResourceExt;
+use serde_json::json;
+
+use crate::harness::{
+    CHART, Kubernetes, Poll, Release, TestNamespace, await_condition, metric_value, with_namespace,
+};
+
+const CLUSTERS: u64 = 1_000;
+const MEMORY_MIB_MAX: u64 = 100;
+const TIMEOUT: Duration = Duration::from_secs(600);
+const ALL_PASSES: &str = "flin_operator_reconcile_duration_seconds_count";
+const QUICK_PASSES: &str = r#"flin_operator_reconcile_duration_seconds_bucket{le="0.05"}"#;
+
+pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
+    let scenario = async |namespace: &TestNamespace| {
+        let release = Release(namespace);
+        // The limit catches peaks between measurements.
+        let limit = format!("resources.limits.memory={MEMORY_MIB_MAX}Mi");
+        release.install(CHART, &["operatorClass=many", "log.level=warn", &limit]).await?;
+        create_clusters(namespace).await?;
+        measure(&release).await
+    };
+    with_namespace(kubernetes, "e2e-many-clusters", scenario).await
+}
+
+async fn create_clusters(namespace: &TestNamespace) -> Result<()> {
+    let quota = json!({"metadata": {"name": "no-pods"}, "spec": {"hard": {"pods": "0"}}});
+    namespace.post("api/v1/{ns}/resourcequotas", quota).await?;
+    for number in 0..CLUSTERS {
+        let cluster = json!({
+            "apiVersion": "flin.io/v1alpha1", "kind": "FlinCluster",
+            "metadata": {"name": format!("c{number}"), "labels": {"flin.io/operator-class": "many"}},
+            "spec": {"replicas": 1, "replicationFactor": 1, "storage": {"size": "1Gi"}},
+        });
+        namespace.post("apis/flin.io/v1alpha1/{ns}/flinclusters", cluster).await?;
+    }
+    await_condition("every cluster has a status", TIMEOUT, async || {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let count = Release(namespace).metrics().await?.matches(r#"condition="Available""#).count();
+        Ok(Poll::when(count as u64 == CLUSTERS, count.to_string()))
+    })
+    .await
+}
+
+/// Lets two passes for each cluster settle them, and measures two more.
+async fn measure(release: &Release<'_>) -> Result<String> {
+    let after_two_rounds =
+        |metrics: &str| release.await_passes(Release::passes(metrics) + 2 * CLUSTERS, TIMEOUT);
+    let before = after_two_rounds(&release.metrics().await?).await?;
+    let after = after_two_rounds(&before).await?;
+    let memory_mib = memory_bytes(release).await? >> 20;
+    let increase = |name| metric_value(&after, name)?.checked_sub(metric_value(&before, name)?);
+    let (all, quick) =
+        increase(ALL_PASSES).zip(increase(QUICK_PASSES)).context("count the passes")?;
+    let (slow, writes) = (all - quick, writes(&after) - writes(&before));
+    let summary =
+        format!("{memory_mib} MiB, {slow} of {all} passes over 50 ms, {writes} writes at rest");
+    ensure!(memory_mib < MEMORY_MIB_MAX && slow * 100 <= all && writes == 0, "{summary}");
+    Ok(summary)
+}
+
+fn writes(metrics: &str) -> u64 {
+    let series = metrics.lines().filter(|line| line.starts_with("flin_operator_writes_total"));
+    series.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+}
+
+/// The working set of the operator, from the kubelet.
+async fn memory_bytes(release: &Release<'_>) -> Result<u64> {
+    let pod = release.pod().await?;
+    let uid = pod.uid();
+    let container = pod.status.and_then(|status| status.container_statuses?.pop());
+    let container = container.context("the operator has no container")?;
+    ensure!(container.restart_count == 0, "the operator restarted: {:?}", container.last_state);
+    let machine =
+        pod.spec.and_then(|spec| spec.node_name).context("the operator has no machine")?;
+    let path = format!("/api/v1/nodes/{machine}/proxy/stats/summary?only_cpu_and_memory=true");
+    let summary = release.0.kubernetes.get(&path, "application/json").await?;
+    let mut pods = summary["pods"].as_array().into_iter().flatten();
+    let usage = pods.find(|pod| pod["podRef"]["uid"].as_str() == uid.as_deref());
+    let bytes = usage.and_then(|usage| usage["memory"]["workingSetBytes"].as_u64());
+    bytes.context("the kubelet does not report the memory of the operator")
+}

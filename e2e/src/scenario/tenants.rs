@@ -1,0 +1,76 @@
+//! Teams that share a Kubernetes cluster: an operator with a class for two namespaces, and the rights of editors.
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use crate::harness::{
+    CHART, Kubernetes, OPERATOR_TIMEOUT, Poll, Release, TestNamespace, await_condition,
+    with_namespace,
+};
+
+pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
+    with_namespace(kubernetes, "e2e-tenant-a", async |first| {
+        with_namespace(kubernetes, "e2e-tenant-b", async |second| classes(first, second).await)
+            .await?;
+        roles(first).await?;
+        Ok("each operator manages its class only; editors may write, viewers only read".to_owned())
+    })
+    .await
+}
+
+/// A queue without a cluster gets a status from the operator that manages it.
+async fn classes(first: &TestNamespace, second: &TestNamespace) -> Result<()> {
+    let queues = [(first, "unknown"), (first, "blue"), (second, "blue")];
+    for (namespace, class) in queues {
+        let queue = json!({
+            "apiVersion": "flin.io/v1alpha1", "kind": "FlinQueue",
+            "metadata": {"name": class, "labels": {"flin.io/operator-class": class}},
+            "spec": {"cluster": "missing"},
+        });
+        namespace.post("apis/flin.io/v1alpha1/{ns}/flinqueues", queue).await?;
+    }
+    let also_second = format!("watchNamespaces[0]={}", second.name);
+    Release(first).install(CHART, &["operatorClass=blue", &also_second]).await?;
+    await_condition("both queues of the class have a status", OPERATOR_TIMEOUT, async || {
+        let seen = [has_status(first, "blue").await?, has_status(second, "blue").await?];
+        Ok(Poll::when(seen == [true; 2], format!("{seen:?}")))
+    })
+    .await?;
+    ensure!(!has_status(first, "unknown").await?, "an operator manages a queue of another class");
+    Ok(())
+}
+
+async fn has_status(namespace: &TestNamespace, queue: &str) -> Result<bool> {
+    let path = format!("/apis/flin.io/v1alpha1/namespaces/{}/flinqueues/{queue}", namespace.name);
+    Ok(namespace.kubernetes.get(&path, "application/json").await?["status"].is_object())
+}
+
+async fn roles(namespace: &TestNamespace) -> Result<()> {
+    for (role, may_create) in [("view", false), ("edit", true), ("admin", true)] {
+        let binding = json!({
+            "metadata": {"name": role},
+            "roleRef": {"kind": "ClusterRole", "name": role},
+            "subjects": [{"kind": "User", "name": role}],
+        });
+        namespace.post("apis/rbac.authorization.k8s.io/v1/{ns}/rolebindings", binding).await?;
+        let may = async |verb, subresource| {
+            let review = json!({"spec": {"user": role, "resourceAttributes": {
+                "namespace": namespace.name, "group": "flin.io", "resource": "flinclusters",
+                "verb": verb, "subresource": subresource,
+            }}});
+            let review =
+                namespace.post("apis/authorization.k8s.io/v1/subjectaccessreviews", review);
+            anyhow::Ok(review.await?["status"]["allowed"] == true)
+        };
+        await_condition(&format!("{role} has its rights"), OPERATOR_TIMEOUT, async || {
+            let rights =
+                [may("list", "").await?, may("create", "").await?, may("patch", "status").await?];
+            Ok(Poll::when(
+                rights == [true, may_create, false],
+                format!("list, create, status: {rights:?}"),
+            ))
+        })
+        .await?;
+    }
+    Ok(())
+}
