@@ -1,12 +1,19 @@
 //! The resource FlinCluster: the fields of its spec, the rules between them, and the columns of
 //! `kubectl get`.
 
+use std::collections::BTreeSet;
+
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
+use crate::backup::{BootstrapSpec, RestoreFrom, TransferPhase};
+use crate::external_access::ExternalAccess;
 use crate::node_settings::NodeSettings;
-use crate::spec::{Auth, Rebalance, Resources, Scheduling, Service, Storage, Upgrade};
+use crate::spec::{
+    Auth, Maintenance, PodTemplate, Rebalance, Resources, Scheduling, Service, Storage, Upgrade,
+};
 use crate::status::FlinClusterStatus;
+use crate::tls::{MetricsEndpoint, Tls};
 
 /// The desired state of a Flin cluster.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -78,6 +85,8 @@ use crate::status::FlinClusterStatus;
         description = "Message of the condition Progressing",
         priority = 1
     ),
+    validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.storage) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storage.size)) >= 0)")
+        .message("storage.size never shrinks below status.storage.size: a volume cannot be made smaller"),
     validation = Rule::new("size(self.metadata.name) <= 40")
         .message("the name of a FlinCluster may have at most 40 characters, because names and labels are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
@@ -136,6 +145,15 @@ pub struct FlinClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<Auth>,
 
+    /// TLS on all ports; off by default. It can be changed at any time, and no node is restarted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<Tls>,
+
+    /// The metrics endpoint. Without this field, a new cluster asks for credentials if it has TLS,
+    /// and an existing one stays as it is. A change restarts one node at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metrics: Option<MetricsEndpoint>,
+
     /// Settings of the nodes. Settings without a value have the default of the node. A change
     /// restarts one node at a time.
     #[serde(default, skip_serializing_if = "NodeSettings::is_empty")]
@@ -145,6 +163,39 @@ pub struct FlinClusterSpec {
     /// possible. A change restarts one node at a time.
     #[serde(default, skip_serializing_if = "Scheduling::is_empty")]
     pub scheduling: Scheduling,
+
+    /// A strategic merge patch of the pod template: labels, annotations, affinity, sidecars and so
+    /// on. The container of the node is named `node`. A change restarts one node at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<PodTemplate>,
+
+    /// An address for each node, for Redis Cluster clients outside of Kubernetes. It can be changed
+    /// at any time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_access: Option<ExternalAccess>,
+
+    /// Any text, by convention the time. A change restarts one node at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub restarted_at: Option<String>,
+
+    /// Whether the operator leaves the cluster as it is. It still updates the status, the
+    /// PodDisruptionBudget, TLS, passwords and the retention of volumes.
+    #[serde(default)]
+    pub paused: bool,
+
+    /// Whether all pods are stopped. The volumes keep the data.
+    #[serde(default)]
+    pub hibernated: bool,
+
+    /// Takes one node out of service, for work on its machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<Maintenance>,
+
+    /// Whether the API server refuses to delete the FlinCluster and its namespace. It needs the
+    /// admission policy of the chart.
+    #[serde(default)]
+    pub deletion_protection: bool,
 
     /// How replicas are moved between nodes. It can be changed at any time.
     #[serde(default)]
@@ -158,6 +209,41 @@ pub struct FlinClusterSpec {
     /// volumes keep the cluster from forming (phase FoundExistingData).
     #[serde(default)]
     pub adopt: bool,
+
+    /// The first data of a new cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<BootstrapSpec>,
+}
+
+impl FlinCluster {
+    /// The backup that the cluster begins with.
+    #[must_use]
+    pub fn restore_from(&self) -> Option<&RestoreFrom> {
+        self.spec.bootstrap.as_ref()?.restore_from.as_ref()
+    }
+
+    /// Whether a restore may be incomplete, so that nobody else may use the cluster.
+    #[must_use]
+    pub fn is_restoring(&self) -> bool {
+        match self.status.as_ref().and_then(|status| status.restore.as_ref()) {
+            Some(restore) => {
+                !matches!(restore.phase, TransferPhase::Succeeded | TransferPhase::Skipped)
+            }
+            None => self.restore_from().is_some(),
+        }
+    }
+}
+
+impl FlinCluster {
+    /// The DNS names and IP addresses that the nodes advertise by `spec.externalAccess`.
+    #[must_use]
+    pub fn external_hosts(&self) -> BTreeSet<String> {
+        let members = self.status.iter().flat_map(|status| &status.members);
+        members
+            .filter_map(|member| member.external_address.as_ref()?.rsplit_once(':'))
+            .map(|(host, _)| host.trim_matches(['[', ']']).to_owned())
+            .collect()
+    }
 }
 
 const fn default_replicas() -> i32 {

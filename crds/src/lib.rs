@@ -5,8 +5,11 @@
 //! them and no webhook is needed. `crds/flin.yaml` is generated from these types by the program
 //! `flin-crds`; a test checks that the committed file is current.
 
+mod backup;
 mod cluster;
 mod collection;
+mod conditions;
+mod external_access;
 mod manifest;
 pub mod names;
 mod node_settings;
@@ -14,21 +17,32 @@ mod quantity;
 mod queue;
 mod spec;
 mod status;
+mod tls;
 mod topic;
+mod user;
 
+pub use backup::{
+    BackupStore, BackupSummary, BootstrapSpec, FlinBackup, FlinBackupSchedule,
+    FlinBackupScheduleSpec, FlinBackupScheduleStatus, FlinBackupSpec, FlinBackupStatus, LogArchive,
+    RestoreFrom, Retention, S3Store, TransferPhase, TransferProgress, TransferStatus, VolumeStore,
+};
 pub use cluster::{FlinCluster, FlinClusterSpec};
 pub use collection::CollectionStatus;
+pub use conditions::{condition, gate, reason};
+pub use external_access::ExternalAccess;
 pub use manifest::{chart_template, definitions, manifest};
 pub use node_settings::{NodeSettings, SettingValue};
 pub use quantity::Quantity;
 pub use queue::{FlinQueue, FlinQueueSpec, FlinQueueStatus, MessagesStatus};
 pub use spec::{
-    Auth, NodePorts, Rebalance, Resources, RetainPolicy, Scheduling, Service, ServiceType, Storage,
-    Upgrade,
+    Auth, Maintenance, NodePorts, PodTemplate, Rebalance, Resources, RetainPolicy, Scheduling,
+    Service, ServiceType, Storage, Upgrade,
 };
 pub use status::{
     Bootstrap, BootstrapMember, BootstrapPhase, FlinClusterStatus, MemberStatus, PartitionsStatus,
-    Phase, RolloutPhase, RolloutStatus, RolloutStep, ScalePhase, ScaleStatus, UpgradeStatus,
-    condition, gate, reason,
+    Phase, RolloutPhase, RolloutStatus, RolloutStep, ScalePhase, ScaleStatus, StorageStatus,
+    UpgradeStatus,
 };
+pub use tls::{MetricsEndpoint, Tls, TlsMode, TlsStatus};
 pub use topic::{FlinTopic, FlinTopicSpec, FlinTopicStatus, GroupStatus};
+pub use user::{Access, FlinUser, FlinUserSpec, FlinUserStatus, PasswordRotation};

@@ -3,7 +3,7 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{CustomResourceExt, ResourceExt};
 
-use crate::{FlinCluster, FlinQueue, FlinTopic};
+use crate::{FlinBackup, FlinBackupSchedule, FlinCluster, FlinQueue, FlinTopic, FlinUser};
 
 const GENERATED: &str =
     "Generated from crds/src by `cargo run -p flin-crds -- --write`. Do not edit.";
@@ -19,8 +19,15 @@ const CHART_METADATA: &str = "  labels:
 
 /// The CustomResourceDefinition of each type.
 #[must_use]
-pub fn definitions() -> [CustomResourceDefinition; 3] {
-    [FlinCluster::crd(), FlinQueue::crd(), FlinTopic::crd()]
+pub fn definitions() -> [CustomResourceDefinition; 6] {
+    [
+        FlinCluster::crd(),
+        FlinQueue::crd(),
+        FlinTopic::crd(),
+        FlinUser::crd(),
+        FlinBackup::crd(),
+        FlinBackupSchedule::crd(),
+    ]
 }
 
 /// The content of `crds/flin.yaml`.
@@ -49,7 +56,8 @@ fn documents(more_metadata: &str) -> Result<String, serde_yaml::Error> {
     let mut documents = Vec::new();
     for definition in definitions() {
         let metadata = format!("metadata:\n  name: {}\n", definition.name_any());
-        let text = serde_yaml::to_string(&definition)?;
+        // Kubernetes reads YAML 1.1, in which a bare Off is a boolean.
+        let text = serde_yaml::to_string(&definition)?.replace("- Off\n", "- 'Off'\n");
         documents.push(text.replacen(&metadata, &format!("{metadata}{more_metadata}"), 1));
     }
     Ok(documents.join("---\n"))

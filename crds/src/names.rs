@@ -16,12 +16,24 @@ pub const PORT_CLUSTER: i32 = 6384;
 
 /// The label with the name of the FlinCluster; part of every selector.
 pub const LABEL_CLUSTER: &str = "flin.io/cluster";
+/// The label of a Flin resource with the class of the operator that manages it.
+pub const LABEL_OPERATOR_CLASS: &str = "flin.io/operator-class";
+/// The label of a FlinBackup with the name of its FlinBackupSchedule.
+pub const LABEL_BACKUP_SCHEDULE: &str = "flin.io/backup-schedule";
+/// The label that a StatefulSet gives each pod, with its name.
+pub const LABEL_POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+/// The label of a machine with its zone. Since 1.35 Kubernetes copies it to the pods.
+pub const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
+/// The label of a Secret with the name of its FlinUser.
+pub const LABEL_USER: &str = "flin.io/user";
+/// The label of the Service for metrics.
+pub const LABEL_METRICS: &str = "flin.io/metrics";
 /// The label with the manager of an object.
 pub const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// The operator as manager of objects, in labels and as field manager of server-side apply.
 pub const OPERATOR: &str = "flin-operator";
 
-/// The annotation of a volume claim with the id of the cluster whose data it has.
+/// The annotation of a FlinCluster and of its volume claims with the id of the cluster.
 pub const ANNOTATION_CLUSTER_ID: &str = "flin.io/cluster-id";
 /// The annotation of a volume claim with the number of partitions of that cluster.
 pub const ANNOTATION_PARTITIONS: &str = "flin.io/partitions";
@@ -32,16 +44,28 @@ pub const ANNOTATION_REPLICATION_FACTOR: &str = "flin.io/replication-factor";
 /// The pod template of the StatefulSet has the desired revision.
 pub const ANNOTATION_REVISION: &str = "flin.io/revision";
 
-/// The finalizer of a FlinQueue or FlinTopic whose data is deleted with it.
+/// The annotation of a pod with its entry of [`ADVERTISE_FILE`]. A change of it makes the kubelet
+/// update the file at once.
+pub const ANNOTATION_ADVERTISE: &str = "flin.io/advertise";
+
+/// The finalizer of a FlinQueue or FlinTopic whose data is deleted with it, and of a FlinUser.
 pub const FINALIZER: &str = "flin.io/delete-data";
 
 /// The key of the Secret with the password of clients.
 pub const SECRET_CLIENT_PASSWORD: &str = "client-password";
 /// The key of the Secret with the secret of the nodes.
 pub const SECRET_PEER_SECRET: &str = "peer-secret";
+/// The key of the internal Secret with the password of the operator.
+pub const SECRET_OPERATOR_PASSWORD: &str = "operator-password";
+/// The key of the internal Secret with the password for metrics.
+pub const SECRET_METRICS_PASSWORD: &str = "metrics-password";
 
 /// The key of the bootstrap ConfigMap, and so the name of the file.
 pub const BOOTSTRAP_FILE: &str = "cluster.json";
+/// The key of the bootstrap ConfigMap with the zones and external addresses of the nodes.
+pub const ADVERTISE_FILE: &str = "advertise.json";
+/// The container of a pod that runs the node.
+pub const CONTAINER_NODE: &str = "node";
 /// The key of the settings ConfigMap, and so the name of the file.
 pub const CONFIG_FILE: &str = "flin.toml";
 
@@ -63,10 +87,46 @@ pub fn headless_service(cluster: &str) -> String {
     format!("{cluster}-nodes")
 }
 
+/// The Service that leads from outside to the pod with this ordinal.
+#[must_use]
+pub fn external_service(cluster: &str, ordinal: u32) -> String {
+    format!("{cluster}-{ordinal}-external")
+}
+
+/// The ordinal of an external Service; `None` for any other Service.
+#[must_use]
+pub fn external_service_ordinal(cluster: &str, service: &str) -> Option<u32> {
+    pod_ordinal(cluster, service.strip_suffix("-external")?)
+}
+
 /// The Secret with the generated passwords.
 #[must_use]
 pub fn secret(cluster: &str) -> String {
     format!("{cluster}-auth")
+}
+
+/// The Secret that only the operator and the nodes need: its password, their certificate, the CA.
+#[must_use]
+pub fn internal_secret(cluster: &str) -> String {
+    format!("{cluster}-internal")
+}
+
+/// The Secret with the certificates of the CAs that clients must trust, in the key `ca.crt`.
+#[must_use]
+pub fn ca_secret(cluster: &str) -> String {
+    format!("{cluster}-ca")
+}
+
+/// The Service for metrics, and the Secret with credentials for them.
+#[must_use]
+pub fn metrics(cluster: &str) -> String {
+    format!("{cluster}-metrics")
+}
+
+/// The DNS name of a Service, from any namespace.
+#[must_use]
+pub fn service_host(service: &str, namespace: &str) -> String {
+    format!("{service}.{namespace}.svc")
 }
 
 /// The ConfigMap with the bootstrap file.

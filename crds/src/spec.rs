@@ -1,10 +1,11 @@
 //! The parts of a FlinCluster's spec.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Toleration;
 use kube::KubeSchema;
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use crate::quantity::Quantity;
@@ -14,16 +15,13 @@ use crate::quantity::Quantity;
 #[x_kube(
     validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)")
         .message("storage.storageClassName is fixed when the cluster is created"),
-    validation = Rule::new("quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0")
-        .message("storage.size never shrinks: a volume cannot be made smaller"),
     validation = Rule::new("quantity(self.size).compareTo(quantity('1Gi')) >= 0")
         .message("storage.size must be at least 1Gi")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// The size of each node's volume, for example `10Gi`; at least `1Gi`. It cannot be changed
-    /// yet: the schema rejects a smaller size, and the operator rejects a larger one in the
-    /// condition Progressing.
+    /// The size of each node's volume, for example `10Gi`; at least `1Gi`. Volumes grow while
+    /// clients are served if their StorageClass allows it. They never shrink.
     #[schemars(
         length(max = 20),
         regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$")
@@ -63,7 +61,8 @@ pub enum RetainPolicy {
 pub struct Resources {
     // Serialized even if empty: an absent field gets the default, and an empty one means no
     // requests.
-    /// The resources that are reserved for the pod.
+    /// The resources that are reserved for the pod. Without `memory`, Kubernetes reserves the
+    /// limit, by which the node sizes its caches.
     #[serde(default = "default_requests")]
     pub requests: BTreeMap<String, Quantity>,
 
@@ -79,7 +78,7 @@ impl Default for Resources {
 }
 
 fn default_requests() -> BTreeMap<String, Quantity> {
-    [("cpu", "100m"), ("memory", "256Mi")].map(|(k, v)| (k.to_owned(), Quantity::from(v))).into()
+    [("cpu".to_owned(), Quantity::from("100m"))].into()
 }
 
 fn default_limits() -> BTreeMap<String, Quantity> {
@@ -108,7 +107,7 @@ pub struct Service {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// The type of the client Service.
+/// The type of a Service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ServiceType {
     /// Reachable inside the Kubernetes cluster only.
@@ -118,6 +117,18 @@ pub enum ServiceType {
     NodePort,
     /// Also reachable through a load balancer.
     LoadBalancer,
+}
+
+impl ServiceType {
+    /// The value of `spec.type` in a Service.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::ClusterIP => "ClusterIP",
+            Self::NodePort => "NodePort",
+            Self::LoadBalancer => "LoadBalancer",
+        }
+    }
 }
 
 /// Ports on every machine.
@@ -252,4 +263,28 @@ impl Scheduling {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
+}
+
+/// A strategic merge patch of the pod template. The operator checks it: the schema of a pod would
+/// make the CustomResourceDefinition too large for `kubectl apply`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PodTemplate(pub serde_json::Value);
+
+impl JsonSchema for PodTemplate {
+    fn schema_name() -> Cow<'static, str> {
+        "PodTemplate".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
+    }
+}
+
+/// The maintenance of one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Maintenance {
+    /// The name of its pod. The node leads no partition, gets no new clients, can be evicted, and is
+    /// not replaced while it is down.
+    #[schemars(length(min = 1, max = 63))]
+    pub node: String,
 }

@@ -1,9 +1,12 @@
-//! The status of a FlinCluster, with the reasons of its conditions.
+//! The status of a FlinCluster.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::backup::TransferStatus;
+use crate::tls::TlsStatus;
 
 /// The observed state of a cluster. It does not change while the cluster does not.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -37,13 +40,13 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 
-    /// The conditions Available, Progressing, Degraded and Rebalancing.
+    /// The conditions Ready, Available, Progressing, Degraded and Rebalancing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
 
-    /// The bootstrap of the cluster. It is written before any object is created, and only its phase
-    /// changes. Do not remove it: the operator would not know that the cluster exists.
+    /// The bootstrap of the cluster. It is written before any object is created. If it is lost, it is
+    /// recovered from the bootstrap ConfigMap or the volume claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
@@ -68,6 +71,30 @@ pub struct FlinClusterStatus {
     /// The feature level of the cluster, and an upgrade that is not final yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,
+
+    /// TLS; absent if it was never switched on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<TlsStatus>,
+
+    /// The volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<StorageStatus>,
+
+    /// The node that is in maintenance, recorded before it is taken out of service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_in_maintenance: Option<String>,
+
+    /// The state of `spec.bootstrap.restoreFrom`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<TransferStatus>,
+}
+
+/// The volumes of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StorageStatus {
+    /// The size that all volumes have reached. `spec.storage.size` can be set back to it.
+    #[schemars(length(max = 32))]
+    pub size: String,
 }
 
 /// The state of a cluster.
@@ -79,6 +106,8 @@ pub enum Phase {
     FoundExistingData,
     /// The first nodes start and form the cluster.
     Forming,
+    /// A backup is restored, and no clients are served; `status.restore` has the progress.
+    Restoring,
     /// Every partition has a leader and all its replicas.
     Running,
     /// Nodes or replicas are added or removed while clients are served; `status.scale` has the
@@ -93,6 +122,8 @@ pub enum Phase {
     Unavailable,
     /// No volume has the data of this cluster.
     DataLost,
+    /// The pods are stopped by `spec.hibernated`.
+    Hibernated,
 }
 
 /// The bootstrap of a cluster.
@@ -114,6 +145,11 @@ pub struct Bootstrap {
     /// The first nodes, by name.
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub members: Vec<BootstrapMember>,
+
+    /// The id of an earlier attempt with more nodes, which never served clients. Its StatefulSet
+    /// and volume claims are deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abandoned_cluster_id: Option<String>,
 }
 
 /// The state of a bootstrap.
@@ -168,6 +204,10 @@ pub struct MemberStatus {
     /// The number of partitions that it leads.
     #[serde(default)]
     pub leaders: i32,
+
+    /// Its address by `spec.externalAccess`, as `host:port`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_address: Option<String>,
 
     /// Why it is not healthy, or leaves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -321,135 +361,4 @@ pub struct PartitionsStatus {
 
     /// Partitions without a leader.
     pub leaderless: i32,
-}
-
-/// The types of the conditions.
-pub mod condition {
-    /// Every partition has a leader, and clients are served.
-    pub const AVAILABLE: &str = "Available";
-    /// The operator applies a change of the spec. False with a reason if it rejects the change.
-    pub const PROGRESSING: &str = "Progressing";
-    /// A node, replica or Secret is missing.
-    pub const DEGRADED: &str = "Degraded";
-    /// Replicas or leaderships are left to move.
-    pub const REBALANCING: &str = "Rebalancing";
-    /// Of queues and topics: the collection is as its spec says.
-    pub const READY: &str = "Ready";
-}
-
-/// The reasons of conditions. They do not change, so that programs can compare them.
-pub mod reason {
-    /// Every partition has a leader and some node serves clients.
-    pub const ALL_PARTITIONS_LED: &str = "AllPartitionsLed";
-    /// The cluster is being formed.
-    pub const FORMING: &str = "Forming";
-    /// The cluster is as the spec says.
-    pub const SETTLED: &str = "Settled";
-    /// Nodes are starting.
-    pub const NODES_STARTING: &str = "NodesStarting";
-    /// Every node is healthy and no replica is missing.
-    pub const ALL_NODES_HEALTHY: &str = "AllNodesHealthy";
-    /// Some partitions have no leader.
-    pub const PARTITIONS_LEADERLESS: &str = "PartitionsLeaderless";
-    /// Some nodes have so little free space that they refuse writes.
-    pub const DISKS_NEARLY_FULL: &str = "DisksNearlyFull";
-    /// Some partitions miss a replica.
-    pub const PARTITIONS_UNDER_REPLICATED: &str = "PartitionsUnderReplicated";
-    /// Some nodes are not ready or not alive.
-    pub const NODES_MISSING: &str = "NodesMissing";
-    /// No node responded to the operator.
-    pub const NODES_UNREACHABLE: &str = "NodesUnreachable";
-    /// No node is ready to serve clients.
-    pub const NO_NODE_READY: &str = "NoNodeReady";
-    /// Volumes of an earlier cluster exist.
-    pub const FOUND_EXISTING_DATA: &str = "FoundExistingData";
-    /// `spec.adopt` is set, but the volumes do not fit the spec.
-    pub const ADOPTION_REFUSED: &str = "AdoptionRefused";
-    /// No node has the data of this cluster.
-    pub const DATA_LOST: &str = "DataLost";
-    /// Some nodes cannot use their volume, because it belongs to another cluster.
-    pub const MEMBER_DATA_LOST: &str = "MemberDataLost";
-    /// The spec is invalid, although the API server accepted it.
-    pub const INVALID_SPEC: &str = "InvalidSpec";
-    /// An object with a name that the cluster needs belongs to another owner.
-    pub const OBJECT_NOT_OURS: &str = "ObjectNotOurs";
-    /// Objects of an earlier cluster with this name are still being deleted.
-    pub const WAITING_FOR_DELETION: &str = "WaitingForDeletion";
-    /// The Secret with the passwords is missing.
-    pub const SECRET_MISSING: &str = "SecretMissing";
-    /// The Secret with the passwords lacks a key.
-    pub const SECRET_INCOMPLETE: &str = "SecretIncomplete";
-    /// The size of volumes cannot be changed yet.
-    pub const STORAGE_RESIZE_NOT_SUPPORTED: &str = "StorageResizeNotSupported";
-    /// The data does not fit on the remaining nodes.
-    pub const INSUFFICIENT_CAPACITY: &str = "InsufficientCapacity";
-    /// The image has an older version of Flin than the data of the cluster needs.
-    pub const VERSION_TOO_OLD: &str = "VersionTooOld";
-    /// The nodes rejected the change; the message has their reason.
-    pub const REFUSED_BY_NODES: &str = "RefusedByNodes";
-    /// A change of the number of nodes or replicas has not started; the message says why.
-    pub const SCALE_WAITING: &str = "ScaleWaiting";
-    /// New nodes start and join.
-    pub const JOINING: &str = "Joining";
-    /// Replicas and leaderships move until the nodes are balanced.
-    pub const REBALANCING: &str = "Rebalancing";
-    /// The nodes are balanced.
-    pub const BALANCED: &str = "Balanced";
-    /// The nodes are balanced, but some partitions have several replicas in one zone.
-    pub const ZONES_SHARED: &str = "ZonesShared";
-    /// Replicas are being moved.
-    pub const REPLICAS_MOVING: &str = "ReplicasMoving";
-    /// Only leaderships are left to move.
-    pub const LEADERS_MOVING: &str = "LeadersMoving";
-    /// Replicas are left to move, and `spec.rebalance.paused` is set.
-    pub const MOVES_PAUSED: &str = "MovesPaused";
-    /// Replicas are left to move and cannot; the message says why.
-    pub const MOVES_BLOCKED: &str = "MovesBlocked";
-    /// Replicas move from the leaving nodes to the remaining ones.
-    pub const DRAINING: &str = "Draining";
-    /// The drained nodes are removed from the cluster.
-    pub const REMOVING: &str = "Removing";
-    /// The pods of removed nodes are deleted.
-    pub const SHRINKING: &str = "Shrinking";
-    /// Nodes are restarted one at a time after a change of the spec.
-    pub const ROLLING_OUT: &str = "RollingOut";
-    /// A restarted node does not become ready; no other one is restarted.
-    pub const ROLLOUT_BLOCKED: &str = "RolloutBlocked";
-    /// The operator restarts a node.
-    pub const NODE_RESTARTING: &str = "NodeRestarting";
-    /// The meta group has no leader: clients are served, but no replica can move and no node can
-    /// join.
-    pub const META_LEADERLESS: &str = "MetaLeaderless";
-
-    // Of queues and topics, beside SETTLED and REFUSED_BY_NODES.
-
-    /// The FlinCluster does not exist.
-    pub const CLUSTER_NOT_FOUND: &str = "ClusterNotFound";
-    /// The FlinCluster does not respond, at least for this key.
-    pub const CLUSTER_NOT_AVAILABLE: &str = "ClusterNotAvailable";
-    /// The key has another type, and is not changed.
-    pub const KEY_IN_USE: &str = "KeyInUse";
-    /// An older resource of the same kind has the same key.
-    pub const CLAIMED_TWICE: &str = "ClaimedTwice";
-    /// The topic exists with another number of shards.
-    pub const SHARDS_FIXED: &str = "ShardsFixed";
-}
-
-/// The gates of a rollout: what must hold before the next node is restarted. The message of a
-/// waiting rollout starts with the name of a gate.
-pub mod gate {
-    /// The number of nodes or replicas is not being changed.
-    pub const NO_SCALE_UNDER_WAY: &str = "NoScaleUnderWay";
-    /// Every pod exists and is ready.
-    pub const ALL_PODS_READY: &str = "AllPodsReady";
-    /// A node responds to the operator.
-    pub const NODES_ANSWER: &str = "NodesAnswer";
-    /// Every member is alive, and none is drained or replaced.
-    pub const ALL_MEMBERS_SERVE: &str = "AllMembersServe";
-    /// Every partition has a leader, and so has the meta group.
-    pub const ALL_PARTITIONS_LED: &str = "AllPartitionsLed";
-    /// Every partition has all its replicas, alive and caught up.
-    pub const FULL_STRENGTH: &str = "FullStrength";
-    /// No replica is being moved.
-    pub const NOTHING_MOVES: &str = "NothingMoves";
 }

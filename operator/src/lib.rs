@@ -25,6 +25,7 @@
 //! - A pass that finds the desired state writes nothing.
 
 pub mod apply;
+pub mod backup;
 pub mod collection;
 pub mod controller;
 pub mod desired;
@@ -36,12 +37,18 @@ pub mod metrics;
 pub mod nodes;
 pub mod observe;
 pub mod plan;
+pub mod platform;
 pub mod pod_config;
+pub mod pod_template;
 pub mod reconcile;
 mod run;
+pub mod secrets;
 pub mod settings;
 pub mod status;
+mod stores;
+pub mod tls;
 mod units;
+pub mod user;
 pub mod validate;
 mod version;
 

@@ -1,15 +1,23 @@
 //! The parts of a spec that the pod template is built from. Their hash, the revision, is an
 //! annotation of each pod and tells whether the pod is up to date.
 
-use flin_crds::{NodeSettings, Resources, Scheduling};
+use flin_crds::{NodeSettings, Quantity, Resources, Scheduling, names};
 use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::ResourceExt;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+
+use crate::pod_template::PodPatch;
 
 /// The annotation of the StatefulSet with the image that its nodes have if the spec names none. It
 /// stays when a newer operator has another default image, so that an upgrade of the operator
 /// restarts no node.
 pub const ANNOTATION_DEFAULT_IMAGE: &str = "flin.io/default-image";
+/// The annotation of the StatefulSet with `spec.resources` in the units that the revision was
+/// computed from.
+pub const ANNOTATION_RESOURCES: &str = "flin.io/resources";
+/// The line of the configuration file for [`PodConfig::http_auth`].
+pub const HTTP_AUTH_SETTING: &str = "http_auth = true\n";
 /// The length of a revision.
 const REVISION_BYTES: usize = 8;
 
@@ -28,9 +36,34 @@ pub struct PodConfig {
     pub config: NodeSettings,
     /// The constraints on where pods run.
     pub scheduling: Scheduling,
+    /// The user's patch of the template.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<PodPatch>,
+    /// The last request for a restart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restarted_at: Option<String>,
+    /// Whether the HTTP port asks for credentials.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub http_auth: bool,
 }
 
 impl PodConfig {
+    /// Writes the resources as `set` has them if the amounts are equal, so that `1024Mi` instead of
+    /// `1Gi` is no new revision.
+    pub fn keep_units_of(&mut self, set: &StatefulSet) {
+        let amounts = |resources: &Resources| {
+            [&resources.requests, &resources.limits].map(|all| -> Vec<_> {
+                all.iter().map(|(name, amount)| (name.clone(), amount.thousandths())).collect()
+            })
+        };
+        if let Some(json) = set.annotations().get(ANNOTATION_RESOURCES)
+            && let Ok(current) = serde_json::from_str(json)
+            && amounts(&current) == amounts(&self.resources)
+        {
+            self.resources = current;
+        }
+    }
+
     /// The revision. It is the same with every version of the operator.
     #[must_use]
     pub fn revision(&self) -> String {
@@ -50,6 +83,12 @@ pub struct VolumeTemplate {
 }
 
 impl VolumeTemplate {
+    /// The size in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        Quantity::from(self.size.as_str()).units().unwrap_or_default()
+    }
+
     /// The template in a StatefulSet.
     #[must_use]
     pub fn of(set: &StatefulSet) -> Option<Self> {
@@ -62,7 +101,14 @@ impl VolumeTemplate {
 /// The image in the pod template of a StatefulSet.
 #[must_use]
 pub fn image(set: &StatefulSet) -> Option<&str> {
-    set.spec.template.spec.as_ref()?.containers.first()?.image.as_deref()
+    let mut containers = set.spec.template.spec.as_ref()?.containers.iter();
+    containers.find(|container| container.name == names::CONTAINER_NODE)?.image.as_deref()
+}
+
+/// The user id in the pod template of a StatefulSet.
+#[must_use]
+pub fn user_id(set: &StatefulSet) -> Option<i64> {
+    set.spec.template.spec.as_ref()?.security_context.as_ref()?.run_as_user
 }
 
 /// The image that the nodes of a StatefulSet have if the spec names none.
@@ -75,12 +121,18 @@ pub fn default_image(set: &StatefulSet) -> Option<&str> {
 mod tests {
     use super::*;
 
+    /// The smallest spec as the API server has stored it, with the defaults of version 0.1.0.
     fn smallest() -> PodConfig {
+        let stored =
+            r#"{"requests": {"cpu": "100m", "memory": "256Mi"}, "limits": {"memory": "1Gi"}}"#;
         PodConfig {
             image: "flin-node:0.1.0".to_owned(),
-            resources: Resources::default(),
+            resources: serde_json::from_str(stored).expect("they are resources"),
             config: NodeSettings::default(),
             scheduling: Scheduling::default(),
+            pod_template: None,
+            restarted_at: None,
+            http_auth: false,
         }
     }
 

@@ -47,6 +47,13 @@ fn scaled(count: u64) -> (f64, &'static str) {
     (amount, "EiB")
 }
 
+/// The exact number of bytes as a quantity of Kubernetes, such as `10Gi`.
+pub(crate) fn quantity(bytes: u64) -> String {
+    let units = [("Ti", 1 << 40), ("Gi", 1 << 30), ("G", 1_000_000_000), ("Mi", 1 << 20)];
+    let unit = units.into_iter().find(|(_, size)| bytes.is_multiple_of(*size));
+    unit.map_or_else(|| bytes.to_string(), |(name, size)| format!("{}{name}", bytes / size))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

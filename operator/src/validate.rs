@@ -1,15 +1,19 @@
 //! Validates a FlinCluster. The API server has checked it against the schema; the rules that the
 //! operator relies on are checked again, because a FlinCluster may be older than its schema.
 
+use std::collections::BTreeSet;
+
 use flin_crds::{
-    Auth, Bootstrap, FlinCluster, FlinClusterStatus, Quantity, Rebalance, RetainPolicy,
-    RolloutStatus, ScaleStatus, Service, Upgrade, UpgradeStatus, names,
+    Auth, Bootstrap, ExternalAccess, FlinCluster, FlinClusterStatus, Quantity, Rebalance,
+    RetainPolicy, RolloutStatus, ScaleStatus, Service, Tls, Upgrade, UpgradeStatus, names, reason,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::Resource;
+use kube::{Resource, ResourceExt};
 
 use crate::nodes::RebalanceSettings;
+use crate::platform::Platform;
 use crate::pod_config::{PodConfig, VolumeTemplate};
+use crate::pod_template::PodPatch;
 
 /// Defaults from the settings of the operator.
 #[derive(Clone, Debug)]
@@ -18,6 +22,8 @@ pub struct Defaults {
     pub node_image: String,
     /// The DNS domain of the Kubernetes cluster.
     pub cluster_domain: String,
+    /// What pods have to fit.
+    pub platform: Platform,
 }
 
 /// A FlinCluster whose spec is valid, with what its status records.
@@ -49,20 +55,48 @@ pub struct ValidatedCluster {
     pub upgrade: Upgrade,
     /// `spec.service`: the Service for clients.
     pub service: Service,
+    /// `spec.externalAccess`.
+    pub external_access: Option<ExternalAccess>,
+    /// The hosts of the external addresses in the status.
+    pub external_hosts: BTreeSet<String>,
     /// `spec.storage.retain`.
     pub retain: RetainPolicy,
     /// `spec.storage.onScaleDown`.
     pub on_scale_down: RetainPolicy,
     /// The Secret with the passwords.
     pub passwords: PasswordSource,
+    /// `spec.tls`.
+    pub tls: Tls,
+    /// `spec.metrics.authentication`.
+    pub metrics_authentication: Option<bool>,
     /// `spec.adopt`.
     pub adopt: bool,
+    /// `spec.paused`.
+    pub paused: bool,
+    /// `spec.hibernated`.
+    pub hibernated: bool,
+    /// `spec.maintenance.node`.
+    pub maintenance: Option<String>,
+    /// `spec.deletionProtection`.
+    pub deletion_protection: bool,
+    /// What its pods have to fit.
+    pub platform: Platform,
+    /// The cluster id in the annotation of the FlinCluster.
+    pub annotated_id: Option<String>,
     /// `status.bootstrap`.
     pub bootstrap: Option<Bootstrap>,
     /// The changes that are in progress according to the status.
     pub recorded: RecordedProgress,
     /// The DNS domain of the Kubernetes cluster.
     pub cluster_domain: String,
+}
+
+impl ValidatedCluster {
+    /// Whether this FlinCluster may take over the volumes and objects of the cluster with this id.
+    #[must_use]
+    pub fn may_adopt(&self, cluster_id: Option<&str>) -> bool {
+        self.adopt || (cluster_id.is_some() && cluster_id == self.annotated_id.as_deref())
+    }
 }
 
 /// Changes that earlier passes started and recorded in the status.
@@ -76,6 +110,10 @@ pub struct RecordedProgress {
     pub rollout: RolloutStatus,
     /// The feature level, and an upgrade that is not final yet.
     pub upgrade: UpgradeStatus,
+    /// Whether the API server refused an object.
+    pub was_refused: bool,
+    /// The node that is in maintenance.
+    pub maintenance: Option<String>,
 }
 
 impl RecordedProgress {
@@ -84,6 +122,11 @@ impl RecordedProgress {
             replicas: u32::try_from(status.replicas).unwrap_or_default(),
             scale: status.scale.clone().unwrap_or_default(),
             rollout: status.rollout.clone().unwrap_or_default(),
+            was_refused: status
+                .conditions
+                .iter()
+                .any(|one| one.reason == reason::REFUSED_BY_KUBERNETES),
+            maintenance: status.node_in_maintenance.clone(),
             upgrade: status.upgrade.clone().unwrap_or_default(),
         }
     }
@@ -149,6 +192,12 @@ pub enum InvalidSpec {
     /// A setting with which no node would start.
     #[error("config: {0}")]
     Config(#[from] flin_settings::Refused),
+    /// A field of `podTemplate` is unknown, malformed or protected.
+    #[error("{0}")]
+    PodTemplate(String),
+    /// The node to maintain does not exist.
+    #[error("maintenance.node is {0:?}, which is not the name of a pod of this cluster")]
+    UnknownNode(String),
     /// Fewer nodes than replicas of each partition.
     #[error("replicas is {replicas}, which is less than replicationFactor {replication_factor}")]
     TooFewReplicas {
@@ -192,11 +241,21 @@ pub fn validate(
     flin_settings::check_spec(|setting| text_of(setting.key))?;
 
     let passwords = PasswordSource::of(&name, spec.auth.as_ref());
+    let maintenance = spec.maintenance.as_ref().map(|maintenance| maintenance.node.clone());
+    if let Some(node) = &maintenance
+        && names::pod_ordinal(&name, node).is_none_or(|ordinal| ordinal >= replicas)
+    {
+        return Err(InvalidSpec::UnknownNode(node.clone()));
+    }
+    let pod_patch = spec.pod_template.as_ref().map_or(Ok(None), PodPatch::parse);
     let pod_config = PodConfig {
         image: spec.image.clone().unwrap_or_else(|| defaults.node_image.clone()),
         resources: spec.resources.clone(),
         config: spec.config.clone(),
         scheduling: spec.scheduling.clone(),
+        http_auth: false,
+        pod_template: pod_patch.map_err(InvalidSpec::PodTemplate)?,
+        restarted_at: spec.restarted_at.clone(),
     };
     Ok(ValidatedCluster {
         name,
@@ -215,10 +274,20 @@ pub fn validate(
         rebalance: rebalance(&spec.rebalance)?,
         upgrade: spec.upgrade.clone(),
         service: spec.service.clone(),
+        external_access: spec.external_access.clone(),
+        external_hosts: cluster.external_hosts(),
         retain: spec.storage.retain,
         on_scale_down: spec.storage.on_scale_down,
         passwords,
+        tls: spec.tls.clone().unwrap_or_default(),
+        metrics_authentication: spec.metrics.as_ref().map(|metrics| metrics.authentication),
         adopt: spec.adopt,
+        paused: spec.paused,
+        hibernated: spec.hibernated,
+        maintenance,
+        deletion_protection: spec.deletion_protection,
+        platform: defaults.platform,
+        annotated_id: cluster.annotations().get(names::ANNOTATION_CLUSTER_ID).cloned(),
         bootstrap: cluster.status.as_ref().and_then(|status| status.bootstrap.clone()),
         recorded: cluster.status.as_ref().map(RecordedProgress::of).unwrap_or_default(),
         cluster_domain: defaults.cluster_domain.clone(),

@@ -188,3 +188,29 @@ fn upgrade_is_finalized_after_a_day_by_default() {
         cluster(json!({"storage": {"size": "2Gi"}, "upgrade": {"finalizeAfterSeconds": 0}}));
     assert_eq!(refusal(&never, None), None);
 }
+
+#[test]
+fn larger_size_can_be_withdrawn_down_to_that_of_the_volumes() {
+    let sized = |size: &str| cluster(json!({"storage": {"size": size}}));
+    let mut old = sized("9Gi");
+    old.status =
+        serde_json::from_value(json!({"storage": {"size": "2Gi"}})).expect("it is a status");
+    assert_eq!(refusal(&sized("2Gi"), Some(&old)), None);
+    assert!(refusal(&sized("1Gi"), Some(&old)).expect("refused").contains("never shrinks"));
+}
+
+#[test]
+fn external_access_needs_an_address_for_each_node() {
+    for (access, is_valid) in [
+        (json!({"type": "LoadBalancer"}), true),
+        (json!({"type": "LoadBalancer", "host": "example.com"}), false),
+        (json!({"type": "NodePort", "host": "example.com"}), true),
+        (json!({"type": "NodePort", "port": 30000}), false),
+        (json!({"type": "NodePort", "loadBalancerSourceRanges": ["192.0.2.0/24"]}), false),
+        (json!({"type": "ClusterIP"}), false),
+        (json!({"type": "ClusterIP", "host": "{node}.example.com"}), true),
+    ] {
+        let spec = json!({"storage": {"size": "2Gi"}, "externalAccess": access});
+        assert_eq!(refusal(&cluster(spec), None).is_none(), is_valid, "{access}");
+    }
+}

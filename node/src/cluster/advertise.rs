@@ -1,5 +1,9 @@
-//! Updates the addresses and the zone of this node in the cluster state when its settings have changed.
+//! Updates the addresses and the zone of this node in the cluster state when its settings or its advertise file
+//! have changed.
 
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,18 +11,33 @@ use flin_groups::cluster_view::ClusterView;
 use flin_groups::router::Router;
 use flin_state::cluster::{Change, ClusterState};
 use flin_state::ids::NodeId;
+use serde::Deserialize;
+use tokio::fs::File;
+use tokio::io::AsyncReadExt;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::settings::Settings;
 
-/// The pause after a failed attempt.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the file is read, and a failed update is repeated.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The most that is read of the file; a thousand members need less.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The addresses and zone in the settings of this node. What is not set stays as it is in the cluster state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AdvertisedMember {
     peer_address: Option<String>,
+    client_address: Option<String>,
+    zone: Option<String>,
+    name: String,
+    file: Option<PathBuf>,
+}
+
+/// What the advertise file has for a node. A newer operator may add fields.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct FileEntry {
     client_address: Option<String>,
     zone: Option<String>,
 }
@@ -29,7 +48,40 @@ impl AdvertisedMember {
             peer_address: settings.advertised_peer_address.clone(),
             client_address: settings.advertised_client_address.clone(),
             zone: settings.zone.clone(),
+            name: settings.node_name.clone(),
+            file: settings.advertise_file.clone(),
         }
+    }
+
+    /// The settings together with what the file says now.
+    async fn with_file(mut self) -> io::Result<Self> {
+        let Some(path) = &self.file else { return Ok(self) };
+        let mut json = String::new();
+        match File::open(path).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(self),
+            file => file?.take(FILE_BYTES_MAX).read_to_string(&mut json).await?,
+        };
+        let mut entries: BTreeMap<String, FileEntry> =
+            serde_json::from_str(json.trim_start_matches('\u{feff}'))?;
+        let entry = entries.remove(&self.name).unwrap_or_default();
+        self.client_address = entry.client_address.or(self.client_address);
+        self.zone = self.zone.or(entry.zone);
+        Ok(self)
+    }
+
+    /// Makes `state` agree with the settings and the file. The error is a sentence for the log.
+    async fn update(
+        &self,
+        state: &ClusterState,
+        node: NodeId,
+        router: &Router,
+    ) -> Result<(), String> {
+        let current = self.clone().with_file().await;
+        let current = current.map_err(|error| format!("read advertise_file as JSON: {error}"))?;
+        let Some(change) = current.change(state, node) else { return Ok(()) };
+        router.change(change).await.map_err(|error| state.with_node_names(&error.to_string()))?;
+        info!("updated the addresses of this node in the cluster state");
+        Ok(())
     }
 
     /// The change that makes `state` agree with the settings of `node`; `None` if it does, or does not have the node.
@@ -49,8 +101,7 @@ impl AdvertisedMember {
     }
 }
 
-/// Updates the cluster state once there is one, and tries until it agrees with the settings. They do not change before a
-/// restart, so this is done once.
+/// Keeps the cluster state up to date, once there is one.
 pub(crate) async fn advertise(
     description: AdvertisedMember,
     cluster_view: Arc<ClusterView>,
@@ -59,21 +110,18 @@ pub(crate) async fn advertise(
 ) {
     let work = async {
         let mut states = cluster_view.cluster();
+        let mut last_error = None;
         loop {
             let Ok(Some(state)) = states.wait_for(Option::is_some).await.map(|state| state.clone())
             else {
                 return;
             };
-            let change = description.change(&state, cluster_view.node());
-            let Some(change) = change else { return };
-            match router.change(change).await {
-                Ok(()) => return info!("updated the addresses of this node in the cluster state"),
-                Err(error) => {
-                    let error = state.with_node_names(&error.to_string());
-                    warn!(%error, "cannot update the addresses of this node in the cluster state")
-                }
+            let error = description.update(&state, cluster_view.node(), &router).await.err();
+            if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+                warn!(%error, "cannot update the addresses of this node in the cluster state");
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            last_error = error;
+            tokio::time::sleep(INTERVAL).await;
         }
     };
     let _ = stop.run_until_cancelled(work).await;
@@ -102,6 +150,7 @@ mod tests {
             peer_address: peer.map(Into::into),
             client_address: None,
             zone: zone.map(Into::into),
+            ..AdvertisedMember::default()
         };
         assert_eq!(told(None, None).change(&state, NodeId(1)), None);
         assert_eq!(told(Some("n1:6383"), Some("a")).change(&state, NodeId(1)), None);
@@ -113,5 +162,29 @@ mod tests {
             zone: "b".into(),
         };
         assert_eq!(told(None, Some("b")).change(&state, NodeId(1)), Some(expected));
+    }
+
+    #[tokio::test]
+    async fn file_replaces_the_client_address_and_supplies_a_missing_zone() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("advertise.json");
+        let read = async |zone: Option<&str>| {
+            let settings = AdvertisedMember {
+                peer_address: None,
+                client_address: Some("inside:1".into()),
+                zone: zone.map(Into::into),
+                name: "n1".into(),
+                file: Some(path.clone()),
+            };
+            let member = settings.with_file().await.ok()?;
+            Some(format!("{} {}", member.client_address?, member.zone?))
+        };
+        assert_eq!(read(Some("a")).await.unwrap(), "inside:1 a");
+        let json = r#"{"n0": {}, "n1": {"clientAddress": "outside:2", "zone": "b", "new": 1}}"#;
+        std::fs::write(&path, format!("\u{feff}{json}\r\n")).unwrap();
+        assert_eq!(read(None).await.unwrap(), "outside:2 b");
+        assert_eq!(read(Some("a")).await.unwrap(), "outside:2 a");
+        std::fs::write(&path, &json[..20]).unwrap();
+        assert_eq!(read(Some("a")).await, None, "a broken file changes nothing");
     }
 }

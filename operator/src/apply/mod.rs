@@ -2,13 +2,15 @@
 //! nothing is written.
 
 mod drift;
+mod edits;
 mod normalization;
 
+pub(crate) use edits::Namespaced;
 pub use normalization::NormalizationCache;
 
 use std::fmt::Debug;
 
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Secret, Service};
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::core::NamespaceResourceScope;
 use kube::{Api, Client, Resource};
@@ -38,6 +40,16 @@ pub enum Error {
     /// It could not be serialized.
     #[error(transparent)]
     SerializeError(#[from] SerializeError),
+}
+
+impl Error {
+    /// The words of the API server if it found the object invalid or forbade the write.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        let Self::Write { source, .. } = self else { return None };
+        let kube::Error::Api(status) = source.as_ref() else { return None };
+        (status.is_invalid() || status.is_forbidden()).then(|| status.message.clone())
+    }
 }
 
 /// Writes objects to the API server.
@@ -73,7 +85,24 @@ impl Applier<'_> {
                 None => false,
             },
         ];
-        Ok(writes.into_iter().filter(|written| *written).count())
+        let external = self.apply_external_services(desired, observed).await?;
+        Ok(external + writes.into_iter().filter(|written| *written).count())
+    }
+
+    async fn apply_external_services(
+        &self,
+        desired: &DesiredObjects,
+        observed: &Observed,
+    ) -> Result<usize, Error> {
+        let (desired, observed) = (&desired.external_services, &observed.external_services);
+        for (_, service) in observed.iter().filter(|(ordinal, _)| !desired.contains_key(ordinal)) {
+            self.delete_observed::<Service>(&service.metadata).await?;
+        }
+        let mut writes = 0;
+        for (ordinal, service) in desired {
+            writes += usize::from(self.apply(service, observed.get(ordinal)).await?);
+        }
+        Ok(writes)
     }
 
     /// Creates the Secret with the passwords. An existing one is not changed.
@@ -96,7 +125,7 @@ impl Applier<'_> {
     }
 
     /// Writes an object if it differs from the desired one. Returns whether it was written.
-    async fn apply<K>(&self, desired: &K, observed: Option<&K>) -> Result<bool, Error>
+    pub(crate) async fn apply<K>(&self, desired: &K, observed: Option<&K>) -> Result<bool, Error>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
             + Clone

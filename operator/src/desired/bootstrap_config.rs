@@ -1,5 +1,5 @@
-//! The ConfigMap with the bootstrap file, which tells nodes to which cluster they belong. Pods
-//! mount it as a directory, so that they see a change without a restart.
+//! The ConfigMap with the bootstrap file, which tells nodes to which cluster they belong, and with
+//! what they advertise. Pods mount it as a directory, so that they see a change without a restart.
 
 use flin_crds::{BootstrapPhase, names};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -54,9 +54,11 @@ pub(super) fn bootstrap_config(
     };
     let json = serde_json::to_string_pretty(&file)
         .map_err(|source| SerializeError { what: "the bootstrap file", source })?;
+    let advertised = serde_json::json!(state.advertisements.nodes).to_string();
+    let files = [(names::BOOTSTRAP_FILE, json), (names::ADVERTISE_FILE, advertised)];
     Ok(ConfigMap {
         metadata: metadata(cluster, names::bootstrap_config_map(&cluster.name)),
-        data: Some([(names::BOOTSTRAP_FILE.to_owned(), json + "\n")].into()),
+        data: Some(files.map(|(name, json)| (name.to_owned(), json + "\n")).into()),
         ..ConfigMap::default()
     })
 }

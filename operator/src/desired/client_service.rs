@@ -1,25 +1,22 @@
 //! The Service for clients. It selects every ready node, because each node serves all keys.
 
-use flin_crds::{NodePorts, ServiceType, names};
+use flin_crds::{NodePorts, names};
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 
 use super::headless_service::port;
 use super::metadata;
 use crate::validate::ValidatedCluster;
 
-pub(super) fn client_service(cluster: &ValidatedCluster) -> Service {
+pub(super) fn client_service(cluster: &ValidatedCluster, has_metrics_service: bool) -> Service {
     let service = &cluster.service;
     let NodePorts { resp, grpc } = service.node_ports.clone().unwrap_or_default();
-    let ports = vec![
+    let mut ports = vec![
         ServicePort { node_port: resp, ..port("resp", names::PORT_RESP) },
         ServicePort { node_port: grpc, ..port("grpc", names::PORT_GRPC) },
-        port("http", names::PORT_HTTP),
     ];
-    let type_ = match service.type_ {
-        ServiceType::ClusterIP => "ClusterIP",
-        ServiceType::NodePort => "NodePort",
-        ServiceType::LoadBalancer => "LoadBalancer",
-    };
+    if !has_metrics_service {
+        ports.push(port("http", names::PORT_HTTP));
+    }
     let mut metadata = metadata(cluster, cluster.name.clone());
     if !service.annotations.is_empty() {
         metadata.annotations = Some(service.annotations.clone());
@@ -27,7 +24,7 @@ pub(super) fn client_service(cluster: &ValidatedCluster) -> Service {
     Service {
         metadata,
         spec: Some(ServiceSpec {
-            type_: Some(type_.to_owned()),
+            type_: Some(service.type_.as_str().to_owned()),
             selector: Some(names::selector(&cluster.name)),
             ports: Some(ports),
             ..ServiceSpec::default()

@@ -7,12 +7,17 @@ use k8s_openapi::api::core::v1::ConfigMap;
 
 use super::metadata;
 use crate::plan::DesiredState;
+use crate::pod_config::HTTP_AUTH_SETTING;
 use crate::validate::ValidatedCluster;
 
 pub(super) fn config(cluster: &ValidatedCluster, state: &DesiredState) -> ConfigMap {
+    let mut file = toml(&state.pod_config.config);
+    if state.pod_config.http_auth {
+        file.push_str(HTTP_AUTH_SETTING);
+    }
     ConfigMap {
         metadata: metadata(cluster, names::config_map(&cluster.name)),
-        data: Some([(names::CONFIG_FILE.to_owned(), toml(&state.pod_config.config))].into()),
+        data: Some([(names::CONFIG_FILE.to_owned(), file)].into()),
         ..ConfigMap::default()
     }
 }

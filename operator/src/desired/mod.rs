@@ -4,13 +4,21 @@ mod bootstrap_config;
 mod client_service;
 mod config;
 mod disruption_budget;
+mod external_service;
 mod headless_service;
+mod metrics_service;
 mod pod;
+pub(crate) mod pod_monitor;
 mod secret;
+mod secret_volumes;
 mod service_account;
 mod statefulset;
 
+pub(crate) use metrics_service::metrics_service;
 pub use secret::secret;
+pub use statefulset::volume_claim;
+
+use std::collections::BTreeMap;
 
 use flin_crds::names;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -35,6 +43,8 @@ pub struct DesiredObjects {
     pub headless_service: Service,
     /// The Service for clients.
     pub client_service: Service,
+    /// The Services of single nodes, by ordinal.
+    pub external_services: BTreeMap<u32, Service>,
     /// The PodDisruptionBudget.
     pub disruption_budget: PodDisruptionBudget,
     /// The StatefulSet of the nodes; `None` while the Secret with their passwords is missing.
@@ -54,9 +64,13 @@ pub fn desired_objects(
         bootstrap_config: bootstrap_config::bootstrap_config(cluster, state)?,
         config: config::config(cluster, state),
         headless_service: headless_service::headless_service(cluster),
-        client_service: client_service::client_service(cluster),
+        client_service: client_service::client_service(cluster, state.pod_config.http_auth),
+        external_services: external_service::external_services(cluster, state.scale.replicas),
         disruption_budget: disruption_budget::disruption_budget(cluster, state),
-        statefulset: state.has_passwords().then(|| statefulset::statefulset(cluster, state)),
+        statefulset: state
+            .has_passwords()
+            .then(|| statefulset::statefulset(cluster, state))
+            .transpose()?,
     })
 }
 
@@ -71,7 +85,7 @@ pub struct SerializeError {
 }
 
 /// The metadata of every object of a cluster.
-fn metadata(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
+pub(crate) fn metadata(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: Some(cluster.namespace.clone()),

@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use flin_crds::{Quantity as Amount, Resources, names};
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource,
-    HTTPGetAction, KeyToPath, LocalObjectReference, ObjectFieldSelector, PodAffinityTerm,
-    PodAntiAffinity, PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements,
-    SeccompProfile, SecretVolumeSource, SecurityContext, TopologySpreadConstraint, Volume,
-    VolumeMount, WeightedPodAffinityTerm,
+    HTTPGetAction, LocalObjectReference, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity,
+    PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile,
+    SecurityContext, TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::ObjectMeta;
 
+use super::secret_volumes::{self, VOLUME_SECRETS, VOLUME_TLS};
+use crate::plan::DesiredState;
 use crate::pod_config::PodConfig;
 use crate::validate::ValidatedCluster;
 
@@ -22,23 +23,22 @@ use crate::validate::ValidatedCluster;
 pub(super) const VOLUME_DATA: &str = "data";
 const VOLUME_BOOTSTRAP: &str = "bootstrap";
 const VOLUME_CONFIG: &str = "config";
-const VOLUME_SECRETS: &str = "secrets";
 
 const DIRECTORY_DATA: &str = "/var/lib/flin";
 const DIRECTORY_BOOTSTRAP: &str = "/etc/flin/bootstrap";
 const DIRECTORY_CONFIG: &str = "/etc/flin/config";
 const DIRECTORY_SECRETS: &str = "/etc/flin/secrets";
+const DIRECTORY_TLS: &str = "/etc/flin/tls";
 
 /// The user and group of the node, as in its image. Its volumes get the same group.
 const USER: i64 = 65532;
 /// How long a node may take to hand its leaderships over and stop.
 const TERMINATION_GRACE_SECONDS: i64 = 30;
-/// The mode of files from a Secret: readable for the node's group only.
-const SECRET_FILE_MODE: i32 = 0o440;
 /// The mode of files from a ConfigMap.
 const CONFIG_FILE_MODE: i32 = 0o444;
 
-pub(super) fn template(cluster: &ValidatedCluster, pod_config: &PodConfig) -> PodTemplateSpec {
+pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodTemplateSpec {
+    let pod_config = &state.pod_config;
     let scheduling = &pod_config.scheduling;
     let pull_secrets: Vec<_> = scheduling
         .image_pull_secrets
@@ -57,12 +57,12 @@ pub(super) fn template(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Po
             // The variables for a Service named "flin" would look like settings of the node.
             enable_service_links: Some(false),
             termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),
-            security_context: Some(pod_security()),
+            security_context: Some(pod_security(state.sets_user_ids.then_some(USER))),
             containers: vec![container(cluster, pod_config)],
-            volumes: Some(volumes(cluster)),
+            volumes: Some(volumes(cluster, state.requires_tls)),
             affinity: Some(host_anti_affinity(cluster)),
             topology_spread_constraints: Some(vec![
-                spread(cluster, "topology.kubernetes.io/zone"),
+                spread(cluster, names::LABEL_ZONE),
                 spread(cluster, "kubernetes.io/hostname"),
             ]),
             node_selector: non_empty(&scheduling.node_selector),
@@ -83,11 +83,11 @@ fn container(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Container {
         ..ContainerPort::default()
     };
     Container {
-        name: "node".to_owned(),
+        name: names::CONTAINER_NODE.to_owned(),
         image: Some(pod_config.image.clone()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: Some(vec!["server".to_owned()]),
-        env: Some(environment(cluster)),
+        env: Some([environment(cluster), listen_addresses(cluster)].concat()),
         ports: Some(vec![
             port("resp", names::PORT_RESP),
             port("grpc", names::PORT_GRPC),
@@ -110,17 +110,13 @@ fn container(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Container {
             mount(VOLUME_BOOTSTRAP, DIRECTORY_BOOTSTRAP, true),
             mount(VOLUME_CONFIG, DIRECTORY_CONFIG, true),
             mount(VOLUME_SECRETS, DIRECTORY_SECRETS, true),
+            mount(VOLUME_TLS, DIRECTORY_TLS, true),
         ]),
         ..Container::default()
     }
 }
 
 fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
-    let text = |name: &str, value: String| EnvVar {
-        name: name.to_owned(),
-        value: Some(value),
-        ..EnvVar::default()
-    };
     let field = |name: &str, path: &str| EnvVar {
         name: name.to_owned(),
         value_from: Some(EnvVarSource {
@@ -148,7 +144,7 @@ fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
     vec![
         field("FLIN_NODE_NAME", "metadata.name"),
         // Kubernetes copies this label from the machine to its pods since 1.35. Before that it is
-        // empty.
+        // empty, and the node finds its zone beside the bootstrap file.
         field("FLIN_ZONE", "metadata.labels['topology.kubernetes.io/zone']"),
         text("FLIN_ADVERTISED_PEER_ADDRESS", format!("{host}:{}", names::PORT_PEER)),
         text("FLIN_ADVERTISED_CLIENT_ADDRESS", format!("{host}:{}", names::PORT_CLUSTER)),
@@ -161,6 +157,23 @@ fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
         text("FLIN_CLIENT_PASSWORD_FILE", format!("{DIRECTORY_SECRETS}/{client}")),
         text("FLIN_PEER_SECRET_FILE", format!("{DIRECTORY_SECRETS}/{peer}")),
     ]
+}
+
+/// Nodes listen on IPv4 by default. A socket for IPv6 accepts both.
+fn listen_addresses(cluster: &ValidatedCluster) -> Vec<EnvVar> {
+    let ports = [
+        ("FLIN_RESP_ADDRESS", names::PORT_RESP),
+        ("FLIN_GRPC_ADDRESS", names::PORT_GRPC),
+        ("FLIN_HTTP_ADDRESS", names::PORT_HTTP),
+        ("FLIN_PEER_ADDRESS", names::PORT_PEER),
+        ("FLIN_CLUSTER_RESP_ADDRESS", names::PORT_CLUSTER),
+    ];
+    let ports = ports.into_iter().filter(|_| cluster.platform.ipv6);
+    ports.map(|(name, port)| text(name, format!("[::]:{port}"))).collect()
+}
+
+fn text(name: &str, value: String) -> EnvVar {
+    EnvVar { name: name.to_owned(), value: Some(value), ..EnvVar::default() }
 }
 
 fn probe(path: &str, period_seconds: i32, timeout_seconds: i32) -> Probe {
@@ -178,7 +191,7 @@ fn probe(path: &str, period_seconds: i32, timeout_seconds: i32) -> Probe {
     }
 }
 
-fn volumes(cluster: &ValidatedCluster) -> Vec<Volume> {
+fn volumes(cluster: &ValidatedCluster, requires_tls: bool) -> Vec<Volume> {
     let config_map = |volume: &str, name: String| Volume {
         name: volume.to_owned(),
         config_map: Some(ConfigMapVolumeSource {
@@ -188,24 +201,11 @@ fn volumes(cluster: &ValidatedCluster) -> Vec<Volume> {
         }),
         ..Volume::default()
     };
-    let item =
-        |key: &str| KeyToPath { key: key.to_owned(), path: key.to_owned(), ..KeyToPath::default() };
     vec![
         config_map(VOLUME_BOOTSTRAP, names::bootstrap_config_map(&cluster.name)),
         config_map(VOLUME_CONFIG, names::config_map(&cluster.name)),
-        Volume {
-            name: VOLUME_SECRETS.to_owned(),
-            secret: Some(SecretVolumeSource {
-                secret_name: Some(cluster.passwords.secret_name().to_owned()),
-                default_mode: Some(SECRET_FILE_MODE),
-                items: Some(vec![
-                    item(names::SECRET_CLIENT_PASSWORD),
-                    item(names::SECRET_PEER_SECRET),
-                ]),
-                ..SecretVolumeSource::default()
-            }),
-            ..Volume::default()
-        },
+        secret_volumes::passwords(cluster),
+        secret_volumes::tls(cluster, requires_tls),
     ]
 }
 
@@ -218,12 +218,12 @@ fn mount(volume: &str, path: &str, read_only: bool) -> VolumeMount {
     }
 }
 
-fn pod_security() -> PodSecurityContext {
+fn pod_security(id: Option<i64>) -> PodSecurityContext {
     PodSecurityContext {
         run_as_non_root: Some(true),
-        run_as_user: Some(USER),
-        run_as_group: Some(USER),
-        fs_group: Some(USER),
+        run_as_user: id,
+        run_as_group: id,
+        fs_group: id,
         fs_group_change_policy: Some("OnRootMismatch".to_owned()),
         seccomp_profile: Some(SeccompProfile {
             type_: "RuntimeDefault".to_owned(),
@@ -285,7 +285,7 @@ fn annotations(pod_config: &PodConfig) -> BTreeMap<String, String> {
     let (port, revision) = (names::PORT_HTTP.to_string(), pod_config.revision());
     [
         (names::ANNOTATION_REVISION, revision.as_str()),
-        ("prometheus.io/scrape", "true"),
+        ("prometheus.io/scrape", if pod_config.http_auth { "false" } else { "true" }),
         ("prometheus.io/port", port.as_str()),
         ("prometheus.io/path", "/metrics"),
     ]

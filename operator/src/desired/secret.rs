@@ -1,14 +1,12 @@
-//! The Secret with random passwords. It is created once and never changed.
+//! The Secret with random passwords. The operator creates it once, and only users change it.
 
 use flin_crds::names;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 
 use super::metadata;
+use crate::secrets::random_password;
 use crate::validate::ValidatedCluster;
-
-/// The number of random bytes in each password.
-const PASSWORD_BYTES: usize = 32;
 
 /// A Secret with new random passwords.
 ///
@@ -17,9 +15,7 @@ const PASSWORD_BYTES: usize = 32;
 pub fn secret(cluster: &ValidatedCluster) -> Result<Secret, getrandom::Error> {
     let mut data = std::collections::BTreeMap::new();
     for key in [names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET] {
-        let mut bytes = [0; PASSWORD_BYTES];
-        getrandom::fill(&mut bytes)?;
-        data.insert(key.to_owned(), ByteString(hex::encode(bytes).into_bytes()));
+        data.insert(key.to_owned(), ByteString(random_password()?.into_bytes()));
     }
     Ok(Secret {
         metadata: metadata(cluster, cluster.passwords.secret_name().to_owned()),

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use flin_crds::{RetainPolicy, names};
+use flin_crds::{Bootstrap, names};
 use k8s_openapi::api::apps::v1::{
     StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
     StatefulSetUpdateStrategy,
@@ -17,18 +17,32 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::ObjectMeta;
+use serde_json::json;
 
-use super::{metadata, pod};
-use crate::plan::DesiredState;
-use crate::pod_config::ANNOTATION_DEFAULT_IMAGE;
+use super::{SerializeError, metadata, pod};
+use crate::plan::{DesiredState, Mode};
+use crate::pod_config::{ANNOTATION_DEFAULT_IMAGE, ANNOTATION_RESOURCES, VolumeTemplate};
 use crate::validate::ValidatedCluster;
 
-pub(super) fn statefulset(cluster: &ValidatedCluster, state: &DesiredState) -> StatefulSet {
+pub(super) fn statefulset(
+    cluster: &ValidatedCluster,
+    state: &DesiredState,
+) -> Result<StatefulSet, SerializeError> {
     let mut metadata = metadata(cluster, names::statefulset(&cluster.name));
     let default_image = (ANNOTATION_DEFAULT_IMAGE.to_owned(), state.default_image.clone());
-    metadata.annotations = Some([default_image].into());
-    let replicas = i32::try_from(state.scale.replicas).unwrap_or(i32::MAX);
-    StatefulSet {
+    let resources =
+        (ANNOTATION_RESOURCES.to_owned(), json!(state.pod_config.resources).to_string());
+    metadata.annotations = Some([default_image, resources].into());
+    let replicas = match state.mode {
+        Mode::Hibernated => 0,
+        Mode::Active | Mode::Paused => i32::try_from(state.scale.replicas).unwrap_or(i32::MAX),
+    };
+    let mut template = pod::template(cluster, state);
+    if let Some(patch) = &state.pod_config.pod_template {
+        let what = "the pod template";
+        template = patch.apply(&template).map_err(|source| SerializeError { what, source })?;
+    }
+    Ok(StatefulSet {
         metadata,
         spec: StatefulSetSpec {
             replicas: Some(replicas),
@@ -38,36 +52,44 @@ pub(super) fn statefulset(cluster: &ValidatedCluster, state: &DesiredState) -> S
                 type_: Some("OnDelete".to_owned()),
                 ..StatefulSetUpdateStrategy::default()
             }),
-            persistent_volume_claim_retention_policy: Some(retention(cluster)),
+            persistent_volume_claim_retention_policy: Some(retention()),
             selector: LabelSelector {
                 match_labels: Some(names::selector(&cluster.name)),
                 ..LabelSelector::default()
             },
-            template: pod::template(cluster, &state.pod_config),
-            volume_claim_templates: Some(vec![volume_claim(state)]),
+            template,
+            volume_claim_templates: Some(vec![claim_template(&state.bootstrap, &state.volume)]),
             ..StatefulSetSpec::default()
         },
         status: None,
+    })
+}
+
+/// The StatefulSet keeps all claims; the operator decides which are deleted.
+fn retention() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
+    StatefulSetPersistentVolumeClaimRetentionPolicy {
+        when_deleted: Some("Retain".to_owned()),
+        when_scaled: Some("Retain".to_owned()),
     }
 }
 
-/// Whether volume claims are deleted with the StatefulSet and after a scale-down. Nodes are drained
-/// before the latter, so their volumes have no data that is needed.
-fn retention(cluster: &ValidatedCluster) -> StatefulSetPersistentVolumeClaimRetentionPolicy {
-    let text = |policy| match policy {
-        RetainPolicy::Retain => Some("Retain".to_owned()),
-        RetainPolicy::Delete => Some("Delete".to_owned()),
-    };
-    StatefulSetPersistentVolumeClaimRetentionPolicy {
-        when_deleted: text(cluster.retain),
-        when_scaled: text(cluster.on_scale_down),
-    }
+/// The claim of a pod as the StatefulSet would create it, but with the size of the spec.
+#[must_use]
+pub fn volume_claim(
+    cluster: &ValidatedCluster,
+    bootstrap: &Bootstrap,
+    ordinal: u32,
+) -> PersistentVolumeClaim {
+    let mut claim = claim_template(bootstrap, &cluster.volume);
+    claim.metadata.name = Some(names::volume_claim(&cluster.name, ordinal));
+    claim.metadata.namespace = Some(cluster.namespace.clone());
+    claim.metadata.labels = Some(names::selector(&cluster.name));
+    claim
 }
 
 /// The template of the volume claims. Its annotations identify the cluster, so that another
 /// FlinCluster can adopt the volumes. It must never change, because Kubernetes does not allow it.
-fn volume_claim(state: &DesiredState) -> PersistentVolumeClaim {
-    let (bootstrap, volume) = (&state.bootstrap, &state.volume);
+fn claim_template(bootstrap: &Bootstrap, volume: &VolumeTemplate) -> PersistentVolumeClaim {
     let annotations = BTreeMap::from([
         (names::ANNOTATION_CLUSTER_ID.to_owned(), bootstrap.cluster_id.clone()),
         (names::ANNOTATION_PARTITIONS.to_owned(), bootstrap.partitions.to_string()),

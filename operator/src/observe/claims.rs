@@ -1,17 +1,17 @@
-//! The volume claims that an earlier cluster of the same name left. They are found by name, as a
-//! StatefulSet finds them, because labels may have been changed.
+//! The volume claims of the pods. A StatefulSet finds them by name, whatever their labels are.
 
-use flin_crds::names;
+use flin_crds::{Quantity, names};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use kube::Api;
-use kube::api::ListParams;
-use kube::core::PartialObjectMeta;
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::core::ObjectMeta;
+use kube::{Client, ResourceExt};
 
-use super::{Error, Source};
+use super::pods::Pod;
+use super::{Error, Source, list, read as read_object, read_if_allowed};
 use crate::validate::ValidatedCluster;
 
-/// A volume claim that a pod of this cluster would use.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// A volume claim that a pod of this cluster uses, or would use.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct VolumeClaim {
     /// Its name.
     pub name: String,
@@ -23,37 +23,84 @@ pub struct VolumeClaim {
     pub cluster_id: Option<String>,
     /// The number of partitions of that cluster.
     pub partitions: Option<u32>,
+    /// Its StorageClass.
+    pub class: Option<String>,
+    /// The bytes that it requests.
+    pub requested_bytes: u64,
+    /// The bytes that its volume has; `None` while it has no volume.
+    pub capacity_bytes: Option<u64>,
+    /// What Kubernetes says about the growth of its volume.
+    pub resize_message: Option<String>,
+    /// Its metadata, with owners and the preconditions of writes.
+    pub metadata: ObjectMeta,
 }
 
+impl VolumeClaim {
+    /// Whether it has a volume with fewer bytes.
+    #[must_use]
+    pub fn is_smaller_than(&self, bytes: u64) -> bool {
+        self.capacity_bytes.is_some_and(|capacity| capacity < bytes)
+    }
+}
+
+/// Reads the claims, by ordinal. Only a new cluster looks at all claims of the namespace.
 pub(super) async fn read(
-    (client, namespace): Source<'_>,
+    at: Source<'_>,
     cluster: &ValidatedCluster,
+    pods: &[Pod],
 ) -> Result<Vec<VolumeClaim>, Error> {
-    let api = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace);
-    let all = api.list_metadata(&ListParams::default()).await.map_err(|source| Error {
-        kind: "PersistentVolumeClaims",
-        name: format!("of namespace {namespace}"),
-        source,
-    })?;
+    let label = cluster.bootstrap.as_ref().map(|_| cluster.name.as_str());
+    let mut all = list::<PersistentVolumeClaim>(at, "PersistentVolumeClaims", label).await?;
+    for pod in pods {
+        let name = names::volume_claim(&cluster.name, pod.ordinal);
+        if !all.iter().any(|claim| claim.metadata.name.as_ref() == Some(&name)) {
+            all.extend(read_object(at, "PersistentVolumeClaim", name).await?);
+        }
+    }
     let mut claims: Vec<_> =
-        all.items.into_iter().filter_map(|claim| from_metadata(&cluster.name, claim)).collect();
+        all.into_iter().filter_map(|claim| parse(&cluster.name, claim)).collect();
     claims.sort_by_key(|claim| claim.ordinal);
     Ok(claims)
 }
 
-fn from_metadata(
-    cluster: &str,
-    claim: PartialObjectMeta<PersistentVolumeClaim>,
-) -> Option<VolumeClaim> {
-    let name = claim.metadata.name?;
-    let ordinal = names::volume_claim_ordinal(cluster, &name)?;
-    let annotations = claim.metadata.annotations.unwrap_or_default();
-    let number = |key: &str| annotations.get(key).and_then(|written| written.parse().ok());
+/// The StorageClass of claims that are too small, if it is known not to allow their expansion.
+pub(super) async fn read_fixed_size_class(
+    client: &Client,
+    cluster: &ValidatedCluster,
+    claims: &[VolumeClaim],
+) -> Result<Option<String>, Error> {
+    let small = claims.iter().filter(|claim| claim.is_smaller_than(cluster.volume.bytes()));
+    let mut classes: Vec<_> = small.filter_map(|claim| claim.class.as_deref()).collect();
+    classes.dedup();
+    for name in classes {
+        let class = read_if_allowed::<StorageClass>(client, "StorageClass", name).await?;
+        if class.is_some_and(|class| class.allow_volume_expansion != Some(true)) {
+            return Ok(Some(name.to_owned()));
+        }
+    }
+    Ok(None)
+}
+
+fn parse(cluster: &str, claim: PersistentVolumeClaim) -> Option<VolumeClaim> {
+    let name = claim.name_any();
+    let annotation = |key: &str| claim.metadata.annotations.as_ref()?.get(key);
+    let (spec, status) = (claim.spec.unwrap_or_default(), claim.status.unwrap_or_default());
+    let [requested_bytes, capacity_bytes] =
+        [spec.resources.and_then(|resources| resources.requests), status.capacity]
+            .map(|amounts| Quantity::from(amounts?.get("storage")?.0.as_str()).units());
+    let conditions = status.conditions.into_iter().flatten();
     Some(VolumeClaim {
+        ordinal: names::volume_claim_ordinal(cluster, &name)?,
         name,
-        ordinal,
         terminating: claim.metadata.deletion_timestamp.is_some(),
-        cluster_id: annotations.get(names::ANNOTATION_CLUSTER_ID).cloned(),
-        partitions: number(names::ANNOTATION_PARTITIONS),
+        cluster_id: annotation(names::ANNOTATION_CLUSTER_ID).cloned(),
+        partitions: annotation(names::ANNOTATION_PARTITIONS).and_then(|text| text.parse().ok()),
+        class: spec.storage_class_name.filter(|class| !class.is_empty()),
+        requested_bytes: requested_bytes.unwrap_or_default(),
+        capacity_bytes,
+        resize_message: conditions
+            .filter(|condition| condition.type_.contains("Resiz"))
+            .find_map(|condition| condition.message),
+        metadata: claim.metadata,
     })
 }

@@ -1,21 +1,27 @@
-//! Observes the current state: the objects of the cluster, its pods, volume claims of an earlier
-//! cluster, and the report of the nodes. Objects are read from the API server and not from a cache,
+//! Observes the current state: the objects of the cluster, its pods and their machines, its volume
+//! claims, and the report of the nodes. Objects are read from the API server and not from a cache,
 //! so that no decision is based on stale objects.
 
 mod bootstrap_config;
 mod claims;
 mod endpoint;
+mod external_services;
+mod machines;
 mod passwords;
 mod pods;
 mod report;
 
-pub use bootstrap_config::published_phase;
+pub use bootstrap_config::{
+    Advertised, published_advertisements, published_bootstrap, published_phase,
+};
 pub use claims::VolumeClaim;
 pub use endpoint::{ClusterAccess, ClusterEndpoint, find_cluster};
+pub use machines::Machine;
 pub use passwords::{ObservedPasswords, SecretProblem};
 pub use pods::Pod;
-pub use report::address;
+pub use report::{address, host_and_port};
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use flin_crds::names;
@@ -24,6 +30,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::ListParams;
 use kube::core::NamespaceResourceScope;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
@@ -52,8 +59,14 @@ pub struct Observed {
     pub passwords: ObservedPasswords,
     /// The pods of the StatefulSet, by ordinal.
     pub pods: Vec<Pod>,
-    /// Volume claims with the names of this cluster's; only read before the bootstrap is recorded.
+    /// Volume claims with the names of this cluster's, by ordinal.
     pub claims: Vec<VolumeClaim>,
+    /// The StorageClass of claims that should grow, if it does not allow that.
+    pub fixed_size_class: Option<String>,
+    /// The Services of single nodes, by ordinal.
+    pub external_services: BTreeMap<u32, Service>,
+    /// The machines whose zone or address is needed, by name.
+    pub machines: BTreeMap<String, Machine>,
     /// The report of the nodes, if one of them responded.
     pub report: Option<Report>,
 }
@@ -93,15 +106,20 @@ pub async fn observe(
         read::<StatefulSet>(at, "StatefulSet", names::statefulset(name)),
     )?;
     let (passwords, pods) = try_join!(
-        passwords::read(at, &cluster.passwords),
+        passwords::read(at, name, &cluster.passwords),
         pods::read(at, cluster, statefulset.as_ref())
     )?;
-    let (claims, report) = match &cluster.bootstrap {
-        None => (claims::read(at, cluster).await?, None),
-        Some(bootstrap) => (
-            Vec::new(),
-            report::query(nodes, &bootstrap.cluster_id, passwords.client_password(), &pods).await,
-        ),
+    let (claims, external_services, machines) = try_join!(
+        claims::read(at, cluster, &pods),
+        external_services::read(at, cluster),
+        machines::read(client, cluster, &pods),
+    )?;
+    let fixed_size_class = claims::read_fixed_size_class(client, cluster, &claims).await?;
+    let report = match &cluster.bootstrap {
+        None => None,
+        Some(bootstrap) => {
+            report::query(nodes, &bootstrap.cluster_id, passwords.credentials(), &pods).await
+        }
     };
     Ok(Observed {
         service_account,
@@ -114,6 +132,9 @@ pub async fn observe(
         passwords,
         pods,
         claims,
+        fixed_size_class,
+        external_services,
+        machines,
         report,
     })
 }
@@ -138,6 +159,13 @@ impl Observed {
         ]
         .into_iter()
         .flatten()
+        .chain(self.external_services.values().map(|service| ("Service", &service.metadata)))
+    }
+
+    /// The number of pods that the StatefulSet asks for.
+    #[must_use]
+    pub fn statefulset_replicas(&self) -> Option<u32> {
+        u32::try_from(self.statefulset.as_ref()?.spec.replicas?).ok()
     }
 
     /// The number of ready pods.
@@ -150,7 +178,7 @@ impl Observed {
 /// The client and the namespace to read from.
 type Source<'a> = (&'a Client, &'a str);
 
-async fn read<K>(
+pub(crate) async fn read<K>(
     (client, namespace): Source<'_>,
     kind: &'static str,
     name: String,
@@ -163,4 +191,38 @@ where
 {
     let api = Api::<K>::namespaced(client.clone(), namespace);
     api.get_opt(&name).await.map_err(|source| Error { kind, name, source })
+}
+
+/// Lists the objects with the label of `cluster`, or all of the namespace.
+async fn list<K>(
+    (client, namespace): Source<'_>,
+    kind: &'static str,
+    cluster: Option<&str>,
+) -> Result<Vec<K>, Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+        + Clone
+        + Debug
+        + DeserializeOwned,
+{
+    let label_selector = cluster.map(|cluster| format!("{}={cluster}", names::LABEL_CLUSTER));
+    let parameters = ListParams { label_selector, ..ListParams::default() };
+    let all = Api::<K>::namespaced(client.clone(), namespace).list(&parameters).await;
+    let name = format!("of {}", cluster.unwrap_or(namespace));
+    all.map(|all| all.items).map_err(|source| Error { kind, name, source })
+}
+
+/// Reads an object outside of namespaces. An operator with rights in namespaces only gets `None`.
+async fn read_if_allowed<K>(
+    client: &Client,
+    kind: &'static str,
+    name: &str,
+) -> Result<Option<K>, Error>
+where
+    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
+{
+    match Api::<K>::all(client.clone()).get_opt(name).await {
+        Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(None),
+        result => result.map_err(|source| Error { kind, name: name.to_owned(), source }),
+    }
 }

@@ -1,10 +1,13 @@
-//! The Secret with the passwords.
+//! The Secret with the passwords, and the credentials of the operator.
 
 use flin_crds::names;
+use futures::try_join;
 use k8s_openapi::api::core::v1::Secret;
 
 use super::{Error, Source, read as read_object};
-use crate::nodes::Password;
+use crate::nodes::Credentials;
+use crate::secrets::text;
+use crate::tls::InternalSecret;
 use crate::validate::PasswordSource;
 
 /// The observed Secret.
@@ -17,8 +20,10 @@ pub enum ObservedPasswords {
     Unusable(SecretProblem),
     /// It has both passwords.
     Complete {
-        /// The password of clients, which the operator uses, too.
-        client: Password,
+        /// What the operator logs in with.
+        credentials: Credentials,
+        /// The resource version of the Secret.
+        version: Option<String>,
     },
 }
 
@@ -32,11 +37,20 @@ pub enum SecretProblem {
 }
 
 impl ObservedPasswords {
-    /// The password of clients, if the Secret can be used.
+    /// The credentials of the operator, if the Secret can be used.
     #[must_use]
-    pub fn client_password(&self) -> Option<&Password> {
+    pub fn credentials(&self) -> Option<&Credentials> {
         match self {
-            Self::Complete { client } => Some(client),
+            Self::Complete { credentials, .. } => Some(credentials),
+            Self::Missing | Self::Unusable(_) => None,
+        }
+    }
+
+    /// The resource version of the Secret, if it can be used.
+    #[must_use]
+    pub fn version(&self) -> Option<&str> {
+        match self {
+            Self::Complete { version, .. } => version.as_deref(),
             Self::Missing | Self::Unusable(_) => None,
         }
     }
@@ -44,29 +58,37 @@ impl ObservedPasswords {
 
 pub(super) async fn read(
     at: Source<'_>,
+    cluster: &str,
     passwords: &PasswordSource,
 ) -> Result<ObservedPasswords, Error> {
-    let name = passwords.secret_name().to_owned();
-    let secret = read_object::<Secret>(at, "Secret", name).await?;
-    Ok(secret.map_or(ObservedPasswords::Missing, parse))
+    let (secret, internal) = try_join!(
+        read_object::<Secret>(at, "Secret", passwords.secret_name().to_owned()),
+        read_object::<Secret>(at, "Secret", names::internal_secret(cluster)),
+    )?;
+    let Some(secret) = secret else { return Ok(ObservedPasswords::Missing) };
+    let client_password = match parse(&secret) {
+        Ok(password) => password.to_owned(),
+        Err(problem) => return Ok(ObservedPasswords::Unusable(problem)),
+    };
+    let internal = internal.as_ref().and_then(InternalSecret::parse).unwrap_or_default();
+    let credentials = Credentials {
+        operator_password: Some(internal.operator_password).filter(|text| !text.is_empty()),
+        client_password,
+        tls_mode: internal.tls.mode,
+        trust_bundle: internal.tls.trust_bundle,
+        server_name: names::service_host(cluster, at.1),
+    };
+    Ok(ObservedPasswords::Complete { credentials, version: secret.metadata.resource_version })
 }
 
-fn parse(secret: Secret) -> ObservedPasswords {
+/// Returns the password of clients.
+fn parse(secret: &Secret) -> Result<&str, SecretProblem> {
     if secret.metadata.deletion_timestamp.is_some() {
-        return ObservedPasswords::Unusable(SecretProblem::Terminating);
+        return Err(SecretProblem::Terminating);
     }
-    let mut data = secret.data.unwrap_or_default();
-    let mut take = |key: &'static str| {
-        data.remove(key)
-            .and_then(|bytes| String::from_utf8(bytes.0).ok())
-            .map(|text| text.trim_end_matches(['\r', '\n']).to_owned())
-            .filter(|text| !text.is_empty())
-            .ok_or(ObservedPasswords::Unusable(SecretProblem::MissingKey(key)))
-    };
-    match (take(names::SECRET_CLIENT_PASSWORD), take(names::SECRET_PEER_SECRET)) {
-        (Ok(client), Ok(_)) => ObservedPasswords::Complete { client: Password::new(client) },
-        (Err(problem), _) | (_, Err(problem)) => problem,
-    }
+    let value = |key| text(secret, key).ok_or(SecretProblem::MissingKey(key));
+    let client = value(names::SECRET_CLIENT_PASSWORD)?;
+    value(names::SECRET_PEER_SECRET).map(|_| client)
 }
 
 #[cfg(test)]
@@ -84,16 +106,12 @@ mod tests {
 
     #[test]
     fn secret_with_both_keys_is_complete() {
-        let found = parse(secret(&[("client-password", "a\n"), ("peer-secret", "b")]));
-        assert_eq!(found, ObservedPasswords::Complete { client: Password::new("a".into()) });
+        assert_eq!(parse(&secret(&[("client-password", "a\n"), ("peer-secret", "b")])), Ok("a"));
     }
 
     #[test]
     fn empty_password_counts_as_missing() {
-        let found = parse(secret(&[("client-password", ""), ("peer-secret", "b")]));
-        assert_eq!(
-            found,
-            ObservedPasswords::Unusable(SecretProblem::MissingKey("client-password"))
-        );
+        let secret = secret(&[("client-password", ""), ("peer-secret", "b")]);
+        assert_eq!(parse(&secret), Err(SecretProblem::MissingKey("client-password")));
     }
 }

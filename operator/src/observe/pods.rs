@@ -2,12 +2,13 @@
 
 use flin_crds::names;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Pod as KubePod};
+use k8s_openapi::api::core::v1::{
+    ContainerState, ContainerStateTerminated, Pod as KubePod, PodStatus,
+};
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
-use kube::api::ListParams;
+use kube::ResourceExt;
 
-use super::{Error, Source};
+use super::{Error, Source, list};
 use crate::validate::ValidatedCluster;
 
 /// The exit code of a node that cannot use its data directory, for instance because it belongs to
@@ -47,12 +48,28 @@ pub struct Pod {
     pub settings_error: Option<String>,
     /// Why its container is not running, as Kubernetes reports it.
     pub waiting_reason: Option<String>,
+    /// Why a sidecar or an init container is not running.
+    pub sidecar_problem: Option<String>,
+    /// The name of its machine.
+    pub machine: Option<String>,
+    /// The IP address of its machine.
+    pub host_ip: Option<String>,
+    /// Whether it has the label with its zone.
+    pub has_zone: bool,
+    /// Its annotation with what it should advertise.
+    pub advertised: Option<String>,
 }
 
 impl Pod {
-    /// Why the node cannot run. Its own words say most.
+    /// Why the pod cannot become ready.
     #[must_use]
     pub fn problem(&self) -> Option<&str> {
+        self.node_problem().or(self.sidecar_problem.as_deref())
+    }
+
+    /// Why the node cannot run. Its own words say most.
+    #[must_use]
+    pub fn node_problem(&self) -> Option<&str> {
         let problems = [&self.disk_error, &self.settings_error, &self.waiting_reason];
         problems.into_iter().find_map(Option::as_deref)
     }
@@ -65,22 +82,15 @@ impl Pod {
 }
 
 pub(super) async fn read(
-    (client, namespace): Source<'_>,
+    at: Source<'_>,
     cluster: &ValidatedCluster,
     statefulset: Option<&StatefulSet>,
 ) -> Result<Vec<Pod>, Error> {
     let Some(owner) = statefulset.and_then(|set| set.metadata.uid.as_deref()) else {
         return Ok(Vec::new());
     };
-    let api = Api::<KubePod>::namespaced(client.clone(), namespace);
-    let selector = format!("{}={}", names::LABEL_CLUSTER, cluster.name);
-    let all = api.list(&ListParams::default().labels(&selector)).await.map_err(|source| Error {
-        kind: "Pods",
-        name: format!("of {}", cluster.name),
-        source,
-    })?;
-    let mut pods: Vec<_> = all
-        .items
+    let mut pods: Vec<_> = list::<KubePod>(at, "Pods", Some(&cluster.name))
+        .await?
         .iter()
         .filter(|pod| is_owned_by(pod, owner))
         .filter_map(|pod| parse(&cluster.name, pod))
@@ -108,7 +118,7 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
         .map(|time| time.0);
     let container = status
         .and_then(|status| status.container_statuses.as_ref())
-        .and_then(|containers| containers.first());
+        .and_then(|containers| containers.iter().find(|one| one.name == names::CONTAINER_NODE));
     let now = container.and_then(|container| container.state.as_ref());
     let before = container.and_then(|container| container.last_state.as_ref());
     let exit_with = |code| {
@@ -120,12 +130,8 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
             && condition.reason.as_deref() == Some("Unschedulable")
             && condition.status == "False"
     });
-    let waiting_reason = now
-        .and_then(|state| state.waiting.as_ref())
-        .and_then(|waiting| waiting.reason.clone())
-        .filter(|reason| reason != "ContainerCreating" && reason != "PodInitializing")
-        .map(stable_reason)
-        .or_else(|| unschedulable.map(|_| "Unschedulable".to_owned()));
+    let waiting_reason =
+        now.and_then(waiting_reason).or_else(|| unschedulable.map(|_| "Unschedulable".to_owned()));
     Some(Pod {
         name,
         ordinal,
@@ -138,15 +144,33 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
         disk_error: exit_with(EXIT_DATA_DIR),
         settings_error: exit_with(EXIT_SETTINGS),
         waiting_reason,
+        sidecar_problem: status.and_then(sidecar_problem),
+        machine: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        host_ip: status.and_then(|status| status.host_ip.clone()),
+        has_zone: pod.labels().contains_key(names::LABEL_ZONE),
+        advertised: pod.annotations().get(names::ANNOTATION_ADVERTISE).cloned(),
+    })
+}
+
+fn sidecar_problem(status: &PodStatus) -> Option<String> {
+    let all = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    all.filter(|container| container.name != names::CONTAINER_NODE).find_map(|container| {
+        let state = container.state.as_ref()?;
+        let failure = state.terminated.as_ref().filter(|ended| ended.exit_code != 0);
+        let crashes = failure.is_some() && container.restart_count > 0;
+        let reason =
+            waiting_reason(state).or_else(|| crashes.then(|| "CrashLoopBackOff".to_owned()))?;
+        Some(format!("container {}: {reason}", container.name))
     })
 }
 
 /// Kubernetes alternates between the reason of a failure and that of the back-off. Both are
 /// reported as one, because the status would change with each attempt otherwise.
-fn stable_reason(reason: String) -> String {
-    match reason.as_str() {
-        "ErrImagePull" => "ImagePullBackOff".to_owned(),
-        _ => reason,
+fn waiting_reason(state: &ContainerState) -> Option<String> {
+    match state.waiting.as_ref()?.reason.as_deref()? {
+        "ContainerCreating" | "PodInitializing" => None,
+        "ErrImagePull" => Some("ImagePullBackOff".to_owned()),
+        reason => Some(reason.to_owned()),
     }
 }
 

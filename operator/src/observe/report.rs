@@ -9,7 +9,7 @@ use tracing::debug;
 
 use super::Pod;
 use crate::error_chain::error_chain;
-use crate::nodes::{Nodes, Password, Report};
+use crate::nodes::{Credentials, Nodes, Report};
 use crate::version::Version;
 
 /// The number of nodes that are queried in a pass.
@@ -23,10 +23,10 @@ const NODES_QUERIED_MAX: usize = 5;
 pub(super) async fn query(
     nodes: &dyn Nodes,
     cluster_id: &str,
-    password: Option<&Password>,
+    credentials: Option<&Credentials>,
     pods: &[Pod],
 ) -> Option<Report> {
-    let password = password?;
+    let credentials = credentials?;
     let mut candidates: Vec<_> = pods.iter().filter(|pod| pod.ip.is_some()).collect();
     candidates.sort_by_key(|pod| (!pod.ready, pod.ordinal));
     let addresses: Vec<_> = candidates
@@ -35,7 +35,7 @@ pub(super) async fn query(
         .filter_map(|pod| pod.ip.as_deref())
         .map(address)
         .collect();
-    let responses = join_all(addresses.iter().map(|to| nodes.report(to, password))).await;
+    let responses = join_all(addresses.iter().map(|to| nodes.report(to, credentials))).await;
     let mut reports: Vec<_> = responses
         .into_iter()
         .filter_map(|response| {
@@ -83,8 +83,13 @@ fn with_versions(reports: Vec<Report>) -> Option<Report> {
 /// The address of a node's administration service.
 #[must_use]
 pub fn address(ip: &str) -> String {
-    let port = names::PORT_GRPC;
-    if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") }
+    host_and_port(ip, names::PORT_GRPC)
+}
+
+/// Joins them; an IPv6 address gets brackets.
+#[must_use]
+pub fn host_and_port(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 
 use flin_crds::{Bootstrap, BootstrapMember, BootstrapPhase, Phase, names, reason};
+use kube::ResourceExt;
+use kube::core::ObjectMeta;
 
 use super::{Blocker, NewClusterId, Plan};
 use crate::nodes::Report;
@@ -14,8 +16,21 @@ use crate::validate::ValidatedCluster;
 /// The number of volume claims that a message names.
 const CLAIMS_NAMED_MAX: usize = 5;
 
+/// What is left of an attempt to form the cluster with more nodes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Abandoned {
+    /// Its StatefulSet.
+    pub statefulset: Option<ObjectMeta>,
+    /// Its volume claims.
+    pub claims: Vec<ObjectMeta>,
+}
+
 /// Plans for a cluster without a recorded bootstrap.
 pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &NewClusterId) -> Plan {
+    // The status was lost, and the objects belong to this FlinCluster.
+    if let Some(published) = published(observed) {
+        return Plan::RecordBootstrap(published);
+    }
     let claims = &observed.claims;
     if let Some(claim) = claims.iter().find(|claim| claim.terminating) {
         return Plan::Blocked(Blocker {
@@ -30,7 +45,7 @@ pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &New
     if claims.is_empty() {
         return Plan::RecordBootstrap(new_bootstrap(cluster, &new_id.0, BootstrapPhase::Forming));
     }
-    if !cluster.adopt {
+    if !claims.iter().all(|claim| cluster.may_adopt(claim.cluster_id.as_deref())) {
         return Plan::Blocked(Blocker {
             phase: Phase::FoundExistingData,
             reason: reason::FOUND_EXISTING_DATA,
@@ -53,10 +68,79 @@ pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &New
     }
 }
 
+/// The bootstrap as the nodes read it.
+pub(super) fn published(observed: &Observed) -> Option<Bootstrap> {
+    observed.bootstrap_config.as_ref().and_then(observe::published_bootstrap)
+}
+
+/// Plans the next step of a forming cluster; `None` while it waits for its nodes.
+pub(super) fn advance(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    bootstrap: &Bootstrap,
+    new_id: &NewClusterId,
+) -> Option<Plan> {
+    if let Some(abandoned) = abandoned(bootstrap, observed) {
+        return Some(Plan::Discard(Box::new(abandoned)));
+    }
+    // The status may be from a backup, and older than the file.
+    let was_formed = published(observed).is_some_and(|file| {
+        file.cluster_id == bootstrap.cluster_id && file.phase == BootstrapPhase::Formed
+    });
+    let next = if was_formed || is_complete(bootstrap, observed.report.as_ref()) {
+        Bootstrap { phase: BootstrapPhase::Formed, abandoned_cluster_id: None, ..bootstrap.clone() }
+    } else if must_start_over(cluster, observed, bootstrap) {
+        Bootstrap {
+            abandoned_cluster_id: Some(bootstrap.cluster_id.clone()),
+            ..new_bootstrap(cluster, &new_id.0, BootstrapPhase::Forming)
+        }
+    } else {
+        return None;
+    };
+    Some(Plan::RecordBootstrap(next))
+}
+
+/// Whether the spec asks for fewer nodes while a first member cannot start. That member cannot be
+/// removed, because its raft groups may have no majority without it.
+fn must_start_over(cluster: &ValidatedCluster, observed: &Observed, bootstrap: &Bootstrap) -> bool {
+    let members = bootstrap.members.len();
+    let can_start = observed.pods.iter().filter(|pod| pod.problem().is_none()).count();
+    (cluster.replicas as usize) < members
+        && can_start < members
+        && has_never_served(bootstrap, observed)
+}
+
+/// Whether the volumes certainly have no data of clients. The status alone does not prove it,
+/// because it may be from a backup.
+fn has_never_served(bootstrap: &Bootstrap, observed: &Observed) -> bool {
+    let file_agrees = published(observed).is_some_and(|file| {
+        file.cluster_id == bootstrap.cluster_id && file.phase == BootstrapPhase::Forming
+    });
+    // Nodes without a majority do not report. A first member without a volume has never run.
+    let volumes = observed.claims.iter().filter(|claim| claim.capacity_bytes.is_some()).count();
+    let nodes_agree =
+        observed.report.as_ref().map_or(volumes < bootstrap.members.len(), |report| !report.formed);
+    file_agrees && nodes_agree && observed.ready() == 0
+}
+
+fn abandoned(bootstrap: &Bootstrap, observed: &Observed) -> Option<Abandoned> {
+    let id = bootstrap.abandoned_cluster_id.as_ref()?;
+    let set = observed.statefulset.as_ref().filter(|set| {
+        let mut templates = set.spec.volume_claim_templates.iter().flatten();
+        templates.any(|claim| claim.annotations().get(names::ANNOTATION_CLUSTER_ID) == Some(id))
+    });
+    let claims = observed.claims.iter().filter(|claim| claim.cluster_id.as_ref() == Some(id));
+    let abandoned = Abandoned {
+        statefulset: set.map(|set| set.metadata.clone()),
+        claims: claims.map(|claim| claim.metadata.clone()).collect(),
+    };
+    (abandoned != Abandoned::default()).then_some(abandoned)
+}
+
 /// Whether a forming cluster is complete: every partition has a leader and every first member takes
 /// part. A first member that started later, with an empty disk in a formed cluster, would not be
 /// able to start.
-pub(super) fn is_complete(bootstrap: &Bootstrap, report: Option<&Report>) -> bool {
+fn is_complete(bootstrap: &Bootstrap, report: Option<&Report>) -> bool {
     let Some(report) = report else { return false };
     let alive: BTreeSet<_> =
         report.members.iter().filter(|member| member.alive).map(|member| &member.name).collect();
@@ -104,6 +188,7 @@ fn new_bootstrap(cluster: &ValidatedCluster, cluster_id: &str, phase: BootstrapP
         partitions: as_i32(cluster.partitions),
         replication_factor: as_i32(cluster.replication_factor),
         members: (0..cluster.replicas).map(member).collect(),
+        abandoned_cluster_id: None,
     }
 }
 

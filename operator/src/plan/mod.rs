@@ -1,24 +1,35 @@
 //! Plans what a reconcile pass does. The plan is a pure function of the spec, the observed state
 //! and the time, so that each decision can be tested with a table.
 
+mod advertise;
 mod bootstrap;
 mod capacity;
+mod disruptions;
+mod http_auth;
+mod maintenance;
+mod ownership;
 mod rejection;
 pub mod rollout;
 pub mod scale;
 pub mod upgrade;
+mod volumes;
 mod zones;
 
+pub use advertise::Advertisements;
+pub use bootstrap::Abandoned;
 pub use capacity::DiskShortage;
+pub use disruptions::Disruptions;
+pub use maintenance::Maintenance;
 pub use rejection::Rejection;
 pub use rollout::{PodAction, PodRef, Rollout};
 pub use scale::Scale;
 pub use upgrade::Upgrade;
+pub use volumes::Volumes;
 pub use zones::SharedZones;
 
 use std::fmt;
 
-use flin_crds::{Bootstrap, BootstrapPhase, Phase, reason};
+use flin_crds::{Bootstrap, BootstrapPhase, Phase, ScalePhase, TransferStatus, reason};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::nodes::{AdminCommand, MemberState, Report};
@@ -33,6 +44,8 @@ pub enum Plan {
     Blocked(Blocker),
     /// Write this to the status before anything else, then plan again.
     RecordBootstrap(Bootstrap),
+    /// Delete these objects before the cluster forms again.
+    Discard(Box<Abandoned>),
     /// Bring objects and nodes to the desired state.
     Apply(Box<DesiredState>),
 }
@@ -46,6 +59,32 @@ pub struct Blocker {
     pub reason: &'static str,
     /// The message in the conditions, which says what to do.
     pub message: String,
+}
+
+/// Whether the operator runs the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// It applies the spec.
+    Active,
+    /// It only updates the status, the PodDisruptionBudget, the Secrets and the owners of claims.
+    Paused,
+    /// The StatefulSet has no pods.
+    Hibernated,
+}
+
+impl Mode {
+    /// A cluster is formed, and scaling is finished, before it hibernates.
+    fn of(cluster: &ValidatedCluster, observed: &Observed) -> Self {
+        let is_idle =
+            is_published_as_formed(observed) && cluster.recorded.scale.phase == ScalePhase::Idle;
+        if cluster.paused {
+            Self::Paused
+        } else if cluster.hibernated && (is_idle || observed.statefulset_replicas() == Some(0)) {
+            Self::Hibernated
+        } else {
+            Self::Active
+        }
+    }
 }
 
 /// The desired state of objects and nodes.
@@ -68,6 +107,8 @@ pub struct DesiredState {
     pub rollout: Rollout,
     /// The plan for an upgrade of the nodes.
     pub upgrade: Upgrade,
+    /// The restore, which [`crate::backup::restore`] adds.
+    pub restore: Option<Restore>,
     /// The commands for the nodes, in this order. When they have taken effect, the pass plans
     /// again.
     pub commands: Vec<AdminCommand>,
@@ -79,10 +120,22 @@ pub struct DesiredState {
     /// Whether to create the Secret with random passwords: only if no node was ever created with
     /// others.
     pub generate_passwords: bool,
+    /// Whether pods must not start without a certificate. It is set when their Secret is written.
+    pub requires_tls: bool,
     /// Why nodes cannot start with the Secret that exists.
     pub passwords_problem: Option<PasswordsProblem>,
-    /// `maxUnavailable` of the PodDisruptionBudget.
-    pub disruptions_allowed: i32,
+    /// Which pods may be evicted.
+    pub disruptions: Disruptions,
+    /// Whether the cluster is paused or hibernated.
+    pub mode: Mode,
+    /// The plan for the maintenance of a node.
+    pub maintenance: Maintenance,
+    /// The plan for the volume claims.
+    pub volumes: Volumes,
+    /// The external addresses and zones of the nodes.
+    pub advertisements: Advertisements,
+    /// Whether the pod template names user and group ids.
+    pub sets_user_ids: bool,
 }
 
 /// Why there are no usable passwords.
@@ -92,6 +145,15 @@ pub struct PasswordsProblem {
     pub reason: &'static str,
     /// The message in the conditions, which says what to do.
     pub message: String,
+}
+
+/// The state of `spec.bootstrap.restoreFrom`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Restore {
+    /// For the status.
+    pub status: TransferStatus,
+    /// Whether the Services lead to no node.
+    pub blocks_clients: bool,
 }
 
 impl DesiredState {
@@ -136,18 +198,25 @@ pub fn plan(
     new_id: &NewClusterId,
     now: Timestamp,
 ) -> Plan {
-    if let Some(blocker) = conflicting_object(cluster, observed) {
+    if let Some(blocker) = ownership::conflicting_object(cluster, observed) {
         return Plan::Blocked(blocker);
     }
     let Some(bootstrap) = &cluster.bootstrap else {
+        if cluster.paused {
+            let message = "spec.paused is set: nothing is created".to_owned();
+            return Plan::Blocked(Blocker {
+                phase: Phase::Pending,
+                reason: reason::PAUSED,
+                message,
+            });
+        }
         return bootstrap::plan(cluster, observed, new_id);
     };
-    let is_forming = bootstrap.phase == BootstrapPhase::Forming;
-    if is_forming && bootstrap::is_complete(bootstrap, observed.report.as_ref()) {
-        return Plan::RecordBootstrap(Bootstrap {
-            phase: BootstrapPhase::Formed,
-            ..bootstrap.clone()
-        });
+    if bootstrap.phase == BootstrapPhase::Forming
+        && !cluster.paused
+        && let Some(step) = bootstrap::advance(cluster, observed, bootstrap, new_id)
+    {
+        return step;
     }
     Plan::Apply(Box::new(desired_state(cluster, observed, bootstrap, now)))
 }
@@ -160,24 +229,16 @@ fn desired_state(
 ) -> DesiredState {
     let set = observed.statefulset.as_ref();
     let default_image = set.and_then(pod_config::default_image).unwrap_or(&cluster.default_image);
-    let mut pod_config = cluster.pod_config.clone();
-    if !cluster.names_image {
-        // Without an image in the spec, nodes keep theirs when the operator is upgraded.
-        default_image.clone_into(&mut pod_config.image);
-    }
     let report = formed_report(bootstrap, observed.report.as_ref());
-    let current_image = set.and_then(pod_config::image);
-    let oldest_version = oldest_version(cluster, report);
-    let image_rejection = rejection::of_image(&pod_config.image, current_image, oldest_version);
-    if image_rejection.is_some() {
-        // No node would start with it, so all keep their image.
-        current_image.unwrap_or(&cluster.default_image).clone_into(&mut pod_config.image);
-    }
+    let (pod_config, image_rejection) = plan_pod_config(cluster, observed, default_image, report);
     let volume = set.and_then(VolumeTemplate::of).unwrap_or_else(|| cluster.volume.clone());
-    let (scale, rollout) = plan_changes(cluster, observed, bootstrap, &pod_config.revision(), now);
+    let mode = Mode::of(cluster, observed);
+    let maintenance = maintenance::plan(cluster, observed, report);
+    let (scale, rollout) =
+        plan_changes(cluster, observed, bootstrap, &pod_config.revision(), &maintenance, now);
+    let volumes = volumes::plan(cluster, observed, &bootstrap.cluster_id, scale.replicas);
 
-    let mut rejections: Vec<_> =
-        rejection::of_volume(&cluster.volume, &volume).into_iter().collect();
+    let mut rejections = Vec::from_iter(volumes.rejection.clone());
     rejections.extend(scale.rejection.clone());
     rejections.extend(image_rejection.clone());
     rejections.sort();
@@ -188,22 +249,34 @@ fn desired_state(
     commands.extend(scale.commands.iter().cloned());
     let (generate_passwords, passwords_problem) = check_passwords(cluster, observed);
     let is_idle = !scale.is_under_way() && !rollout.is_under_way();
-    let can_disrupt = is_idle && observed.report.as_ref().is_some_and(is_healthy);
+    let is_reserved = rollout.status.current.is_some() || maintenance.node.is_some();
+    let is_settled =
+        mode == Mode::Active && is_idle && !is_reserved && report.is_some_and(is_healthy);
     let upgrade = upgrade::plan(&upgrade::Input {
         settings: &cluster.upgrade,
         // A cluster that is told to be formed raises its feature level by itself, which the report
         // from before does not show.
         report: report.filter(|_| is_published_as_formed(observed)),
-        is_settled: can_disrupt && image_rejection.is_none(),
+        is_settled: is_settled && image_rejection.is_none(),
         prior: &cluster.recorded.upgrade,
         now,
     });
     commands.extend(upgrade.finalize.then_some(AdminCommand::FinalizeUpgrade));
     DesiredState {
+        restore: None,
         bootstrap: bootstrap.clone(),
         published_phase: bootstrap::published_phase(bootstrap, observed),
         confirm_at: bootstrap::confirm_at(bootstrap, observed.report.as_ref()),
         default_image: default_image.to_owned(),
+        disruptions: disruptions::plan(cluster, observed, &scale, is_reserved),
+        advertisements: advertise::plan(cluster, observed, scale.replicas),
+        // Pods that have run with the ids were granted them, and their files belong to them.
+        sets_user_ids: !cluster.platform.assigns_user_ids
+            || (bootstrap.phase == BootstrapPhase::Formed
+                && set.and_then(pod_config::user_id).is_some()),
+        mode,
+        maintenance,
+        volumes,
         pod_config,
         volume,
         scale,
@@ -212,9 +285,36 @@ fn desired_state(
         commands,
         rejections,
         generate_passwords,
+        requires_tls: false,
         passwords_problem,
-        disruptions_allowed: i32::from(can_disrupt),
     }
+}
+
+/// The configuration of the pods, and why it does not have the image of the spec.
+fn plan_pod_config(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    default_image: &str,
+    report: Option<&Report>,
+) -> (PodConfig, Option<Rejection>) {
+    let set = observed.statefulset.as_ref();
+    let mut pod_config = cluster.pod_config.clone();
+    pod_config.http_auth = http_auth::plan(cluster, observed);
+    if !cluster.names_image {
+        // Without an image in the spec, nodes keep theirs when the operator is upgraded.
+        default_image.clone_into(&mut pod_config.image);
+    }
+    if let Some(set) = set {
+        pod_config.keep_units_of(set);
+    }
+    let current_image = set.and_then(pod_config::image);
+    let oldest_version = oldest_version(cluster, report);
+    let image_rejection = rejection::of_image(&pod_config.image, current_image, oldest_version);
+    if image_rejection.is_some() {
+        // No node would start with it, so all keep their image.
+        current_image.unwrap_or(&cluster.default_image).clone_into(&mut pod_config.image);
+    }
+    (pod_config, image_rejection)
 }
 
 /// The report of a formed cluster. Before that, neither scale nor pods are changed.
@@ -248,15 +348,11 @@ fn plan_changes(
     observed: &Observed,
     bootstrap: &Bootstrap,
     revision: &str,
+    maintenance: &Maintenance,
     now: Timestamp,
 ) -> (Scale, Rollout) {
     let report = formed_report(bootstrap, observed.report.as_ref());
-    let first_members = u32::try_from(bootstrap.members.len()).unwrap_or(u32::MAX);
-    let recorded = match cluster.recorded.replicas {
-        0 => first_members,
-        replicas => replicas,
-    };
-    let replicas = observed.statefulset.as_ref().and_then(|set| set.spec.replicas);
+    let recorded = recorded_replicas(cluster, observed, bootstrap);
     let mut rollout = rollout::Input {
         revision,
         replicas: recorded,
@@ -267,85 +363,79 @@ fn plan_changes(
         now,
     };
     let obstacle = rollout::obstacle(&rollout);
-    let scale = scale::plan(&scale::Input {
+    let scale = scale::Input {
         cluster: &cluster.name,
         spec_replicas: cluster.replicas,
         replication_factor: cluster.replication_factor,
         recorded_replicas: recorded,
-        statefulset_replicas: replicas.and_then(|replicas| u32::try_from(replicas).ok()),
+        statefulset_replicas: observed.statefulset_replicas(),
         pods: &observed.pods,
         report,
         rollout: obstacle.as_deref(),
         prior: &cluster.recorded.scale,
-    });
+    };
+    let hold = match Mode::of(cluster, observed) {
+        Mode::Paused => Some("spec.paused is set"),
+        Mode::Hibernated => Some("spec.hibernated is set"),
+        Mode::Active => {
+            maintenance.node.as_ref().map(|_| "waiting for the end of spec.maintenance")
+        }
+    };
+    if let Some(reason) = hold {
+        return (scale::hold(&scale, reason), rollout::hold(&rollout, reason));
+    }
+    let scale = scale::plan(&scale);
     rollout.replicas = scale.replicas;
+    if cluster.recorded.was_refused {
+        // A restart that never happens must not block evictions and replacements.
+        return (scale, rollout::hold(&rollout, "waiting for the API server to accept the change"));
+    }
     rollout.scale_under_way = scale.is_under_way();
     (scale, rollout::plan(&rollout))
 }
 
+/// The number of nodes after the last pass.
+fn recorded_replicas(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    bootstrap: &Bootstrap,
+) -> u32 {
+    match (bootstrap.phase, cluster.recorded.replicas) {
+        (BootstrapPhase::Forming, _) => u32::try_from(bootstrap.members.len()).unwrap_or(u32::MAX),
+        // The status was lost, or volumes are adopted.
+        (_, 0) => {
+            observed.statefulset_replicas().filter(|pods| *pods > 0).unwrap_or(cluster.replicas)
+        }
+        (_, replicas) => replicas,
+    }
+}
+
 /// The command that applies `spec.rebalance`, if the nodes have other settings. A node must not be
-/// replaced while it restarts.
+/// replaced while it restarts or is in maintenance.
 fn rebalance_command(
     cluster: &ValidatedCluster,
     report: &Report,
     rollout: &Rollout,
 ) -> Option<AdminCommand> {
+    // A pause in the middle of a restart must not leave replacements switched off.
+    if cluster.paused && cluster.recorded.rollout.current.is_none() {
+        return None;
+    }
     let mut settings = cluster.rebalance;
-    if rollout.is_restarting_a_pod() {
+    if rollout.is_restarting_a_pod() || cluster.recorded.maintenance.is_some() {
         settings.replace_after_seconds = 0;
     }
     (settings != report.rebalance.settings).then_some(AdminCommand::SetRebalance(settings))
 }
 
-/// Whether no node, leader or replica is missing and no replica moves, so that one node can be
-/// disrupted.
+/// Whether every member serves, no leader or replica is missing, and no replica moves.
 fn is_healthy(report: &Report) -> bool {
-    report.meta_led
-        && report.leaderless == 0
-        && report.under_replicated == 0
-        && report.rebalance.moving == 0
+    disruptions::can_spare_a_node(report)
         && report.members.iter().all(|member| member.alive && member.state == MemberState::Serving)
 }
 
-/// An object that has a name of this cluster's objects and belongs to another owner.
-fn conflicting_object(cluster: &ValidatedCluster, observed: &Observed) -> Option<Blocker> {
-    let owned = |meta: &&kube::core::ObjectMeta| {
-        meta.owner_references
-            .iter()
-            .flatten()
-            .any(|owner| owner.uid == cluster.owner.uid && owner.controller == Some(true))
-    };
-    let mut foreign: Vec<_> = observed.objects().filter(|(_, meta)| !owned(meta)).collect();
-    // Objects that a user must delete come before those that are being deleted.
-    foreign.sort_by_key(|(_, meta)| meta.deletion_timestamp.is_some());
-    let (kind, meta) = foreign.first()?;
-    let name = meta.name.as_deref().unwrap_or_default();
-    // The garbage collector has not yet deleted the objects of an earlier cluster with this name.
-    let of_earlier_cluster = meta.owner_references.iter().flatten().any(|owner| {
-        owner.kind == cluster.owner.kind
-            && owner.name == cluster.owner.name
-            && owner.uid != cluster.owner.uid
-    });
-    if meta.deletion_timestamp.is_some() || of_earlier_cluster {
-        return Some(Blocker {
-            phase: Phase::Pending,
-            reason: reason::WAITING_FOR_DELETION,
-            message: format!("{kind} {name} of an earlier cluster is still being deleted"),
-        });
-    }
-    Some(Blocker {
-        phase: Phase::Pending,
-        reason: reason::OBJECT_NOT_OURS,
-        message: format!(
-            "{kind} {name} exists and does not belong to this FlinCluster: delete it, or give the \
-             FlinCluster another name"
-        ),
-    })
-}
-
 /// Returns whether to generate passwords, or what is wrong with the Secret. A deleted Secret is not
-/// created again, because running nodes know the old passwords and could not authenticate new
-/// nodes.
+/// created again, because a new password would lock all clients out.
 fn check_passwords(
     cluster: &ValidatedCluster,
     observed: &Observed,
@@ -360,9 +450,8 @@ fn check_passwords(
         ObservedPasswords::Missing if generated => PasswordsProblem {
             reason: reason::SECRET_MISSING,
             message: format!(
-                "Secret {name} was deleted and is not created again, because running nodes know the old \
-                 passwords: restore it, or create one with the keys client-password and peer-secret \
-                 and restart all nodes together"
+                "Secret {name} was deleted and is not created again, because clients know the old \
+                 passwords: restore it, or create one with the keys client-password and peer-secret"
             ),
         },
         ObservedPasswords::Missing => PasswordsProblem {

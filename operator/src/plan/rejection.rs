@@ -1,10 +1,9 @@
 //! Changes of the spec that cannot be applied. The status says why, and the cluster runs on
 //! unchanged.
 
-use flin_crds::{Quantity, reason};
+use flin_crds::reason;
 
 use super::capacity::DiskShortage;
-use crate::pod_config::VolumeTemplate;
 use crate::version::Version;
 
 /// A rejected change of the spec.
@@ -24,12 +23,14 @@ pub enum Rejection {
         /// Their message.
         message: String,
     },
-    /// The size of the volumes was changed.
+    /// The volumes cannot grow.
     StorageResize {
         /// The current size.
         current: String,
         /// `spec.storage.size`.
         requested: String,
+        /// Why they cannot.
+        cause: String,
     },
     /// The image has a version that cannot read the data.
     VersionTooOld {
@@ -61,9 +62,9 @@ impl Rejection {
                  nothing was changed: {shortage}. Use more nodes, or delete data"
             ),
             Self::ByNodes { message } => format!("the nodes refused: {message}"),
-            Self::StorageResize { current, requested } => format!(
-                "spec.storage.size is {requested} and the volumes have {current}: growing volumes is not \
-                 supported yet, nothing was changed"
+            Self::StorageResize { current, requested, cause } => format!(
+                "spec.storage.size is {requested} and the volumes have {current}: {cause}. Resolve that, or set \
+                 the size back to {current}"
             ),
             Self::VersionTooOld { image, oldest } => format!(
                 "the image {image} is older than version {oldest}, which the data of this cluster needs since its \
@@ -71,15 +72,6 @@ impl Rejection {
             ),
         }
     }
-}
-
-/// Rejects a size that differs from that of the volumes. `1Gi` and `1024Mi` are equal.
-pub(super) fn of_volume(desired: &VolumeTemplate, current: &VolumeTemplate) -> Option<Rejection> {
-    let amount = |size: &str| Quantity::from(size).thousandths();
-    (amount(&desired.size) != amount(&current.size)).then(|| Rejection::StorageResize {
-        current: current.size.clone(),
-        requested: desired.size.clone(),
-    })
 }
 
 /// Rejects an image whose tag names a version before `oldest`. The `current` image is not rejected:

@@ -16,6 +16,7 @@
 use flin_crds::{RolloutPhase, RolloutStatus, RolloutStep, gate};
 use k8s_openapi::jiff::Timestamp;
 
+use super::disruptions::can_spare_a_node;
 use super::scale::join_names;
 use crate::nodes::{MemberState, Report};
 use crate::observe::Pod;
@@ -126,6 +127,17 @@ pub fn plan(input: &Input<'_>) -> Rollout {
     }
 }
 
+/// Plans a rollout that restarts no pod for this reason.
+pub(super) fn hold(input: &Input<'_>, reason: &str) -> Rollout {
+    let mut status = input.idle_status();
+    if input.outdated().next().is_some() {
+        (status.phase, status.message) = (RolloutPhase::Rolling, Some(reason.to_owned()));
+    }
+    let current = input.pods.iter().find(|pod| input.prior.current.as_ref() == Some(&pod.name));
+    let handing_over = current.filter(|_| input.prior.step == Some(RolloutStep::HandingOver));
+    Rollout { status, action: handing_over.map(|pod| PodAction::CancelRestart(pod.into())) }
+}
+
 impl Input<'_> {
     fn is_outdated(&self, pod: &Pod) -> bool {
         pod.ordinal < self.replicas && pod.revision.as_deref() != Some(self.revision)
@@ -143,17 +155,28 @@ impl Input<'_> {
     /// An outdated pod that serves no clients, so that its restart cannot make anything worse.
     fn broken(&self) -> Option<&Pod> {
         self.outdated().filter(|pod| !pod.ready).find(|pod| {
-            if pod.problem().is_some() {
+            if pod.node_problem().is_some() {
                 return true;
             }
-            let Some(report) = self.report else { return false };
+            let Some(report) = self.report else {
+                return pod.sidecar_problem.is_some() && self.pods.iter().all(|pod| !pod.ready);
+            };
             let is_alive =
                 report.members.iter().any(|member| member.name == pod.name && member.alive);
+            if pod.sidecar_problem.is_some() {
+                // Its node may be needed for a majority.
+                return !is_alive || (can_spare_a_node(report) && !self.is_any_pod_restarting());
+            }
             let others_are_healthy = report.leaderless == 0
                 && self.pods.iter().all(|other| other.ready || other.name == pod.name)
                 && report.members.iter().all(|member| member.alive || member.name == pod.name);
             self.unready_seconds(pod) >= BROKEN_SECONDS_MIN && (!is_alive || others_are_healthy)
         })
+    }
+
+    fn is_any_pod_restarting(&self) -> bool {
+        let is_steady = |pod: &&Pod| !pod.terminating && (pod.ready || self.is_outdated(pod));
+        self.pods.iter().filter(is_steady).count() < self.replicas as usize
     }
 
     /// A pod of the desired revision that does not become ready during a rollout.
@@ -169,7 +192,8 @@ impl Input<'_> {
             .filter(|pod| pod.ordinal < self.replicas)
             .find(|pod| {
                 let seconds = self.unready_seconds(pod);
-                let cannot_run = pod.waiting_reason.is_some() && seconds >= STUCK_SECONDS_MAX;
+                let waits = pod.waiting_reason.is_some() || pod.sidecar_problem.is_some();
+                let cannot_run = waits && seconds >= STUCK_SECONDS_MAX;
                 was_stuck(pod) || cannot_run || seconds >= STARTING_SECONDS_MAX
             })
     }

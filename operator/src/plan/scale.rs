@@ -95,6 +95,13 @@ pub fn plan(input: &Input<'_>) -> Scale {
     }
 }
 
+/// Plans no change for this reason; one that is in progress continues later.
+pub(super) fn hold(input: &Input<'_>, reason: &str) -> Scale {
+    let mut scale = without_report(input);
+    scale.status.message = scale.status.message.map(|_| reason.to_owned());
+    scale
+}
+
 /// Without a report the members are unknown: the number of nodes stays, and a StatefulSet that was
 /// deleted or scaled by hand is restored.
 fn without_report(input: &Input<'_>) -> Scale {

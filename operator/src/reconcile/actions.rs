@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::{Context, Error};
 use crate::error_chain::error_chain;
 use crate::failpoint::Failpoint;
-use crate::nodes::{AdminCommand, MemberState, Password, Report};
+use crate::nodes::{AdminCommand, Credentials, MemberState, Report};
 use crate::observe::{Observed, address};
 use crate::plan::{DesiredState, PodAction, PodRef, Rejection};
 use crate::validate::{RecordedProgress, ValidatedCluster};
@@ -38,15 +38,15 @@ pub(super) async fn send_commands(
     state: &mut DesiredState,
     observed: &mut Observed,
 ) -> bool {
-    let (Some(report), Some(password)) =
-        (&mut observed.report, observed.passwords.client_password())
+    let (Some(report), Some(credentials)) =
+        (&mut observed.report, observed.passwords.credentials())
     else {
         return false;
     };
     let cluster_id = &state.bootstrap.cluster_id;
     let mut failed = state.commands.is_empty();
     for command in &state.commands {
-        let result = context.nodes.execute(&report.address, password, cluster_id, command).await;
+        let result = context.nodes.execute(&report.address, credentials, cluster_id, command).await;
         match result {
             Ok(()) => {
                 info!(%cluster_id, ?command, "command was committed");
@@ -186,11 +186,11 @@ pub(super) async fn act_on_pod(
     observed: &Observed,
 ) -> Result<(), Error> {
     let Some(action) = &state.rollout.action else { return Ok(()) };
-    let password = observed.passwords.client_password();
+    let credentials = observed.passwords.credentials();
     let status = &mut state.rollout.status;
     match action {
         PodAction::Restart(target) => {
-            hand_over(context, target, password).await;
+            hand_over(context, target, credentials).await;
             if observed.report.as_ref().is_some_and(|report| stops_too_soon(report, &target.pod)) {
                 sleep(ENDPOINT_REMOVAL_TIME).await;
             }
@@ -200,7 +200,7 @@ pub(super) async fn act_on_pod(
         }
         PodAction::Delete(target) => delete(context, cluster, target).await?,
         PodAction::CancelRestart(target) => {
-            if allow_leading(context, target, password).await {
+            if allow_leading(context, target, credentials).await {
                 context.failpoints.reach(Failpoint::AfterRelease);
             } else {
                 let recorded = &cluster.recorded.rollout;
@@ -213,6 +213,19 @@ pub(super) async fn act_on_pod(
     Ok(())
 }
 
+/// Takes a node out of service for its maintenance, or back into it.
+pub(super) async fn maintain(context: &Context, state: &mut DesiredState, observed: &Observed) {
+    let (plan, credentials) = (&mut state.maintenance, observed.passwords.credentials());
+    if let Some(target) = &plan.step_down {
+        hand_over(context, target, credentials).await;
+    }
+    if let Some(target) = &plan.release
+        && !allow_leading(context, target, credentials).await
+    {
+        plan.node = Some(target.pod.clone());
+    }
+}
+
 /// Whether a node runs version 0.1.0, which closes its ports before the Service knows that its pod
 /// is deleted. A report of that version has no versions of members.
 fn stops_too_soon(report: &Report, pod: &str) -> bool {
@@ -223,12 +236,12 @@ fn stops_too_soon(report: &Report, pod: &str) -> bool {
 
 /// Tells a node to hand its leaderships over, and waits until it has none or the timeout is
 /// reached.
-async fn hand_over(context: &Context, target: &PodRef, password: Option<&Password>) {
-    let (Some(ip), Some(password)) = (&target.ip, password) else { return };
+async fn hand_over(context: &Context, target: &PodRef, credentials: Option<&Credentials>) {
+    let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return };
     let (pod, to) = (&target.pod, address(ip));
     let until = Instant::now() + HAND_OVER_TIMEOUT;
     loop {
-        let left = match context.nodes.step_down(&to, password, false).await {
+        let left = match context.nodes.step_down(&to, credentials, false).await {
             Ok(0) => {
                 info!(%pod, "handed all leaderships over");
                 context.failpoints.reach(Failpoint::AfterStepdown);
@@ -241,7 +254,7 @@ async fn hand_over(context: &Context, target: &PodRef, password: Option<&Passwor
             Err(error) => error_chain(&error),
         };
         if Instant::now() >= until {
-            warn!(%pod, %left, "restarting a node that still has leaderships");
+            warn!(%pod, %left, "the node still has leaderships");
             return;
         }
         sleep(HAND_OVER_POLL).await;
@@ -249,10 +262,14 @@ async fn hand_over(context: &Context, target: &PodRef, password: Option<&Passwor
 }
 
 /// Tells a node that it may lead again. Returns whether that succeeded.
-async fn allow_leading(context: &Context, target: &PodRef, password: Option<&Password>) -> bool {
-    let (Some(ip), Some(password)) = (&target.ip, password) else { return false };
-    let result = context.nodes.step_down(&address(ip), password, true).await;
-    result.inspect_err(|error| warn!(pod = %target.pod, error = %error_chain(error), "cannot cancel the restart")).is_ok()
+async fn allow_leading(
+    context: &Context,
+    target: &PodRef,
+    credentials: Option<&Credentials>,
+) -> bool {
+    let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return false };
+    let result = context.nodes.step_down(&address(ip), credentials, true).await;
+    result.inspect_err(|error| warn!(pod = %target.pod, error = %error_chain(error), "cannot let the node lead again")).is_ok()
 }
 
 /// Deletes this pod, and not a later one with the same name. A pod that does not exist any more is

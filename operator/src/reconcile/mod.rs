@@ -2,14 +2,19 @@
 //! calls the steps; the decisions are in [`crate::plan`].
 
 mod actions;
+mod annotations;
 mod backoff;
+mod claims;
 mod deadline;
+mod monitoring;
+mod security;
 mod status_writer;
 
 pub use backoff::Failures;
 pub(crate) use deadline::{requeue_after_error, run_with_deadline};
 pub(crate) use status_writer::{replace_status, write_error};
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,13 +26,14 @@ use kube::runtime::events::{Recorder, Reporter};
 use tracing::{info, warn};
 
 use crate::apply::{self, Applier, NormalizationCache};
-use crate::desired::{desired_objects, secret};
+use crate::backup::restore;
+use crate::desired::{DesiredObjects, desired_objects, secret};
 use crate::error_chain::error_chain;
 use crate::failpoint::{Failpoint, Failpoints};
 use crate::metrics::Metrics;
 use crate::nodes::Nodes;
 use crate::observe::{self, Observed, observe};
-use crate::plan::{DesiredState, NewClusterId, Plan, plan};
+use crate::plan::{DesiredState, Mode, NewClusterId, Plan, plan};
 use crate::status::{self, StatusInput};
 use crate::validate::{Defaults, ValidatedCluster, validate};
 
@@ -56,6 +62,8 @@ pub struct Context {
     pub failures: Failures,
     /// The failpoints that are switched on.
     pub failpoints: Failpoints,
+    /// The labels of PodMonitors; `None` if clusters get none.
+    pub pod_monitor_labels: Option<BTreeMap<String, String>>,
     recorder: Recorder,
 }
 
@@ -76,10 +84,20 @@ impl Context {
         };
         let recorder = Recorder::new(client.clone(), reporter);
         let (normalization, failures) = (NormalizationCache::default(), Failures::default());
-        Self { client, nodes, defaults, metrics, normalization, failures, failpoints, recorder }
+        Self {
+            client,
+            nodes,
+            defaults,
+            metrics,
+            normalization,
+            failures,
+            failpoints,
+            pod_monitor_labels: None,
+            recorder,
+        }
     }
 
-    fn applier(&self) -> Applier<'_> {
+    pub(crate) fn applier(&self) -> Applier<'_> {
         Applier { client: &self.client, normalization: &self.normalization, metrics: &self.metrics }
     }
 }
@@ -94,6 +112,9 @@ pub enum Error {
     /// An object could not be written.
     #[error(transparent)]
     Apply(#[from] apply::Error),
+    /// The Job of a restore could not be read or written.
+    #[error(transparent)]
+    Restore(#[from] restore::Error),
     /// A pod could not be deleted.
     #[error("delete pod {pod}")]
     Delete {
@@ -102,6 +123,12 @@ pub enum Error {
         /// The cause.
         source: Box<kube::Error>,
     },
+    /// A Secret of the operator could not be read or written.
+    #[error(transparent)]
+    Secret(#[from] crate::secrets::Error),
+    /// A certificate could not be issued.
+    #[error("issue a certificate")]
+    Certificate(#[from] flin_tls::Error),
     /// The finalizers of a resource could not be changed.
     #[error("write the finalizers")]
     Finalizers(#[source] Box<kube::Error>),
@@ -127,8 +154,13 @@ pub enum Error {
 /// # Errors
 /// [`Error`]; [`error_policy`] schedules the next attempt.
 pub async fn reconcile(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Result<Action, Error> {
-    run_with_deadline(&*cluster, &context.metrics, &context.failures, pass(&cluster, &context))
-        .await
+    run_with_deadline(
+        &*cluster,
+        &context.metrics,
+        &context.failures,
+        Box::pin(pass(&cluster, &context)),
+    )
+    .await
 }
 
 /// Schedules the next attempt after a failed pass, with exponential back-off.
@@ -171,6 +203,10 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action, Error>
                 validated.bootstrap =
                     cluster.status.as_ref().and_then(|status| status.bootstrap.clone());
             }
+            Plan::Discard(abandoned) => {
+                claims::discard(context.applier(), &abandoned).await?;
+                return Ok(Action::requeue(REQUEUE_CHANGING));
+            }
             Plan::Apply(mut state) => {
                 if confirm(context, &state, &mut observed).await {
                     continue;
@@ -178,7 +214,9 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action, Error>
                 let plan_again =
                     actions::send_commands(context, &validated, &mut state, &mut observed).await;
                 if !plan_again {
-                    return apply_state(context, &cluster, &validated, *state, &observed).await;
+                    let result =
+                        apply_state(context, &cluster, &validated, *state, &observed).await;
+                    return report_refusal(context, &cluster, result).await;
                 }
             }
         }
@@ -190,12 +228,12 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action, Error>
 /// they confirmed it, and the caller must plan again. After a failure the pass continues, and the
 /// next one tells them again.
 async fn confirm(context: &Context, state: &DesiredState, observed: &mut Observed) -> bool {
-    let (Some(address), Some(password)) = (&state.confirm_at, observed.passwords.client_password())
+    let (Some(address), Some(credentials)) = (&state.confirm_at, observed.passwords.credentials())
     else {
         return false;
     };
     let cluster_id = &state.bootstrap.cluster_id;
-    match context.nodes.confirm_formed(address, password, cluster_id).await {
+    match context.nodes.confirm_formed(address, credentials, cluster_id).await {
         Ok(()) => {
             info!(%cluster_id, "told the nodes that the cluster is formed");
             context.failpoints.reach(Failpoint::AfterConfirm);
@@ -223,26 +261,74 @@ async fn apply_state(
         context.applier().create_secret(&secret(validated)?).await?;
         context.failpoints.reach(Failpoint::AfterSecret);
     }
-    let objects = desired_objects(validated, &state).map_err(apply::Error::from)?;
-    let writes = context.applier().apply_all(&objects, observed).await?;
+    let security = security::Security { context, object: cluster, cluster: validated, observed };
+    let tls = security.reconcile(&mut state).await?;
+    state.restore = restore::reconcile(context.applier(), cluster, &state, observed).await?;
+    let mut objects = desired_objects(validated, &state).map_err(apply::Error::from)?;
+    if state.restore.as_ref().is_some_and(|restore| restore.blocks_clients) {
+        restore::close_services(&mut objects);
+    }
+    let writes =
+        write_objects(context.applier(), validated, &mut state, &objects, observed).await?;
     actions::reach_after_apply(
         context,
         objects.statefulset.as_ref(),
         observed.statefulset.as_ref(),
     );
+    actions::maintain(context, &mut state, observed).await;
     actions::act_on_pod(context, validated, &mut state, observed).await?;
-    let status = status::applied(status_input(cluster), validated, &state, observed);
+    let mut status = status::applied(status_input(cluster), validated, &state, observed);
+    tls.report(&mut status, status_input(cluster));
+    monitoring::reconcile(context, validated, &state, &status).await;
+    let is_changing = writes > 0 || (tls.is_loading() && observed.ready() > 0);
     let (delay, recorded_step) =
-        (requeue_delay(&status, writes), actions::recorded_step(&validated.recorded, &status));
+        (requeue_delay(&status, is_changing), actions::recorded_step(&validated.recorded, &status));
     status_writer::update(context, cluster, status).await?;
     if let Some(failpoint) = recorded_step {
         context.failpoints.reach(failpoint);
     }
+    annotations::record_identity(context.applier(), cluster, &state.bootstrap).await?;
     Ok(Action::requeue(delay))
 }
 
+/// Writes the objects and the volume claims. Returns how many of the objects differed.
+async fn write_objects(
+    applier: Applier<'_>,
+    cluster: &ValidatedCluster,
+    state: &mut DesiredState,
+    objects: &DesiredObjects,
+    observed: &Observed,
+) -> Result<usize, apply::Error> {
+    claims::set_owners(applier, state).await?;
+    if state.mode == Mode::Paused {
+        let budget = observed.disruption_budget.as_ref();
+        return applier.apply(&objects.disruption_budget, budget).await.map(usize::from);
+    }
+    claims::create(applier, cluster, state).await?;
+    let writes = applier.apply_all(objects, observed).await?;
+    claims::update(applier, cluster, state).await?;
+    annotations::notify_pods(applier, cluster, state, observed).await?;
+    Ok(writes)
+}
+
+/// Shows in the status why the API server refused an object, for example one with a mistake from
+/// `spec.podTemplate`. The pass fails all the same.
+async fn report_refusal(
+    context: &Context,
+    cluster: &FlinCluster,
+    result: Result<Action, Error>,
+) -> Result<Action, Error> {
+    if let Err(Error::Apply(error)) = &result
+        && let Some(message) = error.refusal()
+    {
+        let status = status::refused(status_input(cluster), &message);
+        status_writer::update(context, cluster, status).await?;
+    }
+    result
+}
+
 /// The time until the next pass, which is short while the cluster changes.
-fn requeue_delay(status: &FlinClusterStatus, writes: usize) -> Duration {
+fn requeue_delay(status: &FlinClusterStatus, is_changing: bool) -> Duration {
     let is_blocked =
         status.rollout.as_ref().is_some_and(|rollout| rollout.phase == RolloutPhase::Blocked);
     let is_rebalancing = status
@@ -250,10 +336,10 @@ fn requeue_delay(status: &FlinClusterStatus, writes: usize) -> Duration {
         .iter()
         .any(|found| found.type_ == condition::REBALANCING && found.status == "True");
     match status.phase {
-        _ if writes > 0 => REQUEUE_CHANGING,
+        _ if is_changing => REQUEUE_CHANGING,
         Some(Phase::RollingOut) if is_blocked => REQUEUE_UNHEALTHY,
         Some(Phase::Forming | Phase::Scaling | Phase::RollingOut) => REQUEUE_CHANGING,
-        Some(Phase::Running) if !is_rebalancing => REQUEUE_HEALTHY,
+        Some(Phase::Running | Phase::Hibernated) if !is_rebalancing => REQUEUE_HEALTHY,
         _ => REQUEUE_UNHEALTHY,
     }
 }

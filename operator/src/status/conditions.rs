@@ -1,6 +1,6 @@
 //! Builds conditions. A condition keeps its transition time until its status changes.
 
-use flin_crds::{FlinClusterStatus, condition};
+use flin_crds::{FlinClusterStatus, condition, reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
@@ -76,6 +76,26 @@ pub(super) struct ConditionStates {
     pub(super) rebalancing: ConditionState,
 }
 
+impl ConditionStates {
+    /// The summary for deployment tools: clients are served, the spec is applied, and nothing is
+    /// missing that the spec asks for. Otherwise it repeats the first condition that says why not.
+    fn ready(&self) -> ConditionState {
+        let Self { available, progressing, degraded, .. } = self;
+        let (status, cause) = if available.status != ConditionStatus::True {
+            (ConditionStatus::False, available)
+        } else if progressing.reason != reason::SETTLED {
+            (ConditionStatus::False, progressing)
+        } else if degraded.status != ConditionStatus::False
+            && degraded.reason != reason::NODE_IN_MAINTENANCE
+        {
+            (ConditionStatus::False, degraded)
+        } else {
+            (ConditionStatus::True, progressing)
+        };
+        ConditionState { status, ..cause.clone() }
+    }
+}
+
 /// Builds the conditions of a FlinCluster.
 pub(super) struct ConditionBuilder<'a> {
     input: StatusInput<'a>,
@@ -92,6 +112,7 @@ impl<'a> ConditionBuilder<'a> {
             self.condition(condition::PROGRESSING, &conditions.progressing),
             self.condition(condition::DEGRADED, &conditions.degraded),
             self.condition(condition::REBALANCING, &conditions.rebalancing),
+            self.condition(condition::READY, &conditions.ready()),
         ]
     }
 
@@ -110,6 +131,7 @@ impl<'a> ConditionBuilder<'a> {
             self.condition(condition::PROGRESSING, &state),
             kept_or(condition::DEGRADED, &not_created),
             kept_or(condition::REBALANCING, &not_created),
+            self.condition(condition::READY, &state),
         ]
     }
 

@@ -19,6 +19,10 @@ const WITHOUT_EVENT: [&str; 7] = [
     reason::ROLLOUT_BLOCKED,
 ];
 
+/// Reasons of conditions that a user has asked for, whose events are no warnings.
+const REQUESTED: [&str; 4] =
+    [reason::RESTORING, reason::PAUSED, reason::HIBERNATED, reason::NODE_IN_MAINTENANCE];
+
 /// The events for a change from `old` to `new`.
 #[must_use]
 pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<ClusterEvent> {
@@ -41,7 +45,7 @@ pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<C
             || (type_ != condition::AVAILABLE && now.status == good);
         let is_reported = events.iter().any(|other| other.reason == now.reason);
         if has_changed && !is_silent && !is_reported {
-            let is_warning = now.status != good;
+            let is_warning = now.status != good && !REQUESTED.contains(&now.reason.as_str());
             let note = truncated(&now.message);
             events.push(ClusterEvent { is_warning, ..ClusterEvent::normal(&now.reason, note) });
         }
@@ -70,6 +74,9 @@ fn bootstrap_event(
         None => ("Forming", format!("forming cluster {id}")),
         Some(old) if is_formed && old.phase == BootstrapPhase::Forming => {
             ("Formed", format!("cluster {id} is formed"))
+        }
+        Some(old) if old.cluster_id != *id => {
+            ("FormingAgain", format!("forming cluster {id} with fewer nodes"))
         }
         Some(_) => return None,
     };

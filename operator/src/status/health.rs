@@ -8,7 +8,7 @@ use super::rebalancing;
 use crate::nodes::Report;
 use crate::observe::{Observed, Pod};
 use crate::plan::scale::join_names;
-use crate::plan::{DesiredState, Rejection};
+use crate::plan::{DesiredState, Mode, Rejection};
 
 /// The health of a cluster.
 pub(super) struct Health<'a> {
@@ -48,6 +48,7 @@ impl<'a> Health<'a> {
         let missing = scale
             .expected_nodes
             .iter()
+            .filter(|name| state.maintenance.node.as_ref() != Some(name))
             .map(String::as_str)
             .filter(|name| restarting != Some(*name) && !is_healthy(name));
         let disk_error = |pod: &'a Pod| Some((pod.name.as_str(), pod.disk_error.as_deref()?));
@@ -72,7 +73,9 @@ impl<'a> Health<'a> {
     pub(super) fn phase(&self) -> Phase {
         let is_degraded = self.degraded().status == ConditionStatus::True;
         let rollout = &self.state.rollout;
-        if self.all_data_is_lost() {
+        if self.state.mode == Mode::Hibernated {
+            Phase::Hibernated
+        } else if self.all_data_is_lost() {
             Phase::DataLost
         } else if !self.state.has_passwords() && self.is_forming() {
             Phase::Pending
@@ -331,6 +334,9 @@ impl<'a> Health<'a> {
                 join_names(&nearly_full)
             );
             return degraded(reason::DISKS_NEARLY_FULL, message);
+        }
+        if let Some(name) = &self.state.maintenance.node {
+            return degraded(reason::NODE_IN_MAINTENANCE, format!("{name} is in maintenance"));
         }
         if let Some(name) = self.restarting {
             return degraded(reason::NODE_RESTARTING, format!("{name} is being restarted"));

@@ -49,6 +49,7 @@ pub(super) fn members(
             alive: member.is_some_and(|member| member.alive),
             replicas: member.map_or(0, |member| number(member.replicas)),
             leaders: member.map_or(0, |member| number(member.leaders)),
+            external_address: state.advertisements.addresses.get(&name).cloned(),
             message: message(pod, member),
             name,
         }

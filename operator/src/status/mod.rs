@@ -8,14 +8,17 @@ mod event;
 mod events;
 mod health;
 mod members;
+mod operations;
 mod rebalancing;
+mod restore;
 
 pub(crate) use conditions::{ConditionState, ConditionStatus};
 pub use event::ClusterEvent;
 pub use events::events;
 
 use flin_crds::{
-    BootstrapPhase, FlinClusterStatus, PartitionsStatus, Phase, condition, names, reason,
+    BootstrapPhase, FlinClusterStatus, PartitionsStatus, Phase, StorageStatus, condition, names,
+    reason,
 };
 use k8s_openapi::jiff::Timestamp;
 
@@ -44,13 +47,22 @@ pub struct StatusInput<'a> {
 /// status.
 #[must_use]
 pub fn invalid(input: StatusInput<'_>, message: &str) -> FlinClusterStatus {
+    not_applied(input, reason::INVALID_SPEC, &format!("{message}; nothing was changed"))
+}
+
+/// The status after the API server refused an object with this message.
+#[must_use]
+pub fn refused(input: StatusInput<'_>, message: &str) -> FlinClusterStatus {
+    not_applied(input, reason::REFUSED_BY_KUBERNETES, message)
+}
+
+fn not_applied(input: StatusInput<'_>, reason: &'static str, message: &str) -> FlinClusterStatus {
     let mut status = input.prior.cloned().unwrap_or_default();
     status.observed_generation = input.generation;
     if status.bootstrap.is_none() {
         status.phase = Some(Phase::Pending);
     }
-    let message = format!("{message}; nothing was changed");
-    status.conditions = ConditionBuilder::new(input).unchanged(reason::INVALID_SPEC, &message);
+    status.conditions = ConditionBuilder::new(input).unchanged(reason, message);
     status
 }
 
@@ -85,18 +97,26 @@ pub fn applied(
     let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
     FlinClusterStatus {
         observed_generation: input.generation,
-        phase: Some(health.phase()),
+        phase: Some(restore::phase(health.phase(), state)),
         ready: Some(format!("{}/{replicas}", observed.ready())),
         replicas: i32::try_from(replicas).unwrap_or(i32::MAX),
         ready_replicas: count(observed.ready()),
         selector: Some(names::selector_string(&cluster.name)),
         version: version(input, observed),
-        conditions: ConditionBuilder::new(input).build(&health.conditions()),
+        conditions: ConditionBuilder::new(input).build(&operations::amend(
+            restore::amend(health.conditions(), state),
+            state,
+            observed,
+        )),
         bootstrap: Some(state.bootstrap.clone()),
         members: members::members(input.prior, cluster, state, observed),
         partitions: partitions(input, state, observed),
+        restore: state.restore.as_ref().map(|restore| restore.status.clone()),
         scale: Some(state.scale.status.clone()),
+        tls: None,
         rollout: Some(state.rollout.status.clone()),
+        storage: Some(StorageStatus { size: state.volumes.size.clone() }),
+        node_in_maintenance: state.maintenance.node.clone(),
         // The level is 0 until the nodes have reported.
         upgrade: Some(state.upgrade.status.clone()).filter(|upgrade| upgrade.feature_level > 0),
     }
@@ -120,10 +140,12 @@ impl ServiceHistory {
             None | Some(Phase::Pending | Phase::FoundExistingData | Phase::Forming) => false,
             Some(
                 Phase::Running
+                | Phase::Restoring
                 | Phase::Scaling
                 | Phase::RollingOut
                 | Phase::Degraded
                 | Phase::Unavailable
+                | Phase::Hibernated
                 | Phase::DataLost,
             ) => true,
         };

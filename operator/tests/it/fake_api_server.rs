@@ -21,6 +21,7 @@ struct State {
     events: Vec<String>,
     notes: Vec<String>,
     fault: Option<Fault>,
+    forbidden: Vec<&'static str>,
 }
 
 /// A write that fails.
@@ -99,6 +100,11 @@ impl FakeApiServer {
         state.fault = fault;
     }
 
+    /// From now on it refuses these requests, such as `GET nodes`.
+    pub fn forbid(&self, requests: &[&'static str]) {
+        self.0.lock().expect("no test panics while it holds this").forbidden = requests.to_vec();
+    }
+
     fn respond(
         &self,
         method: &Method,
@@ -107,6 +113,10 @@ impl FakeApiServer {
         body: &[u8],
     ) -> Response<Body> {
         let mut state = self.0.lock().expect("no test panics while it holds this");
+        let kind = path.rsplit('/').nth(1).unwrap_or_default();
+        if state.forbidden.contains(&format!("{method} {kind}").as_str()) {
+            return failure(StatusCode::FORBIDDEN, "Forbidden");
+        }
         let is_event = path.contains("/events");
         let mut answer_is_lost = false;
         if *method != Method::GET && !is_event {
@@ -127,7 +137,7 @@ impl FakeApiServer {
             Method::POST => state.create(path, parsed(body)),
             Method::PATCH => state.apply(path, parsed(body)),
             Method::DELETE => state.delete(path, parsed(body)),
-            Method::PUT => state.replace_status(path, parsed(body)),
+            Method::PUT => state.replace(path, parsed(body)),
             _ => failure(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed"),
         };
         if answer_is_lost {
@@ -154,11 +164,14 @@ impl State {
         if let Some(object) = self.objects.get(path) {
             return found(object.clone());
         }
-        let is_list = ["pods", "persistentvolumeclaims"].iter().any(|all| path.ends_with(all));
+        let is_list = ["pods", "services", "flinbackups", "persistentvolumeclaims"]
+            .iter()
+            .any(|all| path.ends_with(all));
         if !is_list {
             return failure(StatusCode::NOT_FOUND, "NotFound");
         }
         let cluster = query.and_then(|query| query.split("cluster%3D").nth(1));
+        let task = query.and_then(|query| query.split("backup-task%3D").nth(1));
         let items: Vec<_> = self
             .objects
             .range(format!("{path}/")..format!("{path}0"))
@@ -166,6 +179,11 @@ impl State {
             .filter(|object| {
                 cluster
                     .is_none_or(|wanted| object["metadata"]["labels"]["flin.io/cluster"] == wanted)
+            })
+            .filter(|object| {
+                task.is_none_or(|wanted| {
+                    object["metadata"]["labels"]["flin.io/backup-task"] == wanted
+                })
             })
             .collect();
         found(json!({"metadata": {"resourceVersion": "1"}, "items": items}))
@@ -229,15 +247,19 @@ impl State {
         found(self.objects.remove(path).expect("it was just seen"))
     }
 
-    fn replace_status(&mut self, path: &str, wanted: Value) -> Response<Body> {
-        let path = path.strip_suffix("/status").expect("only statuses are replaced");
+    fn replace(&mut self, path: &str, wanted: Value) -> Response<Body> {
+        let owner = path.strip_suffix("/status");
+        let path = owner.unwrap_or(path);
         let Some(mut object) = self.objects.get(path).cloned() else {
             return failure(StatusCode::NOT_FOUND, "NotFound");
         };
         if object["metadata"]["resourceVersion"] != wanted["metadata"]["resourceVersion"] {
             return failure(StatusCode::CONFLICT, "Conflict");
         }
-        object["status"] = wanted["status"].clone();
+        match owner {
+            Some(_) => object["status"] = wanted["status"].clone(),
+            None => object = wanted,
+        }
         found(self.store(path, object))
     }
 }
@@ -250,7 +272,11 @@ fn merge(into: &mut Value, from: Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {
             for (key, value) in from {
-                merge(into.entry(key).or_insert(Value::Object(Map::new())), value);
+                if value.is_null() {
+                    into.remove(&key);
+                } else {
+                    merge(into.entry(key).or_insert(Value::Object(Map::new())), value);
+                }
             }
         }
         (into, from) => *into = from,

@@ -13,6 +13,7 @@ async fn bootstrap_is_recorded_before_objects_are_created() {
         [
             "PUT flinclusters/demo/status",
             "POST secrets",
+            "POST secrets",
             "PATCH serviceaccounts/demo",
             "PATCH configmaps/demo-bootstrap",
             "PATCH configmaps/demo-config",
@@ -43,7 +44,7 @@ async fn forming_cluster_is_reconciled_every_second() {
 #[tokio::test]
 async fn formed_is_recorded_then_confirmed_then_announced() {
     let test = TestCluster::new();
-    test.passes(1).await;
+    test.passes(2).await;
     test.start_pods();
     test.respond();
     test.api.writes();
@@ -146,7 +147,8 @@ async fn secret_of_the_user_is_awaited_and_then_used() {
     test.api.put(mine, json!({"data": {"client-password": "YQ==", "peer-secret": "YQ=="}}));
     test.passes(1).await;
     let set = test.api.get(STATEFULSET).expect("it is made");
-    let secrets = &set["spec"]["template"]["spec"]["volumes"][2]["secret"]["secretName"];
+    let secrets =
+        &set["spec"]["template"]["spec"]["volumes"][2]["projected"]["sources"][0]["secret"]["name"];
     assert_eq!(secrets, "mine");
     assert_eq!(test.api.get(SECRET), None);
 }

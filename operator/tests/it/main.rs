@@ -2,16 +2,22 @@
 //! can make a write fail before or after it takes effect.
 
 mod adoption;
+mod advertising;
+mod backups;
 mod collections;
 mod crash;
 mod fake_api_server;
 mod fake_collections;
 mod forming;
 mod health;
+mod identity;
 mod metrics;
 mod no_writes;
 mod objects;
 mod older_nodes;
+mod operations;
+mod pod_monitor;
+mod pods;
 mod refusal;
 mod rolling;
 mod rollout_plan;
@@ -19,5 +25,8 @@ mod scale_plan;
 mod scaling;
 mod settings;
 mod test_cluster;
+mod tls;
 mod upgrade_plan;
 mod upgrading;
+mod users;
+mod volumes;

@@ -235,7 +235,7 @@ async fn node_drained_by_a_user_stays_drained() {
     });
     test.passes(3).await;
     assert_eq!(test.commands(), []);
-    assert_eq!(disruptions_allowed(&test), 0);
+    assert_eq!(disruptions_allowed(&test), 1, "no replica is missing or moves");
 }
 
 #[tokio::test]

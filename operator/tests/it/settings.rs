@@ -1,6 +1,7 @@
 //! Settings in `spec.config` with which no node would start.
 
 use flin_crds::FlinCluster;
+use flin_operator::platform::Platform;
 use flin_operator::validate::{Defaults, validate};
 use flin_settings::{Setting, Settings, field_name, in_spec, least_in_spec};
 use kube::CustomResourceExt;
@@ -23,8 +24,11 @@ fn refusal_of_the_operator(field: &str, value: &Value) -> Option<String> {
         "spec": {"storage": {"size": "2Gi"}, "config": {field: value}},
     }))
     .expect("it fits the types");
-    let defaults =
-        Defaults { node_image: "flin-node".to_owned(), cluster_domain: "cluster.local".to_owned() };
+    let defaults = Defaults {
+        node_image: "flin-node".to_owned(),
+        cluster_domain: "cluster.local".to_owned(),
+        platform: Platform::default(),
+    };
     validate(&cluster, &defaults).err().map(|invalid| invalid.to_string())
 }
 

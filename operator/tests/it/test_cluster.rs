@@ -1,6 +1,7 @@
 //! The FlinCluster `demo`, with an API server and nodes in memory, and an operator that can be
 //! restarted.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -8,9 +9,10 @@ use flin_crds::{FlinCluster, FlinClusterStatus};
 use flin_operator::failpoint::Failpoints;
 use flin_operator::metrics::Metrics;
 use flin_operator::nodes::{
-    AdminCommand, MemberState, NodeError, Nodes, Password, Rebalance, RebalanceSettings, Report,
-    ReportedMember,
+    AdminCommand, Credentials, LoadedTls, MemberState, NodeError, Nodes, Rebalance,
+    RebalanceSettings, Report, ReportedMember,
 };
+use flin_operator::platform::Platform;
 use flin_operator::reconcile::{Context, Error, reconcile};
 use flin_operator::validate::Defaults;
 use futures::FutureExt;
@@ -34,13 +36,17 @@ pub struct TestCluster {
     pub nodes: Arc<FakeNodes>,
     /// The default image of nodes of an operator that starts from now on.
     pub node_image: String,
-    context: Arc<Context>,
+    /// The platform that it finds.
+    pub platform: Platform,
+    pub context: Arc<Context>,
 }
 
 /// Nodes that return a given report.
 #[derive(Default)]
 pub struct FakeNodes {
     pub report: Mutex<Option<Report>>,
+    /// What each node has loaded, by its IP address.
+    pub tls: Mutex<BTreeMap<String, LoadedTls>>,
     pub confirmed: Mutex<Vec<String>>,
     /// Whether they reject the message that they are formed.
     pub refuse_confirmation: Mutex<bool>,
@@ -56,7 +62,7 @@ impl Nodes for FakeNodes {
     fn report<'a>(
         &'a self,
         address: &'a str,
-        _: &'a Password,
+        _: &'a Credentials,
     ) -> BoxFuture<'a, Result<Report, NodeError>> {
         let report = self.report.lock().expect("not poisoned").clone();
         let silent =
@@ -64,10 +70,14 @@ impl Nodes for FakeNodes {
         async move { report.ok_or(silent) }.boxed()
     }
 
+    fn loaded_tls<'a>(&'a self, ip: &'a str) -> BoxFuture<'a, std::io::Result<Option<LoadedTls>>> {
+        async move { Ok(self.tls.lock().expect("not poisoned").get(ip).cloned()) }.boxed()
+    }
+
     fn confirm_formed<'a>(
         &'a self,
         address: &'a str,
-        _: &'a Password,
+        _: &'a Credentials,
         cluster_id: &'a str,
     ) -> BoxFuture<'a, Result<(), NodeError>> {
         if *self.refuse_confirmation.lock().expect("not poisoned") {
@@ -85,7 +95,7 @@ impl Nodes for FakeNodes {
     fn execute<'a>(
         &'a self,
         address: &'a str,
-        _: &'a Password,
+        _: &'a Credentials,
         cluster_id: &'a str,
         command: &'a AdminCommand,
     ) -> BoxFuture<'a, Result<(), NodeError>> {
@@ -105,7 +115,7 @@ impl Nodes for FakeNodes {
     fn step_down<'a>(
         &'a self,
         address: &'a str,
-        _: &'a Password,
+        _: &'a Credentials,
         undo: bool,
     ) -> BoxFuture<'a, Result<u32, NodeError>> {
         self.stepped_down.lock().expect("not poisoned").push((address.to_owned(), undo));
@@ -160,8 +170,9 @@ impl TestCluster {
         );
         let nodes = Arc::new(FakeNodes::default());
         let node_image = "flin-node:0.1.0".to_owned();
-        let context = operator(&api, &nodes, &node_image);
-        Self { api, nodes, node_image, context }
+        let platform = Platform::default();
+        let context = operator(&api, &nodes, &node_image, platform);
+        Self { api, nodes, node_image, platform, context }
     }
 
     /// The cluster is formed and runs, and the operator has nothing to do.
@@ -258,7 +269,11 @@ impl TestCluster {
 
     /// Restarts the operator, without its state in memory.
     pub fn restart_operator(&mut self) {
-        self.context = operator(&self.api, &self.nodes, &self.node_image);
+        self.context = operator(&self.api, &self.nodes, &self.node_image, self.platform);
+    }
+
+    pub fn context_mut(&mut self) -> &mut Context {
+        Arc::get_mut(&mut self.context).expect("no pass runs")
     }
 
     pub async fn pass(&self) -> Result<Action, Error> {
@@ -342,6 +357,33 @@ impl TestCluster {
         );
     }
 
+    /// Creates the volume claim of a pod as the StatefulSet does, with a volume of class `fast`.
+    pub fn put_claim(&self, ordinal: usize) {
+        let set = self.api.get(STATEFULSET).expect("it is there");
+        let mut claim = set["spec"]["volumeClaimTemplates"][0].clone();
+        claim["metadata"]["labels"] = set["spec"]["selector"]["matchLabels"].clone();
+        claim["spec"]["storageClassName"] = json!("fast");
+        claim["status"]["capacity"] = claim["spec"]["resources"]["requests"].clone();
+        self.api.put(&claim_path(ordinal), claim);
+    }
+
+    /// A field of an object; null if either does not exist.
+    pub fn field(&self, path: &str, pointer: &str) -> Value {
+        self.api.get(path).and_then(|object| object.pointer(pointer).cloned()).unwrap_or_default()
+    }
+
+    /// The ordinals of the pods that exist.
+    pub fn pods(&self) -> Vec<usize> {
+        (0..20).filter(|ordinal| self.api.get(&pod_path(*ordinal)).is_some()).collect()
+    }
+
+    /// Checks that further passes write nothing.
+    pub async fn assert_at_rest(&self) {
+        self.api.writes();
+        self.passes(2).await;
+        assert_eq!(self.api.writes(), Vec::<String>::new());
+    }
+
     /// From now on the nodes report a healthy cluster.
     pub fn respond(&self) {
         let id = self.cluster_id();
@@ -368,6 +410,15 @@ impl TestCluster {
         let mut report = self.nodes.report.lock().expect("not poisoned");
         change(report.as_mut().expect("the nodes answer"));
     }
+}
+
+/// The status of a container that does not run for this reason.
+pub fn waiting(reason: &str) -> Value {
+    json!({"ready": false, "state": {"waiting": {"reason": reason}}})
+}
+
+pub fn claim_path(ordinal: usize) -> String {
+    format!("/api/v1/namespaces/flin/persistentvolumeclaims/data-demo-{ordinal}")
 }
 
 pub fn pod_path(ordinal: usize) -> String {
@@ -419,9 +470,17 @@ fn merged(mut base: Value, more: Value) -> Value {
     base
 }
 
-fn operator(api: &FakeApiServer, nodes: &Arc<FakeNodes>, node_image: &str) -> Arc<Context> {
-    let defaults =
-        Defaults { node_image: node_image.to_owned(), cluster_domain: "cluster.local".to_owned() };
+fn operator(
+    api: &FakeApiServer,
+    nodes: &Arc<FakeNodes>,
+    node_image: &str,
+    platform: Platform,
+) -> Arc<Context> {
+    let defaults = Defaults {
+        node_image: node_image.to_owned(),
+        cluster_domain: "cluster.local".to_owned(),
+        platform,
+    };
     let nodes = Arc::clone(nodes) as Arc<dyn Nodes>;
     let metrics = Arc::new(Metrics::default());
     let (name, failpoint) = ("operator-0".to_owned(), Failpoints::default());

@@ -60,7 +60,7 @@ impl JoiningNodes {
         };
         let names: Vec<_> = names.iter().map(String::as_str).collect();
         let stuck = pods.iter().find_map(|pod| {
-            let reason = pod.waiting_reason.as_deref().filter(|_| self.all.contains(&pod.name))?;
+            let reason = pod.problem().filter(|_| self.all.contains(&pod.name))?;
             Some(format!("; {} waits: {reason}", pod.name))
         });
         format!("waiting for {} to {state}{}", join_names(&names), stuck.unwrap_or_default())

@@ -1,0 +1,173 @@
+//! The types and reasons of conditions, and the gates of a rollout.
+
+/// The types of the conditions.
+pub mod condition {
+    /// Every partition has a leader, and clients are served.
+    pub const AVAILABLE: &str = "Available";
+    /// The operator applies a change of the spec. False with a reason if it rejects the change.
+    pub const PROGRESSING: &str = "Progressing";
+    /// A node, replica or Secret is missing.
+    pub const DEGRADED: &str = "Degraded";
+    /// Replicas or leaderships are left to move.
+    pub const REBALANCING: &str = "Rebalancing";
+    /// The resource is as its spec says, and healthy. Deployment tools wait for it.
+    pub const READY: &str = "Ready";
+    /// All nodes have the TLS mode of the spec and the current certificate.
+    pub const TLS_READY: &str = "TLSReady";
+}
+
+/// The reasons of conditions. They do not change, so that programs can compare them.
+pub mod reason {
+    /// Every partition has a leader and some node serves clients.
+    pub const ALL_PARTITIONS_LED: &str = "AllPartitionsLed";
+    /// The cluster is being formed.
+    pub const FORMING: &str = "Forming";
+    /// The cluster is as the spec says.
+    pub const SETTLED: &str = "Settled";
+    /// Nodes are starting.
+    pub const NODES_STARTING: &str = "NodesStarting";
+    /// Every node is healthy and no replica is missing.
+    pub const ALL_NODES_HEALTHY: &str = "AllNodesHealthy";
+    /// Some partitions have no leader.
+    pub const PARTITIONS_LEADERLESS: &str = "PartitionsLeaderless";
+    /// Some nodes have so little free space that they refuse writes.
+    pub const DISKS_NEARLY_FULL: &str = "DisksNearlyFull";
+    /// Some partitions miss a replica.
+    pub const PARTITIONS_UNDER_REPLICATED: &str = "PartitionsUnderReplicated";
+    /// Some nodes are not ready or not alive.
+    pub const NODES_MISSING: &str = "NodesMissing";
+    /// No node responded to the operator.
+    pub const NODES_UNREACHABLE: &str = "NodesUnreachable";
+    /// No node is ready to serve clients.
+    pub const NO_NODE_READY: &str = "NoNodeReady";
+    /// Volumes of an earlier cluster exist.
+    pub const FOUND_EXISTING_DATA: &str = "FoundExistingData";
+    /// `spec.adopt` is set, but the volumes do not fit the spec.
+    pub const ADOPTION_REFUSED: &str = "AdoptionRefused";
+    /// No node has the data of this cluster.
+    pub const DATA_LOST: &str = "DataLost";
+    /// Some nodes cannot use their volume, because it belongs to another cluster.
+    pub const MEMBER_DATA_LOST: &str = "MemberDataLost";
+    /// The spec is invalid, although the API server accepted it.
+    pub const INVALID_SPEC: &str = "InvalidSpec";
+    /// An object with a name that the cluster needs belongs to another owner.
+    pub const OBJECT_NOT_OURS: &str = "ObjectNotOurs";
+    /// Objects of an earlier cluster with this name are still being deleted.
+    pub const WAITING_FOR_DELETION: &str = "WaitingForDeletion";
+    /// The Secret with the passwords is missing.
+    pub const SECRET_MISSING: &str = "SecretMissing";
+    /// The Secret with the passwords lacks a key.
+    pub const SECRET_INCOMPLETE: &str = "SecretIncomplete";
+    /// Volumes are smaller than `spec.storage.size`, and grow.
+    pub const VOLUMES_GROWING: &str = "VolumesGrowing";
+    /// Some nodes have no address by `spec.externalAccess` yet.
+    pub const ADDRESSES_PENDING: &str = "AddressesPending";
+    /// `spec.paused` is set.
+    pub const PAUSED: &str = "Paused";
+    /// `spec.hibernated` is set.
+    pub const HIBERNATED: &str = "Hibernated";
+    /// A node is out of service by `spec.maintenance`.
+    pub const NODE_IN_MAINTENANCE: &str = "NodeInMaintenance";
+    /// The node of `spec.maintenance` is still in service; the message says why.
+    pub const MAINTENANCE_WAITING: &str = "MaintenanceWaiting";
+    /// The API server refused an object of the cluster; the message has its reason.
+    pub const REFUSED_BY_KUBERNETES: &str = "RefusedByKubernetes";
+    /// The volumes cannot grow.
+    pub const STORAGE_RESIZE_NOT_SUPPORTED: &str = "StorageResizeNotSupported";
+    /// The data does not fit on the remaining nodes.
+    pub const INSUFFICIENT_CAPACITY: &str = "InsufficientCapacity";
+    /// The image has an older version of Flin than the data of the cluster needs.
+    pub const VERSION_TOO_OLD: &str = "VersionTooOld";
+    /// The nodes rejected the change; the message has their reason.
+    pub const REFUSED_BY_NODES: &str = "RefusedByNodes";
+    /// A change of the number of nodes or replicas has not started; the message says why.
+    pub const SCALE_WAITING: &str = "ScaleWaiting";
+    /// New nodes start and join.
+    pub const JOINING: &str = "Joining";
+    /// Replicas and leaderships move until the nodes are balanced.
+    pub const REBALANCING: &str = "Rebalancing";
+    /// The nodes are balanced.
+    pub const BALANCED: &str = "Balanced";
+    /// The nodes are balanced, but some partitions have several replicas in one zone.
+    pub const ZONES_SHARED: &str = "ZonesShared";
+    /// Replicas are being moved.
+    pub const REPLICAS_MOVING: &str = "ReplicasMoving";
+    /// Only leaderships are left to move.
+    pub const LEADERS_MOVING: &str = "LeadersMoving";
+    /// Replicas are left to move, and `spec.rebalance.paused` is set.
+    pub const MOVES_PAUSED: &str = "MovesPaused";
+    /// Replicas are left to move and cannot; the message says why.
+    pub const MOVES_BLOCKED: &str = "MovesBlocked";
+    /// Replicas move from the leaving nodes to the remaining ones.
+    pub const DRAINING: &str = "Draining";
+    /// The drained nodes are removed from the cluster.
+    pub const REMOVING: &str = "Removing";
+    /// The pods of removed nodes are deleted.
+    pub const SHRINKING: &str = "Shrinking";
+    /// Nodes are restarted one at a time after a change of the spec.
+    pub const ROLLING_OUT: &str = "RollingOut";
+    /// A restarted node does not become ready; no other one is restarted.
+    pub const ROLLOUT_BLOCKED: &str = "RolloutBlocked";
+    /// The operator restarts a node.
+    pub const NODE_RESTARTING: &str = "NodeRestarting";
+    /// The meta group has no leader: clients are served, but no replica can move and no node can
+    /// join.
+    pub const META_LEADERLESS: &str = "MetaLeaderless";
+
+    // Of queues and topics, beside SETTLED and REFUSED_BY_NODES.
+
+    /// The FlinCluster does not exist.
+    pub const CLUSTER_NOT_FOUND: &str = "ClusterNotFound";
+    /// The FlinCluster does not respond, at least for this key.
+    pub const CLUSTER_NOT_AVAILABLE: &str = "ClusterNotAvailable";
+    /// A backup is restored into a new cluster.
+    pub const RESTORING: &str = "Restoring";
+    /// The restore has failed, and no clients are served.
+    pub const RESTORE_FAILED: &str = "RestoreFailed";
+    /// The schedule is suspended.
+    pub const SUSPENDED: &str = "Suspended";
+    /// The first backup is not complete, or one still runs when the next is due.
+    pub const WAITING_FOR_BACKUP: &str = "WaitingForBackup";
+    /// The last backup has failed.
+    pub const BACKUP_FAILED: &str = "BackupFailed";
+    /// The log archive lacks recent writes.
+    pub const ARCHIVE_BEHIND: &str = "ArchiveBehind";
+    /// The key has another type, and is not changed.
+    pub const KEY_IN_USE: &str = "KeyInUse";
+    /// An older resource of the same kind has the same key.
+    pub const CLAIMED_TWICE: &str = "ClaimedTwice";
+    /// The topic exists with another number of shards.
+    pub const SHARDS_FIXED: &str = "ShardsFixed";
+
+    // Of TLS and users.
+
+    /// Some node has not loaded the current mode, certificate or CAs.
+    pub const NODES_LOADING: &str = "NodesLoading";
+    /// A new CA is trusted by the nodes, and clients get time to read it.
+    pub const NEW_CA_PUBLISHED: &str = "NewCAPublished";
+    /// The Secret of `spec.tls.secretName` is missing, or nodes could not work with it.
+    pub const CERTIFICATE_UNUSABLE: &str = "CertificateUnusable";
+    /// TLS is not required while the cluster can go back to a version without it.
+    pub const UPGRADE_NOT_FINAL: &str = "UpgradeNotFinal";
+    /// A rotation of a password waits for the end of the one before.
+    pub const ROTATION_WAITING: &str = "RotationWaiting";
+}
+
+/// The gates of a rollout: what must hold before the next node is restarted. The message of a
+/// waiting rollout starts with the name of a gate.
+pub mod gate {
+    /// The number of nodes or replicas is not being changed.
+    pub const NO_SCALE_UNDER_WAY: &str = "NoScaleUnderWay";
+    /// Every pod exists and is ready.
+    pub const ALL_PODS_READY: &str = "AllPodsReady";
+    /// A node responds to the operator.
+    pub const NODES_ANSWER: &str = "NodesAnswer";
+    /// Every member is alive, and none is drained or replaced.
+    pub const ALL_MEMBERS_SERVE: &str = "AllMembersServe";
+    /// Every partition has a leader, and so has the meta group.
+    pub const ALL_PARTITIONS_LED: &str = "AllPartitionsLed";
+    /// Every partition has all its replicas, alive and caught up.
+    pub const FULL_STRENGTH: &str = "FullStrength";
+    /// No replica is being moved.
+    pub const NOTHING_MOVES: &str = "NothingMoves";
+}

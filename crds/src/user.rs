@@ -1,0 +1,163 @@
+//! The resource FlinUser.
+#![allow(clippy::duplicated_attributes, reason = "each column that is printed has its own type")]
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The desired state of a user. It logs in with the name of the FlinUser.
+#[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[kube(
+    group = "flin.io",
+    version = "v1alpha1",
+    kind = "FlinUser",
+    plural = "flinusers",
+    singular = "flinuser",
+    namespaced,
+    status = "FlinUserStatus",
+    derive = "PartialEq",
+    doc = "A user of a FlinCluster, with its rights and a Secret for applications.",
+    cel,
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status",
+        description = "Whether the user is as its spec says"
+    ),
+    printcolumn(
+        name = "Cluster",
+        type_ = "string",
+        json_path = ".spec.cluster",
+        description = "FlinCluster of the user"
+    ),
+    printcolumn(
+        name = "Access",
+        type_ = "string",
+        json_path = ".spec.access",
+        description = "Role of the user"
+    ),
+    printcolumn(
+        name = "Secret",
+        type_ = "string",
+        json_path = ".status.secretName",
+        description = "Secret with its credentials"
+    ),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(
+        name = "Message",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].message",
+        description = "Message of the condition Ready",
+        priority = 1
+    ),
+    validation = Rule::new("size(self.metadata.name) <= 63")
+        .message("the name of a FlinUser may have at most 63 characters, because it becomes a label"),
+    validation = Rule::new("!(self.metadata.name in ['default', 'flin-operator'])")
+        .message("the users default and flin-operator are built in: choose another name")
+)]
+#[x_kube(
+    validation = Rule::new("has(self.access) || has(self.rules)")
+        .message("a user needs rights: set access to read, write or admin, or give rules"),
+    validation = Rule::new("has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) || self.secretName == oldSelf.secretName)")
+        .message("secretName is fixed when the user is created")
+)]
+#[serde(rename_all = "camelCase")]
+pub struct FlinUserSpec {
+    /// The FlinCluster of the user, in the same namespace. It cannot be changed.
+    #[schemars(length(min = 1, max = 40))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster is fixed: a user does not move to another cluster"))]
+    pub cluster: String,
+
+    /// Which commands it may use: `read`, `write` (which includes reading) or `admin`. Without it,
+    /// only those of `rules`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<Access>,
+
+    /// Glob patterns of the keys, queues and topics that it may use. An empty list allows none.
+    #[serde(default = "everything")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
+    pub keys: Vec<String>,
+
+    /// Glob patterns of the channels that it may use. An empty list allows none.
+    #[serde(default = "everything")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
+    pub channels: Vec<String>,
+
+    /// ACL rules as in Redis, which are applied last, for example `-flushdb`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
+    pub rules: Vec<String>,
+
+    /// The Secret that the operator creates, with `host`, `port`, `username`, `password`, `url` and,
+    /// with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
+    pub secret_name: Option<String>,
+
+    /// The rotation of the password.
+    #[serde(default)]
+    pub password: PasswordRotation,
+}
+
+fn everything() -> Vec<String> {
+    vec!["*".to_owned()]
+}
+
+/// The role of a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Access {
+    /// It reads data.
+    Read,
+    /// It reads and changes data.
+    Write,
+    /// It may use every command.
+    Admin,
+}
+
+/// The rotation of a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PasswordRotation {
+    /// Increase it to get a new password. A rotation waits until the one before has ended.
+    #[schemars(range(min = 0))]
+    pub generation: i32,
+
+    /// For how many seconds after a rotation the previous password is valid, too. Then the
+    /// connections that used it are closed.
+    #[schemars(range(min = 0, max = 31536000))]
+    pub grace_seconds: i32,
+}
+
+impl Default for PasswordRotation {
+    fn default() -> Self {
+        Self { generation: 0, grace_seconds: 86_400 }
+    }
+}
+
+/// The observed state of a user.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FlinUserStatus {
+    /// The generation of the spec that the status is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+
+    /// The condition Ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
+    pub conditions: Vec<Condition>,
+
+    /// The Secret with its credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_name: Option<String>,
+
+    /// The generation of the password in the Secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_generation: Option<i32>,
+
+    /// Until when the previous password is valid; absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_password_expires_at: Option<Time>,
+}

@@ -1,0 +1,96 @@
+//! Writes to objects that the operator does not apply as a whole. Each concerns the observed
+//! object, and never a later one with its name.
+
+use std::fmt::Debug;
+
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::core::{NamespaceResourceScope, ObjectMeta};
+use kube::{Api, Resource};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tracing::info;
+
+use super::{Applier, Error, kind_of};
+
+/// An object in a namespace.
+pub(crate) trait Namespaced:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope>
+    + Clone
+    + Debug
+    + DeserializeOwned
+    + Serialize
+{
+}
+
+impl<K> Namespaced for K where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+        + Clone
+        + Debug
+        + DeserializeOwned
+        + Serialize
+{
+}
+
+impl Applier<'_> {
+    /// Creates an object unless it exists.
+    pub(crate) async fn create_missing<K: Namespaced>(&self, object: &K) -> Result<(), Error> {
+        let (api, name) = self.locate::<K>(object.meta());
+        let result = api.create(&PostParams::default(), object).await;
+        self.finish::<K>("create", name, result.map(drop))
+    }
+
+    /// Sends a JSON merge patch.
+    pub(crate) async fn patch_observed<K: Namespaced>(
+        &self,
+        object: &ObjectMeta,
+        mut patch: Value,
+    ) -> Result<(), Error> {
+        let (api, name) = self.locate::<K>(object);
+        patch["metadata"]["uid"] = json!(object.uid);
+        let result = api.patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await;
+        self.finish::<K>("patch", name, result.map(drop))
+    }
+
+    /// Deletes an object, unless it is being deleted.
+    pub(crate) async fn delete_observed<K: Namespaced>(
+        &self,
+        object: &ObjectMeta,
+    ) -> Result<(), Error> {
+        if object.deletion_timestamp.is_some() {
+            return Ok(());
+        }
+        let (api, name) = self.locate::<K>(object);
+        let same = Preconditions { uid: object.uid.clone(), resource_version: None };
+        let result = api.delete(&name, &DeleteParams::background().preconditions(same)).await;
+        self.finish::<K>("delete", name, result.map(drop))
+    }
+
+    fn locate<K: Namespaced>(&self, object: &ObjectMeta) -> (Api<K>, String) {
+        let namespace = object.namespace.as_deref().unwrap_or_default();
+        (Api::namespaced(self.client.clone(), namespace), object.name.clone().unwrap_or_default())
+    }
+
+    /// Counts a write. It is no error if somebody else came first: the next pass sees the result.
+    fn finish<K: Namespaced>(
+        &self,
+        verb: &str,
+        name: String,
+        result: kube::Result<()>,
+    ) -> Result<(), Error> {
+        let kind = kind_of::<K>();
+        match result {
+            Ok(()) => {
+                self.metrics.count_write(kind);
+                info!(kind, %name, verb, "written");
+                Ok(())
+            }
+            Err(kube::Error::Api(status))
+                if status.is_not_found() || status.is_conflict() || status.is_already_exists() =>
+            {
+                Ok(())
+            }
+            Err(source) => Err(Error::Write { kind, name, source: Box::new(source) }),
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! The machines (Kubernetes Nodes) of pods, as far as the pods do not say enough about them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flin_crds::{ServiceType, names};
+use futures::future::try_join_all;
+use k8s_openapi::api::core::v1::Node;
+use kube::{Client, ResourceExt};
+
+use super::pods::Pod;
+use super::{Error, read_if_allowed};
+use crate::validate::ValidatedCluster;
+
+/// A machine that a pod runs on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Machine {
+    /// Its zone.
+    pub zone: Option<String>,
+    /// Its public IP address.
+    pub external_ip: Option<String>,
+}
+
+pub(super) async fn read(
+    client: &Client,
+    cluster: &ValidatedCluster,
+    pods: &[Pod],
+) -> Result<BTreeMap<String, Machine>, Error> {
+    let needs_address = cluster
+        .external_access
+        .as_ref()
+        .is_some_and(|access| access.type_ == ServiceType::NodePort && access.host.is_none());
+    let needed = pods.iter().filter(|pod| needs_address || !pod.has_zone);
+    let needed: BTreeSet<_> = needed.filter_map(|pod| pod.machine.as_deref()).collect();
+    let reads = needed.into_iter().map(|name| read_if_allowed::<Node>(client, "Node", name));
+    let machines = try_join_all(reads).await?.into_iter().flatten();
+    Ok(machines.map(|machine| (machine.name_any(), parse(machine))).collect())
+}
+
+fn parse(machine: Node) -> Machine {
+    let zone = machine.labels().get(names::LABEL_ZONE).cloned();
+    let addresses = machine.status.and_then(|status| status.addresses).unwrap_or_default();
+    let external = addresses.into_iter().find(|address| address.type_ == "ExternalIP");
+    Machine { zone, external_ip: external.map(|address| address.address) }
+}

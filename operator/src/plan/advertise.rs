@@ -1,0 +1,94 @@
+//! Plans what nodes advertise and cannot find out themselves: their address outside of Kubernetes,
+//! and their zone if their pod has no label with it. Nodes read both from a file while they run.
+
+use std::collections::BTreeMap;
+
+use flin_crds::{ExternalAccess, ServiceType, names};
+use k8s_openapi::api::core::v1::Service;
+
+use super::scale::join_names;
+use crate::observe::{Advertised, Observed, host_and_port, published_advertisements};
+use crate::validate::ValidatedCluster;
+
+/// The plan for what nodes advertise.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Advertisements {
+    /// The content of the file, by node.
+    pub nodes: BTreeMap<String, Advertised>,
+    /// The external addresses for the status, by node. Certificates get their names from there.
+    pub addresses: BTreeMap<String, String>,
+    /// The nodes whose external address is not in the file yet.
+    pending: Vec<String>,
+}
+
+impl Advertisements {
+    /// Which nodes still wait for their external address.
+    #[must_use]
+    pub fn progress(&self) -> Option<String> {
+        let names: Vec<_> = self.pending.iter().map(String::as_str).collect();
+        (!names.is_empty())
+            .then(|| format!("waiting for the external address of {}", join_names(&names)))
+    }
+}
+
+pub(super) fn plan(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    replicas: u32,
+) -> Advertisements {
+    let published = observed.bootstrap_config.as_ref().and_then(published_advertisements);
+    let mut published = published.unwrap_or_default();
+    let mut plan = Advertisements::default();
+    for ordinal in 0..replicas {
+        let name = names::pod(&cluster.name, ordinal);
+        let pod = observed.pods.iter().find(|pod| pod.ordinal == ordinal);
+        let machine = pod.and_then(|pod| observed.machines.get(pod.machine.as_ref()?));
+        let zone = pod.filter(|pod| !pod.has_zone).and_then(|_| machine?.zone.clone());
+        // A node whose pod restarts must not fall back to its internal address.
+        let mut client_address = published.remove(&name).and_then(|entry| entry.client_address);
+        let mut upcoming = None;
+        match &cluster.external_access {
+            _ if cluster.paused => {}
+            None => client_address = None,
+            Some(access) => {
+                let public_ip = machine.and_then(|machine| machine.external_ip.clone());
+                let machine_ip = public_ip.or_else(|| pod?.host_ip.clone());
+                let service = observed.external_services.get(&ordinal);
+                let found = service.and_then(|service| address(access, &name, service, machine_ip));
+                upcoming = found.as_ref().map(|(host, port)| host_and_port(host, *port));
+                // A host is advertised after it is in the status, and so in the certificate.
+                if found.is_some_and(|(host, _)| cluster.external_hosts.contains(&host)) {
+                    client_address.clone_from(&upcoming);
+                } else {
+                    plan.pending.push(name.clone());
+                }
+            }
+        }
+        plan.addresses.extend(upcoming.or(client_address.clone()).map(|at| (name.clone(), at)));
+        plan.nodes.insert(name, Advertised { client_address, zone });
+    }
+    plan.nodes.retain(|_, advertised| *advertised != Advertised::default());
+    plan
+}
+
+/// The host and port at which clients reach `service`, once Kubernetes has assigned them.
+fn address(
+    access: &ExternalAccess,
+    node: &str,
+    service: &Service,
+    machine_ip: Option<String>,
+) -> Option<(String, i32)> {
+    let port = service.spec.as_ref()?.ports.as_ref()?.first()?;
+    let named =
+        access.host.as_ref().map(|host| host.replace(ExternalAccess::NODE_PLACEHOLDER, node));
+    let (host, port) = match access.type_ {
+        ServiceType::ClusterIP => (named, port.port),
+        ServiceType::NodePort => (named.or(machine_ip), port.node_port?),
+        ServiceType::LoadBalancer => {
+            let balancer = service.status.as_ref()?.load_balancer.as_ref()?;
+            let ingress = balancer.ingress.as_ref()?.first()?.clone();
+            (named.or(ingress.hostname).or(ingress.ip), port.port)
+        }
+    };
+    Some((host?, port))
+}

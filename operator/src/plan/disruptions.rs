@@ -1,0 +1,64 @@
+//! Plans which pods may be evicted. The budget protects replicas, not pods: a node without
+//! replicas can always be evicted, and its absence keeps no other node from it.
+
+use flin_crds::ScalePhase;
+
+use super::scale::Scale;
+use crate::nodes::{MemberState, Report, ReportedMember};
+use crate::observe::{Observed, Pod};
+use crate::validate::ValidatedCluster;
+
+/// The content of the PodDisruptionBudget.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Disruptions {
+    /// Whether one node with replicas may be evicted.
+    pub allows_one: bool,
+    /// The pods that the budget does not cover.
+    pub exempt: Vec<String>,
+}
+
+/// Plans the budget. `is_reserved`: the operator itself takes a node out of service.
+pub(super) fn plan(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    scale: &Scale,
+    is_reserved: bool,
+) -> Disruptions {
+    let Some(report) = &observed.report else { return Disruptions::default() };
+    // Only pods that the StatefulSet counts both before and after this pass.
+    let replicas = observed.statefulset_replicas().unwrap_or_default().min(scale.replicas);
+    let pods = observed.pods.iter().filter(|pod| pod.ordinal < replicas);
+    let exempt: Vec<_> =
+        pods.filter(|pod| is_exempt(pod, report)).map(|pod| pod.name.clone()).collect();
+    // A change that ends by itself is awaited; one that is halted must not halt a drain, too.
+    let progress = &report.rebalance;
+    let is_quiet = match scale.status.phase {
+        _ if cluster.paused => true,
+        ScalePhase::Idle => true,
+        ScalePhase::Joining => scale.status.joining.iter().all(|name| exempt.contains(name)),
+        _ => progress.settings.paused || !progress.blocked.is_empty(),
+    };
+    Disruptions { allows_one: !is_reserved && is_quiet && can_spare_a_node(report), exempt }
+}
+
+/// Whether no leader or replica is missing and no replica moves.
+pub(super) fn can_spare_a_node(report: &Report) -> bool {
+    report.meta_led
+        && report.leaderless == 0
+        && report.under_replicated == 0
+        && report.rebalance.moving == 0
+        && report.members.iter().all(|member| member.alive || is_empty(member))
+}
+
+/// Whether the pod's node has no replicas, and gets none as things are.
+fn is_exempt(pod: &Pod, report: &Report) -> bool {
+    let mut members = report.members.iter().filter(|member| member.name == pod.name).peekable();
+    match members.peek() {
+        Some(_) => members.all(is_empty),
+        None => pod.problem().is_some(),
+    }
+}
+
+fn is_empty(member: &ReportedMember) -> bool {
+    member.holds == 0 && member.state != MemberState::Serving
+}

@@ -1,0 +1,90 @@
+//! Plans the maintenance of one node. It hands its leaderships over and is not ready any more, so
+//! that it gets no new clients and its pod can be evicted. It goes on replicating while it runs,
+//! and returns to service as long as the others cannot do without it.
+
+use flin_crds::ScalePhase;
+
+use super::disruptions::can_spare_a_node;
+use super::rollout::PodRef;
+use crate::nodes::Report;
+use crate::observe::{Observed, Pod};
+use crate::validate::ValidatedCluster;
+
+/// The plan for `spec.maintenance` in this pass.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Maintenance {
+    /// The node to record as in maintenance.
+    pub node: Option<String>,
+    /// A node that has to hand its leaderships over.
+    pub step_down: Option<PodRef>,
+    /// A node that may lead again. It stays recorded until it knows that.
+    pub release: Option<PodRef>,
+    /// Why the node of the spec is still in service.
+    pub waiting: Option<String>,
+}
+
+pub(super) fn plan(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    report: Option<&Report>,
+) -> Maintenance {
+    let (requested, recorded) = (cluster.maintenance.as_deref(), &cluster.recorded.maintenance);
+    if cluster.paused {
+        return Maintenance { node: recorded.clone(), ..Maintenance::default() };
+    }
+    let obstacle = requested.and_then(|node| obstacle(cluster, observed, report, node));
+    let desired = requested.filter(|_| obstacle.is_none());
+    let pod = observed.pods.iter().find(|pod| Some(&pod.name) == recorded.as_ref());
+    let mut plan = Maintenance::default();
+    match recorded.as_deref() {
+        None => plan.node = desired.map(str::to_owned),
+        Some(node) if desired == Some(node) => {
+            plan.node = Some(node.to_owned());
+            plan.step_down = pod.filter(|pod| pod.ready).map(PodRef::from);
+        }
+        // A node that does not run has forgotten that it stepped down.
+        Some(_) => plan.release = pod.filter(|pod| runs(pod, report)).map(PodRef::from),
+    }
+    let is_out = |node: &&str| {
+        desired.is_some() && recorded.as_deref() == Some(*node) && plan.step_down.is_none()
+    };
+    plan.waiting = requested.filter(|node| !is_out(node)).map(|node| {
+        let reason = obstacle.unwrap_or("it hands its leaderships over");
+        format!("{node} is still in service: {reason}")
+    });
+    plan
+}
+
+/// The pod of a lost machine looks as if it ran, so the other nodes are asked, too.
+fn runs(pod: &Pod, report: Option<&Report>) -> bool {
+    let is_alive = report.is_none_or(|report| {
+        report.members.iter().any(|member| member.name == pod.name && member.alive)
+    });
+    is_alive && pod.ip.is_some() && !pod.terminating
+}
+
+/// Why the cluster cannot do without `node`.
+fn obstacle(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    report: Option<&Report>,
+    node: &str,
+) -> Option<&'static str> {
+    let recorded = &cluster.recorded;
+    let Some(report) = report else { return Some("no node answers the operator") };
+    let is_ready = |name: &str| observed.pods.iter().any(|pod| pod.name == name && pod.ready);
+    let mut others = report.members.iter().filter(|member| member.name != node && member.holds > 0);
+    if report.replication_factor == 1 {
+        Some("its partitions have no other replica")
+    } else if others.any(|member| !member.alive || !is_ready(&member.name)) {
+        Some("another node is missing")
+    } else if recorded.maintenance.as_deref() == Some(node) {
+        None
+    } else if recorded.scale.phase != ScalePhase::Idle || recorded.rollout.current.is_some() {
+        Some("waiting for the change that is in progress")
+    } else if is_ready(node) && !can_spare_a_node(report) {
+        Some("waiting for every partition to have a leader and all replicas")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,59 @@
+//! Checks that the objects with the names of a cluster belong to its FlinCluster.
+
+use flin_crds::{Phase, names, reason};
+use kube::core::ObjectMeta;
+
+use super::{Blocker, bootstrap};
+use crate::observe::Observed;
+use crate::validate::ValidatedCluster;
+
+/// An object that has a name of this cluster's objects and belongs to another owner.
+pub(super) fn conflicting_object(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+) -> Option<Blocker> {
+    let adopts_orphans = bootstrap::published(observed).is_some_and(|file| {
+        cluster.may_adopt(Some(&file.cluster_id))
+            && file.partitions.unsigned_abs() == cluster.partitions
+    });
+    let owned = |meta: &ObjectMeta| {
+        let mut owners = meta.owner_references.iter().flatten();
+        owners.any(|owner| owner.uid == cluster.owner.uid && owner.controller == Some(true))
+            || (adopts_orphans && is_orphan(cluster, meta))
+    };
+    let mut foreign: Vec<_> = observed.objects().filter(|(_, meta)| !owned(meta)).collect();
+    // Objects that a user must delete come before those that are being deleted.
+    foreign.sort_by_key(|(_, meta)| meta.deletion_timestamp.is_some());
+    let (kind, meta) = foreign.first()?;
+    let name = meta.name.as_deref().unwrap_or_default();
+    // The garbage collector has not yet deleted the objects of an earlier cluster with this name.
+    let of_earlier_cluster = meta.owner_references.iter().flatten().any(|owner| {
+        owner.kind == cluster.owner.kind
+            && owner.name == cluster.owner.name
+            && owner.uid != cluster.owner.uid
+    });
+    if meta.deletion_timestamp.is_some() || of_earlier_cluster {
+        return Some(Blocker {
+            phase: Phase::Pending,
+            reason: reason::WAITING_FOR_DELETION,
+            message: format!("{kind} {name} of an earlier cluster is still being deleted"),
+        });
+    }
+    Some(Blocker {
+        phase: Phase::Pending,
+        reason: reason::OBJECT_NOT_OURS,
+        message: format!(
+            "{kind} {name} exists and does not belong to this FlinCluster: delete it, or give the \
+             FlinCluster another name"
+        ),
+    })
+}
+
+/// Whether the operator created an object that has no owner any more, as after a restore by a
+/// backup tool.
+fn is_orphan(cluster: &ValidatedCluster, meta: &ObjectMeta) -> bool {
+    let label = |key| meta.labels.as_ref()?.get(key).map(String::as_str);
+    meta.owner_references.as_ref().is_none_or(Vec::is_empty)
+        && label(names::LABEL_MANAGED_BY) == Some(names::OPERATOR)
+        && label(names::LABEL_CLUSTER) == Some(&cluster.name)
+}

@@ -1,0 +1,117 @@
+//! Plans the size and the lifetime of the volume claims.
+//!
+//! The claim template of a StatefulSet cannot be changed. So existing claims are patched, and those
+//! of new nodes are created before the StatefulSet grows. The StatefulSet never deletes a claim: it
+//! would also do so when somebody deletes it or scales it by hand.
+
+use flin_crds::{RetainPolicy, names};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::core::ObjectMeta;
+
+use super::rejection::Rejection;
+use super::scale::join_names;
+use crate::observe::{Observed, VolumeClaim};
+use crate::pod_config::VolumeTemplate;
+use crate::units::quantity;
+use crate::validate::ValidatedCluster;
+
+/// The plan for the volume claims in this pass.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Volumes {
+    /// The size that all volumes have reached.
+    pub size: String,
+    /// The ordinals of the claims to create with the size of the spec.
+    pub create: Vec<u32>,
+    /// The claims that have to request the size of the spec.
+    pub resize: Vec<ObjectMeta>,
+    /// Claims with the owners that they should have.
+    pub set_owners: Vec<ObjectMeta>,
+    /// The claims of removed nodes to delete.
+    pub delete: Vec<ObjectMeta>,
+    /// Which volumes still grow.
+    pub progress: Option<String>,
+    /// Why they cannot.
+    pub rejection: Option<Rejection>,
+}
+
+/// Plans the claims of the cluster with this id, whose StatefulSet gets `replicas` pods.
+pub(super) fn plan(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    cluster_id: &str,
+    replicas: u32,
+) -> Volumes {
+    let mut volumes = plan_size(cluster, observed, replicas);
+    let is_own = |claim: &&VolumeClaim| claim.cluster_id.as_deref() == Some(cluster_id);
+    for claim in observed.claims.iter().filter(is_own).filter(|claim| !claim.terminating) {
+        let is_deleted = cluster.on_scale_down == RetainPolicy::Delete
+            && claim.ordinal >= replicas
+            && is_scaled_away(cluster, observed, claim.ordinal);
+        if is_deleted {
+            volumes.delete.push(claim.metadata.clone());
+        } else {
+            volumes.set_owners.extend(with_desired_owners(cluster, &claim.metadata));
+        }
+    }
+    volumes
+}
+
+fn plan_size(cluster: &ValidatedCluster, observed: &Observed, replicas: u32) -> Volumes {
+    let (desired, set) = (cluster.volume.bytes(), observed.statefulset.as_ref());
+    let template = set.and_then(VolumeTemplate::of).map_or(desired, |template| template.bytes());
+    let used =
+        observed.claims.iter().filter(|claim| claim.ordinal < replicas && !claim.terminating);
+    // A volume may be larger than its claim requests.
+    let reached = |claim: &VolumeClaim| Some(claim.capacity_bytes?.min(claim.requested_bytes));
+    let size = quantity(used.clone().filter_map(reached).min().unwrap_or(template));
+    let small: Vec<_> = used.filter(|claim| claim.is_smaller_than(desired)).collect();
+    if let Some(class) = observed.fixed_size_class.as_ref().filter(|_| !small.is_empty()) {
+        let rejection = Some(Rejection::StorageResize {
+            current: size.clone(),
+            requested: cluster.volume.size.clone(),
+            cause: format!("StorageClass {class} does not have allowVolumeExpansion"),
+        });
+        return Volumes { size, rejection, ..Volumes::default() };
+    }
+    let added = observed.statefulset_replicas().unwrap_or(replicas)..replicas;
+    let exists = |ordinal| observed.claims.iter().any(|claim| claim.ordinal == ordinal);
+    let resize = small.iter().filter(|claim| claim.requested_bytes != desired);
+    Volumes {
+        size,
+        create: added.filter(|ordinal| template != desired && !exists(*ordinal)).collect(),
+        resize: resize.map(|claim| claim.metadata.clone()).collect(),
+        progress: (!small.is_empty()).then(|| progress(&small, &cluster.volume.size)),
+        ..Volumes::default()
+    }
+}
+
+fn progress(small: &[&VolumeClaim], size: &str) -> String {
+    let claims: Vec<_> = small.iter().map(|claim| claim.name.as_str()).collect();
+    let detail = small
+        .iter()
+        .find_map(|claim| Some(format!("; {}: {}", claim.name, claim.resize_message.as_ref()?)));
+    format!("waiting for {} to grow to {size}{}", join_names(&claims), detail.unwrap_or_default())
+}
+
+/// Whether the recorded scale-down has removed the node with this ordinal from the cluster.
+fn is_scaled_away(cluster: &ValidatedCluster, observed: &Observed, ordinal: u32) -> bool {
+    let Some(from) = cluster.recorded.scale.from else { return false };
+    let before = cluster.recorded.replicas.max(from.unsigned_abs());
+    let name = names::pod(&cluster.name, ordinal);
+    (cluster.replicas..before).contains(&ordinal)
+        && observed.report.as_ref().is_some_and(|report| {
+            report.meta_led && report.members.iter().all(|member| member.name != name)
+        })
+}
+
+/// The metadata of a claim if its owners have to change. The garbage collector deletes the claim
+/// with its owner, which was the StatefulSet under version 0.1.0.
+fn with_desired_owners(cluster: &ValidatedCluster, claim: &ObjectMeta) -> Option<ObjectMeta> {
+    let current = claim.owner_references.clone().unwrap_or_default();
+    let mut desired = current.clone();
+    desired.retain(|owner| owner.kind != cluster.owner.kind && owner.kind != "StatefulSet");
+    if cluster.retain == RetainPolicy::Delete && !cluster.deletion_protection {
+        desired.push(OwnerReference { controller: None, ..cluster.owner.clone() });
+    }
+    (desired != current).then(|| ObjectMeta { owner_references: Some(desired), ..claim.clone() })
+}

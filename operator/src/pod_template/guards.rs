@@ -1,0 +1,148 @@
+//! What a patch of the pod template must not change. The guards are against mistakes that would
+//! cost a node its data or its identity; they do not replace Pod Security admission.
+
+use std::path::Path;
+
+use flin_crds::names;
+use serde_json::Value;
+
+use super::merge::DIRECTIVE;
+
+/// Fields of the pod that cannot be set, each with the reason.
+const POD_FIELDS: [(&str, &str); 5] = [
+    ("hostname", "nodes find each other by the names of their pods"),
+    ("subdomain", "nodes find each other by the names of their pods"),
+    ("nodeName", "all replicas would be on one machine"),
+    ("enableServiceLinks", "the node would take the variables for settings"),
+    ("ephemeralContainers", "use kubectl debug"),
+];
+/// Fields of the node's container that cannot be set, each with the reason.
+const NODE_FIELDS: [(&str, &str); 6] = [
+    ("image", "use spec.image"),
+    ("resources", "use spec.resources"),
+    ("command", "use spec.config for settings"),
+    ("args", "use spec.config for settings"),
+    ("ports", "Services and other nodes rely on them"),
+    ("readinessProbe", "rollouts and the PodDisruptionBudget rely on it"),
+];
+/// The ends of the names of variables with the node's identity, files and addresses, and with
+/// settings that must be equal on all nodes at all times.
+const VARIABLE_ENDINGS: [&str; 7] =
+    ["_NAME", "_DIR", "_FILE", "_ADDRESS", "_AUTH", "_TICKS", "_TICK_MS"];
+const VOLUME_DATA: &str = "data";
+const VOLUMES: [&str; 5] = [VOLUME_DATA, "bootstrap", "config", "secrets", "tls"];
+const DIRECTORIES: [&str; 2] = ["/var/lib/flin", "/etc/flin"];
+/// The fields in which the patch may remove what the operator sets.
+const REMOVABLE: [&str; 4] =
+    ["securityContext", "affinity", "topologySpreadConstraints", "livenessProbe"];
+/// The time that a node needs to hand its leaderships over and stop.
+const TERMINATION_GRACE_SECONDS_MIN: i64 = 30;
+
+/// Checks a patch. The error starts with the path of the field.
+pub(super) fn check(patch: &Value) -> Result<(), String> {
+    if let Some(path) = removal(patch) {
+        return Err(format!("{path} removes fields: only {} allow that", REMOVABLE.join(", ")));
+    }
+    check_metadata(&patch["metadata"]).map_err(|problem| format!("metadata.{problem}"))?;
+    check_pod(&patch["spec"]).map_err(|problem| format!("spec.{problem}"))
+}
+
+/// The path of a `null` or a directive outside of [`REMOVABLE`].
+fn removal(patch: &Value) -> Option<String> {
+    let mut guarded = fields(patch).filter(|(key, _)| !REMOVABLE.contains(&key.as_str()));
+    let in_field = guarded.find_map(|(key, value)| match value.is_null() || key == DIRECTIVE {
+        true => Some(key.clone()),
+        false => removal(value).map(|rest| format!("{key}.{rest}")),
+    });
+    in_field.or_else(|| elements(patch).find_map(removal))
+}
+
+fn check_metadata(metadata: &Value) -> Result<(), String> {
+    let labels = names::labels("");
+    for (field, entries) in fields(metadata) {
+        if field != "labels" && field != "annotations" {
+            return Err(format!("{field} cannot be set: only labels and annotations can"));
+        }
+        let mut keys = fields(entries).map(|(key, _)| key);
+        if let Some(key) = keys.find(|key| key.starts_with("flin.io/") || labels.contains_key(*key))
+        {
+            return Err(format!("{field}[{key}] cannot be set: it belongs to the operator"));
+        }
+    }
+    Ok(())
+}
+
+fn check_pod(pod: &Value) -> Result<(), String> {
+    check_unset(pod, &POD_FIELDS)?;
+    let grace = pod["terminationGracePeriodSeconds"].as_i64();
+    if grace.is_some_and(|seconds| seconds < TERMINATION_GRACE_SECONDS_MIN) {
+        return Err(format!(
+            "terminationGracePeriodSeconds must be at least {TERMINATION_GRACE_SECONDS_MIN}: the node \
+             hands its leaderships over"
+        ));
+    }
+    if let Some(name) = elements(&pod["volumes"]).map(name).find(|name| VOLUMES.contains(name)) {
+        return Err(format!("volumes[{name}] belongs to the operator: use another name"));
+    }
+    for list in ["containers", "initContainers"] {
+        for container in elements(&pod[list]) {
+            let checked = match (list, name(container)) {
+                ("containers", names::CONTAINER_NODE) => check_node(container),
+                _ => check_other_container(container),
+            };
+            checked.map_err(|problem| format!("{list}[{}].{problem}", name(container)))?;
+        }
+    }
+    Ok(())
+}
+
+fn check_node(container: &Value) -> Result<(), String> {
+    check_unset(container, &NODE_FIELDS)?;
+    for variable in elements(&container["env"]).map(name).filter(|name| name.starts_with("FLIN_")) {
+        if VARIABLE_ENDINGS.iter().any(|ending| variable.ends_with(ending)) {
+            return Err(format!("env[{variable}] cannot be set: the cluster relies on its value"));
+        }
+    }
+    for mount in elements(&container["volumeMounts"]) {
+        let written = mount["mountPath"].as_str().unwrap_or_default();
+        let path = Path::new("/").join(written);
+        let overlaps = |own: &&str| path.starts_with(own) || Path::new(own).starts_with(&path);
+        if written.contains("..") || DIRECTORIES.iter().any(overlaps) {
+            return Err(format!("volumeMounts[{written}] would hide files of the node"));
+        }
+    }
+    Ok(())
+}
+
+fn check_other_container(container: &Value) -> Result<(), String> {
+    if container["image"].is_null() {
+        let node = names::CONTAINER_NODE;
+        return Err(format!("image is missing; the container of the node is named {node}"));
+    }
+    let mut mounts = elements(&container["volumeMounts"]);
+    if mounts.any(|mount| name(mount) == VOLUME_DATA && mount["readOnly"] != true) {
+        return Err(format!(
+            "volumeMounts[{VOLUME_DATA}] needs readOnly: only the node writes its data"
+        ));
+    }
+    Ok(())
+}
+
+fn check_unset(object: &Value, protected: &[(&str, &str)]) -> Result<(), String> {
+    match protected.iter().find(|(field, _)| object.get(field).is_some()) {
+        Some((field, reason)) => Err(format!("{field} cannot be set: {reason}")),
+        None => Ok(()),
+    }
+}
+
+fn fields(map: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    map.as_object().into_iter().flatten()
+}
+
+fn elements(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn name(element: &Value) -> &str {
+    element["name"].as_str().unwrap_or_default()
+}

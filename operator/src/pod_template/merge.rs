@@ -1,0 +1,62 @@
+//! The strategic merge of Kubernetes, for pod templates. Maps are merged, some lists are merged by
+//! a key of their elements, and everything else is replaced.
+
+use serde_json::{Map, Value};
+
+/// In a map, with the value `replace`: the map is replaced instead of merged.
+pub(super) const DIRECTIVE: &str = "$patch";
+
+/// Merges `patch` into `target`, which is the value of `field`. `null` removes a field.
+pub(super) fn merge(target: &mut Value, patch: &Value, field: &str) {
+    match patch {
+        Value::Object(fields) => *target = merge_map(target.take(), fields).into(),
+        Value::Array(elements) => *target = merge_list(target.take(), elements, field).into(),
+        scalar => *target = scalar.clone(),
+    }
+}
+
+fn merge_map(target: Value, patch: &Map<String, Value>) -> Map<String, Value> {
+    let mut merged = match target {
+        Value::Object(fields) if !patch.contains_key(DIRECTIVE) => fields,
+        _ => Map::new(),
+    };
+    for (key, value) in patch {
+        if value.is_null() {
+            merged.remove(key);
+        } else if key != DIRECTIVE || value != "replace" {
+            merge(merged.entry(key).or_insert(Value::Null), value, key);
+        }
+    }
+    merged
+}
+
+fn merge_list(target: Value, patch: &[Value], field: &str) -> Vec<Value> {
+    let key = merge_key(field);
+    let mut merged = match target {
+        Value::Array(elements) if key.is_some() => elements,
+        _ => Vec::new(),
+    };
+    for element in patch {
+        let same = key.and_then(|key| merged.iter().position(|other| other[key] == element[key]));
+        let index = same.unwrap_or_else(|| {
+            merged.push(Value::Null);
+            merged.len() - 1
+        });
+        if field == "env" {
+            // A variable cannot have both `value` and `valueFrom`.
+            merged[index] = Value::Null;
+        }
+        merge(&mut merged[index], element, "");
+    }
+    merged
+}
+
+/// The key of the lists that the operator's template has elements in.
+fn merge_key(field: &str) -> Option<&'static str> {
+    match field {
+        "containers" | "env" | "volumes" | "imagePullSecrets" => Some("name"),
+        "volumeMounts" => Some("mountPath"),
+        "topologySpreadConstraints" => Some("topologyKey"),
+        _ => None,
+    }
+}

@@ -1,0 +1,236 @@
+//! Reconciles the Secrets that the nodes follow without a restart, and reports the state of TLS.
+//! The decisions are in [`crate::tls`].
+
+use flin_crds::{FlinCluster, FlinClusterStatus, TlsMode, condition, names, reason};
+use flin_tls::{CA_FILE, Pem};
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::{Pod, Secret, Service};
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use kube::api::{Patch, PatchParams};
+use serde_json::json;
+use tracing::warn;
+
+use super::{Context, Error};
+use crate::desired::{metadata, metrics_service};
+use crate::error_chain::error_chain;
+use crate::observe::{self, Observed};
+use crate::plan::{DesiredState, PasswordsProblem};
+use crate::secrets::{self, Data, ManagedSecret, random_password, text};
+use crate::status::{ConditionState, ConditionStatus, StatusInput};
+use crate::tls::{self, InternalSecret, TlsState, Waiting};
+use crate::validate::ValidatedCluster;
+
+/// The first feature level whose nodes all have TLS.
+const FEATURE_LEVEL_TLS: i32 = 2;
+/// The built-in user of the nodes that may only read metrics.
+const METRICS_USER: &str = "flin-metrics";
+/// A change of this annotation makes the kubelet update the files of a pod at once.
+const ANNOTATION_REFRESHED: &str = "flin.io/secrets-refreshed";
+
+/// One pass over the Secrets of a cluster. It runs for a paused one, too: certificates expire.
+pub(super) struct Security<'a> {
+    pub(super) context: &'a Context,
+    pub(super) object: &'a FlinCluster,
+    pub(super) cluster: &'a ValidatedCluster,
+    pub(super) observed: &'a Observed,
+}
+
+/// The state of TLS after a pass.
+pub(super) struct TlsProgress {
+    state: TlsState,
+    waiting: Option<Waiting>,
+}
+
+impl Security<'_> {
+    /// Takes the next step. Notes in `desired` if nodes must not be created, because they would
+    /// start without TLS.
+    pub(super) async fn reconcile(&self, desired: &mut DesiredState) -> Result<TlsProgress, Error> {
+        let has_metrics = self.cluster.tls.mode != TlsMode::Off || desired.pod_config.http_auth;
+        let progress = match self.sync_secrets(has_metrics).await {
+            Err(Error::Secret(error @ secrets::Error::NotOurs(_))) => TlsProgress {
+                state: self.recorded_state(),
+                waiting: Some(Waiting {
+                    reason: reason::OBJECT_NOT_OURS,
+                    message: error.to_string(),
+                }),
+            },
+            progress => progress?,
+        };
+        if let Some(Waiting { reason, message }) = progress.waiting.clone()
+            && !progress.state.has_certificate()
+            && self.observed.statefulset.is_none()
+        {
+            desired.passwords_problem.get_or_insert(PasswordsProblem { reason, message });
+        }
+        desired.requires_tls = progress.state.mode == TlsMode::Required;
+        if has_metrics {
+            self.create_metrics_service().await?;
+        }
+        Ok(progress)
+    }
+
+    async fn sync_secrets(&self, has_metrics: bool) -> Result<TlsProgress, Error> {
+        let (name, metrics) = (&self.cluster.name, &self.context.metrics);
+        let secret = self.read_managed(names::internal_secret(name)).await?;
+        let stored = secret.stored().and_then(InternalSecret::parse);
+        let before = stored
+            .unwrap_or_else(|| InternalSecret { tls: self.recorded_state(), ..Default::default() });
+        let mut next = before.clone();
+        if next.operator_password.is_empty() {
+            next.operator_password = random_password()?;
+        }
+        next.passwords_version = self.observed.passwords.version().map(str::to_owned);
+        let waiting = self.advance(&mut next.tls).await?;
+        // Clients first: no step is recorded unless its CA is published.
+        if next.tls.has_certificate() {
+            let bundle = [(CA_FILE, next.tls.trust_bundle.clone())].into();
+            self.read_managed(names::ca_secret(name)).await?.write(bundle, metrics).await?;
+        }
+        if has_metrics {
+            next.metrics_password = Some(self.sync_metrics_secret(&next.tls).await?);
+        }
+        secret.write(next.data(), metrics).await?;
+        if next.files() != before.files() || next.passwords_version != before.passwords_version {
+            self.refresh_pods().await;
+        }
+        Ok(TlsProgress { state: next.tls, waiting })
+    }
+
+    /// Writes what Prometheus needs, and returns the password. Deleting the Secret gives a new one.
+    async fn sync_metrics_secret(&self, tls: &TlsState) -> Result<String, Error> {
+        let secret = self.read_managed(names::metrics(&self.cluster.name)).await?;
+        let stored = secret.stored().and_then(|stored| text(stored, "password"));
+        let password = stored.map_or_else(random_password, |stored| Ok(stored.to_owned()))?;
+        let mut data =
+            Data::from([("username", METRICS_USER.to_owned()), ("password", password.clone())]);
+        data.extend(tls.has_certificate().then(|| (CA_FILE, tls.trust_bundle.clone())));
+        secret.write(data, &self.context.metrics).await?;
+        Ok(password)
+    }
+
+    /// What the status knows, so that the loss of the Secret does not open a closed cluster.
+    fn recorded_state(&self) -> TlsState {
+        let recorded = self.object.status.as_ref().and_then(|status| status.tls.as_ref());
+        TlsState { mode: recorded.map(|tls| tls.mode).unwrap_or_default(), ..TlsState::default() }
+    }
+
+    async fn read_managed(&self, name: String) -> Result<ManagedSecret, secrets::Error> {
+        ManagedSecret::read(&self.context.client, metadata(self.cluster, name)).await
+    }
+
+    async fn advance(&self, state: &mut TlsState) -> Result<Option<Waiting>, Error> {
+        let lagging = if state.is_loading { self.lagging_node(state).await } else { None };
+        state.is_loading = lagging.is_some();
+        let given = self.given_certificate().await?;
+        let input = tls::Input {
+            spec: &self.cluster.tls,
+            cluster: &self.cluster.name,
+            names: &tls::host_names(self.cluster),
+            given: given.as_ref().and_then(|given| given.as_ref().ok()),
+            has_nodes: self.observed.statefulset.is_some(),
+            is_upgrade_final: self.cluster.recorded.upgrade.feature_level >= FEATURE_LEVEL_TLS,
+            now: Timestamp::now(),
+        };
+        let waiting = tls::advance(state, &input)?;
+        let loading = state.is_loading.then(|| Waiting {
+            reason: reason::NODES_LOADING,
+            message: lagging.unwrap_or_else(|| "the nodes load new files".to_owned()),
+        });
+        Ok(given.and_then(Result::err).or(loading).or(waiting))
+    }
+
+    /// Names the first node that the next step must wait for. A pod that does not exist yet starts
+    /// with the current files.
+    async fn lagging_node(&self, state: &TlsState) -> Option<String> {
+        if self.observed.pods.is_empty() {
+            return Some("there are no pods yet".to_owned());
+        }
+        let problems = self.observed.pods.iter().map(|pod| self.lag_of(pod, state));
+        join_all(problems).await.into_iter().flatten().next()
+    }
+
+    async fn lag_of(&self, pod: &observe::Pod, state: &TlsState) -> Option<String> {
+        let Some(ip) = &pod.ip else { return Some(format!("{} does not run", pod.name)) };
+        let problem = match self.context.nodes.loaded_tls(ip).await {
+            Ok(loaded) => tls::lagging_node(state, loaded.as_ref())?,
+            Err(_) => "does not respond on port 6382",
+        };
+        Some(format!("{} {problem}", pod.name))
+    }
+
+    /// The certificate of `spec.tls.secretName`, or why it is not usable; `None` if none is needed.
+    async fn given_certificate(&self) -> Result<Option<Result<Pem, Waiting>>, Error> {
+        let spec = &self.cluster.tls;
+        let Some(name) = spec.secret_name.as_ref().filter(|_| spec.mode != TlsMode::Off) else {
+            return Ok(None);
+        };
+        let at = (&self.context.client, self.cluster.namespace.as_str());
+        let given = match observe::read::<Secret>(at, "Secret", name.clone()).await? {
+            Some(secret) => tls::given_certificate(&secret, self.cluster, Timestamp::now()),
+            None => Err("it does not exist: create it".to_owned()),
+        };
+        Ok(Some(given.map_err(|problem| Waiting {
+            reason: reason::CERTIFICATE_UNUSABLE,
+            message: format!("Secret {name}, named by spec.tls.secretName, is not used: {problem}"),
+        })))
+    }
+
+    /// Has the kubelets update the mounted Secrets now. If that fails, they do it in a minute or two.
+    async fn refresh_pods(&self) {
+        let api = Api::<Pod>::namespaced(self.context.client.clone(), &self.cluster.namespace);
+        let annotations = json!({ANNOTATION_REFRESHED: Timestamp::now().to_string()});
+        let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
+        for pod in &self.observed.pods {
+            match api.patch(&pod.name, &PatchParams::default(), &patch).await {
+                Ok(_) => self.context.metrics.count_write("Pod"),
+                Err(error) => {
+                    warn!(pod = %pod.name, error = %error_chain(&error), "cannot annotate the pod")
+                }
+            }
+        }
+    }
+
+    /// Creates the Service for metrics. An existing one is left alone: it may be the user's own.
+    async fn create_metrics_service(&self) -> Result<(), Error> {
+        let at = (&self.context.client, self.cluster.namespace.as_str());
+        if observe::read::<Service>(at, "Service", names::metrics(&self.cluster.name))
+            .await?
+            .is_none()
+        {
+            self.context.applier().apply(&metrics_service(self.cluster), None).await?;
+        }
+        Ok(())
+    }
+}
+
+impl TlsProgress {
+    /// Whether the next step waits for the nodes, which takes seconds.
+    pub(super) fn is_loading(&self) -> bool {
+        self.state.is_loading
+    }
+
+    /// Adds `tls` and the condition TLSReady to the status, unless the cluster never had TLS.
+    pub(super) fn report(&self, status: &mut FlinClusterStatus, input: StatusInput<'_>) {
+        let state = match &self.waiting {
+            Some(Waiting { reason, message }) => {
+                ConditionState::new(ConditionStatus::False, reason, message)
+            }
+            None if self.state.has_certificate() => {
+                let message = format!("all nodes have the mode {:?}", self.state.mode);
+                ConditionState::new(ConditionStatus::True, reason::SETTLED, message)
+            }
+            None => return,
+        };
+        let prior = input.prior.map(|prior| prior.conditions.as_slice()).unwrap_or_default();
+        let ready = state.condition(condition::TLS_READY, prior, input.generation, input.now);
+        let mut true_ones = status.conditions.iter_mut().filter(|one| one.status == "True");
+        if self.waiting.is_some()
+            && let Some(summary) = true_ones.find(|one| one.type_ == condition::READY)
+        {
+            *summary = state.condition(condition::READY, prior, input.generation, input.now);
+        }
+        status.conditions.push(ready);
+        status.tls = Some(self.state.status());
+    }
+}

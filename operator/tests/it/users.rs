@@ -1,0 +1,210 @@
+//! Passes over the FlinUser `shop`.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use flin_operator::nodes::NodeError;
+use flin_operator::observe::ClusterEndpoint;
+use flin_operator::user::{Context, Users, reconcile};
+use flin_proto::admin::{DeleteUserRequest, PutUserRequest};
+use futures::FutureExt;
+use futures::future::{BoxFuture, ready};
+use serde_json::{Value, json};
+use tonic::Status;
+
+use crate::fake_api_server::Fault;
+use crate::test_cluster::{DEMO, SERVICE, TestCluster};
+use crate::tls::secret_path;
+
+const SHOP: &str = "/apis/flin.io/v1alpha1/namespaces/flin/flinusers/shop";
+
+/// A cluster with at most one user.
+#[derive(Default)]
+struct FakeUsers(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    user: Option<PutUserRequest>,
+    failure: Option<Status>,
+}
+
+impl FakeUsers {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("not poisoned")
+    }
+
+    fn set(&self, user: Option<PutUserRequest>) -> Result<(), NodeError> {
+        let mut state = self.state();
+        if let Some(status) = state.failure.clone().map(Box::new) {
+            return Err(NodeError::Call { call: "set user", address: String::new(), status });
+        }
+        state.user = user;
+        Ok(())
+    }
+}
+
+impl Users for FakeUsers {
+    fn put<'a>(
+        &'a self,
+        _: &'a ClusterEndpoint,
+        user: PutUserRequest,
+    ) -> BoxFuture<'a, Result<(), NodeError>> {
+        ready(self.set(Some(user))).boxed()
+    }
+
+    fn delete<'a>(
+        &'a self,
+        _: &'a ClusterEndpoint,
+        _: DeleteUserRequest,
+    ) -> BoxFuture<'a, Result<(), NodeError>> {
+        ready(self.set(None)).boxed()
+    }
+}
+
+struct TestUser {
+    cluster: TestCluster,
+    users: Arc<FakeUsers>,
+}
+
+impl TestUser {
+    async fn new() -> Self {
+        let cluster = TestCluster::closed().await;
+        cluster.api.change(SERVICE, |service| service["spec"]["clusterIP"] = json!("10.1.0.1"));
+        let spec = json!({"cluster": "demo", "access": "write", "keys": ["shop:*"]});
+        cluster
+            .api
+            .put(SHOP, json!({"apiVersion": "flin.io/v1alpha1", "kind": "FlinUser", "spec": spec}));
+        Self { cluster, users: Arc::default() }
+    }
+
+    async fn ready() -> Self {
+        let test = Self::new().await;
+        assert_eq!(test.pass().await, "Settled");
+        test
+    }
+
+    /// Returns the reason of the condition Ready after the pass; null if the resource is gone.
+    async fn pass(&self) -> Value {
+        let api = &self.cluster.api;
+        let context = Context {
+            client: api.client(),
+            users: self.users.clone(),
+            metrics: Arc::default(),
+            failures: Default::default(),
+        };
+        let user = serde_json::from_value(api.get(SHOP).expect("it is there")).expect("it fits");
+        if reconcile(Arc::new(user), Arc::new(context)).await.is_err() {
+            return json!("failed");
+        }
+        api.get(SHOP).unwrap_or_default()["status"]["conditions"][0]["reason"].clone()
+    }
+
+    async fn rotate(&self, password: Value) -> Value {
+        self.cluster.api.change(SHOP, |user| user["spec"]["password"] = password);
+        self.pass().await
+    }
+
+    async fn delete(&self) -> Value {
+        let time = json!("2026-01-01T00:00:00Z");
+        self.cluster.api.change(SHOP, |user| user["metadata"]["deletionTimestamp"] = time);
+        self.pass().await
+    }
+
+    fn password(&self) -> String {
+        self.cluster.secret_text("shop", "password")
+    }
+
+    fn stored(&self) -> PutUserRequest {
+        self.users.state().user.clone().expect("the cluster has the user")
+    }
+}
+
+#[tokio::test]
+async fn secret_has_all_that_a_client_needs_and_follows_the_ca() {
+    let test = TestUser::ready().await;
+    let (cluster, user) = (&test.cluster, test.stored());
+    assert_eq!([user.role, user.keys.concat(), user.channels.concat()], ["write", "shop:*", "*"]);
+    let url = format!("rediss://shop:{}@demo.flin.svc:6380", user.passwords.concat());
+    assert_eq!(cluster.secret_text("shop", "url"), url);
+    cluster.api.writes();
+    test.pass().await;
+    assert_eq!(cluster.api.writes(), Vec::<String>::new());
+
+    cluster.change_spec(|spec| spec["tls"]["caGeneration"] = json!(1));
+    cluster.passes(1).await;
+    test.pass().await;
+    assert_eq!(cluster.secret_text("shop", "ca.crt").matches("BEGIN").count(), 2);
+}
+
+#[tokio::test]
+async fn previous_password_is_valid_for_its_time_even_if_another_rotation_is_asked_for() {
+    let test = TestUser::ready().await;
+    let first = test.password();
+    test.rotate(json!({"generation": 1})).await;
+    let second = test.password();
+    assert_ne!(first, second);
+    assert_eq!(test.rotate(json!({"generation": 2})).await, "RotationWaiting");
+    assert_eq!(test.stored().passwords, [first, second.clone()]);
+    assert_eq!(test.rotate(json!({"generation": 2, "graceSeconds": 0})).await, "Settled");
+    assert_ne!(test.password(), second);
+    assert_eq!(test.stored().passwords, [test.password()]);
+}
+
+#[tokio::test]
+async fn password_in_the_secret_is_valid_whatever_fails_in_a_rotation() {
+    for takes_effect in [false, true] {
+        let test = TestUser::ready().await;
+        let first = test.password();
+        test.users.state().failure = Some(Status::unavailable("no leader"));
+        assert_eq!(test.rotate(json!({"generation": 1})).await, "ClusterNotAvailable");
+        assert_eq!(test.password(), first);
+        test.users.state().failure = None;
+        test.cluster.api.fail(Some(Fault { after_writes: 0, takes_effect }));
+        assert_eq!(test.pass().await, "failed");
+        assert!(test.stored().passwords.contains(&test.password()));
+        test.pass().await;
+        assert_eq!(test.stored().passwords, [first, test.password()]);
+    }
+}
+
+#[tokio::test]
+async fn password_set_by_hand_begins_a_rotation() {
+    let test = TestUser::ready().await;
+    let first = test.password();
+    test.cluster
+        .api
+        .change(&secret_path("shop"), |secret| secret["data"]["password"] = json!("YUBiCg=="));
+    test.pass().await;
+    assert_eq!(test.stored().passwords, [first.as_str(), "a@b"]);
+    assert!(test.cluster.secret_text("shop", "url").contains(":a%40b@"));
+}
+
+#[tokio::test]
+async fn secret_of_somebody_else_is_neither_used_nor_overwritten() {
+    let test = TestUser::new().await;
+    test.cluster.api.put(&secret_path("shop"), json!({"data": {"password": "YQ=="}}));
+    assert_eq!(test.pass().await, "ObjectNotOurs");
+    assert_eq!(test.password(), "a");
+    assert_eq!(test.users.state().user, None);
+}
+
+#[tokio::test]
+async fn resource_stays_until_the_user_is_revoked() {
+    let test = TestUser::ready().await;
+    test.users.state().failure = Some(Status::unavailable("no leader"));
+    assert_eq!(test.delete().await, "ClusterNotAvailable");
+    test.users.state().failure = None;
+    assert_eq!(test.pass().await, Value::Null);
+    assert_eq!(test.users.state().user, None);
+}
+
+#[tokio::test]
+async fn user_of_a_deleted_cluster_or_of_old_nodes_can_be_deleted() {
+    let test = TestUser::ready().await;
+    test.cluster.api.remove(DEMO);
+    assert_eq!(test.delete().await, Value::Null);
+
+    let test = TestUser::new().await;
+    test.users.state().failure = Some(Status::unimplemented(""));
+    assert_eq!(test.pass().await, "RefusedByNodes");
+    assert_eq!(test.delete().await, Value::Null);
+}
