@@ -34,7 +34,7 @@ fn parsed_key(bytes: &[u8]) {
     assert!(within(bytes, &group_range(group)));
     let (space, place) = sort_key(&key);
     assert!(within(bytes, &space_range(group, space)));
-    assert!(place.0 <= u64::MAX >> 16 || space == Space::Expiry);
+    assert!(place.0 <= u64::MAX >> 16 || space >= Space::Expiry);
 }
 
 /// Any two keys are ordered by group, space, number and user key.
@@ -105,6 +105,7 @@ fn sort_key(key: &EngineKey<'_>) -> (Space, (u64, Vec<u8>)) {
         }
         EngineKey::Meta => (Space::Meta, (0, Vec::new())),
         EngineKey::Intent(row) => (Space::Intent, (0, row.to_vec())),
+        EngineKey::FieldExpiry(moment, user) => (Space::FieldExpiry, (moment.0, user.to_vec())),
         EngineKey::Expiry(moment, user) => (Space::Expiry, (moment.0, user.to_vec())),
     }
 }

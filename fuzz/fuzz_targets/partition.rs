@@ -102,6 +102,7 @@ impl Partition {
             assert_eq!(group, GROUP);
             match key {
                 EngineKey::Cluster => panic!("a partition holds no cluster"),
+                EngineKey::FieldExpiry(..) => panic!("no field has an expiry"),
                 EngineKey::Intent(_) => panic!("no transaction has prepared"),
                 EngineKey::Data(user) => {
                     let record = Record::parse(&value).expect("only records of the layout");

@@ -11,7 +11,7 @@ use flin_state::operation::{Read, Refusal, Reply, WaiterRequest, WaiterStep, Wri
 use crate::clock::within;
 use crate::locked_writes::has_met_lock;
 use crate::mailbox::Groups;
-use crate::requests::{BatchResult, RequestError};
+use crate::requests::{BatchResult, Operations, RequestError};
 
 /// How long the node of a waiter has to use a turn, or to ask again.
 const TURN_MS: u64 = 500;
@@ -33,6 +33,16 @@ impl Groups {
         match request.step {
             WaiterStep::Wait { ms } => {
                 self.wait_for_turn(group, request, ms).await.inspect_err(|_| leave(false))
+            }
+            WaiterStep::Yield => {
+                // A read of the applier follows the transactions that have pushed, and the turns that they have given.
+                let (queues, key) = (&self.key_notifier.queues, request.key.clone());
+                if queues.has_waiters(group, &key) {
+                    self.run(group, Operations::Reads(vec![Read::Type { key: key.clone() }]))
+                        .await?;
+                    self.hand_off(group, &BTreeSet::from([key]), 0..queues.next_push()).await;
+                }
+                Ok(vec![Reply::Ok])
             }
             WaiterStep::Leave { has_taken } => {
                 leave(has_taken);

@@ -28,6 +28,7 @@ mod applier;
 mod apply_progress;
 mod apply_queue;
 mod build;
+mod change_feed;
 pub mod clock;
 pub mod cluster_view;
 pub mod completion;

@@ -46,8 +46,9 @@ impl LocalReader {
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         let keys = count_keys(reads).filter(|keys| *keys <= KEYS_MAX)?;
         let now = self.clock.now();
-        let state =
-            state.filter(|_| !reads.iter().any(|read| matches!(read, Read::Transaction(_))));
+        let state = state.filter(|_| {
+            !reads.iter().any(|read| matches!(read, Read::Transaction(_) | Read::Changes(_)))
+        });
         let mut outcome = None;
         let mut read = |reader: &dyn Reader| -> EngineResult<()> {
             let stored = if state.is_none() { GroupState::load(reader, group)? } else { None };
@@ -124,7 +125,9 @@ fn not_in_memory() -> EngineError {
 /// How many keys are read; `None` if anything but keys is.
 fn count_keys(reads: &[Read]) -> Option<usize> {
     reads.iter().try_fold(0, |sum, read| match read {
-        Read::Await { ms: 0, .. } | Read::Transaction(_) => Some(sum + read.keys().len()),
+        Read::Await { ms: 0, .. } | Read::Transaction(_) | Read::Changes(_) => {
+            Some(sum + read.keys().len())
+        }
         read => read.names_its_keys().then(|| sum + read.keys().len()),
     })
 }

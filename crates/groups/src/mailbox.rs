@@ -9,10 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_replica::Message;
 use flin_state::cluster::{Change, ClusterState};
+use flin_state::event::{Changes, ChangesRequest};
 use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId};
 use flin_state::operation::{QueueWrite, Read, Refusal, Reply, WaitFor, Write};
 use tokio::sync::oneshot;
 
+use crate::change_feed::ChangeFeeds;
 use crate::clock::within;
 use crate::completion::{Completion, ReplySender, completion};
 use crate::event_sink::EventSink;
@@ -73,7 +75,13 @@ impl Mailbox {
         let (sender, inputs) = sync_channel(INPUTS_MAX);
         let (leases, key_notifier) = (Arc::new(Leases::new()), Arc::default());
         Mailbox {
-            groups: Groups { inputs: sender, leases, key_notifier, event_sink: Arc::default() },
+            groups: Groups {
+                inputs: sender,
+                leases,
+                key_notifier,
+                change_feeds: Arc::default(),
+                event_sink: Arc::default(),
+            },
             inputs,
         }
     }
@@ -85,6 +93,7 @@ pub struct Groups {
     inputs: SyncSender<Input>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) key_notifier: Arc<KeyNotifier>,
+    pub(crate) change_feeds: Arc<ChangeFeeds>,
     pub(crate) event_sink: Arc<OnceLock<Arc<dyn EventSink>>>,
 }
 
@@ -154,7 +163,8 @@ impl Groups {
         group: GroupId,
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
-        self.leases.read(group, reads)
+        // The engine alone does not know the changed keys.
+        if matches!(reads, [Read::Changes(_)]) { None } else { self.leases.read(group, reads) }
     }
 
     /// Answers a read of one key, linearizably, if its record is at hand and this node has the group's lease.
@@ -166,9 +176,34 @@ impl Groups {
     pub async fn read(&self, group: GroupId, reads: Vec<Read>) -> Result<Vec<Reply>, RequestError> {
         match &reads[..] {
             [Read::Await { key, what, ms: ms @ 1.. }] => self.wait(group, key, what, *ms).await,
+            [Read::Changes(request)] => self.changes(group, *request).await,
             [Read::Waiter(request)] => self.serve_waiter(group, request).await,
             _ => self.look(group, reads).await,
         }
+    }
+
+    /// Answers once there is an entry after the requested one, or when the request has waited long enough.
+    async fn changes(&self, group: GroupId, request: ChangesRequest) -> BatchResult {
+        let Some(clock) = self.leases.clock() else {
+            return Err(RequestError::TryLater("the node is starting".into()));
+        };
+        let feed = self.change_feeds.request(group, clock.monotonic_ms());
+        // Being a linearizable read, it also proves that no other leader has written more.
+        let read_applied = async || {
+            let reply = self.look(group, vec![Read::Changes(request)]).await?.pop();
+            let applied = reply.and_then(Changes::from_reply).map(|changes| changes.applied);
+            applied.ok_or_else(|| stopped(false))
+        };
+        let mut applied = read_applied().await?;
+        if applied == request.after && request.wait_ms > 0 {
+            let mut progress = feed.applied.subscribe();
+            let next = async { progress.wait_for(|index| *index > request.after).await.is_ok() };
+            if within(&*clock, Duration::from_millis(request.wait_ms.into()), next).await.is_some()
+            {
+                applied = read_applied().await?;
+            }
+        }
+        Ok(vec![Changes { applied, keys: feed.keys(request.after, applied) }.into_reply()])
     }
 
     /// Answers once there may be what somebody waits for, or after `ms` milliseconds.
@@ -213,7 +248,7 @@ impl Groups {
         group: GroupId,
         reads: Vec<Read>,
     ) -> Result<Vec<Reply>, RequestError> {
-        if let Some(answer) = self.read_at_once(group, &reads) {
+        if let Some(answer) = self.leases.read(group, &reads) {
             return answer;
         }
         self.run(group, Operations::Reads(reads)).await

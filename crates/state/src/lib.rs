@@ -33,6 +33,7 @@ mod queue;
 pub mod read;
 mod refusal;
 mod reply;
+pub mod restore;
 pub mod slot;
 mod sorted_set;
 mod stream;

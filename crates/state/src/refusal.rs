@@ -174,6 +174,14 @@ pub enum Refusal {
     /// A key of database 0 begins with the prefix of another database.
     #[error("the key begins with bytes that are reserved for numbered databases")]
     ReservedKey = 65,
+    /// A field would be stored where its hash keeps expiries.
+    #[error("a field has a name that is reserved in hashes whose fields expire")]
+    ReservedField = 66,
+    /// A restore has begun and not finished.
+    #[error(
+        "a backup is being restored: wait for it, repeat it if it was interrupted, or abandon it with FLUSHALL"
+    )]
+    Restoring = 80,
 }
 
 impl Refusal {
@@ -184,6 +192,7 @@ impl Refusal {
             Refusal::CorruptHyperLogLog => format!("INVALIDOBJ {self}"),
             Refusal::WrongType | Refusal::NotAHyperLogLog => format!("WRONGTYPE {self}"),
             Refusal::Locked => format!("TRYAGAIN {self}"),
+            Refusal::Restoring => format!("LOADING {self}"),
             Refusal::QueueFull => format!("QUEUEFULL {self}"),
             Refusal::NoGroup => format!("NOGROUP {self}"),
             Refusal::GroupExists => format!("BUSYGROUP {self}"),

@@ -8,6 +8,8 @@ use crate::keys::{EngineKey, Kind, Record, RecordHeader, hash_of};
 pub(super) struct BufferedKey {
     /// The header of the engine's record; `None` if it has none.
     pub stored: Option<RecordHeader>,
+    /// When the first field of the engine's record expires.
+    pub stored_field_expiry: Option<Timestamp>,
     /// The record as the run sees it.
     pub current: Option<Record>,
     /// Whether `current` lacks its value, which was not read from the engine.
@@ -50,6 +52,12 @@ impl BufferedKey {
                 }
             }
         }
+        let field_expiry = self.current.as_ref().and_then(Record::first_field_expiry);
+        if field_expiry != self.stored_field_expiry {
+            let row = |expires| EngineKey::FieldExpiry(expires, key);
+            self.stored_field_expiry.iter().for_each(|expires| edits.delete(&row(*expires)));
+            field_expiry.iter().for_each(|expires| edits.put(&row(*expires), None));
+        }
         let indexed = |header: RecordHeader| Some((header.expires?, header.kind));
         let stored = self.stored.and_then(indexed);
         let current = self.current.as_ref().map(Record::header).and_then(indexed);
@@ -62,7 +70,7 @@ impl BufferedKey {
         }
     }
 
-    /// At most what [`BufferedKey::write`] writes: a data key with its record, a hash key with its header, two expiry keys.
+    /// At most what [`BufferedKey::write`] writes, unless fields expire: a data key with its record, a hash key with its header, two expiry keys.
     pub fn edit_bytes_max(&self, key: &[u8]) -> usize {
         let current = self.current.as_ref();
         let header = current.map(Record::header);
@@ -143,7 +151,7 @@ impl KeyEntryWithoutValue<'_> {
 
     /// When the record expires; the outer `None`: there is no record.
     pub fn expires(&self) -> Option<Option<Timestamp>> {
-        self.0.record().map(|record| record.expires)
+        self.0.record().map(Record::key_expiry)
     }
 
     /// As [`KeyEntry::set`].

@@ -9,7 +9,7 @@ use crate::codec::put_varint;
 use crate::collection::Elements;
 use crate::engine::{Reader, Result, Visit};
 use crate::ids::{GroupId, LogIndex, Timestamp};
-use crate::keys::{Extent, Kind, Record, unreadable_record};
+use crate::keys::{Extent, FieldExpiries, Kind, Record, unreadable_record};
 use crate::merge::Direction;
 
 /// About the memory that a changed element takes besides its bytes.
@@ -25,12 +25,16 @@ pub(crate) struct Collection<'o> {
     pub extent: Extent,
     /// What the data type keeps in the record, behind the extent.
     pub metadata: Bytes,
+    /// The expiry that clients have given to the key.
+    pub key_expiry: Option<Timestamp>,
+    /// Only of a hash with fields that expire.
+    pub field_expiries: Option<FieldExpiries>,
     /// The version that a change gives it, if it has one.
     version: Option<LogIndex>,
     is_changed: bool,
 }
 
-/// Whether the metadata of such a collection are the index of the log entry that changed it last. Without it, WATCH would miss
+/// Whether the metadata of such a collection begin with the index of the log entry that changed it last. Without it, WATCH would miss
 /// changes that leave the extent as it was.
 fn keeps_last_change(kind: Kind) -> bool {
     matches!(kind, Kind::Hash | Kind::Set | Kind::List)
@@ -53,9 +57,22 @@ impl WriteBuffer<'_> {
                 Extent::decode(record.value.clone()).map_err(|_| unreadable_record(group))?
             }
         };
+        let key_expiry = entry.record().and_then(Record::key_expiry);
+        let field_expiries = entry.record().and_then(Record::field_expiries);
         let (key, is_changed) = (key.clone(), false);
-        let collection =
-            Collection { entry, reader, group, key, kind, extent, metadata, version, is_changed };
+        let collection = Collection {
+            entry,
+            reader,
+            group,
+            key,
+            kind,
+            extent,
+            metadata,
+            key_expiry,
+            field_expiries,
+            version,
+            is_changed,
+        };
         Ok(Some(collection))
     }
 }
@@ -108,7 +125,13 @@ impl Collection<'_> {
     pub fn clear(&mut self) {
         self.entry.element_changes_mut().clear();
         self.extent = Extent::default();
+        self.field_expiries = None;
         self.is_changed = true;
+    }
+
+    /// Visits the elements with `from <= element < to` in descending order.
+    pub fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.merged().visit(from, Some(to), Direction::Descending, visit)
     }
 
     fn change(&mut self, element: Bytes, value: Option<Bytes>) {
@@ -143,13 +166,16 @@ impl Collection<'_> {
     /// Updates the record. A collection without elements is removed, unless its data type has metadata to keep.
     pub fn finish(mut self) {
         let version = self.version.filter(|_| self.is_changed);
+        let field_expiries =
+            self.field_expiries.map(|it| FieldExpiries { of_key: self.key_expiry, ..it });
         if keeps_last_change(self.kind) {
             if self.extent.count == 0 {
                 self.metadata = Bytes::new();
             } else if let Some(version) = version {
-                let mut log_index = Vec::new();
-                put_varint(&mut log_index, version.0);
-                self.metadata = log_index.into();
+                let mut metadata = Vec::new();
+                put_varint(&mut metadata, version.0);
+                field_expiries.iter().for_each(|expiries| expiries.put(&mut metadata));
+                self.metadata = metadata.into();
             }
         } else if let Some(version) = version {
             self.extent.first = version.0;
@@ -161,7 +187,7 @@ impl Collection<'_> {
             *self.entry.element_changes_mut() = changes;
             return;
         }
-        let expires = self.entry.record().and_then(|record| record.expires);
+        let expires = field_expiries.map_or(self.key_expiry, |it| it.of_record(self.extent));
         let value = self.extent.encode(&self.metadata);
         let record = Record { kind: self.kind, expires, value };
         if self.entry.record() != Some(&record) {

@@ -9,7 +9,7 @@ use crate::apply::unique_ids::UniqueIds;
 use crate::apply::write_buffer::WriteBuffer;
 use crate::engine::{Reader, Result};
 use crate::ids::{GroupId, LogIndex, Timestamp};
-use crate::keys::{GroupState, Kind};
+use crate::keys::{GroupState, Kind, Record};
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::queue::state::has_several_shards;
 use crate::transaction::intents::Intents;
@@ -89,9 +89,16 @@ impl<'a> ApplyContext<'a> {
         key: &Bytes,
         kind: Kind,
     ) -> Result<Option<(Collection<'_>, UniqueIds<'_>)>> {
-        let ids = UniqueIds::new(self.buffer.log_index(), &mut self.ids_given);
+        let ids = UniqueIds::new(self.buffer.offset_index(), &mut self.ids_given);
         let collection = self.buffer.collection(key, kind, self.state.last_time)?;
         Ok(collection.map(|collection| (collection, ids)))
+    }
+
+    /// Lets `ExpireDue` find the fields of a record that was computed elsewhere: they may have expired since.
+    pub fn note_field_expiry(&mut self, record: &Record) {
+        if let Some(first) = record.first_field_expiry() {
+            self.state.due_from = self.state.due_from.min(first);
+        }
     }
 
     /// Whether `key` is a queue with several shards. Only `QueueWrite::Delete` may remove one: the other shards would stay.

@@ -23,7 +23,7 @@ pub(crate) fn resolve_expiry(
 }
 
 /// The time since the Unix epoch; the epoch for one before it, which has passed as well.
-pub(super) fn resolve(time: ExpireTime, now: Timestamp) -> Result<Timestamp, Refusal> {
+pub(crate) fn resolve(time: ExpireTime, now: Timestamp) -> Result<Timestamp, Refusal> {
     let ms = match time {
         ExpireTime::In(ms) => now.0.min(TIME_MAX).checked_add_signed(ms).unwrap_or(0),
         ExpireTime::At(ms) => u64::try_from(ms).unwrap_or(0),
@@ -31,7 +31,7 @@ pub(super) fn resolve(time: ExpireTime, now: Timestamp) -> Result<Timestamp, Ref
     if ms > TIME_MAX { Err(Refusal::InvalidExpire) } else { Ok(Timestamp(ms)) }
 }
 
-pub(super) fn holds(condition: ExpireCondition, old: Option<Timestamp>, new: Timestamp) -> bool {
+pub(crate) fn holds(condition: ExpireCondition, old: Option<Timestamp>, new: Timestamp) -> bool {
     match condition {
         ExpireCondition::Always => true,
         ExpireCondition::Nx => old.is_none(),

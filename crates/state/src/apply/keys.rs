@@ -7,7 +7,8 @@ use crate::apply::expiry::{holds, resolve};
 use crate::database::Database;
 use crate::database::operation::DatabaseWrite;
 use crate::engine::Result;
-use crate::keys::Record;
+use crate::ids::Timestamp;
+use crate::keys::{Kind, Record};
 use crate::queue::state::has_several_shards;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
@@ -70,11 +71,16 @@ pub(super) fn expire(
     };
     let mut entry = context.buffer.entry(key, now)?;
     let Some(record) = entry.record().cloned() else { return Ok(Reply::Int(0)) };
-    if !holds(condition, record.expires, expires) {
+    // A hash whose fields all expire can be evicted like a key that does.
+    let is_eviction = (at, condition) == (ExpireTime::At(0), ExpireCondition::XxLt);
+    if !holds(condition, if is_eviction { record.expires } else { record.key_expiry() }, expires) {
         return Ok(Reply::Int(0));
     }
     if has_several_shards(&record)? {
         return Ok(Refusal::SpreadQueue.into());
+    }
+    if expires > now && record.field_expiries().is_some() {
+        return set_hash_expiry(context, key, Some(expires));
     }
     let bytes = record.value.len();
     if record.expires != Some(expires) {
@@ -87,11 +93,27 @@ pub(super) fn expire(
 pub(super) fn persist(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Reply> {
     let now = context.now();
     let mut entry = context.buffer.entry(key, now)?;
-    let Some(record) = entry.record().filter(|record| record.expires.is_some()).cloned() else {
+    let Some(record) = entry.record().filter(|record| record.key_expiry().is_some()).cloned()
+    else {
         return Ok(Reply::Int(0));
     };
+    if record.field_expiries().is_some() {
+        return set_hash_expiry(context, key, None);
+    }
     let bytes = record.value.len();
     entry.set(Record { expires: None, ..record });
     context.count_value_bytes(bytes);
+    Ok(Reply::Int(1))
+}
+
+fn set_hash_expiry(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    expires: Option<Timestamp>,
+) -> Result<Reply> {
+    if let Some(mut hash) = context.collection(key, Kind::Hash)? {
+        hash.key_expiry = expires;
+        hash.touch();
+    }
     Ok(Reply::Int(1))
 }

@@ -32,6 +32,7 @@ use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_partition};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::restore;
 use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
 
 /// A run that keeps more than this in memory is full: finish it and begin another.
@@ -105,9 +106,10 @@ impl<'a> Apply<'a> {
         &mut self.context.buffer.event_log
     }
 
-    /// Whether the run keeps more than [`RUN_BYTES_MAX`] in memory.
+    /// Whether the run has to be finished before the next entry: it keeps more than [`RUN_BYTES_MAX`] in memory, or has restored
+    /// rows, which later entries find only in the engine.
     pub fn is_full(&self) -> bool {
-        self.context.buffer.memory_bytes() > RUN_BYTES_MAX
+        self.context.buffer.memory_bytes() > RUN_BYTES_MAX || self.context.buffer.ends_run
     }
 
     /// Adds every effect of the run and the group's record to `out`.
@@ -198,6 +200,9 @@ impl<'a> Apply<'a> {
         if let Err(refusal) = write.check() {
             return Ok(refusal.into());
         }
+        if !restore::apply::admit(context, &write) {
+            return Ok(Refusal::Restoring.into());
+        }
         if context.is_command_too_large() {
             return Ok(Refusal::BatchTooLarge.into());
         }
@@ -238,6 +243,7 @@ impl<'a> Apply<'a> {
             Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. } => {
                 Ok(Refusal::NestedBatch.into())
             }
+            Write::Restore { id, write } => restore::apply::apply(context, id, write),
             Write::Database(write) => keys::empty_database(context, write),
             Write::Flush => {
                 context.buffer.flush();
@@ -248,7 +254,8 @@ impl<'a> Apply<'a> {
                 let (from, now) = (context.state.due_from, context.now());
                 let (removed, due_from) =
                     context.buffer.remove_due(from, now, limit, &context.state.transactions)?;
-                context.state.due_from = due_from;
+                context.state.due_from =
+                    due_from.min(members::expiry::apply::remove_due(context, limit)?);
                 Ok(Reply::of_size(removed))
             }
         }

@@ -15,7 +15,7 @@ use crate::event::EventLog;
 use crate::ids::{GroupId, LogIndex, Timestamp};
 use crate::keys::{
     EngineKey, GroupState, Kind, Record, RecordHeader, Space, element_of, element_range,
-    expiry_range, hash_of, space_range, unreadable_record,
+    expiry_range, field_expiry_range, hash_of, space_range, unreadable_record,
 };
 use crate::merge::Direction;
 use crate::transaction::change::KeyChange;
@@ -31,8 +31,8 @@ pub(crate) struct WriteBuffer<'a> {
     keys: BTreeMap<Bytes, BufferedKey>,
     /// The number of records of each database, including this run's changes.
     key_counts: BTreeMap<Database, u64>,
-    /// The number of records in the engine.
-    stored_key_count: u64,
+    /// Whether the engine may hold records or elements.
+    has_stored_rows: bool,
     /// Whether everything that the engine holds is removed.
     flushed: bool,
     memory_bytes: usize,
@@ -42,6 +42,12 @@ pub(crate) struct WriteBuffer<'a> {
     log_index: LogIndex,
     /// See [`Kind::is_always_versioned`].
     versions_all_kinds: bool,
+    /// See [`crate::restore::RestoreState::index_offset`].
+    pub index_offset: u64,
+    /// Restored elements whose records come later. Reads of this run do not see them.
+    orphans: Vec<Edit>,
+    /// Whether no further entry may be applied in this run.
+    pub ends_run: bool,
     pub event_log: EventLog,
 }
 
@@ -83,12 +89,15 @@ impl<'a> WriteBuffer<'a> {
             group,
             keys: BTreeMap::new(),
             key_counts,
-            stored_key_count: state.keys,
+            has_stored_rows: state.keys > 0,
             flushed: false,
             memory_bytes: 0,
             scratch: Vec::new(),
             log_index: LogIndex(0),
             versions_all_kinds: false,
+            index_offset: state.restore.index_offset,
+            orphans: Vec::new(),
+            ends_run: false,
             event_log: EventLog::default(),
         }
     }
@@ -106,7 +115,23 @@ impl<'a> WriteBuffer<'a> {
 
     /// The version of a collection that is changed now, if it has one.
     pub fn version_of(&self, kind: Kind) -> Option<LogIndex> {
-        (self.versions_all_kinds || kind.is_always_versioned()).then_some(self.log_index)
+        (self.versions_all_kinds || kind.is_always_versioned()).then_some(self.offset_index())
+    }
+
+    /// What ids and versions are made of: the log index, plus the offset of a restore.
+    pub fn offset_index(&self) -> LogIndex {
+        LogIndex(self.log_index.0.wrapping_add(self.index_offset))
+    }
+
+    /// Stores an element of a collection that has no record yet.
+    pub fn put_orphan(&mut self, element: &EngineKey<'_>, value: Bytes) {
+        self.orphans.push(Edit::Put { key: element.to_bytes(self.group), value });
+    }
+
+    /// Removes every key, and also the elements without a record.
+    pub fn flush_with_orphans(&mut self) {
+        self.has_stored_rows = true;
+        self.flush();
     }
 
     /// Attributes the following changes to this log entry.
@@ -196,6 +221,7 @@ impl<'a> WriteBuffer<'a> {
                 }
                 let buffered = entry.insert(BufferedKey {
                     stored,
+                    stored_field_expiry: current.as_ref().and_then(Record::first_field_expiry),
                     current,
                     without_value,
                     changed: false,
@@ -220,6 +246,7 @@ impl<'a> WriteBuffer<'a> {
     /// Removes every key.
     pub fn flush(&mut self) {
         self.keys.clear();
+        self.orphans.clear();
         self.flushed = true;
         self.key_counts.clear();
         self.memory_bytes = 0;
@@ -255,6 +282,10 @@ impl<'a> WriteBuffer<'a> {
         let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
         for (expires, key, kind) in &due {
             self.event_log.record(key, "expired");
+            if *kind == Kind::Hash {
+                // Only its record says where it is in the index of fields.
+                self.entry(key, Timestamp(0))?;
+            }
             self.remove_known(key, RecordHeader { kind: *kind, expires: Some(*expires) });
         }
         Ok((due.len(), next))
@@ -286,6 +317,34 @@ impl<'a> WriteBuffer<'a> {
         })
     }
 
+    /// The first `limit` hashes with a field that has expired at `now`, each with its first expiry, which is not before `from`.
+    pub fn hashes_with_due_fields(
+        &self,
+        from: Timestamp,
+        now: Timestamp,
+        limit: usize,
+    ) -> Result<Vec<(Timestamp, Bytes)>> {
+        let mut due = Vec::new();
+        if !self.flushed && from <= now {
+            let (from, to) = field_expiry_range(self.group, from, now);
+            self.reader.scan(&from, &to, &mut |row, _| {
+                if let Some((_, EngineKey::FieldExpiry(first, key))) = EngineKey::parse(row)
+                    && !self.keys.contains_key(key)
+                {
+                    due.push((first, Bytes::copy_from_slice(key)));
+                }
+                if due.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+        }
+        due.extend(self.keys.iter().filter_map(|(key, buffered)| {
+            let first = buffered.current.as_ref()?.first_field_expiry()?;
+            (from..=now).contains(&first).then(|| (first, key.clone()))
+        }));
+        due.sort_unstable();
+        due.truncate(limit);
+        Ok(due)
+    }
+
     /// Removes a record that is known from the buffer or the expiry index, without reading its value.
     fn remove_known(&mut self, key: &Bytes, header: RecordHeader) {
         let key_count = self.key_counts.entry(Database::of(key)).or_default();
@@ -301,6 +360,7 @@ impl<'a> WriteBuffer<'a> {
                 element_changes.clear();
                 entry.insert(BufferedKey {
                     stored: Some(header),
+                    stored_field_expiry: None,
                     current: None,
                     without_value: false,
                     changed: true,
@@ -315,14 +375,20 @@ impl<'a> WriteBuffer<'a> {
     /// # Errors
     /// Those of the engine.
     pub fn finish(self, out: &mut WriteBatch) -> Result<()> {
-        if self.flushed && self.stored_key_count > 0 {
-            for space in
-                [Space::Data, Space::Element, Space::Hash, Space::DatabaseHash, Space::Expiry]
-            {
+        if self.flushed && self.has_stored_rows {
+            for space in [
+                Space::Data,
+                Space::Element,
+                Space::Hash,
+                Space::DatabaseHash,
+                Space::Expiry,
+                Space::FieldExpiry,
+            ] {
                 let (from, to) = space_range(self.group, space);
                 out.edits.push(Edit::DeleteRange { from: from.into(), to: to.into() });
             }
         }
+        out.edits.extend(self.orphans);
         let changed = || self.keys.iter().filter(|(_, buffered)| buffered.changed);
         let capacity = changed().map(|(key, buffered)| buffered.edit_bytes_max(key)).sum();
         out.edits.reserve(2 * changed().count() + 1);
@@ -418,6 +484,10 @@ fn load_header(
         Some(header) if header.is_empty() => Ok((load(reader, group, key, scratch)?, false)),
         header => {
             let record = parse(group, header)?;
+            // The value of a hash is short, and has the expiries of its fields.
+            if record.as_ref().is_some_and(|record| record.kind == Kind::Hash) {
+                return Ok((load(reader, group, key, scratch)?, false));
+            }
             let without_value = record.is_some();
             Ok((record, without_value))
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Genesis, Placement, Position, RebalanceSettings};
+use crate::cluster::{Genesis, Placement, Position, RebalanceSettings, StoredUser};
 use crate::codec::Malformed;
 use crate::ids::{ClusterId, FeatureLevel, GroupId, NodeId, ReplicaId};
 
@@ -151,6 +151,15 @@ pub enum Change {
         /// The members that know the level and have marked their data directories with it.
         prepared: BTreeSet<NodeId>,
     },
+    /// Creates, replaces or deletes a user. Rejected if another change came first. Repeating it is no error.
+    SetUser {
+        /// Its name.
+        name: String,
+        /// What it was when the change was made; `None`: it did not exist.
+        expected: Option<StoredUser>,
+        /// What it becomes; `None` deletes it.
+        user: Option<StoredUser>,
+    },
 }
 
 /// A move to begin.
@@ -168,9 +177,9 @@ impl Change {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
-            Change::Join { feature_level: Some(_), .. } | Change::SetFeatureLevel { .. } => {
-                FeatureLevel(2)
-            }
+            Change::Join { feature_level: Some(_), .. }
+            | Change::SetFeatureLevel { .. }
+            | Change::SetUser { .. } => FeatureLevel(2),
             Change::Form { .. }
             | Change::ConfirmFormed { .. }
             | Change::DescribeMember { .. }

@@ -159,6 +159,7 @@ impl Genesis {
             known: BTreeMap::new(),
             jobs: BTreeMap::new(),
             next_job_id: 1,
+            users: Default::default(),
             rebalance: RebalanceSettings::default(),
             moved: Moved::default(),
             feature_level: FeatureLevel::FIRST,

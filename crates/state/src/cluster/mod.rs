@@ -77,6 +77,22 @@ pub struct ClusterState {
     pub moved: Moved,
     /// The feature level in force.
     pub feature_level: FeatureLevel,
+    /// The users, by their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub users: BTreeMap<String, StoredUser>,
+}
+
+/// The most bytes of the names and rules of all users: every change sends the whole state to every node.
+pub const USERS_BYTES_MAX: usize = 512 << 10;
+
+/// A user. The state machine does not interpret its rules, so replicas agree even if their versions know different commands.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StoredUser {
+    /// Its ACL rules, with hashes in place of passwords.
+    pub rules: Vec<String>,
+    /// Who manages it, such as a FlinUser; empty if nobody does.
+    pub managed_by: String,
 }
 
 /// A node of the cluster.

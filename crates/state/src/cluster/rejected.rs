@@ -2,7 +2,7 @@
 //!
 //! Members are written as `node 2`, which [`with_node_names`](super::ClusterState::with_node_names) replaces for users.
 
-use crate::cluster::{BadGenesis, MEMBERS_MAX, MOVES_MAX};
+use crate::cluster::{BadGenesis, MEMBERS_MAX, MOVES_MAX, USERS_BYTES_MAX};
 use crate::ids::{ClusterId, FeatureLevel, GroupId, NodeId, ReplicaId};
 
 /// Why a change did nothing.
@@ -169,4 +169,10 @@ pub enum Rejected {
         /// The level.
         level: FeatureLevel,
     },
+    /// The user is not what the change was made for.
+    #[error("the user was changed at the same time: try again")]
+    UserChanged,
+    /// There is no room for more users or rules.
+    #[error("the rules of all users can have at most {USERS_BYTES_MAX} bytes: delete users first")]
+    TooManyUsers,
 }

@@ -1,6 +1,9 @@
 //! Keyspace events: what has happened to keys, under the names that Redis gives it. Recording them changes no state.
 
+mod changes;
 pub(crate) mod of_write;
+
+pub use changes::{Changes, ChangesRequest};
 
 use bytes::Bytes;
 

@@ -77,8 +77,12 @@ fn was_set(condition: &Condition, return_old: bool, reply: &Reply) -> bool {
 }
 
 fn members(kind: Kind, write: &MembersWrite, reply: &Reply) -> Names {
+    let has = |code| matches!(reply, Reply::Array(codes) if codes.contains(&Reply::Int(code)));
     match (kind, write) {
         (Kind::Hash, MembersWrite::Put { if_absent: false, .. }) => &["hset"],
+        (_, MembersWrite::Expire { .. }) if has(2) => &["hdel"],
+        (_, MembersWrite::Expire { .. }) if has(1) => &["hexpire"],
+        (_, MembersWrite::Persist { .. }) if has(1) => &["hpersist"],
         (_, MembersWrite::Increment { .. }) => &["hincrby"],
         (_, MembersWrite::IncrementFloat { .. }) => &["hincrbyfloat"],
         _ if is_nothing(reply) => &[],

@@ -11,6 +11,7 @@ use crate::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term, Timestamp};
 use crate::keys::{EngineKey, group_range};
 use crate::log::{INITIAL_INDEX, INITIAL_TERM};
 use crate::membership::Configuration;
+use crate::restore::state::RestoreState;
 use crate::transaction::table::TransactionTable;
 
 /// The newest version of the record. Version 1 has no [`GroupState::due_from`]. Version 2 is that of feature level 1, and is
@@ -37,6 +38,8 @@ pub struct GroupState {
     pub due_from: Timestamp,
     /// The transactions that the partition takes part in.
     pub transactions: TransactionTable,
+    /// Its last restore.
+    pub restore: RestoreState,
 }
 
 impl GroupState {
@@ -50,6 +53,7 @@ impl GroupState {
             keys: 0,
             database_keys: BTreeMap::new(),
             due_from: Timestamp(0),
+            restore: RestoreState::default(),
             transactions: TransactionTable::default(),
         }
     }
@@ -109,8 +113,9 @@ impl GroupState {
     /// The persisted form.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(64);
-        let is_first_level =
-            self.transactions == TransactionTable::default() && self.database_keys.is_empty();
+        let is_first_level = self.transactions == TransactionTable::default()
+            && self.database_keys.is_empty()
+            && self.restore == RestoreState::default();
         let version = if is_first_level { 2 } else { VERSION };
         out.push(version);
         for number in [self.applied.0, self.applied_term.0, self.last_time.0, self.keys] {
@@ -135,6 +140,7 @@ impl GroupState {
                 out.push(database.number());
                 put_varint(&mut out, *keys);
             }
+            self.restore.put(&mut out);
         }
         Bytes::from(out)
     }
@@ -172,6 +178,8 @@ impl GroupState {
         } else {
             Default::default()
         };
+        let restore =
+            if version >= 3 { RestoreState::take(&mut input)? } else { Default::default() };
         input.end()?;
         Ok(GroupState {
             applied,
@@ -182,6 +190,7 @@ impl GroupState {
             database_keys,
             due_from,
             transactions,
+            restore,
         })
     }
 }
@@ -231,6 +240,7 @@ mod tests {
                 keys: numbers[3],
                 database_keys,
                 due_from: Timestamp(numbers[4]),
+                restore: RestoreState::default(),
                 transactions: TransactionTable::default(),
                 configuration: Configuration {
                     voters, learners, voters_outgoing, learners_next, auto_leave, nodes,

@@ -45,6 +45,8 @@ pub enum Space {
     Intent = b'P',
     /// User keys by expiry.
     Expiry = b'T',
+    /// Hashes by the first expiry of a field.
+    FieldExpiry = b'X',
 }
 
 /// An engine key, parsed.
@@ -64,6 +66,8 @@ pub enum EngineKey<'a> {
     Intent(&'a [u8]),
     /// The expiry of a user key, and the key.
     Expiry(Timestamp, &'a [u8]),
+    /// The first expiry among the fields of a hash, and its key.
+    FieldExpiry(Timestamp, &'a [u8]),
 }
 
 impl<'a> EngineKey<'a> {
@@ -93,6 +97,10 @@ impl<'a> EngineKey<'a> {
             b'T' => {
                 let (moment, key) = split_moment(rest)?;
                 EngineKey::Expiry(moment, key)
+            }
+            b'X' => {
+                let (moment, key) = split_moment(rest)?;
+                EngineKey::FieldExpiry(moment, key)
             }
             _ => return None,
         };
@@ -127,6 +135,11 @@ impl<'a> EngineKey<'a> {
                 out.put_u8(Space::Intent as u8);
                 out.put_slice(row);
             }
+            EngineKey::FieldExpiry(moment, key) => {
+                out.put_u8(Space::FieldExpiry as u8);
+                out.put_u64(moment.0);
+                out.put_slice(key);
+            }
             EngineKey::Expiry(moment, key) => {
                 out.put_u8(Space::Expiry as u8);
                 out.put_u64(moment.0);
@@ -145,7 +158,9 @@ impl<'a> EngineKey<'a> {
                 EngineKey::Hash(_, key) => {
                     usize::from(Database::of(key) != Database::DEFAULT) + HASH_BYTES + key.len()
                 }
-                EngineKey::Expiry(_, key) => MOMENT_BYTES + key.len(),
+                EngineKey::Expiry(_, key) | EngineKey::FieldExpiry(_, key) => {
+                    MOMENT_BYTES + key.len()
+                }
             }
     }
 
@@ -182,9 +197,27 @@ pub(crate) fn hash_range(group: GroupId, database: Database, position: u64) -> (
 
 /// The range of the expiry index with `first <= expiry <= last`.
 pub fn expiry_range(group: GroupId, first: Timestamp, last: Timestamp) -> (Vec<u8>, Vec<u8>) {
-    let from = |moment| EngineKey::Expiry(moment, &[]).to_bytes(group).to_vec();
-    let to = last.0.checked_add(1).map(Timestamp);
-    (from(first), to.map_or_else(|| space_range(group, Space::Expiry).1, from))
+    time_range(group, Space::Expiry, first, last)
+}
+
+/// As [`expiry_range`], for the index of fields.
+pub(crate) fn field_expiry_range(
+    group: GroupId,
+    first: Timestamp,
+    last: Timestamp,
+) -> (Vec<u8>, Vec<u8>) {
+    time_range(group, Space::FieldExpiry, first, last)
+}
+
+fn time_range(
+    group: GroupId,
+    space: Space,
+    first: Timestamp,
+    last: Timestamp,
+) -> (Vec<u8>, Vec<u8>) {
+    let (start, end) = space_range(group, space);
+    let from = |ms: u64| [&start[..], &ms.to_be_bytes()].concat();
+    (from(first.0), last.0.checked_add(1).map_or(end, from))
 }
 
 /// The range of the elements of the collection at `key`; the end is excluded.

@@ -10,6 +10,7 @@
 //!   M  the group's own record                             -> GroupState
 //!   P  intents:       transaction, number of the row      -> a part of its changes, while it is prepared
 //!   T  expiry index:  expiry (8 bytes, big endian) user key -> nothing; for a collection as `H`
+//!   X  field expiry index: first expiry of a field (as in `T`) user key -> nothing
 //! ```
 //!
 //! The elements of hashes and sets are ordered by hash too: hash (6 bytes, big endian) and member. Those of lists are
@@ -19,16 +20,20 @@
 //! so that a snapshot is a range too.
 
 mod extent;
+mod field_expiries;
 mod group_state;
 mod layout;
 mod record;
 
 pub use extent::{Extent, element_bytes};
+pub(crate) use field_expiries::FieldExpiries;
 pub use group_state::{GroupState, group_deletion};
 pub use layout::{
     EngineKey, HASH_BITS, Space, expiry_range, group_range, hash_of, is_user_record,
     may_hold_user_records, space_range,
 };
-pub(crate) use layout::{element_of, element_range, hash_range, prefix_end, user_key_of_data};
+pub(crate) use layout::{
+    element_of, element_range, field_expiry_range, hash_range, prefix_end, user_key_of_data,
+};
 pub(crate) use record::unreadable_record;
 pub use record::{Kind, Record, RecordHeader};

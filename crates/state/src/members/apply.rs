@@ -8,6 +8,8 @@ use crate::collection::Elements;
 use crate::engine::Result;
 use crate::keys::Kind;
 use crate::limits::{KEY_BYTES_MAX, REPLY_BYTES_MAX};
+use crate::members::expiry::apply::ExpiringHash;
+use crate::members::expiry::layout::RESERVED;
 use crate::members::layout::{decode, element_of, encode, value_of};
 use crate::members::operation::{MemberPart, MembersWrite};
 use crate::members::{random, read};
@@ -22,17 +24,58 @@ pub(crate) fn apply(
     kind: Kind,
     write: MembersWrite,
 ) -> Result<Reply> {
-    let Some(mut members) = context.collection(key, kind)? else {
+    let now = context.now();
+    let Some(collection) = context.collection(key, kind)? else {
         return Ok(Refusal::WrongType.into());
     };
-    let reply = change(&mut members, write)?;
-    members.finish();
+    let mut members = ExpiringHash::new(collection, now);
+    let reply = match prepare(&mut members, kind, &write)? {
+        Some(refusal) => refusal.into(),
+        None => change(&mut members, write)?,
+    };
+    let has_expired = members.expired > 0;
+    members.finish()?;
+    if has_expired {
+        context.buffer.event_log.record(key, "hexpired");
+    }
     context.count_value_bytes(reply.value_bytes());
     Ok(reply)
 }
 
-fn change(collection: &mut Collection<'_>, write: MembersWrite) -> Result<Reply> {
+/// Does what has to precede a write if fields expire.
+fn prepare(
+    hash: &mut ExpiringHash<'_>,
+    kind: Kind,
+    write: &MembersWrite,
+) -> Result<Option<Refusal>> {
+    let sets_expiry = matches!(write, MembersWrite::Expire { .. });
+    if !sets_expiry && hash.collection.field_expiries.is_none() {
+        return Ok(None);
+    }
+    if kind != Kind::Hash || matches!(write, MembersWrite::Pop { .. }) {
+        return Ok(Some(Refusal::WrongType));
+    }
+    let fields: Vec<Bytes> = write.members().map(|member| element_of(member)).collect();
+    if fields.iter().any(|field| field.starts_with(RESERVED)) {
+        return Ok(Some(Refusal::ReservedField));
+    }
+    // More than the write can add, so that expired fields do not pile up.
+    hash.remove_due(2 * fields.len())?;
+    let keeps_expiry =
+        !matches!(write, MembersWrite::Put { if_absent: false, .. } | MembersWrite::Remove { .. });
+    fields.into_iter().try_for_each(|field| hash.prepare(field, keeps_expiry))?;
+    Ok(None)
+}
+
+fn change(hash: &mut ExpiringHash<'_>, write: MembersWrite) -> Result<Reply> {
+    let collection = &mut hash.collection;
     match write {
+        MembersWrite::Expire { members, at, condition } => hash.expire(&members, at, condition),
+        MembersWrite::Persist { members } => members
+            .iter()
+            .map(|member| hash.persist(member))
+            .collect::<Result<_>>()
+            .map(Reply::Array),
         MembersWrite::Put { members, if_absent } => {
             let mut new = 0;
             for (member, value) in members {

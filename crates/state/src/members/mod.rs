@@ -1,6 +1,7 @@
 //! Hashes and sets: collections of members, which in a hash (there they are its fields) have values.
 
 pub(crate) mod apply;
+pub(crate) mod expiry;
 mod layout;
 pub(crate) mod operation;
 mod random;

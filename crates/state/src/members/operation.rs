@@ -8,7 +8,13 @@ use crate::codec::{
 use crate::limits::PATTERN_BYTES_MAX;
 use crate::members::layout::is_long;
 use crate::refusal::{Refusal, check_value};
+use crate::reply::Reply;
 use crate::string::float::LongDouble;
+use crate::string::operation::{ExpireCondition, ExpireTime};
+
+/// What operations on expiries return for a field that is absent, and for one without an expiry.
+pub(super) const NO_FIELD: Reply = Reply::Int(-2);
+pub(super) const NO_EXPIRY: Reply = Reply::Int(-1);
 
 /// A write of a hash or a set, which is created with its first member and removed with its last.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +44,21 @@ pub enum MembersWrite {
         member: Bytes,
         /// What to add, as decimal text.
         by: Bytes,
+    },
+    /// Sets when fields of a hash expire. Returns an `Array` with an `Int` for each: 1 if that was done, 2 if it was removed
+    /// because the time has passed, 0 if the condition does not hold, -2 if it is absent.
+    Expire {
+        /// The fields.
+        members: Vec<Bytes>,
+        /// When they expire.
+        at: ExpireTime,
+        /// The condition for each field.
+        condition: ExpireCondition,
+    },
+    /// Removes the expiries of fields. Returns an `Array` with an `Int` for each: 1, -1 if it has none, -2 if it is absent.
+    Persist {
+        /// The fields.
+        members: Vec<Bytes>,
     },
     /// Removes random members. Returns an `Array` of them.
     Pop {
@@ -84,6 +105,13 @@ pub enum MembersRead {
         /// The member.
         member: Bytes,
     },
+    /// Returns an `Array` with an `Int` for each field: the milliseconds until it expires, -1 if it does not, -2 if it is absent.
+    Ttl {
+        /// The fields.
+        members: Vec<Bytes>,
+        /// Whether they count from the Unix epoch instead of now.
+        absolute: bool,
+    },
     /// Returns an `Array` of every member.
     All {
         /// Which part of each member to return.
@@ -113,21 +141,34 @@ pub enum MembersRead {
 }
 
 impl MembersWrite {
-    /// Whether it names a member that is too long for the first feature level.
-    pub(crate) fn has_long_member(&self) -> bool {
-        match self {
-            MembersWrite::Put { members, .. } => members.iter().any(|(member, _)| is_long(member)),
-            MembersWrite::Remove { members } => members.iter().any(|member| is_long(member)),
+    /// The members that it names.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Bytes> {
+        let (pairs, members): (&[(Bytes, Bytes)], &[Bytes]) = match self {
+            MembersWrite::Put { members, .. } => (members, &[]),
+            MembersWrite::Remove { members }
+            | MembersWrite::Expire { members, .. }
+            | MembersWrite::Persist { members } => (&[], members),
             MembersWrite::Increment { member, .. }
-            | MembersWrite::IncrementFloat { member, .. } => is_long(member),
-            MembersWrite::Pop { .. } => false,
-        }
+            | MembersWrite::IncrementFloat { member, .. } => (&[], std::slice::from_ref(member)),
+            MembersWrite::Pop { .. } => (&[], &[]),
+        };
+        pairs.iter().map(|(member, _)| member).chain(members)
+    }
+
+    pub(crate) fn needs_second_level(&self) -> bool {
+        matches!(
+            self,
+            MembersWrite::IncrementFloat { .. }
+                | MembersWrite::Expire { .. }
+                | MembersWrite::Persist { .. }
+        ) || self.members().any(|member| is_long(member))
     }
 
     pub(crate) fn grows(&self) -> bool {
         matches!(
             self,
             MembersWrite::Put { .. }
+                | MembersWrite::Expire { .. }
                 | MembersWrite::IncrementFloat { .. }
                 | MembersWrite::Increment { .. }
         )
@@ -138,7 +179,9 @@ impl MembersWrite {
             MembersWrite::Put { members, .. } => members
                 .iter()
                 .try_for_each(|(member, value)| check_value(member).and(check_value(value))),
-            MembersWrite::Remove { members } => members.iter().try_for_each(check_value),
+            MembersWrite::Remove { members }
+            | MembersWrite::Expire { members, .. }
+            | MembersWrite::Persist { members } => members.iter().try_for_each(check_value),
             MembersWrite::Increment { member, .. } => check_value(member),
             MembersWrite::IncrementFloat { member, by } => match LongDouble::parse(by) {
                 Some(by) if by.is_finite() => check_value(member),
@@ -174,6 +217,16 @@ impl MembersWrite {
                 put_bytes(out, member);
                 put_bytes(out, by);
             }
+            MembersWrite::Expire { members, at, condition } => {
+                out.push(40);
+                put_byte_strings(out, members);
+                at.put(out);
+                out.push(condition.number());
+            }
+            MembersWrite::Persist { members } => {
+                out.push(41);
+                put_byte_strings(out, members);
+            }
             MembersWrite::Pop { count, dice } => {
                 out.push(4);
                 put_varint(out, u64::from(*count));
@@ -193,6 +246,12 @@ impl MembersWrite {
             3 => MembersWrite::Increment { member: input.bytes()?, by: input.signed()? },
             4 => MembersWrite::Pop { count: input.small()?, dice: input.varint()? },
             5 => MembersWrite::IncrementFloat { member: input.bytes()?, by: input.bytes()? },
+            40 => MembersWrite::Expire {
+                members: input.byte_strings()?,
+                at: ExpireTime::take(input)?,
+                condition: ExpireCondition::of(input.byte()?).ok_or(error)?,
+            },
+            41 => MembersWrite::Persist { members: input.byte_strings()? },
             _ => return Err(error),
         })
     }
@@ -202,7 +261,11 @@ impl MembersWrite {
             MembersWrite::Put { members, .. } => {
                 members.iter().map(|(member, value)| member.len() + value.len() + 8).sum()
             }
-            MembersWrite::Remove { members } => members.iter().map(|member| member.len() + 4).sum(),
+            MembersWrite::Remove { members }
+            | MembersWrite::Expire { members, .. }
+            | MembersWrite::Persist { members } => {
+                members.iter().map(|member| member.len() + 4).sum()
+            }
             MembersWrite::Increment { member, .. } => member.len() + 10,
             MembersWrite::IncrementFloat { member, by } => member.len() + by.len() + 8,
             MembersWrite::Pop { .. } => 14,
@@ -220,32 +283,32 @@ impl MemberPart {
 }
 
 impl MembersRead {
-    /// Whether it names a member that is too long for the first feature level.
-    pub(crate) fn has_long_member(&self) -> bool {
+    /// The members that it names.
+    pub(crate) fn members(&self) -> &[Bytes] {
         match self {
-            MembersRead::Get { member } | MembersRead::Length { member } => is_long(member),
-            MembersRead::GetMany { members } | MembersRead::Has { members } => {
-                members.iter().any(|member| is_long(member))
+            MembersRead::Get { member } | MembersRead::Length { member } => {
+                std::slice::from_ref(member)
             }
-            _ => false,
+            MembersRead::GetMany { members }
+            | MembersRead::Has { members }
+            | MembersRead::Ttl { members, .. } => members,
+            _ => &[],
         }
+    }
+
+    pub(crate) fn needs_second_level(&self) -> bool {
+        matches!(self, MembersRead::Ttl { .. })
+            || self.members().iter().any(|member| is_long(member))
     }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         match self {
-            MembersRead::Get { member } | MembersRead::Length { member } => check_value(member),
-            MembersRead::GetMany { members } | MembersRead::Has { members } => {
-                members.iter().try_for_each(check_value)
-            }
             MembersRead::Scan { pattern: Some(pattern), .. }
                 if pattern.len() > PATTERN_BYTES_MAX =>
             {
                 Err(Refusal::PatternTooLong)
             }
-            MembersRead::Count
-            | MembersRead::All { .. }
-            | MembersRead::Random { .. }
-            | MembersRead::Scan { .. } => Ok(()),
+            _ => self.members().iter().try_for_each(check_value),
         }
     }
 
@@ -267,6 +330,11 @@ impl MembersRead {
             MembersRead::Length { member } => {
                 out.push(5);
                 put_bytes(out, member);
+            }
+            MembersRead::Ttl { members, absolute } => {
+                out.push(40);
+                put_byte_strings(out, members);
+                out.push(u8::from(*absolute));
             }
             MembersRead::All { part } => out.extend_from_slice(&[6, *part as u8]),
             MembersRead::Random { count, dice, part } => {
@@ -303,6 +371,7 @@ impl MembersRead {
                     (input.varint()?, input.small()?, input.optional()?);
                 MembersRead::Scan { position, count, pattern, part: MemberPart::take(input)? }
             }
+            40 => MembersRead::Ttl { members: input.byte_strings()?, absolute: input.flag()? },
             _ => return Err(error),
         })
     }
@@ -310,7 +379,9 @@ impl MembersRead {
     pub(crate) fn size_hint(&self) -> usize {
         match self {
             MembersRead::Get { member } | MembersRead::Length { member } => member.len() + 4,
-            MembersRead::GetMany { members } | MembersRead::Has { members } => {
+            MembersRead::GetMany { members }
+            | MembersRead::Has { members }
+            | MembersRead::Ttl { members, .. } => {
                 members.iter().map(|member| member.len() + 4).sum()
             }
             MembersRead::Scan { pattern, .. } => 20 + pattern.as_ref().map_or(0, Bytes::len),

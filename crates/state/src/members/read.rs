@@ -8,14 +8,27 @@ use crate::collection::Elements;
 use crate::collection::page::PageBuilder;
 use crate::engine::Result;
 use crate::glob;
+use crate::keys::Kind;
 use crate::limits::{KEY_BYTES_MAX, REPLY_BYTES_MAX, SCAN_COUNT_MAX};
+use crate::members::expiry::read::LiveMembers;
 use crate::members::layout::{decode, hash_of_element, start_of_hash, value_of};
 use crate::members::operation::{MemberPart, MembersRead};
 use crate::members::random::{self, Random};
+use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::{KeyPage, Reply};
 
-pub(crate) fn read(members: &dyn Elements, read: &MembersRead) -> Result<Reply> {
+pub(crate) fn read(
+    view: &PartitionView<'_>,
+    key: &[u8],
+    kind: Kind,
+    read: &MembersRead,
+) -> ReadResult<Reply> {
+    let members = LiveMembers::new(view, view.collection(key, kind)?, read.members())?;
+    Ok(reply_to(&members, read)?)
+}
+
+fn reply_to(members: &LiveMembers<'_>, read: &MembersRead) -> Result<Reply> {
     let value = |member: &Bytes| value_of(members, member);
     let many = |wanted: &[Bytes], reply: fn(Option<Bytes>) -> Reply| {
         let mut replies = Replies::default();
@@ -36,6 +49,11 @@ pub(crate) fn read(members: &dyn Elements, read: &MembersRead) -> Result<Reply> 
         MembersRead::Length { member } => {
             Ok(Reply::of_size(value(member)?.map_or(0, |value| value.len())))
         }
+        MembersRead::Ttl { members: wanted, absolute } => wanted
+            .iter()
+            .map(|member| members.ttl(member, *absolute))
+            .collect::<Result<_>>()
+            .map(Reply::Array),
         MembersRead::All { part } => all(members, *part),
         MembersRead::Random { count, dice, part } => random_members(members, *count, *dice, *part),
         MembersRead::Scan { position, count, pattern, part } => {

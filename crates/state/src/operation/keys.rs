@@ -28,12 +28,29 @@ impl Read {
             Read::GetMany { keys } | Read::Exists { keys } => keys,
             Read::Waiter(request) => std::slice::from_ref(&request.key),
             Read::Transaction(read) => read.keys(),
-            Read::Count | Read::ScanByHash { .. } | Read::ScanRange { .. } => &[],
+            Read::Count | Read::Changes(_) | Read::ScanByHash { .. } | Read::ScanRange { .. } => {
+                &[]
+            }
         }
     }
 }
 
 impl Write {
+    /// The keys that `writes` name in order to change them, once for each write; `None` if one changes the whole partition.
+    pub fn written_keys(writes: &[Write]) -> Option<Vec<Bytes>> {
+        let mut keys = Vec::new();
+        for write in writes {
+            match write {
+                Write::Ask(_) | Write::ExpireDue { .. } | Write::Transaction { .. } => {}
+                Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
+                    keys.extend(Write::written_keys(writes)?)
+                }
+                write => keys.extend(Some(write.keys()).filter(|keys| !keys.is_empty())?),
+            }
+        }
+        Some(keys)
+    }
+
     /// Its keys; none if it is about the whole partition, or a step of a transaction.
     pub fn keys(&self) -> Vec<Bytes> {
         match self {
@@ -63,7 +80,10 @@ impl Write {
                 watched.chain(writes.iter().flat_map(Write::keys)).collect()
             }
             Write::Ask(read) => read.keys().to_vec(),
-            Write::Flush | Write::ExpireDue { .. } | Write::Transaction { .. } => Vec::new(),
+            Write::Flush
+            | Write::ExpireDue { .. }
+            | Write::Transaction { .. }
+            | Write::Restore { .. } => Vec::new(),
         }
     }
 }

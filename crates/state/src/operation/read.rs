@@ -7,6 +7,7 @@ use crate::codec::{
     put_varint,
 };
 use crate::database::operation::DatabaseRead;
+use crate::event::ChangesRequest;
 use crate::ids::FeatureLevel;
 use crate::keys::Kind;
 use crate::limits::PATTERN_BYTES_MAX;
@@ -178,14 +179,16 @@ pub enum Read {
     Transaction(TransactionRead),
     /// A request of a blocked client to the leader.
     Waiter(Box<WaiterRequest>),
+    /// Returns [`Changes`](crate::event::Changes). The state machine knows only the index; the leader adds the keys.
+    Changes(ChangesRequest),
 }
 
 impl Read {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
-            Read::Members { read, .. } if read.has_long_member() => FeatureLevel::SECOND,
-            Read::Database(_) => FeatureLevel::SECOND,
+            Read::Members { read, .. } if read.needs_second_level() => FeatureLevel::SECOND,
+            Read::Database(_) | Read::Changes(_) => FeatureLevel::SECOND,
             Read::SortedSet { .. }
             | Read::Await { what: WaitFor::Member, .. }
             | Read::ScanByHash { kind: Some(Kind::SortedSet), .. } => FeatureLevel::SECOND,
@@ -238,6 +241,7 @@ impl Read {
                 | Read::Await { .. }
                 | Read::Transaction(_)
                 | Read::Waiter(_)
+                | Read::Changes(_)
         )
     }
 
@@ -276,7 +280,7 @@ impl Read {
             }
             Read::Waiter(request) => check_key(&request.key),
             Read::Transaction(read) => read.keys().iter().try_for_each(check_key),
-            Read::ScanByHash { .. } | Read::Count => Ok(()),
+            Read::ScanByHash { .. } | Read::Count | Read::Changes(_) => Ok(()),
         }
     }
 }
@@ -342,6 +346,10 @@ impl Wire for Read {
                 out.push(22);
                 put_bytes(out, key);
                 read.put(out);
+            }
+            Read::Changes(request) => {
+                out.push(40);
+                request.put(out);
             }
             Read::Count => out.push(9),
             Read::ScanByHash { position, count, pattern, kind } => {
@@ -443,6 +451,7 @@ impl Wire for Read {
             21 => Read::SortedSet { key: input.bytes()?, read: SortedSetRead::take(input)? },
             25 => Read::Database(DatabaseRead::take(input)?),
             29 => Read::Waiter(WaiterRequest::take(input)?.into()),
+            40 => Read::Changes(ChangesRequest::take(input)?),
             _ => return Err(error),
         })
     }
@@ -471,7 +480,7 @@ impl Wire for Read {
             }
             Read::Waiter(request) => request.key.len() + 40,
             Read::Transaction(read) => read.keys().iter().map(|key| key.len() + 32).sum(),
-            Read::Count => 0,
+            Read::Count | Read::Changes(_) => 0,
             Read::ScanByHash { pattern, .. } => length(pattern),
             Read::ScanRange { from, to, .. } => from.len() + length(to),
         }

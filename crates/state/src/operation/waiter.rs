@@ -43,6 +43,8 @@ pub enum WaiterStep {
         /// Whether it has taken something from this key.
         has_taken: bool,
     },
+    /// Does not join it, but waits until the waiters have used the turns that they have now. The reply means nothing.
+    Yield,
 }
 
 impl WaiterRequest {
@@ -58,6 +60,7 @@ impl WaiterRequest {
                 put_varint(out, ms.into());
             }
             WaiterStep::Leave { has_taken } => out.extend([1, u8::from(has_taken)]),
+            WaiterStep::Yield => out.push(2),
         }
     }
 
@@ -70,9 +73,11 @@ impl WaiterRequest {
                 sequence: input.varint()?,
             },
             what: WaitFor::take(input)?,
-            step: match input.flag()? {
-                false => WaiterStep::Wait { ms: input.small()? },
-                true => WaiterStep::Leave { has_taken: input.flag()? },
+            step: match input.byte()? {
+                0 => WaiterStep::Wait { ms: input.small()? },
+                1 => WaiterStep::Leave { has_taken: input.flag()? },
+                2 => WaiterStep::Yield,
+                _ => return Err(input.expected("step of a waiter")),
             },
         })
     }

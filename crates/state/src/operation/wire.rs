@@ -12,6 +12,7 @@ use crate::list::operation::ListWrite;
 use crate::members::operation::MembersWrite;
 use crate::operation::{Read, Write};
 use crate::queue::operation::QueueWrite;
+use crate::restore::operation::RestoreWrite;
 use crate::sorted_set::operation::SortedSetWrite;
 use crate::stream::operation::StreamWrite;
 use crate::string::content::StringWrite;
@@ -123,6 +124,11 @@ impl Wire for Write {
                 put_bytes(out, key);
                 write.put(out);
             }
+            Write::Restore { id, write } => {
+                out.push(40);
+                put_varint(out, *id);
+                write.put(out);
+            }
             Write::Flush => out.push(13),
             Write::ExpireDue { limit } => {
                 out.push(14);
@@ -215,6 +221,7 @@ impl Wire for Write {
                 write: TransactionWrite::take(input)?,
             },
             23 => Write::SortedSet { key: input.bytes()?, write: SortedSetWrite::take(input)? },
+            40 => Write::Restore { id: input.varint()?, write: RestoreWrite::take(input)? },
             27 => Write::Database(DatabaseWrite::take(input)?),
             24 => Write::String { key: input.bytes()?, write: StringWrite::take(input)? },
             _ => return Err(error),
@@ -240,6 +247,7 @@ impl Wire for Write {
             }
             // The hint of a read only reserves memory and leaves out names and patterns, but this one limits proposals.
             Write::Ask(read) => Read::encode_all(std::slice::from_ref(read)).len(),
+            Write::Restore { write, .. } => write.size_hint(),
             Write::Transaction { write, .. } => write.size_hint(),
             Write::Members { key, write, .. } => key.len() + write.size_hint(),
             Write::String { key, write } => key.len() + write.size_hint(),

@@ -11,6 +11,7 @@ use crate::members::operation::MembersWrite;
 use crate::operation::Read;
 use crate::queue::operation::QueueWrite;
 use crate::refusal::{Refusal, check_key, check_pair};
+use crate::restore::operation::RestoreWrite;
 use crate::sorted_set::operation::SortedSetWrite;
 use crate::stream::operation::StreamWrite;
 use crate::string::content::StringWrite;
@@ -178,6 +179,13 @@ pub enum Write {
         /// The step, which defines the reply.
         write: TransactionWrite,
     },
+    /// A step of a restore.
+    Restore {
+        /// Identifies the restored data; not 0.
+        id: u64,
+        /// The step, which defines the reply.
+        write: RestoreWrite,
+    },
     /// A step of emptying databases.
     Database(DatabaseWrite),
     /// Removes every key. Returns `Ok`.
@@ -217,15 +225,15 @@ impl Write {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
-            Write::Database(_) => FeatureLevel::SECOND,
+            Write::Database(_) | Write::Restore { .. } => FeatureLevel::SECOND,
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                 writes.iter().map(Write::feature_level).max().unwrap_or(FeatureLevel::FIRST)
             }
             Write::SortedSet { .. } => FeatureLevel::SECOND,
-            Write::String { .. }
-            | Write::Members { write: MembersWrite::IncrementFloat { .. }, .. }
-            | Write::Stream { write: StreamWrite::SetLastId { .. }, .. } => FeatureLevel::SECOND,
-            Write::Members { write, .. } if write.has_long_member() => FeatureLevel::SECOND,
+            Write::String { .. } | Write::Stream { write: StreamWrite::SetLastId { .. }, .. } => {
+                FeatureLevel::SECOND
+            }
+            Write::Members { write, .. } if write.needs_second_level() => FeatureLevel::SECOND,
             Write::Ask(read) => read.feature_level(),
             Write::Transaction { .. } => FeatureLevel::SECOND,
             Write::Set { .. }
@@ -299,6 +307,7 @@ impl Write {
     pub fn grows(&self) -> bool {
         match self {
             Write::Database(_) => false,
+            Write::Restore { write, .. } => !write.rows().is_empty(),
             Write::Set { .. }
             | Write::SetMany { .. }
             | Write::Increment { .. }
@@ -363,7 +372,10 @@ impl Write {
             | Write::Increment { key, .. }
             | Write::Expire { key, .. }
             | Write::Persist { key } => check_key(key),
-            Write::Flush | Write::ExpireDue { .. } | Write::Transaction { .. } => Ok(()),
+            Write::Flush
+            | Write::ExpireDue { .. }
+            | Write::Transaction { .. }
+            | Write::Restore { .. } => Ok(()),
         }
     }
 

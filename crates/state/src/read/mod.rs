@@ -14,6 +14,7 @@ pub use crate::glob::matches;
 
 use crate::database::Database;
 use crate::engine::{EngineError, Reader, Result};
+use crate::event::Changes;
 use crate::ids::{GroupId, Timestamp};
 use crate::keys::{GroupState, Kind, Record};
 use crate::limits::RUN_REPLY_BYTES;
@@ -99,9 +100,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
         Read::Bitmap { key, read } => string::read::bitmap(view, key, read)?,
         Read::Length { key } => string::read::length(view, key)?,
         Read::GetRange { key, start, end } => string::read::get_range(view, key, *start, *end)?,
-        Read::Members { key, kind, read } => {
-            members::read::read(&view.collection(key, *kind)?, read)?
-        }
+        Read::Members { key, kind, read } => members::read::read(view, key, *kind, read)?,
         Read::List { key, read } => list::read::read(&view.collection(key, Kind::List)?, read)?,
         Read::SortedSet { key, read } => {
             sorted_set::read::read(view.collection(key, Kind::SortedSet)?, read)?
@@ -117,14 +116,16 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
             }
             Reply::of_size(existing)
         }
-        Read::Ttl { key, unit, absolute } => Reply::Int(match view.record(key)? {
-            None => -2,
-            Some(Record { expires: None, .. }) => -1,
-            Some(Record { expires: Some(at), .. }) if *absolute => {
-                in_unit(i64::try_from(at.0).unwrap_or(i64::MAX), *unit)
-            }
-            Some(Record { expires: Some(at), .. }) => in_unit(view.ttl_ms(at), *unit),
-        }),
+        Read::Ttl { key, unit, absolute } => {
+            Reply::Int(match view.record(key)?.as_ref().map(Record::key_expiry) {
+                None => -2,
+                Some(None) => -1,
+                Some(Some(at)) if *absolute => {
+                    in_unit(i64::try_from(at.0).unwrap_or(i64::MAX), *unit)
+                }
+                Some(Some(at)) => in_unit(view.ttl_ms(at), *unit),
+            })
+        }
         Read::Type { key } => Reply::Type(view.record(key)?.map(|record| record.kind)),
         Read::Mark { key } => {
             Reply::Int(view.record(key)?.map_or(0, |record| record.mark()) as i64)
@@ -142,6 +143,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
         Read::ScanRange { from, to, limit } => {
             Reply::Pairs(scan::range(view, from, to.as_deref(), *limit)?)
         }
+        Read::Changes(_) => Changes { applied: view.state.applied, keys: None }.into_reply(),
         Read::Waiter(request) => wait_ms(view, &request.key, &request.what)?,
         Read::Await { key, what, .. } => wait_ms(view, key, what)?,
     })

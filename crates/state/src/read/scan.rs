@@ -11,8 +11,8 @@ use crate::engine::{Reader, Result, Visit};
 use crate::glob;
 use crate::ids::{GroupId, Timestamp};
 use crate::keys::{
-    EngineKey, Kind, RecordHeader, Space, element_bytes, expiry_range, hash_range, space_range,
-    unreadable_record, user_key_of_data,
+    EngineKey, Kind, RecordHeader, Space, element_bytes, expiry_range, field_expiry_range,
+    hash_range, space_range, unreadable_record, user_key_of_data,
 };
 use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
@@ -25,7 +25,7 @@ const DUE_COUNTED_MAX: usize = 10_000;
 /// From how many keys of a database its statistics are estimated.
 const SAMPLE_KEYS: u64 = 32;
 
-/// When the first key of `group` expires, which is not before `from`: from then on there is something for
+/// When the first key or field of `group` expires, which is not before `from`: from then on there is something for
 /// [`crate::operation::Write::ExpireDue`] to remove.
 ///
 /// # Errors
@@ -35,15 +35,19 @@ pub fn first_due(
     group: GroupId,
     from: Timestamp,
 ) -> Result<Option<Timestamp>> {
-    let (from, to) = expiry_range(group, from, Timestamp(u64::MAX));
-    let mut first = None;
-    reader.scan(&from, &to, &mut |key, _| {
-        if let Some((_, EngineKey::Expiry(expires, _))) = EngineKey::parse(key) {
-            first = Some(expires);
-        }
-        ControlFlow::Break(())
-    })?;
-    Ok(first)
+    let mut firsts = Vec::new();
+    for range in [expiry_range, field_expiry_range] {
+        let (from, to) = range(group, from, Timestamp(u64::MAX));
+        reader.scan(&from, &to, &mut |key, _| {
+            if let Some((_, EngineKey::Expiry(at, _) | EngineKey::FieldExpiry(at, _))) =
+                EngineKey::parse(key)
+            {
+                firsts.push(at);
+            }
+            ControlFlow::Break(())
+        })?;
+    }
+    Ok(firsts.into_iter().min())
 }
 
 pub(super) fn read(view: &PartitionView<'_>, read: &DatabaseRead) -> ReadResult<Reply> {

@@ -18,6 +18,7 @@ pub(crate) fn apply(
     write: TransactionWrite,
 ) -> Result<Reply> {
     let index = context.buffer.log_index();
+    let is_restoring = context.state.restore.is_running;
     let table = &mut context.state.transactions;
     let phase = table.entries.get(&id).map(|entry| entry.phase);
     let status = match (write, phase) {
@@ -32,6 +33,9 @@ pub(crate) fn apply(
         (TransactionWrite::Finish { commit }, _) => finish(context, id, commit)?,
         (_, Some(Phase::Prepared)) => Status::Prepared,
         (TransactionWrite::Forget { .. }, _) => Status::Forgotten,
+        (TransactionWrite::Lock { .. } | TransactionWrite::Prepare(_), _) if is_restoring => {
+            Status::Aborted
+        }
         (TransactionWrite::Lock { keys }, _) => lock(table, id, &keys, index),
         (TransactionWrite::Unlock, _) => {
             table.entries.remove(&id);
@@ -144,6 +148,7 @@ fn finish(context: &mut ApplyContext<'_>, id: TransactionId, commit: bool) -> Re
 fn install(context: &mut ApplyContext<'_>, changes: Vec<KeyChange>) -> Result<()> {
     let now = context.now();
     for change in changes {
+        change.record.iter().for_each(|record| context.note_field_expiry(record));
         context.installed.push(change.key.clone());
         context.buffer.install(change, now)?;
     }

@@ -33,6 +33,7 @@ pub enum Fetch {
 pub struct Rows {
     /// The last entry that the replica has applied.
     pub applied: LogIndex,
+    pub(super) index_offset: u64,
     pub(super) time: Timestamp,
     pub(super) record: Option<Record>,
     /// The elements. If others may follow, `next` is the last of these.
@@ -77,6 +78,7 @@ impl Rows {
     pub(super) fn into_reply(self) -> Reply {
         Reply::Array(vec![
             Reply::of_count(self.applied.0),
+            Reply::of_count(self.index_offset),
             Reply::of_count(self.time.0),
             Reply::of_value(self.record.as_ref().map(Record::encode)),
             Reply::Pairs(self.page),
@@ -85,7 +87,7 @@ impl Rows {
 
     /// The rows in a reply; `None` if it has another form.
     pub fn from_reply(reply: Reply) -> Option<Rows> {
-        let [Reply::Int(applied), Reply::Int(time), record, Reply::Pairs(page)] =
+        let [Reply::Int(applied), Reply::Int(offset), Reply::Int(time), record, Reply::Pairs(page)] =
             reply.into_parts().ok()?
         else {
             return None;
@@ -95,6 +97,6 @@ impl Rows {
             _ => None,
         };
         let (applied, time) = (LogIndex(applied.unsigned_abs()), Timestamp(time.unsigned_abs()));
-        Some(Rows { applied, time, record, page })
+        Some(Rows { applied, index_offset: offset.unsigned_abs(), time, record, page })
     }
 }

@@ -45,8 +45,14 @@ pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResu
     Ok(match read {
         TransactionRead::Rows { key, fetch } => {
             let (record, page) = (view.record(key)?, elements(view, key, fetch)?);
-            Rows { applied: view.state.applied, time: view.state.last_time, record, page }
-                .into_reply()
+            Rows {
+                applied: view.state.applied,
+                index_offset: view.state.restore.index_offset,
+                time: view.state.last_time,
+                record,
+                page,
+            }
+            .into_reply()
         }
         TransactionRead::Unlocked { .. } => Reply::Ok,
         TransactionRead::Commits => Reply::of_count(view.state.transactions.commits),

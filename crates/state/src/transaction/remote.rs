@@ -53,6 +53,8 @@ pub(super) struct ReadSet {
     pub indexes: (LogIndex, LogIndex),
     /// The time at which the transaction runs in this partition.
     pub time: Timestamp,
+    /// See [`crate::restore::RestoreState::index_offset`].
+    pub index_offset: u64,
     pub bytes: usize,
     pages: BTreeMap<(Bytes, Fetch), PairPage>,
 }
@@ -65,12 +67,14 @@ impl ReadSet {
             records,
             indexes: (first.applied, first.applied),
             time: first.time.max(now),
+            index_offset: 0,
             bytes: 0,
             pages,
         }
     }
 
-    pub fn insert(&mut self, key: Bytes, Rows { applied, record, .. }: Rows) {
+    pub fn insert(&mut self, key: Bytes, Rows { applied, index_offset, record, .. }: Rows) {
+        self.index_offset = self.index_offset.max(index_offset);
         self.indexes = (self.indexes.0.min(applied), self.indexes.1.max(applied));
         self.bytes +=
             ROW_OVERHEAD_BYTES + key.len() + record.as_ref().map_or(0, Record::size_bytes);

@@ -139,7 +139,7 @@ impl TransactionTable {
     }
 
     /// Whether `key` may not be changed.
-    pub(crate) fn is_locked(&self, key: &[u8]) -> bool {
+    pub fn is_locked(&self, key: &[u8]) -> bool {
         self.entries.values().any(|entry| entry.locked.contains(key))
     }
 

@@ -228,8 +228,9 @@ impl Transaction<'_> {
         share.grows |= grows;
         // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that these keys have.
         let (index, time) = (share.read_set.indexes.1.next(), share.read_set.time);
-        let reader = RemoteReader::new(self.source, &mut share.read_set);
         let mut state = GroupState::blank();
+        state.restore.index_offset = share.read_set.index_offset;
+        let reader = RemoteReader::new(self.source, &mut share.read_set);
         let mut apply = Apply::begin(&reader, partition.group(), &mut state);
         let context = &mut apply.context;
         context.begin_command(index, time);

@@ -253,7 +253,9 @@ impl Model {
                 self.hold(to, Held::List(target), at);
                 Reply::Bytes(value)
             }
-            Write::Transaction { .. } | Write::Database(_) => panic!("{write:?} is not generated"),
+            Write::Transaction { .. } | Write::Restore { .. } | Write::Database(_) => {
+                panic!("{write:?} is not generated")
+            }
             Write::List { key, write } => {
                 self.expects(key, Kind::List)?;
                 let (held, at) = self.any(key).unwrap_or((Held::List(Vec::new()), None));
@@ -373,6 +375,7 @@ fn change_members(there: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWrit
         }
         // With fewer than all, the choice is random.
         MembersWrite::IncrementFloat { .. } => unreachable!("is compared with Redis"),
+        MembersWrite::Expire { .. } | MembersWrite::Persist { .. } => unreachable!("not generated"),
         MembersWrite::Pop { .. } => {
             let all = std::mem::take(there);
             Reply::Array(all.into_keys().map(|(_, member)| Reply::Bytes(member)).collect())
@@ -391,6 +394,7 @@ fn ask_members(there: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Rep
         MembersRead::Has { members } => Reply::Array(
             members.iter().map(|member| Reply::Int(i64::from(value(member).is_some()))).collect(),
         ),
+        MembersRead::Ttl { .. } => unreachable!("not generated"),
         MembersRead::Length { member } => {
             Reply::Int(value(member).map_or(0, |value| value.len()) as i64)
         }

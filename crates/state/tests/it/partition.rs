@@ -140,6 +140,7 @@ impl Partition {
     /// The records by user key, after a check that indexes and count agree with them exactly.
     pub fn records(&self) -> BTreeMap<Vec<u8>, Record> {
         let (mut records, mut hashes, mut expiries) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut field_expiries = BTreeMap::new();
         let mut extents: BTreeMap<Vec<u8>, (u64, u64)> = BTreeMap::new();
         for (engine_key, value) in &self.store.0 {
             match EngineKey::parse(engine_key).expect("a key of the layout") {
@@ -155,6 +156,9 @@ impl Partition {
                     hashes.push((hash, key.to_vec(), Record::parse(value).expect("an outline")));
                 }
                 (GROUP, EngineKey::Expiry(at, key)) => expiries.push((at, key.to_vec())),
+                (GROUP, EngineKey::FieldExpiry(at, key)) => {
+                    assert_eq!(field_expiries.insert(key, at), None)
+                }
                 (GROUP, EngineKey::Meta) => {}
                 (_, EngineKey::Data(b"neighbour")) => {}
                 other => panic!("{other:?} does not belong here"),
@@ -170,6 +174,9 @@ impl Partition {
         let mut expected: Vec<_> = records.iter().filter_map(moment).collect();
         expected.sort();
         assert_eq!(expiries, expected);
+        let firsts =
+            records.iter().filter_map(|(key, it)| Some((&key[..], it.first_field_expiry()?)));
+        assert_eq!(field_expiries, firsts.collect());
         assert_eq!(self.state.keys, records.len() as u64);
         let collections = records.iter().filter(|(_, record)| record.kind.is_collection());
         let extent = |(key, record): (&Vec<u8>, &Record)| {

@@ -67,6 +67,7 @@ fn records(engine: &RocksEngine, group: GroupId) -> Records {
         Space::DatabaseHash,
         Space::Intent,
         Space::Expiry,
+        Space::FieldExpiry,
     ] {
         let (from, to) = space_range(group, space);
         let scanned = engine.scan(&from, &to, &mut |key, value| {

@@ -4,6 +4,7 @@ mod loss;
 mod members;
 mod moves;
 mod settings;
+mod users;
 
 use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
@@ -118,6 +119,9 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result<Effect, Rejec
             settings::set_replication_factor(cluster, *replication_factor)
         }
         Change::SetRebalance { settings } => settings::set_rebalance(cluster, *settings),
+        Change::SetUser { name, expected, user } => {
+            users::set(cluster, name, expected.as_ref(), user.as_ref())
+        }
         Change::SetFeatureLevel { level, prepared } => {
             settings::set_feature_level(cluster, *level, prepared)
         }
