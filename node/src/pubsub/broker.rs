@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use flin_proto::peer::{BrokerRequest, BrokerResponse, Publication};
 use futures::future::join_all;
+use prometheus_client::metrics::counter::Counter;
 use tokio::sync::mpsc;
 
 use super::event_filter::{EventFilter, EventSetting};
@@ -16,6 +17,9 @@ pub struct Broker {
     subscriptions: Mutex<Subscriptions>,
     links: Mutex<Vec<Arc<Link>>>,
     pub(crate) event_setting: EventSetting,
+    /// Messages that were published on this node, and that were queued for its subscribers.
+    pub(crate) published: Counter,
+    pub(crate) delivered: Counter,
 }
 
 impl Broker {
@@ -43,11 +47,14 @@ impl Broker {
         }
         let counts =
             request.publications.iter().map(|publication| subscriptions.deliver(publication));
-        BrokerResponse { counts: counts.collect(), names: Vec::new() }
+        let counts: Vec<u64> = counts.collect();
+        self.delivered.inc_by(counts.iter().sum());
+        BrokerResponse { counts, names: Vec::new() }
     }
 
     /// Executes a request on all nodes, and merges the responses that arrive in time.
     pub(crate) async fn broadcast(&self, request: BrokerRequest) -> BrokerResponse {
+        self.published.inc_by(request.publications.len() as u64);
         let mut merged = self.execute(&request);
         let links = self.links.lock().expect(POISON).clone();
         for response in
@@ -63,6 +70,7 @@ impl Broker {
 
     /// Publishes on all nodes without waiting for them.
     pub(crate) fn publish(&self, publications: Vec<Publication>) {
+        self.published.inc_by(publications.len() as u64);
         let request = BrokerRequest { publications, ..BrokerRequest::default() };
         self.execute(&request);
         for link in self.links.lock().expect(POISON).iter() {

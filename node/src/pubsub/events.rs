@@ -52,7 +52,7 @@ fn class(name: &str) -> char {
         b"evicted" => 'e',
         b"set" | b"setrange" | b"setbit" | b"append" | b"incrby" | b"incrbyfloat" | b"pfadd" => '$',
         b"rpush" | b"rpop" | b"sortstore" => 'l',
-        b"geosearchstore" => 'z',
+        b"geosearchstore" | b"georadiusstore" => 'z',
         [b'x', ..] => 't',
         [initial @ (b'l' | b's' | b'h' | b'z'), ..] => char::from(*initial),
         _ => 'g',
@@ -62,6 +62,7 @@ fn class(name: &str) -> char {
 /// Replaces the events of the writes that a command is made of by those of the command.
 pub(crate) fn of_command(command: &'static str, mut steps: Vec<KeyEvent>) -> Vec<KeyEvent> {
     let name = match command {
+        "georadius" | "georadiusbymember" => "georadiusstore",
         "pfmerge" => "pfadd",
         _ if command.ends_with("store") && command != "restore" => command,
         _ => return steps,

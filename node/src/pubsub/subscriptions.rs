@@ -37,6 +37,11 @@ impl Subscriptions {
         }
     }
 
+    /// The number of all subscriptions.
+    pub(crate) fn total(&self) -> u64 {
+        self.0.iter().flat_map(HashMap::values).map(|subscribers| subscribers.len() as u64).sum()
+    }
+
     /// How many would receive a message.
     pub(crate) fn count(&self, publication: &Publication) -> u64 {
         self.receivers(publication).map(|(_, subscribers)| subscribers.len() as u64).sum()

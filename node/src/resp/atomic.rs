@@ -13,6 +13,7 @@ use flin_state::transaction::{Abort, Transaction};
 
 use super::operation::Operation;
 use super::{Services, errors};
+use crate::auth::Login;
 use crate::keyspace::executor::{Interrupt, Scheduling};
 use crate::pubsub::events;
 
@@ -25,9 +26,13 @@ type Effect = Box<dyn FnOnce() + Send>;
 pub(super) struct Atomic<'a, 't> {
     pub(super) transaction: &'a mut Transaction<'t>,
     pub(super) services: &'a Arc<Services>,
+    /// Whose rights the commands of scripts need.
+    pub(super) login: Option<&'a Login>,
     /// The selected database. The keys among a command's arguments are already those in it, except for scripts.
     pub(super) database: Database,
     pub(super) scheduling: Scheduling,
+    /// Whether the running commands are steps of another one, which gives their keyspace events other names.
+    pub(super) renames_events: bool,
     effects: Vec<Effect>,
 }
 
@@ -96,6 +101,9 @@ impl Atomic<'_, '_> {
         command: &Command,
         steps: impl FnOnce(&mut Self) -> T,
     ) -> T {
+        if self.renames_events {
+            return steps(self);
+        }
         self.transaction.event_log.is_enabled = self.services.options.broker.is_enabled();
         let result = steps(self);
         let recorded = std::mem::take(&mut self.transaction.event_log.events);
@@ -124,20 +132,32 @@ pub(super) struct AtomicRequest {
 /// Runs requests of one client in their order, with one commit, and returns their replies.
 pub(super) async fn run_all(
     services: &Arc<Services>,
+    login: Option<Login>,
     mut requests: Vec<AtomicRequest>,
 ) -> Result<Vec<Value>, RequestError> {
     let keys = requests.iter_mut().flat_map(|request| std::mem::take(&mut request.keys)).collect();
-    let shared = services.clone();
+    let (shared, count) = (services.clone(), requests.len() as u64);
     let body = move |transaction: &mut Transaction<'_>, scheduling| {
+        shared.options.stats.transactions.runs.inc_by(count);
         let (database, effects) = Default::default();
-        let mut atomic = Atomic { transaction, services: &shared, database, scheduling, effects };
+        let mut atomic = Atomic {
+            transaction,
+            services: &shared,
+            login: login.as_ref(),
+            database,
+            scheduling,
+            renames_events: false,
+            effects,
+        };
         let replies = requests
             .iter_mut()
             .map(|request| request.run(&mut atomic))
             .collect::<Result<_, _>>()?;
         Ok((replies, atomic.effects))
     };
-    let (replies, effects) = services.executor.run(keys, body).await?;
+    let outcome = services.executor.run(keys, body).await;
+    services.options.stats.transactions.of(&outcome).inc_by(count);
+    let (replies, effects) = outcome?;
     effects.into_iter().for_each(|effect| effect());
     Ok(replies)
 }

@@ -7,9 +7,19 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use flin_resp::commands;
+use flin_state::ids::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use super::tracking::invalidations::Invalidations;
+use crate::auth::{DEFAULT_USER, Login};
+
+/// The id of a node's connection with this number. No other node has it, so that a client behind a load balancer cannot address
+/// somebody else by mistake.
+pub(super) fn connection_id(node: NodeId, number: u64) -> u64 {
+    node.0.saturating_sub(1) % 1_000 * 1_000_000_000_000 + number
+}
 
 /// What a connection shows of itself to others.
 pub(super) struct ConnectionInfo {
@@ -25,6 +35,7 @@ pub(super) struct ConnectionInfo {
     pub(super) protocol: AtomicU64,
     labels: Mutex<Labels>,
     pub(super) blocking: watch::Sender<Blocking>,
+    pub(super) invalidations: Invalidations,
     /// Closes the connection once its replies are sent.
     pub(super) close: CancellationToken,
 }
@@ -41,6 +52,7 @@ pub(super) enum Blocking {
 /// What a client says of itself.
 #[derive(Clone, Default)]
 pub(super) struct Labels {
+    pub(super) login: Option<Login>,
     pub(super) name: String,
     pub(super) library: String,
     pub(super) library_version: String,
@@ -49,6 +61,12 @@ pub(super) struct Labels {
     pub(super) database: u8,
     /// How many requests it has queued since MULTI.
     pub(super) queued: Option<usize>,
+}
+
+impl Labels {
+    pub(super) fn user(&self) -> &str {
+        self.login.as_ref().map_or(DEFAULT_USER, Login::name)
+    }
 }
 
 /// The connections of a port.
@@ -63,7 +81,13 @@ impl Connections {
     }
 
     pub(super) fn remove(&self, id: u64) {
-        self.lock().remove(&id);
+        if let Some(info) = self.lock().remove(&id) {
+            info.close.cancel();
+        }
+    }
+
+    pub(super) fn get(&self, id: u64) -> Option<Arc<ConnectionInfo>> {
+        self.lock().get(&id).cloned()
     }
 
     /// Every connection, the oldest first.
@@ -93,6 +117,7 @@ impl ConnectionInfo {
             protocol: AtomicU64::new(2),
             labels: Mutex::new(Labels::default()),
             blocking: watch::Sender::new(Blocking::No),
+            invalidations: Invalidations::default(),
             close,
         }
     }
@@ -132,7 +157,7 @@ impl ConnectionInfo {
         write!(
             line,
             "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={database} \
-             sub={sub} psub={psub} ssub={ssub} multi={multi} cmd={command} user=default \
+             sub={sub} psub={psub} ssub={ssub} multi={multi} cmd={command} user={} \
              lib-name={} lib-ver={} resp={}",
             self.id,
             self.peer,
@@ -140,6 +165,7 @@ impl ConnectionInfo {
             labels.name,
             age_ms / 1000,
             idle_ms / 1000,
+            labels.user(),
             labels.library,
             labels.library_version,
             self.protocol.load(Relaxed),

@@ -8,7 +8,9 @@
 
 mod output;
 mod pubsub;
+mod tracking;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,14 +25,14 @@ use flin_resp::commands::{self, Command};
 use flin_resp::{RequestDecoder, Value};
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::clients::{Blocking, ConnectionInfo};
+use super::clients::{Blocking, ConnectionInfo, connection_id};
 use super::commands::databases::DatabaseCommand;
 use super::commands::{Procedure, local, server};
 use super::context::Client;
+use super::diagnostics::sampler::Sampler;
 use super::errors::{self, NOAUTH};
 use super::exec::{Exec, Step};
 use super::pipeline::{Pipeline, Request};
@@ -39,6 +41,7 @@ use super::stats::Latency;
 use super::transaction::QueuedRequests;
 use super::{INPUT_BYTES_MIN, Port};
 use crate::client_memory::{MemoryReservation, progress_timeout};
+use crate::listener::Socket;
 
 /// The most requests answered together.
 const PIPELINE_REQUESTS_MAX: usize = 1_024;
@@ -60,13 +63,13 @@ const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
 /// Serves one client until it leaves, breaks the protocol, or `close` is cancelled.
 pub(super) async fn run<R: Requests>(
     port: Arc<Port<R>>,
-    stream: TcpStream,
+    stream: Socket,
     peer: SocketAddr,
     close: CancellationToken,
 ) {
     let stats = port.options.stats.clone();
-    let id = stats.connection_opened();
-    let local = stream.local_addr().unwrap_or(port.address);
+    let id = connection_id(port.requests.topology().node, stats.connection_opened());
+    let local = stream.tcp().local_addr().unwrap_or(port.address);
     let info = Arc::new(ConnectionInfo::new(id, peer, local, close));
     port.connections.insert(info.clone());
     let mut connection = Connection {
@@ -75,8 +78,10 @@ pub(super) async fn run<R: Requests>(
         input: BytesMut::new(),
         output: BytesMut::new(),
         postponed: None,
+        sampler: Sampler::new(),
         muted: Vec::new(),
         may_block: false,
+        transaction_keys: BTreeSet::new(),
         publications: Vec::new(),
         reads_max: READS_MIN,
         reservation: port.options.memory.reservation_above(INPUT_BYTES_MIN as u64),
@@ -93,12 +98,13 @@ pub(super) async fn run<R: Requests>(
 
 struct Connection<'a, R> {
     port: &'a Port<R>,
-    stream: TcpStream,
+    stream: Socket,
     session: Session,
     decoder: RequestDecoder,
     input: BytesMut,
     output: BytesMut,
     reads_max: usize,
+    sampler: Sampler,
     /// A request that was received with others and has to be answered by itself.
     postponed: Option<Vec<Bytes>>,
     /// The messages that leave when the pipeline has run, each with the place of its reply.
@@ -107,6 +113,8 @@ struct Connection<'a, R> {
     muted: Vec<usize>,
     /// Whether the pipeline begins with a blocking command.
     may_block: bool,
+    /// The hashes of keys that its last transactions have named.
+    transaction_keys: BTreeSet<u64>,
     /// The memory of the request that is being received or reply.
     reservation: MemoryReservation,
     /// How long the rest of it may still take to come.
@@ -156,7 +164,7 @@ impl<R: Requests> Connection<'_, R> {
                 () = async { sleep(progress_timeout).await }, if waiting_since.is_some() => {
                     return Err(self.record_slow_client("it does not finish its request"));
                 }
-                () = pubsub::messages(self.session.subscriber.as_ref()) => {
+                () = pubsub::messages(&self.session) => {
                     if let Some(since) = waiting_since {
                         self.progress_timeout.waited(since.elapsed());
                     }
@@ -177,7 +185,7 @@ impl<R: Requests> Connection<'_, R> {
                 if is_last {
                     // The last replies and the end of the connection go out in one packet: a client that has read the replies
                     // knows that it must not send another request.
-                    sockopt::set_tcp_cork(&self.stream, true)?;
+                    sockopt::set_tcp_cork(self.stream.tcp(), true)?;
                 }
                 self.send().await?;
                 if more {
@@ -229,11 +237,15 @@ impl<R: Requests> Connection<'_, R> {
         let options = &self.port.options;
         let mut pipeline =
             Pipeline::new(options.mode, self.port.requests.topology(), self.port.services.clone());
+        if !self.session.renew(&options.auth, pipeline.topology()) {
+            return (pipeline, Flow::Drop);
+        }
         let mut bytes = 0;
         while pipeline.len() < PIPELINE_REQUESTS_MAX
             && pipeline.reads() < self.reads_max
             && bytes < PIPELINE_BYTES_MAX
             && !pipeline.is_closed()
+            && !self.session.tracking.as_ref().is_some_and(|tracking| tracking.is_starting)
         {
             self.decoder.set_limits(self.session.limits(options));
             let next = match self.postponed.take() {
@@ -245,7 +257,7 @@ impl<R: Requests> Connection<'_, R> {
                 Ok(Some(arguments)) => {
                     bytes += arguments.iter().map(Bytes::len).sum::<usize>();
                     match self.take(&mut pipeline, &arguments) {
-                        Flow::Go if self.session.reply_mode.advance() => {
+                        Flow::Go if self.end_request(&arguments[0]) => {
                             self.muted.push(pipeline.len() - 1)
                         }
                         Flow::Go => {}
@@ -287,6 +299,12 @@ impl<R: Requests> Connection<'_, R> {
             self.may_block = true;
             self.session.info.blocking.send_replace(Blocking::Waiting);
         }
+        // What came before runs with the rights of the user that sent it.
+        if !pipeline.is_empty()
+            && command.is_some_and(|it| matches!(it.name, "auth" | "hello" | "reset"))
+        {
+            return Flow::Alone;
+        }
         self.session.info.requested(position);
         let protocol = self.session.protocol;
         let refusal = match command {
@@ -306,12 +324,14 @@ impl<R: Requests> Connection<'_, R> {
             }
             Some(_) => None,
         };
-        if let Some(refusal) = refusal {
+        if let Some(refusal) = refusal.or_else(|| self.session.authorize(command?, arguments).err())
+        {
             self.session.transaction.abort();
             pipeline.push_reply(position, protocol, refusal);
             return Flow::Go;
         }
         let command = command.expect("an unknown command was refused above");
+        self.sampler.request(&self.port.options, self.session.database, command, arguments);
         if is_queued {
             let answer = self.session.transaction.queue(arguments);
             self.session.update_labels();
@@ -322,7 +342,7 @@ impl<R: Requests> Connection<'_, R> {
             return flow;
         }
         if command.name == "exec" {
-            match self.session.transaction.take() {
+            match self.session.take_transaction() {
                 Err(error) => pipeline.push_reply(position, protocol, error),
                 Ok(queued) => self.execute(pipeline, position, command, queued),
             }
@@ -341,7 +361,7 @@ impl<R: Requests> Connection<'_, R> {
                 pipeline.push_reply(position, self.session.protocol, value);
             }
             None => {
-                let stale_reads = self.session.stale_reads.admits(command, self.port.options.mode);
+                let stale_reads = self.note_request(command, arguments);
                 let request =
                     Request { command, arguments, database: self.session.database, stale_reads };
                 if !pipeline.push_request(&self.port.requests, position, protocol, request) {
@@ -365,7 +385,7 @@ impl<R: Requests> Connection<'_, R> {
         for arguments in requests {
             let Some(command) = commands::find(&arguments[0]) else { continue };
             // A transaction is executed by the leader, but it may write.
-            self.session.stale_reads.admits(command, self.port.options.mode);
+            self.note_request(command, &arguments);
             let (session, topology) = (&mut self.session, pipeline.topology());
             steps.push(match local::reply(self.port, session, topology, command, &arguments) {
                 Some(reply) => Step::Known(reply),
@@ -376,27 +396,41 @@ impl<R: Requests> Connection<'_, R> {
     }
 
     /// Runs a pipeline and encodes its replies. Many are sent at once, the last ones by the caller.
-    async fn answer(&mut self, pipeline: Pipeline, began: Instant) -> io::Result<()> {
+    async fn answer(&mut self, mut pipeline: Pipeline, began: Instant) -> io::Result<()> {
+        self.begin_pipeline(&mut pipeline).await;
         let stats = &self.port.options.stats;
         let reads = pipeline.reads();
         // Until the last reply is sent.
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
-        let client = Client { stream: &self.stream, info: &self.session.info };
+        let Session { info, login, blocking_request, .. } = &self.session;
+        let client =
+            Client { stream: self.stream.tcp(), info, login: login.as_ref(), blocking_request };
         let replies = pipeline.run(&self.port.requests, &reservation, client).await;
-        let is_unblocked = mem::take(&mut self.may_block)
-            && self.session.info.blocking.send_replace(Blocking::No) == Blocking::Failed;
+        let may_block = mem::take(&mut self.may_block);
+        let is_unblocked =
+            may_block && self.session.info.blocking.send_replace(Blocking::No) == Blocking::Failed;
         let muted = mem::take(&mut self.muted);
         let mut receivers = self.publish().await.into_iter().peekable();
         self.session.stale_reads.note_replies();
-        let latency = Latency::new(began.elapsed());
-        let mut sent = 0;
+        let elapsed = began.elapsed();
+        self.sampler.finish(
+            &self.port.options,
+            &self.session.info,
+            (!may_block).then_some(elapsed),
+        );
+        let latency = Latency::new(elapsed);
+        let (mut sent, mut has_failed) = (0, false);
         for (place, mut reply) in replies.enumerate() {
             if let Some((_, count)) = receivers.next_if(|(published, _)| *published == place) {
                 reply.value = flin_resp::Value::Integer(count.cast_signed());
             }
+            if may_block && place == 0 {
+                self.session.finish_blocking(&mut reply.value);
+            }
             if is_unblocked && place == 0 && matches!(reply.value, Value::Null | Value::NullArray) {
                 reply.value = errors::constant("UNBLOCKED client unblocked via CLIENT UNBLOCK");
             }
+            has_failed |= reply.value.is_error();
             if let Some(position) = reply.command {
                 stats.called(position, reply.value.is_error(), latency);
             }
@@ -408,6 +442,7 @@ impl<R: Requests> Connection<'_, R> {
                 sent += self.send().await?;
             }
         }
+        self.end_pipeline(has_failed).await;
         if sent + self.output.len() > REPLIES_BYTES_GOAL {
             self.reads_max = (reads / 2).max(1);
         } else if reads >= self.reads_max {
@@ -419,7 +454,7 @@ impl<R: Requests> Connection<'_, R> {
     /// Closes after the last reply. What still arrives is read and thrown away for a moment, because a
     /// socket closed with unread input resets the connection, and the client would never see the reply.
     async fn part(&mut self) -> io::Result<()> {
-        self.stream.shutdown().await?;
+        timeout(PARTING_TIME, self.stream.shutdown()).await??;
         let discard = async {
             loop {
                 self.input.clear();
@@ -442,7 +477,7 @@ impl<R: Requests> Connection<'_, R> {
 }
 
 async fn receive(
-    stream: &mut TcpStream,
+    stream: &mut Socket,
     input: &mut BytesMut,
     decoder: &RequestDecoder,
 ) -> io::Result<usize> {

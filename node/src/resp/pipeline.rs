@@ -3,6 +3,8 @@
 //! Writes of one partition that follow each other are one batch, and so are reads. The batches of a partition are executed
 //! one after the other, so that a read sees the writes before it and none after it; partitions do not wait for each other.
 
+mod keys;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -422,7 +424,7 @@ impl Pipeline {
     }
 
     /// Replaces the transactions among the replies by their results.
-    async fn run_transactions(&mut self, reservation: &MemoryReservation) {
+    async fn run_transactions(&mut self, reservation: &MemoryReservation, client: &Client<'_>) {
         let (mut requests, mut sources) = (Vec::new(), Vec::new());
         for PendingReply { source, .. } in &mut self.replies {
             match std::mem::replace(source, ReplySource::Ready(Value::Null)) {
@@ -433,7 +435,7 @@ impl Pipeline {
                 other => *source = other,
             }
         }
-        let values = match atomic::run_all(&self.services, requests).await {
+        let values = match atomic::run_all(&self.services, client.login.cloned(), requests).await {
             Ok(values) => values,
             Err(error) => {
                 vec![errors::failed(&error, true, None, self.mode, &self.topology); sources.len()]
@@ -460,7 +462,7 @@ impl Pipeline {
             }
         }
         if self.transactions > 0 {
-            self.run_transactions(reservation).await;
+            self.run_transactions(reservation, &client).await;
         }
         let Pipeline { mode, topology, mut replies, services, .. } = self;
         if let Some(last) = replies.last_mut()

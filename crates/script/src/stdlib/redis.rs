@@ -24,9 +24,9 @@ pub(super) fn library(lua: &Lua) -> Result<Table> {
         ("REPL_SLAVE", 2),
         ("REPL_REPLICA", 2),
         ("REPL_ALL", 3),
-        ("REDIS_VERSION_NUM", 0x07_02_00),
+        ("REDIS_VERSION_NUM", 0x07_04_00),
     ])?;
-    redis.raw_set("REDIS_VERSION", "7.2.0")?;
+    redis.raw_set("REDIS_VERSION", "7.4.0")?;
     define(lua, &redis, "call", calls::call)?;
     define(lua, &redis, "pcall", calls::pcall)?;
     define(lua, &redis, "setresp", calls::setresp)?;
@@ -98,10 +98,9 @@ fn set_repl(_: &Lua, arguments: &Arguments<'_>) -> Result<()> {
     }
 }
 
-/// A client that may run scripts may run every command.
-fn acl_check_cmd(_: &Lua, arguments: &Arguments<'_>) -> Result<bool> {
+fn acl_check_cmd(lua: &Lua, arguments: &Arguments<'_>) -> Result<bool> {
     match commands::find(&arguments.string(1)?.as_bytes()) {
-        Some(_) => Ok(true),
+        Some(_) => calls::is_allowed(lua, arguments),
         None => Err(errors::reply("ERR Invalid command passed to redis.acl_check_cmd()")),
     }
 }

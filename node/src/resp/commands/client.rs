@@ -90,7 +90,7 @@ fn list<R>(port: &Port<R>, filter: &[Bytes]) -> Value {
     Value::Verbatim(lines.into())
 }
 
-/// `ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | SKIPME yes|no ...`
+/// `ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | USER username | SKIPME yes|no ...`
 fn kill<R>(port: &Port<R>, own: &ConnectionInfo, filter: &[Bytes]) -> Value {
     let (pairs, []) = filter.as_chunks::<2>() else { return SYNTAX };
     let mut skip_me = true;
@@ -108,6 +108,13 @@ fn kill<R>(port: &Port<R>, own: &ConnectionInfo, filter: &[Bytes]) -> Value {
                     return error;
                 }
             }
+            b"maxage" => match text.parse::<u64>() {
+                Ok(seconds @ 1..) => {
+                    chosen.retain(|info| info.opened.elapsed().as_secs() >= seconds)
+                }
+                _ => return errors::constant("ERR maxage should be greater than 0"),
+            },
+            b"user" => chosen.retain(|info| info.labels().user() == text),
             b"laddr" => chosen.retain(|info| info.local.to_string() == text),
             b"skipme" if text.eq_ignore_ascii_case("yes") => skip_me = true,
             b"skipme" if text.eq_ignore_ascii_case("no") => skip_me = false,
@@ -168,7 +175,7 @@ fn unblock<R>(port: &Port<R>, id: &Bytes, reason: &[Bytes]) -> Result<Value, Val
         }
         is_waiting
     };
-    let found = port.connections.cards().into_iter().find(|info| info.id == id);
+    let found = port.connections.get(id);
     Ok(Value::Integer(found.is_some_and(|info| info.blocking.send_if_modified(end_wait)).into()))
 }
 

@@ -9,6 +9,7 @@ use flin_state::operation::{
 
 use super::Plan;
 use super::arguments::{Options, integer};
+use super::field_expiry::{expire, fields, seconds};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
 use crate::resp::errors::{self, SYNTAX};
 use crate::resp::operation::Operation;
@@ -30,6 +31,16 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
     match command.name {
         "hdel" => write(MembersWrite::Remove { members: rest.to_vec() }, plain),
         "hexists" => read(MembersRead::Has { members: rest.to_vec() }, first),
+        "hexpire" | "hexpireat" | "hpexpire" | "hpexpireat" => {
+            write(expire(command.name, rest)?, plain)
+        }
+        "hexpiretime" | "hpexpiretime" | "hpttl" | "httl" => {
+            let (members, absolute) = (fields(rest)?, command.name.ends_with("time"));
+            read(
+                MembersRead::Ttl { members, absolute },
+                if command.name.starts_with("hp") { plain } else { seconds },
+            )
+        }
         "hget" => read(MembersRead::Get { member: field() }, plain),
         "hgetall" => read(MembersRead::All { part: MemberPart::Both }, map),
         "hincrby" => {
@@ -50,6 +61,7 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
             let format = if command.name == "hset" { plain } else { ok };
             write(MembersWrite::Put { members: members.collect(), if_absent: false }, format)
         }
+        "hpersist" => write(MembersWrite::Persist { members: fields(rest)? }, plain),
         "hrandfield" => {
             let part = match rest.get(1) {
                 None => MemberPart::Member,

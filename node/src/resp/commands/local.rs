@@ -5,7 +5,7 @@ use flin_groups::requests::Topology;
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
-use super::{client, cluster, databases, server, table};
+use super::{acl, client, cluster, databases, diagnostics, server, table, tracking};
 use crate::resp::Port;
 use crate::resp::errors;
 use crate::resp::session::Session;
@@ -21,9 +21,20 @@ pub(in crate::resp) fn reply<R>(
 ) -> Option<Value> {
     let rest = &arguments[1..];
     Some(match command.name {
+        "acl" => match subcommand(command, rest) {
+            Ok(Command { name: "deluser" | "setuser", .. }) => return None,
+            found => found
+                .and_then(|it| {
+                    acl::answer(&port.options.auth, session.login.as_ref(), it.name, &rest[1..])
+                })
+                .unwrap_or_else(|error| error),
+        },
         "asking" => errors::constant("ERR ASKING is not needed: this server never answers ASK"),
         "auth" => session.auth(rest, &port.options),
-        "client" => sub(command, rest, |name| client::answer(port, session, name, rest)),
+        "client" => sub(command, rest, |name| {
+            tracking::answer(port, session, topology, name, &rest[1..])
+                .unwrap_or_else(|| client::answer(port, session, name, rest))
+        }),
         "cluster" => sub(command, rest, |name| {
             cluster::answer(topology, port.options.mode, session, name, rest)
         }),
@@ -33,6 +44,7 @@ pub(in crate::resp) fn reply<R>(
         "config" => sub(command, rest, |name| server::config(&port.options, name, rest)),
         "discard" => session.transaction.discard(),
         "echo" => Value::Bulk(rest[0].clone()),
+        "flin.hotkeys" => diagnostics::hot_keys(&port.options, rest).unwrap_or_else(|error| error),
         "function" | "script" => match subcommand(command, rest) {
             Ok(Command { name: "kill", .. }) => port.services.scripting.kill(command),
             other => return other.err(),
@@ -55,6 +67,9 @@ pub(in crate::resp) fn reply<R>(
         "role" => server::role(),
         "save" => Value::OK,
         "select" => databases::select(&mut session.database, &rest[0], port.options.mode, topology),
+        "slowlog" => {
+            sub(command, rest, |name| diagnostics::slow_log(&port.options, name, &rest[1..]))
+        }
         "time" => server::time(&port.options),
         "unwatch" => session.transaction.unwatch(),
         "wait" | "waitaof" => server::wait(topology, rest),

@@ -8,6 +8,7 @@ use flin_resp::Value;
 
 use super::arguments::integer;
 use crate::pubsub::event_filter;
+use crate::resp::clients::Blocking;
 use crate::resp::errors;
 use crate::resp::session::REDIS_VERSION;
 use crate::resp::{Mode, Port, RespOptions};
@@ -149,8 +150,14 @@ fn server<R>(port: &Port<R>, topology: &Topology) -> Fields {
 }
 
 fn clients<R>(port: &Port<R>) -> Fields {
+    let blocked = port
+        .connections
+        .cards()
+        .into_iter()
+        .filter(|info| *info.blocking.borrow() == Blocking::Waiting);
     vec![
         ("connected_clients", port.options.stats.connections().to_string()),
+        ("blocked_clients", blocked.count().to_string()),
         ("maxclients", port.options.connections_max.to_string()),
     ]
 }
@@ -167,6 +174,7 @@ fn memory(options: &RespOptions) -> Fields {
         ("used_memory_rss", used.to_string()),
         ("used_memory_peak", peak.to_string()),
         ("used_memory_peak_human", human(peak)),
+        ("used_memory_peak_perc", format!("{:.2}%", 100.0 * used as f64 / peak.max(1) as f64)),
         ("mem_clients_normal", options.memory.reserved_bytes().to_string()),
         ("maxmemory", "0".into()),
         ("maxmemory_policy", "noeviction".into()),
@@ -187,6 +195,7 @@ fn stats<R>(port: &Port<R>) -> Fields {
     vec![
         ("total_connections_received", stats.connections_accepted().to_string()),
         ("rejected_connections", stats.connections_refused().to_string()),
+        ("tracking_total_keys", port.tracker.key_count().to_string()),
         ("total_commands_processed", calls.to_string()),
         ("total_error_replies", (errors + stats.unknown_commands()).to_string()),
         ("total_net_input_bytes", stats.input_bytes().to_string()),

@@ -43,11 +43,13 @@ pub(super) fn rename_events<T>(
     steps: impl FnOnce(&mut Atomic<'_, '_>) -> Result<T, Stop>,
 ) -> Result<T, Stop> {
     let earlier = atomic.transaction.event_log.events.len();
-    let result = steps(atomic)?;
+    let outer = std::mem::replace(&mut atomic.renames_events, true);
+    let result = steps(atomic);
+    atomic.renames_events = outer;
     let log = &mut atomic.transaction.event_log;
-    if log.events.len() > earlier {
+    if result.is_ok() && log.events.len() > earlier {
         log.events.truncate(earlier);
         events.iter().for_each(|(key, name)| log.record(key, name));
     }
-    Ok(result)
+    result
 }

@@ -7,7 +7,7 @@ use flin_state::operation::{EntryId, Read, Reply, StreamRead};
 
 use super::{Plan, atomic};
 use crate::resp::atomic::{Atomic, Stop};
-use crate::resp::reply::plain;
+use crate::resp::reply::{plain, table};
 
 /// The default of COUNT, as in Redis.
 const COUNT: u32 = 10;
@@ -28,6 +28,17 @@ pub(super) fn full(command: &'static Command, key: Bytes, count: Option<i64>) ->
         Some(count) => u32::try_from(count).unwrap_or(u32::MAX),
     };
     atomic(move |atomic| Description { atomic, command, key: &key, count }.stream())
+}
+
+/// The reply of XINFO CONSUMERS. A read that finds no new entries is not recorded, so `inactive` is the same as `idle`.
+pub(super) fn consumers(reply: Reply, command: &'static Command) -> Value {
+    let with_inactive = |row: Reply| {
+        let mut row = row.into_array().unwrap_or_default();
+        row.extend(row.last().cloned());
+        Reply::Array(row)
+    };
+    let rows = reply.into_array().unwrap_or_default().into_iter().map(with_inactive);
+    table(Reply::Array(rows.collect()), &[StreamRead::CONSUMER, &["inactive"]].concat(), command)
 }
 
 impl Description<'_, '_, '_> {
@@ -62,7 +73,8 @@ impl Description<'_, '_, '_> {
             let [Value::Bulk(name), pending, idle] = row else { continue };
             consumers.push(map([
                 ("name", Value::Bulk(name.clone())),
-                ("seen-time", self.time_before(idle)),
+                ("seen-time", self.time_before(idle.clone())),
+                ("active-time", self.time_before(idle)),
                 ("pel-count", pending),
                 ("pending", self.pending(group, Some(name))?),
             ]));

@@ -72,6 +72,7 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
         _ => |id, count| StreamRead::After { id, count },
     };
     let sources = keys.iter().zip(ids).map(|(key, id)| match options.group {
+        None if id == "+" && command.name == "xread" => Ok(read_last(key)),
         None => read_after(key, id, |id| read(id, options.count)),
         Some((group, consumer)) => deliver(key, id, group, consumer, &options),
     });
@@ -88,6 +89,17 @@ fn only_for_groups(option: &str) -> Value {
     Value::error(format!(
         "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
     ))
+}
+
+fn read_last(key: &Bytes) -> Source {
+    let (from, to) = (EntryId::default(), EntryId::MAX);
+    let read = StreamRead::Range { from, to, count: Some(1), reversed: true };
+    Source {
+        key: key.clone(),
+        awaited: WaitFor::Entry { after: from },
+        operation: Operation::Read(Read::Stream { key: key.clone(), read }),
+        replies_always: false,
+    }
 }
 
 fn read_after(

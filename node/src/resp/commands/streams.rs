@@ -206,7 +206,7 @@ fn info(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
         })),
         ("consumers", [group]) => {
             let read = StreamRead::Consumers { group: group.clone() };
-            Ok(read_stream(key, read, |reply, command| table(reply, StreamRead::CONSUMER, command)))
+            Ok(read_stream(key, read, super::stream_info::consumers))
         }
         _ => Err(errors::subcommand_syntax(command, &arguments[0])),
     }

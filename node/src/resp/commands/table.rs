@@ -1,8 +1,9 @@
 //! COMMAND: the table of commands, as clients that route by it expect to read it.
 
 use bytes::Bytes;
+use flin_acl::{CommandInfo, KeyUse, categories_of};
 use flin_resp::Value;
-use flin_resp::commands::{self, Argument, ArgumentKind, Command, Flag, Group, Keys};
+use flin_resp::commands::{self, Argument, ArgumentKind, Command, Flag, Keys};
 
 use crate::resp::errors::{self, SYNTAX};
 use flin_state::read::matches;
@@ -28,34 +29,42 @@ pub(super) fn answer(name: &str, arguments: &[Bytes]) -> Value {
         ),
         "docs" => docs(named),
         "list" => list(named),
-        "getkeys" => keys_of(named),
+        "getkeys" => keys_of(named, |key, _| key),
+        "getkeysandflags" => keys_of(named, |key, KeyUse(flags)| {
+            let flags = flags.iter().map(|flag| Value::Simple((*flag).into()));
+            Value::Array(vec![key, Value::Set(flags.collect())])
+        }),
         _ => SYNTAX,
     }
 }
 
 fn list(filter: &[Bytes]) -> Value {
-    let names = commands::all().iter().map(|command| command.name);
-    match filter {
-        [] => Value::Array(names.map(Value::text).collect()),
-        [by, what, pattern]
-            if by.eq_ignore_ascii_case(b"filterby") && what.eq_ignore_ascii_case(b"pattern") =>
-        {
-            let pattern = pattern.to_ascii_lowercase();
-            let names = names.filter(|name| matches(&pattern, name.as_bytes()));
-            Value::Array(names.map(Value::text).collect())
+    let mut all = Vec::from_iter(CommandInfo::all());
+    let filter: Vec<_> = filter.iter().map(|word| word.to_ascii_lowercase()).collect();
+    match filter.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
+        [] => {}
+        [b"filterby", b"module", _] => all.clear(),
+        [b"filterby", b"pattern", pattern] => {
+            all.retain(|info| matches(pattern, info.name.as_bytes()))
         }
-        _ => SYNTAX,
+        [b"filterby", b"aclcat", category] => {
+            all.retain(|info| info.categories.iter().any(|name| name.as_bytes() == category))
+        }
+        _ => return SYNTAX,
     }
+    Value::Array(all.into_iter().map(|info| Value::text(&info.name)).collect())
 }
 
-fn keys_of(request: &[Bytes]) -> Value {
-    let Some(command) = commands::find(&request[0]) else {
+fn keys_of(request: &[Bytes], describe: fn(Value, KeyUse) -> Value) -> Value {
+    let Some(info) = CommandInfo::of(request) else {
         return errors::constant("ERR Invalid command specified");
     };
-    if !command.accepts(request.len()) {
+    if !info.command.accepts(request.len()) {
         return errors::constant("ERR Invalid number of arguments specified for command");
     }
-    let keys: Vec<Value> = command.keys(request).cloned().map(Value::Bulk).collect();
+    let keys: Vec<Value> = flin_acl::keys_of(info, request)
+        .map(|(position, usage)| describe(Value::Bulk(request[position].clone()), usage))
+        .collect();
     if keys.is_empty() {
         return errors::constant("ERR The command has no key arguments");
     }
@@ -125,7 +134,7 @@ fn argument_doc(argument: &Argument, command: &Command) -> Value {
     map(fields)
 }
 
-fn map(fields: Vec<(&'static str, Value)>) -> Value {
+pub(super) fn map(fields: Vec<(&'static str, Value)>) -> Value {
     Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
 }
 
@@ -136,6 +145,7 @@ fn entry(command: &'static Command, container: Option<&'static Command>) -> Valu
         Keys::None | Keys::BehindStreams | Keys::Counted { .. } => (0, 0, 0),
         Keys::Range { first, last, step } => (signed(first), last as i64, signed(step)),
     };
+    let category = |name| Value::Simple(format!("@{name}").into());
     let simple = |text: &'static str| Value::Simple(text.into());
     Value::Array(vec![
         full_name(command, container),
@@ -144,7 +154,7 @@ fn entry(command: &'static Command, container: Option<&'static Command>) -> Valu
         Value::Integer(first),
         Value::Integer(last),
         Value::Integer(step),
-        Value::Set(categories(command).into_iter().map(simple).collect()),
+        Value::Set(categories_of(command, container).into_iter().map(category).collect()),
         Value::Array(Vec::new()),
         Value::Array(key_specifications(command)),
         Value::Array(command.subcommands.iter().map(|below| entry(below, Some(command))).collect()),
@@ -156,40 +166,6 @@ fn full_name(command: &'static Command, container: Option<&'static Command>) -> 
         None => Value::text(command.name),
         Some(container) => Value::bulk(format!("{}|{}", container.name, command.name)),
     }
-}
-
-fn categories(command: &Command) -> Vec<&'static str> {
-    let mut categories = match command.group {
-        Group::String => vec!["@string"],
-        Group::Hash => vec!["@hash"],
-        Group::Set => vec!["@set"],
-        Group::List => vec!["@list"],
-        Group::SortedSet => vec!["@sortedset"],
-        Group::Geo => vec!["@geo"],
-        Group::Bitmap => vec!["@bitmap"],
-        Group::HyperLogLog => vec!["@hyperloglog"],
-        Group::Scripting => vec!["@scripting"],
-        Group::PubSub => vec!["@pubsub"],
-        // Redis has no category for them.
-        Group::Queue | Group::Topic => vec![],
-        Group::Stream => vec!["@stream"],
-        Group::Generic => vec!["@keyspace"],
-        Group::Transactions => vec!["@transaction"],
-        Group::Connection | Group::Cluster => vec!["@connection"],
-        Group::Server => vec![],
-    };
-    for (flag, category) in [
-        (Flag::Write, "@write"),
-        (Flag::ReadOnly, "@read"),
-        (Flag::Admin, "@admin"),
-        (Flag::Blocking, "@blocking"),
-    ] {
-        if command.has(flag) {
-            categories.push(category);
-        }
-    }
-    categories.push(if command.has(Flag::Fast) { "@fast" } else { "@slow" });
-    categories
 }
 
 fn key_specifications(command: &Command) -> Vec<Value> {

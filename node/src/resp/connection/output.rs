@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::{Buf, BytesMut};
 use flin_groups::requests::Requests;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
 use super::{Connection, OUTPUT_BYTES};
@@ -33,7 +33,7 @@ impl<R: Requests> Connection<'_, R> {
         if let Ok(taken) = self.stream.try_write(&self.output) {
             self.output.advance(taken);
         }
-        if self.output.has_remaining() {
+        if self.has_unsent() {
             self.send_with_timeout(input_bytes_max).await?;
         }
         if sent.max(self.output.capacity()) > OUTPUT_BYTES * 2 {
@@ -43,24 +43,27 @@ impl<R: Requests> Connection<'_, R> {
         Ok(sent)
     }
 
+    fn has_unsent(&self) -> bool {
+        self.output.has_remaining() || self.stream.has_unsent()
+    }
+
     /// Sends the rest of what is encoded; gives up on a client that takes nothing for too long.
     async fn send_with_timeout(&mut self, input_bytes_max: u64) -> io::Result<()> {
         let mut progress_timeout = progress_timeout(self.port.options.stall);
         progress_timeout.sent(self.output.len() as u64);
         let mut reads_ahead = true;
-        while self.output.has_remaining() {
+        while self.has_unsent() {
             let began = Instant::now();
             let input_bytes = self.reservation.bytes().max(self.input.len() as u64);
             reads_ahead = reads_ahead
                 && input_bytes < input_bytes_max
                 && self.reservation.try_resize(input_bytes).is_ok();
-            let (mut reader, mut writer) = self.stream.split();
+            let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
             tokio::select! {
                 biased;
-                written = writer.write_buf(&mut self.output) => match written? {
-                    0 => return Err(io::ErrorKind::WriteZero.into()),
-                    written => progress_timeout.acknowledged(written as u64),
-                },
+                written = write_some(&mut writer, &mut self.output) => {
+                    progress_timeout.acknowledged(written? as u64);
+                }
                 () = sleep(progress_timeout.left()) => {
                     return Err(self.record_slow_client("it takes no replies"));
                 }
@@ -72,5 +75,19 @@ impl<R: Requests> Connection<'_, R> {
             progress_timeout.waited(began.elapsed());
         }
         Ok(())
+    }
+}
+
+/// Writes a part of `output` and returns its size, or flushes what TLS has kept once `output` is empty.
+async fn write_some(
+    writer: &mut (impl AsyncWrite + Unpin),
+    output: &mut BytesMut,
+) -> io::Result<usize> {
+    if output.is_empty() {
+        return writer.flush().await.map(|()| 0);
+    }
+    match writer.write_buf(output).await? {
+        0 => Err(io::ErrorKind::WriteZero.into()),
+        written => Ok(written),
     }
 }

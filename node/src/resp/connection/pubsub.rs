@@ -12,6 +12,7 @@ use super::{Connection, Flow};
 use crate::resp::INPUT_BYTES_MIN;
 use crate::resp::commands::pubsub::publication;
 use crate::resp::pipeline::Pipeline;
+use crate::resp::session::Session;
 use crate::resp::subscriber::{Subscriber, restricted_reply};
 
 impl<R: Requests> Connection<'_, R> {
@@ -92,7 +93,13 @@ impl<R: Requests> Connection<'_, R> {
 
     /// Sends the messages that wait for this connection.
     pub(super) async fn send_messages(&mut self) -> io::Result<()> {
-        let Some(subscriber) = &self.session.subscriber else { return Ok(()) };
+        if self.session.subscriber.is_some()
+            && !self.session.renew(&self.port.options.auth, &self.port.requests.topology())
+        {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        self.encode_invalidations();
+        let Some(subscriber) = &self.session.subscriber else { return self.send().await.map(drop) };
         let messages = subscriber
             .inbox
             .take()
@@ -104,10 +111,13 @@ impl<R: Requests> Connection<'_, R> {
     }
 }
 
-/// Waits until there may be messages.
-pub(super) async fn messages(subscriber: Option<&Subscriber>) {
-    match subscriber {
-        Some(subscriber) => subscriber.inbox.filled().await,
-        None => std::future::pending().await,
+/// Waits until there may be messages or invalidations, or a subscriber has other rights.
+pub(super) async fn messages(session: &Session) {
+    let invalidations = session.info.invalidations.filled();
+    let Some(subscriber) = &session.subscriber else { return invalidations.await };
+    tokio::select! {
+        () = invalidations => {}
+        () = subscriber.inbox.filled() => {}
+        () = session.outdated() => {}
     }
 }

@@ -111,6 +111,8 @@ impl Requests {
                 let mut rest = self.optional(COUNTS, "COUNT");
                 let other = self.choice(&["{tag}s", "{tag}t"]);
                 rest.extend(["STREAMS".into(), key, other, self.entry(), self.entry()]);
+                // Redis 7.0 does not know this id.
+                rest.iter_mut().filter(|id| **id == "+").for_each(|id| *id = "$".into());
                 ("XREAD", rest)
             }
             23..26 => {
@@ -178,7 +180,13 @@ pub fn blurred(value: &Value) -> Value {
         false => (name.clone(), blurred(value)),
     };
     match value {
-        Value::Map(pairs) => Value::Map(pairs.iter().map(pair).collect()),
+        // Redis 7.0 does not have `inactive`.
+        Value::Array(items) if items.iter().nth_back(1) == Some(&Value::text("inactive")) => {
+            blurred(&Value::Array(items[..items.len() - 2].to_vec()))
+        }
+        Value::Map(pairs) => Value::Map(
+            pairs.iter().filter(|(name, _)| *name != Value::text("inactive")).map(pair).collect(),
+        ),
         // An entry that is pending: its name, its consumer, how long ago it was delivered, and how often.
         Value::Array(items) => match &items[..] {
             [name, consumer, Value::Integer(_), deliveries @ Value::Integer(_)] => {

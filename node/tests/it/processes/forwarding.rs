@@ -47,6 +47,8 @@ const REQUESTS: &str = "
 const NEWER_REQUESTS: &str = "
     RPUSH K:mp a b c | LPOS K:mp b | LMPOP 2 K:mp K:l LEFT | BLMPOP 1 1 K:mp RIGHT COUNT 2
     MSETNX K:c 1 K:d 2 | INCRBYFLOAT K:c 0.5 | SUBSTR K:c 0 1 | LCS K:c K:d IDX | HINCRBYFLOAT K:h 2 0.5 | XSETID K:x 9-9
+    HEXPIRE K:h 900 FIELDS 1 2 | HPEXPIRE K:h 900000 FIELDS 1 2 | HEXPIREAT K:h 9000000000 FIELDS 1 2 | HEXPIRETIME K:h FIELDS 1 2
+    HPEXPIREAT K:h 1 GT FIELDS 1 2 | HPEXPIRETIME K:h FIELDS 1 2 | HPERSIST K:h FIELDS 1 2 | HTTL K:h FIELDS 1 2 | HPTTL K:h FIELDS 1 2
     SETBIT K:c 1 1 | GETBIT K:c 1 | BITCOUNT K:c | BITPOS K:c 1 | BITOP NOT K:d K:c | BITFIELD K:c SET u8 0 1 INCRBY i5 9 1
     BITFIELD_RO K:c GET u8 0 | PFADD K:p a | PFCOUNT K:p | PFMERGE K:o K:p
     SADD K:u 1 2 | SMOVE K:u K:v 1 | SINTER K:u K:v | SUNION K:u K:v | SDIFF K:u K:v | SINTERSTORE K:w K:u | SUNIONSTORE K:w K:u
@@ -86,7 +88,8 @@ fn form(reply: &str) -> String {
             form.push(character);
         }
     }
-    form
+    // The first release does not have this field of XINFO CONSUMERS.
+    form.replace(r#" "inactive" :0"#, "")
 }
 
 async fn ask(wire: &mut Wire, words: &[Bytes]) -> String {

@@ -241,3 +241,19 @@ async fn work(redis: MultiplexedConnection, ledger: Arc<Mutex<Ledger>>, messages
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiter_is_served_before_a_pop_that_follows_a_script() {
+    assert_holds(async |cluster, key| {
+        let push = format!(
+            "EVAL \"redis.call('rpush',KEYS[1],1) redis.call('mset','a',1,'b',1)\" 1 {key}"
+        );
+        let mut is_served = true;
+        for node in 0..3 {
+            let _waiter = blocked(cluster, (node + 1) % 3, &format!("BLPOP {key} 0")).await;
+            is_served &= after_push(cluster, node, &push, &format!("LPOP {key}")).await == "nil";
+        }
+        is_served
+    })
+    .await;
+}

@@ -7,7 +7,7 @@ use super::wire::{Wire, converse};
 async fn nothing_is_done_before_authentication() {
     let store = Store::new();
     let mut locked = options(&store, Mode::Proxy);
-    locked.password = password("secret");
+    locked.auth = password("secret");
     let port = open(store.node(1), locked).await;
     converse(
         port.address,
@@ -34,7 +34,7 @@ async fn nothing_is_done_before_authentication() {
     assert!(wire.ask("HELLO 3").await.starts_with("-NOAUTH HELLO must be called"));
     assert!(wire.ask("HELLO 3 AUTH default wrong").await.starts_with("-WRONGPASS"));
     let greeting = wire.ask("HELLO 3 AUTH default secret SETNAME me").await;
-    assert!(greeting.starts_with("{\"server\": \"flin\""), "{greeting}");
+    assert!(greeting.starts_with("{\"server\": \"redis\""), "{greeting}");
     assert!(greeting.contains("\"proto\": :3"), "{greeting}");
     assert_eq!(wire.ask("CLIENT GETNAME").await, "\"me\"");
 }
@@ -43,7 +43,7 @@ async fn nothing_is_done_before_authentication() {
 async fn an_unauthenticated_client_may_not_send_much() {
     let store = Store::new();
     let mut locked = options(&store, Mode::Proxy);
-    locked.password = password("secret");
+    locked.auth = password("secret");
     let port = open(store.node(1), locked).await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(

@@ -103,7 +103,7 @@ async fn consumers_share_the_entries_of_a_group() {
         XREADGROUP GROUP g ada NOACK STREAMS s > => [["s" [["3-0" ["n" "3"]]]]]
         XPENDING s g => [:0 nil nil [nil]]
         XINFO GROUPS s => [["name" "g" "consumers" :2 "pending" :0 "last-delivered-id" "3-0" "entries-read" :3 "lag" :0]]
-        XINFO CONSUMERS s g => [["name" "ada" "pending" :0 "idle" :0] ["name" "bob" "pending" :0 "idle" :0]]
+        XINFO CONSUMERS s g => [["name" "ada" "pending" :0 "idle" :0 "inactive" :0] ["name" "bob" "pending" :0 "idle" :0 "inactive" :0]]
         XGROUP SETID s g 0 => OK
         XREADGROUP GROUP g ada STREAMS s > => [["s" [["2-0" ["n" "2"]] ["3-0" ["n" "3"]]]]]
         XGROUP DELCONSUMER s g ada => :2

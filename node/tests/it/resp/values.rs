@@ -70,7 +70,7 @@ async fn full_description_of_a_stream_has_its_pending_entries() {
         XINFO STREAM s FULL => ["length" :1 "radix-tree-keys" :0 "radix-tree-nodes" :0 "last-generated-id" "1-1" "#,
         r#""max-deleted-entry-id" "0-0" "entries-added" :1 "recorded-first-entry-id" "1-1" "entries" [["1-1" ["f" "v"]]] "#,
         r#""groups" [["name" "g" "last-delivered-id" "1-1" "entries-read" :1 "lag" :0 "pel-count" :1 "pending" [["1-1" "c" :5 :3]] "#,
-        r#""consumers" [["name" "c" "seen-time" :1700000000000 "pel-count" :1 "pending" [["1-1" :5 :3]]]]]]]"#,
+        r#""consumers" [["name" "c" "seen-time" :1700000000000 "active-time" :1700000000000 "pel-count" :1 "pending" [["1-1" :5 :3]]]]]]]"#,
     ))
     .await;
 }
@@ -83,6 +83,61 @@ async fn last_id_cannot_be_before_a_deleted_one() {
         XSETID s 5 MAXDELETEDID 4 => OK
         XSETID s 3 => -ERR The ID specified in XSETID is smaller than current max_deleted_entry_id
         XSETID s 4 => OK
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn xread_returns_the_last_entry_for_a_plus() {
+    check(
+        r#"
+        XREAD STREAMS s + => [nil]
+        XADD s 1 f v => "1-0"
+        XADD s 2 f w => "2-0"
+        XREAD STREAMS s none + + => [["s" [["2-0" ["f" "w"]]]]]
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn fields_keep_their_expiries_until_they_are_set() {
+    check(
+        r#"
+        HSET h a 1 b 2 c 3 => :3
+        HPEXPIRE h 1100 FIELDS 3 a b none => [:1 :1 :-2]
+        HEXPIRE h 9 GT FIELDS 2 b c => [:1 :0]
+        HINCRBY h a 1 => :2
+        RENAME h g => OK
+        HTTL g FIELDS 3 a b c => [:2 :9 :-1]
+        HEXPIREAT g 1 FIELDS 1 c => [:2]
+        TTL g => :-1
+        HSET g a 1 => :0
+        HPEXPIRETIME g FIELDS 3 a b c => [:-1 :1700000009000 :-2]
+        HPERSIST g FIELDS 3 a b c => [:-1 :1 :-2]
+        HEXPIRE g 9 FIELDS 2 a => -ERR The `numfields` parameter must match the number of arguments
+        HEXPIRE g 9 NX FIELDS 0 => -ERR Parameter `numFields` should be greater than 0
+        HEXPIRE g 999999999999999 FIELDS 1 a => -ERR invalid expire time in 'hexpire' command
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn tracking_options_are_checked_and_described() {
+    check(
+        r#"
+        CLIENT TRACKING ON PREFIX a => -ERR PREFIX option requires BCAST mode to be enabled
+        CLIENT GETREDIR => :-1
+        CLIENT TRACKING ON BCAST PREFIX a => OK
+        CLIENT TRACKING ON BCAST PREFIX ab => -ERR Prefixes for a single client must not overlap.
+        CLIENT TRACKING ON => -ERR You can't switch the mode before disabling tracking for this client
+        CLIENT TRACKING ON BCAST PREFIX b NOLOOP => OK
+        CLIENT CACHING YES => -ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.
+        CLIENT TRACKINGINFO => ["flags" ["on" "bcast" "noloop"] "redirect" :0 "prefixes" ["a" "b"]]
+        RESET => RESET
+        CLIENT GETREDIR => :-1
         "#,
     )
     .await;

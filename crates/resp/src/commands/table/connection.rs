@@ -4,7 +4,7 @@ use super::*;
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
-    command("auth", -2, &[Fast, Loading, NoAuth], Connection).says("[username] password", "Authenticates the connection; the only user is `default`."),
+    command("auth", -2, &[Fast, Loading, NoAuth], Connection).says("[username] password", "Authenticates the connection; without a name as the user `default`."),
     command("client", -2, &[Loading], Connection).says("subcommand", "Describes and closes connections.").with(CLIENT),
     command("echo", 2, &[Fast, Loading], Connection).says("message", "Returns its argument."),
     command("hello", -1, &[Fast, Loading, NoAuth], Connection).says("[protover [AUTH username password] [SETNAME name]]", "Selects RESP2 or RESP3 and describes the server."),
@@ -15,13 +15,15 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 const CLIENT: &[Command] = &[
+command("caching", 3, &[Loading], Connection).says("YES|NO", "Says whether the keys of the next command are tracked."),
     command("getname", 2, &[Loading], Connection).says("", "Returns the name of this connection."),
+command("getredir", 2, &[Loading], Connection).says("", "Returns the id of the connection that gets the invalidations."),
     command("help", 2, &[Loading], Connection).says("", "Returns the subcommands."),
     command("id", 2, &[Loading], Connection)
         .says("", "Returns the id of this connection; ids are never reused while the node runs."),
     command("info", 2, &[Loading], Connection).says("", "Describes this connection."),
     command("kill", -3, &[Admin, Loading], Connection).says(
-        "ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | SKIPME yes|no ...",
+        "ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | USER username | MAXAGE seconds | SKIPME yes|no ...",
         "Closes connections of this port; an address alone is accepted too.",
     ),
     command("list", -2, &[Admin, Loading], Connection).says(
@@ -38,6 +40,8 @@ const CLIENT: &[Command] = &[
         .says("LIB-NAME name | LIB-VER version", "Names the client library, for `CLIENT LIST`."),
     command("setname", 3, &[Loading], Connection)
         .says("name", "Names this connection, for `CLIENT LIST`."),
+command("tracking", -3, &[Loading], Connection).says("ON|OFF [REDIRECT client-id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "Turns invalidations for client-side caching on or off."),
+command("trackinginfo", 2, &[Loading], Connection).says("", "Describes the tracking of this connection."),
     command("unblock", -3, &[Admin, Loading], Connection).says(
         "client-id [TIMEOUT|ERROR]",
         "Ends the blocking command of a connection of this port.",

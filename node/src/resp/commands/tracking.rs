@@ -1,0 +1,191 @@
+//! CLIENT TRACKING, TRACKINGINFO, CACHING and GETREDIR.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use flin_groups::requests::Topology;
+use flin_resp::Value;
+use flin_state::ids::FeatureLevel;
+
+use super::arguments::{Options, integer};
+use crate::resp::Port;
+use crate::resp::clients::ConnectionInfo;
+use crate::resp::errors::{self, SYNTAX};
+use crate::resp::session::Session;
+use crate::resp::tracking::options::{TrackingMode, TrackingOptions};
+use crate::resp::tracking::registration::Registration;
+
+/// The most prefixes of a connection, and the longest.
+const PREFIXES_MAX: usize = 256;
+const PREFIX_BYTES_MAX: usize = 256;
+
+/// The reply to `CLIENT name arguments`; `None` for other subcommands.
+pub(super) fn answer<R>(
+    port: &Port<R>,
+    session: &mut Session,
+    topology: &Topology,
+    name: &str,
+    arguments: &[Bytes],
+) -> Option<Value> {
+    Some(match name {
+        "tracking" => switch(port, session, topology, arguments).err().unwrap_or(Value::OK),
+        "trackinginfo" => describe(port, session.tracking.as_ref()),
+        "caching" => caching(session.tracking.as_mut(), &arguments[0]),
+        "getredir" => redirect(session.tracking.as_ref()),
+        _ => return None,
+    })
+}
+
+/// `ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
+fn switch<R>(
+    port: &Port<R>,
+    session: &mut Session,
+    topology: &Topology,
+    arguments: &[Bytes],
+) -> Result<(), Value> {
+    let mut options = parse(&arguments[1..])?;
+    let Some(receiver) = port.connections.get(options.redirect.unwrap_or(session.info.id)) else {
+        return Err(errors::constant("ERR The client ID you want redirect to does not exist"));
+    };
+    match arguments[0].to_ascii_lowercase().as_slice() {
+        b"off" => session.tracking = None,
+        b"on" if !topology.cluster.as_ref().is_some_and(|it| it.allows(FeatureLevel::SECOND)) => {
+            return Err(errors::constant(
+                "ERR this needs feature level 2: upgrade all nodes, then finalize the upgrade",
+            ));
+        }
+        b"on" => {
+            complete(&mut options, session.tracking.as_ref().map(|old| &old.options))?;
+            authorize(session, &options, &receiver)?;
+            let new = || Registration::new(port.tracker.clone(), session.info.clone());
+            session.tracking.get_or_insert_with(new).configure(options, receiver);
+        }
+        _ => return Err(SYNTAX),
+    }
+    Ok(())
+}
+
+/// A user must not learn the names of other users' keys, or send anything to their connections.
+fn authorize(
+    session: &Session,
+    options: &TrackingOptions,
+    receiver: &ConnectionInfo,
+) -> Result<(), Value> {
+    let Some(login) =
+        session.login.as_ref().filter(|login| login.name() == receiver.labels().user())
+    else {
+        return Err(errors::constant("NOPERM REDIRECT needs a connection of the same user"));
+    };
+    // Rules have no control characters, so only a wildcard matches such a key.
+    let any_key = |prefix: &Bytes| [prefix, &[0; PREFIX_BYTES_MAX][..]].concat().into();
+    if options.prefixes.iter().all(|prefix| login.allows(&["get".into(), any_key(prefix)])) {
+        return Ok(());
+    }
+    Err(errors::constant("NOPERM BCAST needs the right to GET every key of its prefixes"))
+}
+
+fn parse(arguments: &[Bytes]) -> Result<TrackingOptions, Value> {
+    let (mut parsed, mut options) = (TrackingOptions::default(), Options::new(arguments));
+    while let Some(name) = options.name() {
+        match name.as_str() {
+            "BCAST" => set_mode(&mut parsed.mode, TrackingMode::Broadcast)?,
+            "OPTIN" => set_mode(&mut parsed.mode, TrackingMode::OptIn)?,
+            "OPTOUT" => set_mode(&mut parsed.mode, TrackingMode::OptOut)?,
+            "NOLOOP" => parsed.ignores_own_writes = true,
+            "PREFIX" => add_prefix(&mut parsed.prefixes, options.value()?)?,
+            "REDIRECT" if parsed.redirect.is_some() => {
+                return Err(errors::constant(
+                    "ERR A client can only redirect to a single other client",
+                ));
+            }
+            "REDIRECT" => parsed.redirect = Some(integer(options.value()?)?.cast_unsigned()),
+            _ => return Err(SYNTAX),
+        }
+    }
+    Ok(parsed)
+}
+
+fn set_mode(mode: &mut TrackingMode, new: TrackingMode) -> Result<(), Value> {
+    match std::mem::replace(mode, new) {
+        old if old == new || old == TrackingMode::Reads => Ok(()),
+        _ => {
+            Err(errors::constant("ERR BCAST, OPTIN and OPTOUT are not compatible with each other"))
+        }
+    }
+}
+
+fn add_prefix(prefixes: &mut BTreeSet<Bytes>, new: &[u8]) -> Result<(), Value> {
+    if prefixes.iter().any(|old| old.starts_with(new) != new.starts_with(old)) {
+        return Err(errors::constant("ERR Prefixes for a single client must not overlap."));
+    }
+    prefixes.insert(Bytes::copy_from_slice(new));
+    if prefixes.len() > PREFIXES_MAX || new.len() > PREFIX_BYTES_MAX {
+        return Err(Value::error(format!(
+            "ERR a client has at most {PREFIXES_MAX} prefixes of {PREFIX_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
+
+/// Adds the prefixes that `options` imply, and those that the client has already.
+fn complete(options: &mut TrackingOptions, old: Option<&TrackingOptions>) -> Result<(), Value> {
+    if old.is_some_and(|old| old.mode != options.mode) {
+        return Err(errors::constant(
+            "ERR You can't switch the mode before disabling tracking for this client",
+        ));
+    }
+    match (options.mode, options.prefixes.is_empty()) {
+        (TrackingMode::Broadcast, true) => add_prefix(&mut options.prefixes, b"")?,
+        (TrackingMode::Broadcast, false) | (_, true) => {}
+        _ => return Err(errors::constant("ERR PREFIX option requires BCAST mode to be enabled")),
+    }
+    old.iter()
+        .flat_map(|old| &old.prefixes)
+        .try_for_each(|prefix| add_prefix(&mut options.prefixes, prefix))
+}
+
+fn caching(tracking: Option<&mut Registration>, choice: &[u8]) -> Value {
+    let (mode, choice, option) = match choice.to_ascii_lowercase().as_slice() {
+        b"yes" => (TrackingMode::OptIn, "YES", "OPTIN"),
+        b"no" => (TrackingMode::OptOut, "NO", "OPTOUT"),
+        _ => return SYNTAX,
+    };
+    let Some(tracking) = tracking.filter(|tracking| tracking.options.mode == mode) else {
+        return Value::error(format!(
+            "ERR CLIENT CACHING {choice} is only valid when tracking is enabled in {option} mode."
+        ));
+    };
+    tracking.has_exception = true;
+    Value::OK
+}
+
+fn redirect(tracking: Option<&Registration>) -> Value {
+    Value::Integer(tracking.map_or(-1, |it| it.options.redirect.unwrap_or(0).cast_signed()))
+}
+
+fn describe<R>(port: &Port<R>, tracking: Option<&Registration>) -> Value {
+    let flags = tracking.map_or(vec!["off"], |tracking| flags(port, tracking));
+    let prefixes = tracking.iter().flat_map(|tracking| &tracking.options.prefixes);
+    Value::Map(vec![
+        (Value::text("flags"), Value::Set(flags.into_iter().map(Value::text).collect())),
+        (Value::text("redirect"), redirect(tracking)),
+        (Value::text("prefixes"), Value::Array(prefixes.cloned().map(Value::Bulk).collect())),
+    ])
+}
+
+fn flags<R>(port: &Port<R>, tracking: &Registration) -> Vec<&'static str> {
+    let TrackingOptions { mode, redirect, ignores_own_writes, .. } = tracking.options;
+    let flags = [
+        ("on", true),
+        ("bcast", mode == TrackingMode::Broadcast),
+        ("optin", mode == TrackingMode::OptIn),
+        ("optout", mode == TrackingMode::OptOut),
+        (
+            if mode == TrackingMode::OptIn { "caching-yes" } else { "caching-no" },
+            tracking.has_exception,
+        ),
+        ("noloop", ignores_own_writes),
+        ("broken_redirect", redirect.is_some_and(|id| port.connections.get(id).is_none())),
+    ];
+    flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect()
+}

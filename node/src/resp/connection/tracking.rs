@@ -1,0 +1,57 @@
+//! A connection whose client caches values.
+
+use bytes::Bytes;
+use flin_groups::requests::Requests;
+use flin_resp::Protocol;
+use flin_resp::commands::Command;
+
+use super::Connection;
+use crate::resp::pipeline::Pipeline;
+
+impl<R: Requests> Connection<'_, R> {
+    /// Notes a request before it is executed, and returns whether a follower may do that. Not for a client that caches: it
+    /// would keep a value whose invalidation has passed already.
+    pub(super) fn note_request(&mut self, command: &Command, arguments: &[Bytes]) -> bool {
+        let may_be_stale = self.session.stale_reads.admits(command, self.port.options.mode);
+        let Some(tracking) = &self.session.tracking else { return may_be_stale };
+        tracking.track(command, arguments);
+        false
+    }
+
+    /// Follows a request that was taken. Returns whether its reply is left out.
+    pub(super) fn end_request(&mut self, name: &[u8]) -> bool {
+        if let Some(tracking) = &mut self.session.tracking {
+            tracking.has_exception &=
+                self.session.transaction.is_open() || name.eq_ignore_ascii_case(b"client");
+        }
+        self.session.reply_mode.advance()
+    }
+
+    /// Does what has to precede a pipeline.
+    pub(super) async fn begin_pipeline(&mut self, pipeline: &mut Pipeline) {
+        if let Some(tracking) = &mut self.session.tracking {
+            let (writes, transactions) =
+                (pipeline.written_keys(), pipeline.transaction_keys().cloned().collect());
+            Box::pin(tracking.begin_pipeline(writes, transactions)).await;
+        }
+        pipeline.yield_to_waiters(&self.port.requests, &mut self.transaction_keys).await;
+    }
+
+    /// Follows the replies of a pipeline.
+    pub(super) async fn end_pipeline(&mut self, has_failed: bool) {
+        if let Some(tracking) = &mut self.session.tracking {
+            Box::pin(tracking.end_pipeline(&self.port.requests, has_failed)).await;
+            self.encode_invalidations();
+        }
+    }
+
+    /// Only between pipelines: an invalidation must not overtake the value that it is about.
+    pub(super) fn encode_invalidations(&mut self) {
+        let protocol = self.session.protocol;
+        for message in self.session.info.invalidations.take(protocol) {
+            if protocol == Protocol::Resp3 || self.session.subscriber.is_some() {
+                message.encode(protocol, &mut self.output);
+            }
+        }
+    }
+}

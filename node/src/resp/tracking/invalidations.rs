@@ -1,0 +1,90 @@
+//! The invalidations that wait for one connection.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use flin_resp::{Protocol, Value};
+use tokio::sync::Notify;
+
+/// A client that is so far behind is told to flush its cache instead.
+const BYTES_MAX: usize = 256 << 10;
+
+/// Keys that a client has to drop from its cache.
+#[derive(Default)]
+pub(crate) struct Invalidations {
+    pending: Mutex<Pending>,
+    filled: Notify,
+}
+
+#[derive(Default)]
+struct Pending {
+    keys: BTreeSet<Bytes>,
+    /// More than [`BYTES_MAX`] stands for all keys.
+    bytes: usize,
+    /// The id of a connection that got this one's invalidations, and has closed.
+    broken_redirect: Option<u64>,
+}
+
+impl Invalidations {
+    pub(super) fn push(&self, key: &Bytes) {
+        let mut pending = self.pending();
+        if pending.bytes <= BYTES_MAX && pending.keys.insert(key.clone()) {
+            pending.bytes += size_of::<Bytes>() + key.len();
+            self.filled.notify_one();
+        }
+    }
+
+    pub(super) fn push_flush(&self) {
+        self.pending().bytes = usize::MAX;
+        self.filled.notify_one();
+    }
+
+    pub(super) fn push_broken_redirect(&self, id: u64) {
+        self.pending().broken_redirect = Some(id);
+        self.filled.notify_one();
+    }
+
+    /// Waits until there may be something to take.
+    pub(crate) async fn filled(&self) {
+        self.filled.notified().await;
+    }
+
+    /// Takes all as messages; in RESP2 they look like those of a channel.
+    pub(crate) fn take(&self, protocol: Protocol) -> impl Iterator<Item = Value> {
+        let Pending { keys, bytes, broken_redirect } = std::mem::take(&mut *self.pending());
+        let keys = match bytes {
+            0 => None,
+            1..=BYTES_MAX => Some(Value::Array(keys.into_iter().map(Value::Bulk).collect())),
+            _ => Some(Value::Null),
+        };
+        let invalidation = keys.map(|keys| match protocol {
+            Protocol::Resp3 => vec![Value::text("invalidate"), keys],
+            Protocol::Resp2 => {
+                vec![Value::text("message"), Value::text("__redis__:invalidate"), keys]
+            }
+        });
+        let broken = broken_redirect.filter(|_| protocol == Protocol::Resp3);
+        let broken = broken
+            .map(|id| vec![Value::text("tracking-redir-broken"), Value::Integer(id.cast_signed())]);
+        invalidation.into_iter().chain(broken).map(Value::Push)
+    }
+
+    fn pending(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_that_is_far_behind_is_told_to_flush() {
+        let invalidations = Invalidations::default();
+        (0..9).for_each(|byte| invalidations.push(&vec![byte; BYTES_MAX / 2].into()));
+        assert_eq!(invalidations.pending().keys.len(), 2);
+        let flush = Value::Push(vec![Value::text("invalidate"), Value::Null]);
+        assert_eq!(Vec::from_iter(invalidations.take(Protocol::Resp3)), [flush]);
+    }
+}

@@ -1,0 +1,94 @@
+//! Client-side caching, with keys that are written through other nodes.
+
+use super::cluster::Cluster;
+use super::settled;
+use crate::resp::wire::{Wire, shown};
+
+const FLUSH: &str = r#">["invalidate" nil]"#;
+
+async fn connect(cluster: &Cluster, node: usize) -> Wire {
+    Wire::connect(cluster.resp_address(node).parse().expect("an address")).await
+}
+
+async fn next(wire: &mut Wire) -> String {
+    shown(&wire.reply().await.expect("a message"))
+}
+
+/// Plays a scenario, in which `K` stands for `key`. Returns the first difference, which a change of leaders can cause too.
+async fn play(cluster: &Cluster, scenario: &str, key: &str) -> Result<(), String> {
+    let (mut cache, mut writer) = (connect(cluster, 1).await, connect(cluster, 0).await);
+    cache.ask("HELLO 3").await;
+    for step in scenario.replace(" K", &format!(" {key}")).split(" | ") {
+        let (reply, expected) = match step.split_once(' ') {
+            Some(("told", "all")) => (next(&mut cache).await, Some(FLUSH.to_owned())),
+            Some(("told", key)) => {
+                (next(&mut cache).await, Some(format!(r#">["invalidate" ["{key}"]]"#)))
+            }
+            Some(("other", request)) => (writer.ask(request).await, None),
+            _ => (cache.ask(step).await, None),
+        };
+        if expected.map_or(reply.starts_with(['-', '>']), |expected| reply != expected) {
+            return Err(format!("{step}: {reply}"));
+        }
+    }
+    Ok(())
+}
+
+/// All keys that begin with `K` are in one partition, so their invalidations come in order.
+const SCENARIOS: &str = "\
+    CLIENT TRACKING ON | MGET Ka Kb | other SET Ka 1 | told Ka | other SET Ka 2 | other INCR Kb | told Kb
+    CLIENT TRACKING ON | GET K | SET K 1 | told K | GET K | other MSET K 2 a 1 b 1 c 1 | told K
+    CLIENT TRACKING ON | SELECT 1 | GET K | SET K 1 | told K
+    CLIENT TRACKING ON OPTIN | GET Ka | CLIENT CACHING YES | MULTI | GET Kb | EXEC | GET Kc | other DEL Ka Kb Kc | told Kb
+    CLIENT TRACKING ON OPTOUT | CLIENT CACHING NO | GET Ka | GET Kb | other MSET Ka 1 Kb 1 | told Kb
+    CLIENT TRACKING ON BCAST PREFIX Kb | other MSET Ka 1 Kb1 1 Kc 1 | told Kb1 | other DEL Kb1 | told Kb1
+    CLIENT TRACKING ON BCAST PREFIX K NOLOOP | SET K 1 | PING | other SET K 2 | told K
+    CLIENT TRACKING ON NOLOOP | GET K | SET K 1 PX 1 | told K
+    CLIENT TRACKING ON NOLOOP | HSET K a 1 b 1 | HGETALL K | HPEXPIRE K 1 FIELDS 1 a | told K
+    CLIENT TRACKING ON | GET K | CLIENT TRACKING OFF | CLIENT TRACKING ON | SET K 1 | PING
+    CLIENT TRACKING ON | GET K | other FLUSHALL | told all";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_are_told_of_the_keys_that_their_mode_selects() {
+    let cluster = Cluster::start(3, 4, &[]).await;
+    cluster.ready().await;
+    cluster.wait_for(0, |answer| settled(answer, 3)).await;
+    for (number, scenario) in SCENARIOS.lines().enumerate() {
+        let mut failures = Vec::new();
+        while let Err(failure) =
+            play(&cluster, scenario.trim(), &format!("{{{number}.{}}}", failures.len())).await
+        {
+            failures.push(failure);
+            assert!(failures.len() < 10, "{scenario}: {failures:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn receiver_of_a_redirect_is_told_to_flush_when_its_node_is_cut_off() {
+    let mut cluster = Cluster::start(3, 4, &[]).await;
+    cluster.ready().await;
+    let (mut receiver, mut cache) = (connect(&cluster, 1).await, connect(&cluster, 1).await);
+    let request =
+        format!("CLIENT TRACKING ON BCAST REDIRECT {}", &receiver.ask("CLIENT ID").await[1..]);
+    receiver.ask("SUBSCRIBE __redis__:invalidate").await;
+    assert!(connect(&cluster, 2).await.ask(&request).await.ends_with("does not exist"));
+    assert_eq!(cache.ask(&request).await, "OK");
+    [0, 2].into_iter().for_each(|node| cluster.kill(node));
+    assert_eq!(next(&mut receiver).await, r#"["message" "__redis__:invalidate" nil]"#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn user_tracks_only_its_own_keys_for_its_own_connections() {
+    let cluster = Cluster::start(1, 1, &[]).await;
+    cluster.ready().await;
+    let (mut admin, mut user) = (connect(&cluster, 0).await, connect(&cluster, 0).await);
+    assert_eq!(admin.ask("ACL SETUSER ada on nopass +@all ~ada:* ~b").await, "OK");
+    assert_eq!(user.ask("AUTH ada any").await, "OK");
+    let redirect = format!("REDIRECT {}", &admin.ask("CLIENT ID").await[1..]);
+    for options in ["BCAST", "BCAST PREFIX b", &redirect] {
+        let reply = user.ask(&format!("CLIENT TRACKING ON {options}")).await;
+        assert!(reply.starts_with("-NOPERM"), "{options}: {reply}");
+    }
+    assert_eq!(user.ask("CLIENT TRACKING ON BCAST PREFIX ada:").await, "OK");
+}
