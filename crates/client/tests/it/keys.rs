@@ -72,3 +72,22 @@ async fn reader_of_a_stream_gets_what_was_there_and_what_comes() {
     assert_eq!(stream.trim(1).await, Ok(2));
     assert_eq!(stream.length().await, Ok(1));
 }
+
+#[tokio::test]
+async fn transaction_writes_all_its_keys_or_none() {
+    let (_cluster, client) = Cluster::client().await;
+    let keys @ [a, b, c] = ["transaction/a", "transaction/b", "transaction/c"];
+    let create = client.transaction().set(a, "1").set(b, "").if_absent(a);
+    let rename = client.transaction().if_equal(a, "1").delete(a).set(c, "1");
+    for (transaction, commits) in
+        [(&rename, false), (&create, true), (&create, false), (&rename, true)]
+    {
+        assert_eq!(transaction.clone().commit().await, Ok(commits));
+    }
+    client.queue("transaction/queue").push("message").await.unwrap();
+    let refused = client.transaction().delete(b).set("transaction/queue", "1").commit().await;
+    assert!(matches!(refused, Err(Error::WrongType(_))), "{refused:?}");
+    assert_eq!(client.get_many(keys).await, Ok(vec![None, Some("".into()), Some("1".into())]));
+    client.transaction().expire(b, Duration::ZERO).expire(c, Duration::MAX).commit().await.unwrap();
+    assert_eq!(client.get_many(keys).await, Ok(vec![None, None, Some("1".into())]));
+}
