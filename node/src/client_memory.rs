@@ -29,6 +29,8 @@ pub(crate) fn progress_timeout(stall: Duration) -> ProgressTimeout {
 pub struct ClientMemory {
     bytes_max: u64,
     reserved: AtomicU64,
+    /// The part of `reserved` that connections hold also while they are idle.
+    connections: AtomicU64,
     refusals: AtomicU64,
     slow_clients: AtomicU64,
 }
@@ -46,6 +48,7 @@ impl ClientMemory {
         Arc::new(ClientMemory {
             bytes_max,
             reserved: AtomicU64::new(0),
+            connections: AtomicU64::new(0),
             refusals: AtomicU64::new(0),
             slow_clients: AtomicU64::new(0),
         })
@@ -59,6 +62,16 @@ impl ClientMemory {
     /// An empty reservation that counts only once it is larger than `free_bytes`, which every connection may use.
     pub(crate) fn reservation_above(self: &Arc<Self>, free_bytes: u64) -> MemoryReservation {
         MemoryReservation { memory: self.clone(), free_bytes, bytes: AtomicU64::new(0) }
+    }
+
+    /// Reserves memory for the lifetime of a connection; `None` if connections would have more than half of the limit.
+    /// Requests in progress keep nobody from connecting.
+    pub(crate) fn reserve_connection(self: &Arc<Self>, bytes: u64) -> Option<ConnectionMemory> {
+        let grown = |all: u64| Some(all + bytes).filter(|next| *next <= self.bytes_max / 2);
+        self.connections.fetch_update(Relaxed, Relaxed, grown).ok()?;
+        let reservation = self.reservation();
+        reservation.resize(bytes);
+        Some(ConnectionMemory(reservation))
     }
 
     /// The limit.
@@ -84,6 +97,16 @@ impl ClientMemory {
     /// Counts a client that is disconnected for making no progress.
     pub(crate) fn record_slow_client(&self) {
         self.slow_clients.fetch_add(1, Relaxed);
+    }
+}
+
+/// The memory that a connection holds while it is open.
+#[derive(Debug)]
+pub(crate) struct ConnectionMemory(MemoryReservation);
+
+impl Drop for ConnectionMemory {
+    fn drop(&mut self) {
+        self.0.memory.connections.fetch_sub(self.0.bytes(), Relaxed);
     }
 }
 
@@ -117,7 +140,7 @@ impl MemoryReservation {
     /// # Errors
     /// [`Exhausted`], and the reservation keeps its size.
     pub fn try_resize(&self, bytes: u64) -> Result<(), Exhausted> {
-        let ClientMemory { bytes_max, reserved, refusals, .. } = &*self.memory;
+        let ClientMemory { bytes_max, reserved, connections, refusals, .. } = &*self.memory;
         let (before, after) = (self.counted(self.bytes()), self.counted(bytes));
         if after <= before {
             self.resize(bytes);
@@ -126,7 +149,7 @@ impl MemoryReservation {
         let limit = if bytes <= SMALL_BYTES { *bytes_max } else { bytes_max - bytes_max / 4 };
         let grown = |all: u64| {
             let next = all + (after - before);
-            (next <= limit || all == before).then_some(next)
+            (next <= limit || all <= before + connections.load(Relaxed)).then_some(next)
         };
         if reserved.fetch_update(Relaxed, Relaxed, grown).is_err() {
             refusals.fetch_add(1, Relaxed);
@@ -205,5 +228,17 @@ mod tests {
         assert_eq!((memory.reserved_bytes(), reservation.is_open()), (101, true));
         reservation.try_resize(1).unwrap();
         assert_eq!(memory.reserved_bytes(), 0);
+    }
+
+    #[test]
+    fn connections_get_half_of_the_limit_and_do_not_keep_out_a_large_request() {
+        let memory = ClientMemory::new(16 * MIB);
+        let connections = memory.reserve_connection(8 * MIB).unwrap();
+        assert!(memory.reserve_connection(1).is_none());
+        let request = memory.reservation();
+        request.try_resize(20 * MIB).unwrap();
+        assert_eq!(memory.reserved_bytes(), 28 * MIB);
+        drop(connections);
+        assert!(memory.reserve_connection(1).is_some());
     }
 }

@@ -138,6 +138,7 @@ impl From<DevError> for Failure {
             }
             DevError::InUse { .. } => EXIT_DATA,
             DevError::PortsInUse { .. }
+            | DevError::Tls(_)
             | DevError::Io { .. }
             | DevError::NodeEnded { .. }
             | DevError::NotInTime { .. } => EXIT_INTERNAL,

@@ -5,14 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::connect_info::Connected;
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::serve::IncomingStream;
+use flin_tls::NodeTls;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+
+use crate::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind, Sockets, TlsMetrics};
 
 /// The content type that Prometheus asks for.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -49,16 +54,33 @@ pub fn routes(health: Arc<dyn Health>, registry: Arc<Registry>) -> Router {
         .with_state(Shared { health, registry })
 }
 
+/// Adds headers that say which TLS files the node has loaded. The operator waits for them between the steps of a change.
+pub(crate) fn with_tls_status(routes: Router, tls: NodeTls, metrics: &TlsMetrics) -> Router {
+    let plain_peers = metrics.port(PortKind::Peer.name()).plain;
+    routes.layer(map_response(move |response: Response| {
+        let current = tls.current();
+        let fingerprint = current.certificates.as_ref().map(|own| own.fingerprint.clone());
+        let headers = [
+            ("flin-tls-mode", current.mode.to_string()),
+            ("flin-tls-fingerprint", fingerprint.unwrap_or_default()),
+            ("flin-plain-peer-connections", plain_peers.get().to_string()),
+        ];
+        std::future::ready((headers, response))
+    }))
+}
+
 /// Serves `routes` on `listener` until `stop`.
 ///
 /// # Errors
 /// Those of the listener.
 pub async fn serve(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     routes: Router,
     stop: CancellationToken,
 ) -> io::Result<()> {
-    let routes = routes.into_make_service();
+    let routes =
+        routes.layer(from_fn(refuse_plain)).into_make_service_with_connect_info::<Origin>();
+    let listener = listener.into().sockets(CONNECTIONS_MAX);
     let server =
         axum::serve(listener, routes).with_graceful_shutdown(stop.clone().cancelled_owned());
     let deadline = async {
@@ -69,6 +91,22 @@ pub async fn serve(
         result = server => result,
         () = deadline => Ok(()),
     }
+}
+
+impl Connected<IncomingStream<'_, Sockets>> for Origin {
+    fn connect_info(stream: IncomingStream<'_, Sockets>) -> Origin {
+        stream.io().origin().clone()
+    }
+}
+
+/// Health checks need no TLS, so that the probes of a pod are the same in every mode.
+async fn refuse_plain(origin: ConnectInfo<Origin>, request: Request, next: Next) -> Response {
+    if !matches!(request.uri().path(), "/healthz" | "/readyz")
+        && let Err(refusal) = origin.check()
+    {
+        return (StatusCode::BAD_REQUEST, format!("{refusal}\n")).into_response();
+    }
+    next.run(request).await
 }
 
 async fn readyz(State(shared): State<Shared>) -> Response {
@@ -95,7 +133,7 @@ mod tests {
     use std::sync::Mutex;
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpStream;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 

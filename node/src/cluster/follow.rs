@@ -5,6 +5,7 @@
 //! address, one after the other at a long interval, and in turn with them the addresses that its join address resolves to.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use flin_groups::cluster_view::ClusterView;
 use flin_proto::peer::WatchClusterRequest;
 use flin_state::cluster::{ClusterState, Genesis, MemberState};
 use flin_state::ids::{GroupId, NodeId};
+use futures::StreamExt as _;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tracing::debug;
@@ -75,8 +77,12 @@ async fn has_left_meta(node: NodeId, genesis: &Genesis, cluster_view: &ClusterVi
 
 async fn watch(node: NodeId, cluster_view: &ClusterView, peers: &Peers) -> Result<(), Status> {
     let request = peers.credentials.request(node, WatchClusterRequest {});
-    let mut states = open(peers.client(node).await?.watch_cluster(request)).await?.into_inner();
-    while let Some(state) = states.message().await? {
+    let (peer, connection) = peers.connect(node).await?;
+    let upgrade = peer.address.upgrade(connection.is_plain);
+    let states = open(connection.client().watch_cluster(request)).await?.into_inner();
+    // The next turn connects with TLS.
+    let mut states = pin!(states.take_until(upgrade));
+    while let Some(state) = states.next().await.transpose()? {
         let state = ClusterState::from_json(&state.json)
             .map_err(|error| Status::data_loss(format!("a malformed meta state: {error}")))?;
         cluster_view.set_cluster(Arc::new(state));

@@ -1,9 +1,7 @@
 //! Joins the cluster: a node with an empty disk asks other nodes to make it a member.
 
-use std::error::Error;
 use std::time::Duration;
 
-use flin_proto::peer::peer_client::PeerClient;
 use flin_proto::peer::{JoinRequest, JoinResponse};
 use flin_state::cluster::ClusterState;
 use flin_state::feature_level::FeatureLevel;
@@ -16,7 +14,6 @@ use tracing::{info, warn};
 use super::seeds::{ResolvedSeeds, Seeds};
 use crate::bootstrap::Bootstrap;
 use crate::settings::Settings;
-use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::connecting::PeerAddress;
 use crate::transport::handshake::Credentials;
 
@@ -184,24 +181,14 @@ async fn ask(
     timeout: Duration,
 ) -> Result<JoinResponse, Status> {
     let asking = async {
-        let channel = PeerAddress::new(address.to_owned()).connect().await.map_err(|error| {
-            Status::unavailable(format!("cannot connect: {}", root_cause(&error)))
-        })?;
-        let mut client = PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let address = PeerAddress::new(address.to_owned(), credentials.dialer.clone());
+        let unreachable = |error| Status::unavailable(format!("cannot connect: {error}"));
+        let mut client = address.connect().await.map_err(unreachable)?.client();
         Ok(client.join(credentials.request_to_address(request)).await?.into_inner())
     };
     tokio::time::timeout(timeout, asking)
         .await
         .unwrap_or_else(|_| Err(Status::deadline_exceeded("it does not answer")))
-}
-
-/// The innermost cause of an error: only it says whether a name is unknown or a port is closed.
-fn root_cause(error: &dyn Error) -> String {
-    let mut root = error;
-    while let Some(cause) = root.source() {
-        root = cause;
-    }
-    root.to_string()
 }
 
 fn read_state(answer: &JoinResponse) -> Result<Option<ClusterState>, Status> {
@@ -316,7 +303,7 @@ mod tests {
         // `.invalid` never resolves.
         let settings = settings(&[("join_address", "nodes.invalid:6383")]);
         let seeds = Seeds::new(&settings, &bootstrap(Some(1), 1));
-        let unjoined = Credentials::unjoined(ClusterId(7), None);
+        let unjoined = Credentials::unjoined(ClusterId(7), &settings);
         assert!(!is_formed(&unjoined, &seeds).await);
     }
 

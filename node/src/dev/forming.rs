@@ -35,7 +35,7 @@ pub(super) async fn form_cluster(plan: &Plan) -> Result<(), DevError> {
         plan.write_bootstrap(Phase::Formed)?;
     }
     for node in &plan.nodes {
-        while not_ready_reason(node).await.is_some() {
+        while not_ready_reason(plan, node).await.is_some() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -46,7 +46,7 @@ pub(super) async fn form_cluster(plan: &Plan) -> Result<(), DevError> {
 pub(super) async fn not_ready_reasons(plan: &Plan) -> String {
     let mut missing = Vec::new();
     for node in &plan.nodes {
-        if let Some(reason) = not_ready_reason(node).await {
+        if let Some(reason) = not_ready_reason(plan, node).await {
             missing.push(format!("{}: {reason}", node.name));
         }
     }
@@ -55,7 +55,8 @@ pub(super) async fn not_ready_reasons(plan: &Plan) -> String {
 
 async fn all_led(plan: &Plan) -> bool {
     let partitions = async {
-        let response = client(&plan.nodes[0])?.list_partitions(ListPartitionsRequest {}).await?;
+        let response =
+            client(plan, &plan.nodes[0])?.list_partitions(ListPartitionsRequest {}).await?;
         Ok::<_, Status>(response.into_inner().partitions)
     };
     partitions.await.is_ok_and(|partitions| {
@@ -66,13 +67,13 @@ async fn all_led(plan: &Plan) -> bool {
 
 async fn confirm(plan: &Plan) -> Result<(), Status> {
     let cluster_id = plan.genesis.cluster_id.to_string();
-    client(&plan.nodes[0])?.confirm_formed(ConfirmFormedRequest { cluster_id }).await?;
+    client(plan, &plan.nodes[0])?.confirm_formed(ConfirmFormedRequest { cluster_id }).await?;
     Ok(())
 }
 
 /// Why `node` is not ready; `None` when it is.
-async fn not_ready_reason(node: &NodePlan) -> Option<String> {
-    let asked = async { client(node)?.get_node(GetNodeRequest {}).await };
+async fn not_ready_reason(plan: &Plan, node: &NodePlan) -> Option<String> {
+    let asked = async { client(plan, node)?.get_node(GetNodeRequest {}).await };
     match asked.await.map(|response| response.into_inner()) {
         Ok(Node { ready: true, .. }) => None,
         Ok(node) => Some(node.not_ready_reason),
@@ -80,10 +81,10 @@ async fn not_ready_reason(node: &NodePlan) -> Option<String> {
     }
 }
 
-fn client(node: &NodePlan) -> Result<AdminClient<Channel>, Status> {
+fn client(plan: &Plan, node: &NodePlan) -> Result<AdminClient<Channel>, Status> {
     let endpoint = Endpoint::from_shared(format!("http://{}", node.grpc_address()))
         .map_err(|error| Status::internal(error.to_string()))?
         .connect_timeout(CALL_TIMEOUT)
         .timeout(CALL_TIMEOUT);
-    Ok(AdminClient::new(endpoint.connect_lazy()))
+    Ok(AdminClient::new(plan.connector.lazy_channel(&endpoint)))
 }

@@ -44,6 +44,9 @@ pub struct DevOptions {
     /// How many partitions a new cluster gets
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub partitions: Option<u16>,
+    /// Require TLS, with a new CA and certificate in the folder `tls` of the data directory
+    #[arg(long)]
+    pub tls: bool,
     /// Flags of `flin-node server` for every node, behind `--`
     #[arg(last = true, value_name = "FLAG")]
     pub server_flags: Vec<String>,
@@ -95,6 +98,9 @@ pub enum DevError {
     /// The bootstrap file that is there cannot be used.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
+    /// Certificates cannot be made.
+    #[error(transparent)]
+    Tls(#[from] flin_tls::Error),
     /// The machine refused something.
     #[error("{act}")]
     Io {

@@ -5,9 +5,11 @@ use std::io::{ErrorKind, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use flin_state::cluster::{Genesis, GenesisMember};
 use flin_state::ids::{ClusterId, NodeId};
+use flin_tls::{Authority, CA_FILE, Connector, Mode, valid_for};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
@@ -23,6 +25,8 @@ const MEMORY_BYTES: RangeInclusive<u64> = 512 << 20..=4 << 30;
 /// All nodes stop together, so the last ones find no node to transfer their leaderships to and need not wait for long.
 const SHUTDOWN_GRACE_MS: u64 = 500;
 
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 86_400);
+
 /// A cluster on this machine.
 #[derive(Debug)]
 pub(super) struct Plan {
@@ -30,6 +34,9 @@ pub(super) struct Plan {
     pub(super) genesis: Genesis,
     pub(super) phase: Phase,
     pub(super) nodes: Vec<NodePlan>,
+    /// Connects to the nodes.
+    pub(super) connector: Connector,
+    tls_dir: Option<PathBuf>,
     server_flags: Vec<String>,
     /// Held as long as the plan exists: two clusters in one directory would overwrite each other's logs.
     _lock: File,
@@ -131,7 +138,10 @@ impl Plan {
             (genesis(new_cluster_id()?, partitions, &nodes), Phase::Forming)
         };
         let server_flags = options.server_flags.clone();
-        let plan = Plan { data, genesis, phase, nodes, server_flags, _lock: lock };
+        let tls_dir = options.tls.then(|| data.join("tls"));
+        let connector = tls_dir.as_deref().map(issue_certificates).transpose()?.unwrap_or_default();
+        let plan =
+            Plan { data, genesis, phase, nodes, connector, tls_dir, server_flags, _lock: lock };
         plan.write_bootstrap(phase)?;
         Ok(plan)
     }
@@ -179,6 +189,7 @@ impl Plan {
         ["server".to_owned(), "--end-with-parent".to_owned()]
             .into_iter()
             .chain(own)
+            .chain(self.tls_dir.iter().map(|path| format!("--tls-dir={}", path.display())))
             .chain(self.server_flags.iter().cloned())
             .collect()
     }
@@ -203,9 +214,12 @@ impl Plan {
             );
         }
         let port = self.nodes[0].first_port;
-        text += &format!("\nTry:  redis-cli -p {port} SET greeting hello\n");
+        let ca_file = self.tls_dir.as_ref().map(|directory| directory.join(CA_FILE));
+        let tls =
+            ca_file.map_or(String::new(), |path| format!(" --tls --cacert {}", path.display()));
+        text += &format!("\nTry:  redis-cli{tls} -p {port} SET greeting hello\n");
         text += &format!(
-            "      redis-cli -c -p {} GET greeting   (as a client of Redis Cluster)\n",
+            "      redis-cli{tls} -c -p {} GET greeting   (as a client of Redis Cluster)\n",
             port + 4
         );
         text += "Ctrl-C stops the nodes and keeps the data.";
@@ -217,6 +231,14 @@ impl Plan {
 pub(super) fn total_bytes(meminfo: &str) -> Option<u64> {
     let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     total.trim().strip_suffix(" kB")?.parse::<u64>().ok().map(|kib| kib << 10)
+}
+
+/// Writes the TLS directory of all nodes, and returns a connector that trusts it. The key of the CA is not kept.
+fn issue_certificates(directory: &Path) -> Result<Connector, flin_tls::Error> {
+    let authority = Authority::generate("flin-node dev", valid_for(CERTIFICATE_LIFETIME))?;
+    let pem = authority.issue(&["localhost", "127.0.0.1"], valid_for(CERTIFICATE_LIFETIME))?;
+    pem.write(directory, Mode::Required)?;
+    Connector::from_ca_pem(&pem.ca)
 }
 
 fn lock(data: &Path) -> Result<File, DevError> {

@@ -21,7 +21,7 @@ use crate::grpc::admin::{AdminError, AdminService, Administration, ConfigUpdate}
 
 fn options(dir: &TempDir, nodes: u16, base_port: u16) -> DevOptions {
     let data = dir.path().join("data");
-    DevOptions { nodes, data, base_port, partitions: Some(2), server_flags: Vec::new() }
+    DevOptions { nodes, data, base_port, partitions: Some(2), tls: false, server_flags: Vec::new() }
 }
 
 fn script(dir: &TempDir, body: &str) -> PathBuf {

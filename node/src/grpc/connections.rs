@@ -1,69 +1,53 @@
 //! Accepts connections, up to a limit, and closes those whose client reads no replies.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::Stream;
+use futures::{Stream, TryStreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tonic::transport::server::Connected;
-use tracing::{info, warn};
+use tonic::{Request, Status};
+use tracing::info;
 
 use super::unsent_bytes::UnsentBytes;
 use crate::client_memory::ClientMemory;
-
-/// How long to wait when the system has no descriptor left for another connection.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+use crate::listener::{Listener, Origin, Socket};
 
 /// How many times per `stall` the unsent bytes of a connection are checked.
 const CHECKS_PER_STALL: u32 = 6;
 
-/// A connection with its permit of the connection limit.
+/// A connection that is closed if its client reads no replies.
 pub(super) struct Admitted {
-    stream: TcpStream,
-    peer: SocketAddr,
+    stream: Socket,
     unsent: Arc<UnsentBytes>,
     checks: Interval,
     memory: Arc<ClientMemory>,
-    _permit: OwnedSemaphorePermit,
 }
 
 /// The connections that come to `listener`. While `connections_max` of them are open, the next ones wait
 /// in the system's queue. A client that lets its replies wait for `stall` is disconnected.
 pub(super) fn accept(
-    listener: TcpListener,
+    listener: Listener,
     connections_max: usize,
     stall: Duration,
     memory: Arc<ClientMemory>,
 ) -> impl Stream<Item = io::Result<Admitted>> {
-    let permits = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
-    let admit = move |stream: TcpStream, peer, permit| {
-        let _ = stream.set_nodelay(true);
+    listener.sockets(connections_max).into_stream().map_ok(move |stream| {
         let mut checks = interval(stall / CHECKS_PER_STALL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (unsent, memory) = (Arc::new(UnsentBytes::new(stall)), memory.clone());
-        Admitted { stream, peer, unsent, checks, memory, _permit: permit }
-    };
-    futures::stream::unfold((listener, permits, admit), async |(listener, permits, admit)| {
-        let permit = permits.clone().acquire_owned().await.expect("the semaphore is never closed");
-        loop {
-            match listener.accept().await {
-                Ok((stream, peer)) => {
-                    return Some((Ok(admit(stream, peer, permit)), (listener, permits, admit)));
-                }
-                Err(error) => {
-                    warn!(%error, "cannot accept a gRPC connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
+        Admitted { stream, unsent, checks, memory }
     })
+}
+
+/// Refuses a call on a plain connection while TLS is required.
+pub(super) fn refuse_plain(request: Request<()>) -> Result<Request<()>, Status> {
+    let connection = request.extensions().get::<ConnectionInfo>();
+    connection.map_or(Ok(()), |connection| connection.origin.check_call()).map(|()| request)
 }
 
 impl Admitted {
@@ -71,7 +55,7 @@ impl Admitted {
     fn poll_progress_timeout(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         while self.checks.poll_tick(cx).is_ready() {
             if let Some(bytes) = self.unsent.overdue() {
-                info!(peer = %self.peer, bytes, reason = "it takes no replies", "let a client go");
+                info!(peer = %self.stream.origin().address, bytes, reason = "it takes no replies", "let a client go");
                 self.memory.record_slow_client();
                 return Err(io::ErrorKind::TimedOut.into());
             }
@@ -80,11 +64,24 @@ impl Admitted {
     }
 }
 
-impl Connected for Admitted {
-    type ConnectInfo = Arc<UnsentBytes>;
+/// The extension of each request that describes its connection.
+#[derive(Clone)]
+pub(super) struct ConnectionInfo {
+    pub(super) origin: Origin,
+    /// The user of its first call.
+    pub(super) user: Arc<OnceLock<String>>,
+    pub(super) unsent: Arc<UnsentBytes>,
+}
 
-    fn connect_info(&self) -> Self::ConnectInfo {
-        self.unsent.clone()
+impl Connected for Admitted {
+    type ConnectInfo = ConnectionInfo;
+
+    fn connect_info(&self) -> ConnectionInfo {
+        ConnectionInfo {
+            origin: self.stream.origin().clone(),
+            user: Arc::default(),
+            unsent: self.unsent.clone(),
+        }
     }
 }
 
@@ -110,6 +107,7 @@ impl AsyncWrite for Admitted {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_progress_timeout(cx)?;
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 

@@ -18,6 +18,7 @@ use tonic::codegen::http;
 use tonic::{Request, Status};
 use tower::{Layer, Service};
 
+use super::connections::ConnectionInfo;
 use super::unsent_bytes::UnsentBytes;
 use crate::client_memory::{ClientMemory, Exhausted, MemoryReservation, progress_timeout};
 
@@ -81,7 +82,7 @@ where
         let MemoryLimitLayer { memory, stall } = &self.memory_limit;
         let (request_memory, reply_memory) =
             (Arc::new(memory.reservation()), Arc::new(memory.reservation()));
-        let unsent = request.extensions().get::<Arc<UnsentBytes>>().cloned();
+        let unsent = request.extensions().get::<ConnectionInfo>().map(|info| info.unsent.clone());
         request.extensions_mut().insert(reply_memory.clone());
         let request = request.map(|body| {
             let (reservation, progress_timeout) =

@@ -6,12 +6,14 @@
 //!
 //! Nothing here repeats a write or guesses its outcome; [`errors`] maps what the cluster reports to error codes.
 
+mod access;
 mod atomic;
 mod blocking;
 mod clients;
 mod commands;
 mod connection;
 mod context;
+mod diagnostics;
 mod errors;
 mod exec;
 mod execution;
@@ -24,7 +26,9 @@ mod session;
 mod stale_reads;
 mod stats;
 mod subscriber;
+mod tracking;
 mod transaction;
+mod transaction_metrics;
 
 use std::io;
 use std::net::SocketAddr;
@@ -33,25 +37,27 @@ use std::time::Duration;
 
 use flin_groups::clock::Clock;
 use flin_groups::requests::Requests;
-use flin_resp::{Limits, Protocol, Value};
+use flin_resp::Limits;
 use rustix::net::sockopt;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::debug;
 
 pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
+use crate::auth::Auth;
 use crate::client_memory::ClientMemory;
 use crate::keyspace::atomic_reads::CommitCounts;
 use crate::keyspace::executor::Executor;
 use crate::keyspace::shard_counts::ShardCounts;
+use crate::listener::{Incoming, Listener};
 use crate::pubsub::Broker;
-use crate::settings::Secret;
 use clients::Connections;
 use commands::scripting::Scripting;
+use tracking::tracker::Tracker;
 
 /// What a port does with keys that another node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,8 +74,8 @@ pub enum Mode {
 pub struct RespOptions {
     /// What it does with keys that another node leads.
     pub mode: Mode,
-    /// The password of clients; `None`: they need none.
-    pub password: Option<Secret>,
+    /// The users; the ports of a node share them.
+    pub auth: Arc<Auth>,
     /// The limits of one request.
     pub limits: Limits,
     /// The most clients of this port; one more gets an error and is disconnected.
@@ -98,6 +104,7 @@ struct Port<R> {
     shutdown: CancellationToken,
     started: Instant,
     services: Arc<Services>,
+    tracker: Arc<Tracker>,
 }
 
 /// What running commands use of a port.
@@ -112,9 +119,6 @@ struct Services {
 
 /// The least room made for a read. Every connection has so much for requests, and for replies, without borrowing it.
 const INPUT_BYTES_MIN: usize = 16 << 10;
-
-/// How long to wait when the system has no descriptor left for another connection.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An idle connection is probed after this long, this often, and given up after this many probes.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
@@ -133,11 +137,12 @@ const REFUSALS_MAX: usize = 64;
 /// # Errors
 /// Only when the listener itself cannot tell its address.
 pub async fn serve<R: Requests>(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     requests: R,
     options: RespOptions,
     shutdown: CancellationToken,
 ) -> io::Result<()> {
+    let listener = listener.into();
     let address = listener.local_addr()?;
     let connections = Connections::default();
     let services = Arc::new(Services {
@@ -156,56 +161,82 @@ pub async fn serve<R: Requests>(
         shutdown: shutdown.clone(),
         started: Instant::now(),
         services,
+        tracker: Arc::default(),
     });
-    let mut connections = JoinSet::new();
-    let mut refusals = JoinSet::new();
+    let (mut background, tracker, requests) =
+        (JoinSet::new(), port.tracker.clone(), port.requests.clone());
+    background.spawn(async move { tracker.run(requests).await });
+    background.spawn(access::close_revoked(port.clone()));
+    port.options.auth.started().await;
+    accept(listener, port).await;
+    background.shutdown().await;
+    transactions_ended.await;
+    Ok(())
+}
+
+/// Accepts connections until the node stops, and waits until all are closed.
+async fn accept<R: Requests>(listener: Listener, port: Arc<Port<R>>) {
+    let (mut connections, mut refusals) = (JoinSet::new(), JoinSet::new());
+    let mut modes = listener.modes();
+    let mut close_plain = port.shutdown.child_token();
     loop {
-        let accepted = tokio::select! {
-            () = shutdown.cancelled() => break,
-            Some(ended) = connections.join_next(), if !connections.is_empty() => {
+        let incoming = tokio::select! {
+            biased;
+            () = port.shutdown.cancelled() => break,
+            Ok(()) = modes.changed() => {
+                if *modes.borrow() == flin_tls::Mode::Required {
+                    std::mem::replace(&mut close_plain, port.shutdown.child_token()).cancel();
+                }
+                continue;
+            }
+            Some(ended) = connections.join_next() => {
                 report_panic(ended);
                 continue;
             }
-            Some(_) = refusals.join_next(), if !refusals.is_empty() => continue,
-            accepted = listener.accept() => accepted,
+            Some(_) = refusals.join_next() => continue,
+            incoming = listener.accept() => incoming,
         };
-        let (stream, peer) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                warn!(%error, %address, "cannot accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        if connections.len() >= port.options.connections_max {
+        if connections.len() < port.options.connections_max {
+            connections.spawn(serve_client(port.clone(), incoming, close_plain.clone()));
+        } else {
             port.options.stats.connection_refused();
             if refusals.len() < REFUSALS_MAX {
-                refusals.spawn(turn_away(stream));
+                refusals.spawn(tokio::time::timeout(REFUSAL_TIME, turn_away(incoming)));
             }
-            continue;
         }
-        prepare(&stream);
-        debug!(%peer, %address, "client connected");
-        connections.spawn(connection::run(port.clone(), stream, peer, shutdown.child_token()));
     }
     drop(listener);
     while let Some(ended) = connections.join_next().await {
         report_panic(ended);
     }
-    drop(port);
-    transactions_ended.await;
-    Ok(())
 }
 
-/// Sends replies at once, and lets the system notice a peer that vanished without a word: an idle client may
+/// Serves a client; one without TLS only until `close_plain`.
+async fn serve_client<R: Requests>(
+    port: Arc<Port<R>>,
+    incoming: Incoming,
+    close_plain: CancellationToken,
+) {
+    let peer = incoming.address;
+    prepare(&incoming.tcp);
+    let established = tokio::select! {
+        biased;
+        established = incoming.establish() => established,
+        () = port.shutdown.cancelled() => None,
+    };
+    let Some(socket) = established else { return };
+    debug!(%peer, address = %port.address, "client connected");
+    let close = if socket.is_plain() { &close_plain } else { &port.shutdown }.child_token();
+    connection::run(port, socket, peer, close).await;
+}
+
+/// Lets the system notice a peer that vanished without a word: an idle client may
 /// stay as long as it likes, a dead one must not keep its place.
 fn prepare(stream: &TcpStream) {
-    let prepared = stream.set_nodelay(true).and_then(|()| {
-        sockopt::set_socket_keepalive(stream, true)?;
+    let prepared = sockopt::set_socket_keepalive(stream, true).and_then(|()| {
         sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
         sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
-        sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES)?;
-        Ok(())
+        sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES)
     });
     if let Err(error) = prepared {
         debug!(%error, "a socket option is not available");
@@ -220,9 +251,8 @@ fn report_panic(ended: Result<(), tokio::task::JoinError>) {
     }
 }
 
-async fn turn_away(mut stream: TcpStream) {
-    let words = "ERR max number of clients reached";
-    let mut out = bytes::BytesMut::new();
-    Value::error(words).encode(Protocol::Resp2, &mut out);
-    let _ = tokio::time::timeout(REFUSAL_TIME, stream.write_all(&out)).await;
+async fn turn_away(incoming: Incoming) -> io::Result<()> {
+    let Some(mut socket) = incoming.establish().await else { return Ok(()) };
+    socket.write_all(b"-ERR max number of clients reached\r\n").await?;
+    socket.shutdown().await
 }

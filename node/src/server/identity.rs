@@ -45,7 +45,7 @@ pub(super) async fn determine_identity(
     readiness: &Readiness,
 ) -> Result<(LockedDataDir, NodeId), ServerError> {
     let cluster = bootstrap.genesis.cluster_id;
-    let unjoined = Credentials::unjoined(cluster, settings.secrets.peer_secret.clone());
+    let unjoined = Credentials::unjoined(cluster, settings);
     match start_mode(data_dir.node(), data_dir.nonce.is_some(), bootstrap.phase, bootstrap.node_id)
     {
         StartMode::Existing(node) => return Ok((data_dir, node)),

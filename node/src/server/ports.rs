@@ -1,6 +1,5 @@
 //! The five ports of a node.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,14 +10,19 @@ use flin_state::operation::VALUE_BYTES_MAX;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tonic::service::InterceptorLayer;
 use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
+use tonic::{Request, Status};
 use tracing::error;
 
 use super::{Node, NodeContext, ServerError};
 use crate::administration::AdminHandler;
+use crate::auth::{self, UserStore};
+use crate::backup::{BackupService, LocalReplicas};
 use crate::grpc::{self, GrpcOptions};
 use crate::http;
+use crate::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind};
+use crate::metrics::Metrics;
 use crate::resp::{self, Mode, RespOptions};
 use crate::settings::Settings;
 use crate::transport::server::PeerService;
@@ -58,8 +62,11 @@ pub(super) async fn open_health(
     settings: &Settings,
     context: &NodeContext,
 ) -> Result<(), ServerError> {
-    let listener = listen("http_address", settings.http_address).await?;
+    let listener = listen(PortKind::Http, settings, &context.metrics).await?;
     let routes = http::routes(context.readiness.clone(), context.metrics.registry.clone());
+    let routes =
+        if settings.http_auth { auth::guard(routes, context.auth.clone()) } else { routes };
+    let routes = http::with_tls_status(routes, settings.tls.clone(), &context.metrics.tls);
     context.tasks.spawn(run("HTTP", http::serve(listener, routes, context.stop.clone())));
     Ok(())
 }
@@ -67,12 +74,16 @@ pub(super) async fn open_health(
 /// Opens every other port of `node`. Peers are served until the process ends, clients until `stop_clients`.
 pub(super) async fn open(node: &Node) -> Result<Ports, ServerError> {
     let settings = &node.settings;
-    let peer = listen("peer_address", settings.peer_address).await?;
-    let rpc = listen("grpc_address", settings.grpc_address).await?;
-    let resp = listen("resp_address", settings.resp_address).await?;
-    let cluster = listen("cluster_resp_address", settings.cluster_resp_address).await?;
+    let peer = listen(PortKind::Peer, settings, &node.metrics).await?;
+    let rpc = listen(PortKind::Grpc, settings, &node.metrics).await?;
+    let resp = listen(PortKind::Resp, settings, &node.metrics).await?;
+    let cluster = listen(PortKind::ClusterResp, settings, &node.metrics).await?;
 
-    node.tasks.spawn(serve_peers(node, peer));
+    let (engine, log) = (node.data.engine.clone(), node.data.log.clone());
+    let replicas =
+        LocalReplicas::new(node.router.clone(), engine, log, node.tasks.clone(), node.stop.clone());
+    node.tasks.spawn(serve_peers(node, peer, replicas.clone()));
+    follow_users(node);
 
     let mut servers = JoinSet::new();
     let stop_clients = &node.stop_clients;
@@ -96,7 +107,8 @@ pub(super) async fn open(node: &Node) -> Result<Ports, ServerError> {
         health: node.readiness.clone(),
     });
     let options = GrpcOptions {
-        password: settings.secrets.client_password.clone(),
+        routes: BackupService::routes(replicas, node.peers.clone(), node.clock.clone()),
+        auth: node.auth.clone(),
         request_bytes_max: settings.max_request_bytes,
         connections_max: settings.max_connections,
         stall: STALL,
@@ -109,12 +121,32 @@ pub(super) async fn open(node: &Node) -> Result<Ports, ServerError> {
     Ok(Ports { servers })
 }
 
-async fn listen(setting: &'static str, address: SocketAddr) -> Result<TcpListener, ServerError> {
-    TcpListener::bind(address).await.map_err(|source| ServerError::Listen {
-        setting,
-        address,
-        source,
-    })
+fn follow_users(node: &Node) {
+    let store = UserStore {
+        cluster_view: node.cluster_view.clone(),
+        router: node.router.clone(),
+        peers: node.peers.clone(),
+        clock: node.clock.clone(),
+    };
+    let follow = auth::follow(node.auth.clone(), store);
+    node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(follow));
+}
+
+async fn listen(
+    kind: PortKind,
+    settings: &Settings,
+    metrics: &Metrics,
+) -> Result<Listener, ServerError> {
+    let address = match kind {
+        PortKind::Resp => settings.resp_address,
+        PortKind::Grpc => settings.grpc_address,
+        PortKind::Http => settings.http_address,
+        PortKind::Peer => settings.peer_address,
+        PortKind::ClusterResp => settings.cluster_resp_address,
+    };
+    let failed = |source| ServerError::Listen { setting: kind.setting(), address, source };
+    let tcp = TcpListener::bind(address).await.map_err(failed)?;
+    Ok(Listener::new(tcp, kind, settings.tls.clone(), &metrics.tls, metrics.client_memory.clone()))
 }
 
 async fn run<E: std::error::Error>(
@@ -130,7 +162,7 @@ async fn run<E: std::error::Error>(
 fn front_options(node: &Node, mode: Mode) -> RespOptions {
     RespOptions {
         mode,
-        password: node.settings.secrets.client_password.clone(),
+        auth: node.auth.clone(),
         limits: Limits {
             request_bytes_max: node.settings.max_request_bytes,
             bulk_bytes_max: VALUE_BYTES_MAX,
@@ -163,7 +195,11 @@ fn shown_settings(node: &Node) -> Vec<(String, String)> {
     shown
 }
 
-fn serve_peers(node: &Node, listener: TcpListener) -> impl Future<Output = ()> + use<> {
+fn serve_peers(
+    node: &Node,
+    listener: Listener,
+    replicas: Arc<LocalReplicas>,
+) -> impl Future<Output = ()> + use<> {
     let (view, reserve) = (node.cluster_view.clone(), node.settings.disk_reserve_bytes);
     let has_room =
         move || super::disk_space::has_room_for_snapshots(view.disk(view.node()), reserve);
@@ -191,6 +227,7 @@ fn serve_peers(node: &Node, listener: TcpListener) -> impl Future<Output = ()> +
     let service = PeerServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    let replicas = replicas.for_peers(node.peers.credentials.clone());
     let stop: CancellationToken = node.stop.clone();
     async move {
         let server = Server::builder()
@@ -198,9 +235,14 @@ fn serve_peers(node: &Node, listener: TcpListener) -> impl Future<Output = ()> +
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-            .add_service(service);
-        // With Nagle's algorithm an answer may wait 40 ms for the acknowledgement of the one before.
-        let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+            .layer(InterceptorLayer::new(refuse_plain_peer))
+            .add_service(service)
+            .add_service(replicas);
+        let incoming = listener.sockets(CONNECTIONS_MAX).into_stream();
         run("peer", server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned())).await;
     }
+}
+
+fn refuse_plain_peer(request: Request<()>) -> Result<Request<()>, Status> {
+    request.extensions().get().map_or(Ok(()), Origin::check_call).map(|()| request)
 }

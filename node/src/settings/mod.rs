@@ -7,6 +7,7 @@
 mod document;
 mod memory;
 mod nearest;
+mod rotation;
 mod secret;
 mod sources;
 
@@ -14,10 +15,12 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
 use flin_settings::{flag_name, variable_name};
+use flin_tls::NodeTls;
 
 pub use document::effective;
 pub use flin_settings::markdown;
 pub use memory::Memory;
+pub(crate) use rotation::Rotation;
 pub use secret::{SECRET_BYTES_MAX, Secret, SecretError, Secrets};
 pub use sources::{Given, Source, flags};
 
@@ -27,6 +30,8 @@ pub struct Settings {
     values: flin_settings::Settings,
     /// The content of the secret files.
     pub secrets: Secrets,
+    /// The content of `tls_dir`.
+    pub tls: NodeTls,
 }
 
 /// Each setting is a field of the settings in effect.
@@ -95,6 +100,9 @@ pub enum SettingsError {
         #[source]
         source: SecretError,
     },
+    /// The TLS directory cannot be used.
+    #[error("tls_dir")]
+    Tls(#[from] flin_tls::Error),
     /// A secret file does not exist, and `allow_no_auth` is not set.
     #[error(
         "{key}: {path} does not exist; mount the secret there, or set allow_no_auth = true if \
@@ -121,7 +129,12 @@ impl Settings {
         let values = given.values()?;
         values.check().map_err(SettingsError::Rule)?;
         let secrets = Secrets::read(&values, given)?;
-        Ok(Settings { values, secrets })
+        let tls = match (&values.tls_dir, given.source("tls_dir")) {
+            (None, _) => NodeTls::default(),
+            (Some(directory), Source::Default) => NodeTls::load_if_present(directory)?,
+            (Some(directory), _) => NodeTls::load(directory)?,
+        };
+        Ok(Settings { values, secrets, tls })
     }
 }
 

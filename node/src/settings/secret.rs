@@ -3,18 +3,30 @@
 use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use subtle::ConstantTimeEq;
 
+use super::rotation::{Rotation, digest};
 use super::{Given, SettingsError, Source};
 
 /// The length of the longest secret in bytes.
 pub const SECRET_BYTES_MAX: usize = 4_096;
 
 /// A password or shared secret of visible ASCII characters. It is never printed, and compared in
-/// constant time.
+/// constant time. Clones share it, and see when its file was reloaded.
 #[derive(Clone)]
-pub struct Secret(String);
+pub struct Secret {
+    path: Option<PathBuf>,
+    values: Arc<RwLock<Values>>,
+}
+
+#[derive(Default)]
+struct Values {
+    /// `None` until the file of an optional secret appears.
+    current: Option<String>,
+    rotation: Rotation,
+}
 
 /// Why a file has no valid secret. The message never contains the content.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +65,9 @@ pub enum SecretError {
 impl Secret {
     /// Wraps a text of visible ASCII characters, for instance a generated one.
     pub fn new(text: String) -> Self {
-        Secret(text)
+        let secret = Secret { path: None, values: Arc::default() };
+        secret.set(text, 0);
+        secret
     }
 
     /// Reads a file, without white space at both ends.
@@ -61,32 +75,94 @@ impl Secret {
     /// # Errors
     /// [`SecretError`], which names the file and says what to do.
     pub fn read(path: &Path) -> Result<Self, SecretError> {
-        let named = || path.to_owned();
-        let bytes =
-            fs::read(path).map_err(|source| SecretError::Unreadable { path: named(), source })?;
-        let secret = bytes.trim_ascii();
-        if secret.is_empty() {
-            return Err(SecretError::Empty { path: named() });
-        }
-        if secret.len() > SECRET_BYTES_MAX {
-            return Err(SecretError::TooLong { path: named(), bytes: secret.len() });
-        }
-        if !secret.iter().all(u8::is_ascii_graphic) {
-            return Err(SecretError::NotVisibleAscii { path: named() });
-        }
-        let text = String::from_utf8(secret.to_owned()).expect("visible ASCII is UTF-8");
-        Ok(Secret(text))
+        Ok(Secret { path: Some(path.to_owned()), ..Secret::new(read_text(path)?) })
     }
 
-    /// The secret itself, only for authentication.
-    pub fn expose(&self) -> &str {
-        &self.0
+    /// A secret that matches nothing until its file can be read.
+    pub fn optional(path: &Path) -> Self {
+        let missing = |_| Secret { path: Some(path.to_owned()), values: Arc::default() };
+        Secret::read(path).unwrap_or_else(missing)
     }
 
-    /// Whether `attempt` is the secret, compared in constant time.
+    /// The current value, only for authentication.
+    pub fn expose(&self) -> String {
+        self.values().current.clone().unwrap_or_default()
+    }
+
+    /// Whether `attempt` is the current value, or a previous one that is still valid.
     pub fn matches(&self, attempt: &[u8]) -> bool {
-        self.0.as_bytes().ct_eq(attempt).into()
+        let is_current = |current: &String| current.as_bytes().ct_eq(attempt).into();
+        let is_current = self.values().current.as_ref().is_some_and(is_current);
+        is_current || self.matches_digest(&digest(attempt))
     }
+
+    /// Whether `attempt` is the SHA-256 of a valid value.
+    pub(crate) fn matches_digest(&self, attempt: &[u8]) -> bool {
+        self.values().rotation.digests().any(|valid| valid.ct_eq(attempt).into())
+    }
+
+    /// The SHA-256 of each valid value, the current one first.
+    pub fn digests(&self) -> Vec<[u8; 32]> {
+        self.values().rotation.digests().collect()
+    }
+
+    /// Reads the file again, and returns whether it has a new value. The previous one stays valid for `grace_ms`.
+    ///
+    /// # Errors
+    /// [`SecretError`], and the current value stays.
+    pub(crate) fn reload(&self, now_ms: u64, grace_ms: u64) -> Result<bool, SecretError> {
+        let was_read = self.values().current.is_some();
+        let Some(path) = self.path.as_ref().filter(|path| was_read || path.exists()) else {
+            return Ok(false);
+        };
+        let is_new = read_text(path).map(|text| self.set(text, now_ms));
+        self.values_mut().rotation.expire(now_ms, grace_ms);
+        is_new
+    }
+
+    /// What [`Secret::resume`] needs after a restart.
+    pub(crate) fn rotation(&self) -> Rotation {
+        self.values().rotation.clone()
+    }
+
+    /// Continues with the values that were valid before a restart.
+    pub(crate) fn resume(&self, mut rotation: Rotation, now_ms: u64, grace_ms: u64) {
+        let mut values = self.values_mut();
+        let Some(current) = &values.current else { return };
+        rotation.set(current, now_ms);
+        rotation.expire(now_ms, grace_ms);
+        values.rotation = rotation;
+    }
+
+    fn set(&self, text: String, now_ms: u64) -> bool {
+        let Values { current, rotation } = &mut *self.values_mut();
+        rotation.set(current.insert(text), now_ms)
+    }
+
+    fn values(&self) -> RwLockReadGuard<'_, Values> {
+        self.values.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn values_mut(&self) -> RwLockWriteGuard<'_, Values> {
+        self.values.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn read_text(path: &Path) -> Result<String, SecretError> {
+    let named = || path.to_owned();
+    let bytes =
+        fs::read(path).map_err(|source| SecretError::Unreadable { path: named(), source })?;
+    let secret = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
+    if secret.is_empty() {
+        return Err(SecretError::Empty { path: named() });
+    }
+    if secret.len() > SECRET_BYTES_MAX {
+        return Err(SecretError::TooLong { path: named(), bytes: secret.len() });
+    }
+    if !secret.iter().all(u8::is_ascii_graphic) {
+        return Err(SecretError::NotVisibleAscii { path: named() });
+    }
+    Ok(String::from_utf8(secret.to_owned()).expect("visible ASCII is UTF-8"))
 }
 
 impl fmt::Debug for Secret {
@@ -97,7 +173,7 @@ impl fmt::Debug for Secret {
 
 impl PartialEq for Secret {
     fn eq(&self, other: &Self) -> bool {
-        self.matches(other.0.as_bytes())
+        self.digests() == other.digests()
     }
 }
 
@@ -110,9 +186,24 @@ pub struct Secrets {
     pub client_password: Option<Secret>,
     /// The secret that nodes authenticate each other with.
     pub peer_secret: Option<Secret>,
+    /// The password of the user `flin-operator`.
+    pub operator_password: Option<Secret>,
+    /// The password of the user `flin-metrics`.
+    pub metrics_password: Option<Secret>,
 }
 
 impl Secrets {
+    /// Every secret, with the setting that names its file.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, &Secret)> {
+        let all = [
+            ("client_password_file", self.client_password.as_ref()),
+            ("peer_secret_file", self.peer_secret.as_ref()),
+            ("operator_password_file", self.operator_password.as_ref()),
+            ("metrics_password_file", self.metrics_password.as_ref()),
+        ];
+        all.into_iter().filter_map(|(key, secret)| Some((key, secret?)))
+    }
+
     /// Reads the secret files. A default file may be absent if `allow_no_auth` permits it; a file
     /// that was named must exist.
     pub(super) fn read(
@@ -138,6 +229,8 @@ impl Secrets {
         Ok(Secrets {
             client_password: read("client_password_file", &settings.client_password_file)?,
             peer_secret: read("peer_secret_file", &settings.peer_secret_file)?,
+            operator_password: settings.operator_password_file.as_deref().map(Secret::optional),
+            metrics_password: settings.metrics_password_file.as_deref().map(Secret::optional),
         })
     }
 }
@@ -168,5 +261,28 @@ mod tests {
         let error = read(b"two words").unwrap_err();
         assert!(matches!(error, SecretError::NotVisibleAscii { .. }));
         assert!(!error.to_string().contains("words"));
+    }
+
+    #[test]
+    fn previous_value_is_valid_for_the_grace_time_also_after_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("password");
+        let valid =
+            |secret: &Secret| ["", "old", "new"].map(|text| secret.matches(text.as_bytes()));
+        let secret = Secret::optional(&path);
+        assert!(!secret.reload(0, 100).unwrap());
+        assert_eq!(valid(&secret), [false; 3]);
+        for text in ["old", "\u{feff}new\r\n"] {
+            fs::write(&path, text).unwrap();
+            assert!(secret.reload(1_000, 100).unwrap());
+        }
+        let restarted = Secret::read(&path).unwrap();
+        restarted.resume(secret.rotation(), 1_099, 100);
+        fs::remove_file(&path).unwrap();
+        for secret in [secret, restarted] {
+            assert_eq!(valid(&secret), [false, true, true]);
+            assert!(secret.reload(1_100, 100).is_err());
+            assert_eq!(valid(&secret), [false, false, true]);
+        }
     }
 }

@@ -17,9 +17,17 @@ pub(super) const CONFIG_FILE: &str = "config_file";
 /// The size of the largest configuration file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Variables with the same prefix that belong to the build, the tests and the load generator.
-const FOREIGN_VARIABLES: [&str; 4] =
-    ["FLIN_ADDRESS", "FLIN_CACHE_DIR", "FLIN_NODE_IMAGE", "FLIN_PASSWORD"];
+/// Variables with the same prefix that belong to the build, the tests and clients.
+const FOREIGN_VARIABLES: [&str; 8] = [
+    "FLIN_ADDRESS",
+    "FLIN_CA_FILE",
+    "FLIN_CACHE_DIR",
+    "FLIN_NODE_IMAGE",
+    "FLIN_PASSWORD",
+    "FLIN_TLS",
+    "FLIN_URL",
+    "FLIN_USER",
+];
 
 /// Where a setting comes from. A later variant has precedence over an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,21 +1,23 @@
 //! Connects to other nodes by host name, or by the last known address while names cannot be resolved.
 
+use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::RwLock;
 use std::time::Duration;
 
-use tonic::transport::{Channel, Endpoint};
+use flin_tls::Mode;
+use tracing::info;
 
-use super::{
-    CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
-};
+use super::dialer::{Dialer, PeerConnection};
 
 /// How long DNS may take. It answers within milliseconds, or is away.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for a remembered address, which may be out of date.
 const CONNECT_TIMEOUT_REMEMBERED: Duration = Duration::from_millis(500);
+/// How often TLS is tried while the connection to a node is plain.
+const UPGRADE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a node was not reached.
 #[derive(Debug, thiserror::Error)]
@@ -23,13 +25,16 @@ pub(crate) enum ConnectError {
     /// The host name cannot be resolved, and no address is known from before.
     #[error("the host name cannot be resolved: {0}")]
     Lookup(io::Error),
-    /// Nobody listens there, or the network blocks it.
-    #[error(transparent)]
-    Connect(#[from] tonic::transport::Error),
+    /// Nobody listens there, the network blocks it, or the handshake failed.
+    #[error("{}", root_cause(.0))]
+    Connect(tonic::transport::Error),
 }
 
 /// The address of another node.
-pub(crate) struct PeerAddress(RwLock<Resolved>);
+pub(crate) struct PeerAddress {
+    resolved: RwLock<Resolved>,
+    dialer: Dialer,
+}
 
 struct Resolved {
     /// Host and port.
@@ -40,18 +45,18 @@ struct Resolved {
 
 impl PeerAddress {
     /// A node at `address`, host and port.
-    pub(crate) fn new(address: String) -> Self {
-        PeerAddress(RwLock::new(Resolved { address, last: None }))
+    pub(crate) fn new(address: String, dialer: Dialer) -> Self {
+        PeerAddress { resolved: RwLock::new(Resolved { address, last: None }), dialer }
     }
 
     /// Host and port.
     pub(crate) fn host_port(&self) -> String {
-        self.0.read().expect(POISON).address.clone()
+        self.resolved.read().expect(POISON).address.clone()
     }
 
     /// The node is at `address` now.
     pub(crate) fn set(&self, address: String) {
-        let mut known = self.0.write().expect(POISON);
+        let mut known = self.resolved.write().expect(POISON);
         if known.address != address {
             *known = Resolved { address, last: None };
         }
@@ -59,30 +64,48 @@ impl PeerAddress {
 
     /// Connects to the node. Nodes must reach each other also while DNS is away. Another process may have taken over a
     /// remembered address, which does no harm: every call names the node that it is for.
-    pub(crate) async fn connect(&self) -> Result<Channel, ConnectError> {
-        let address = self.host_port();
-        match resolve(&address).await {
-            Ok(found) => {
-                let channel = connect(found[0], CONNECT_TIMEOUT).await?;
-                self.remember(&address, found[0]);
-                Ok(channel)
+    pub(crate) async fn connect(&self) -> Result<PeerConnection, ConnectError> {
+        self.connect_in(self.dialer.tls.mode()).await
+    }
+
+    /// A connection with TLS that replaces a plain one, as soon as both nodes have TLS. Never returns unless `is_plain`.
+    pub(crate) async fn upgrade(&self, is_plain: bool) -> PeerConnection {
+        let mut modes = self.dialer.tls.modes();
+        let mut is_logged = false;
+        while is_plain && modes.wait_for(|mode| *mode != Mode::Off).await.is_ok() {
+            match self.connect_in(Mode::Required).await {
+                Ok(connection) => return connection,
+                Err(_) if is_logged => {}
+                Err(error) => info!(address = self.host_port(), %error, "no TLS to this peer yet"),
             }
-            Err(error) => match self.remembered() {
-                Some(last) => Ok(connect(last, CONNECT_TIMEOUT_REMEMBERED).await?),
-                None => Err(ConnectError::Lookup(error)),
-            },
+            is_logged = true;
+            tokio::time::sleep(UPGRADE_INTERVAL).await;
         }
+        std::future::pending().await
+    }
+
+    async fn connect_in(&self, mode: Mode) -> Result<PeerConnection, ConnectError> {
+        let address = self.host_port();
+        let (to, timeout) = match (resolve(&address).await, self.remembered()) {
+            (Ok(found), _) => (found[0], CONNECT_TIMEOUT),
+            (Err(_), Some(last)) => (last, CONNECT_TIMEOUT_REMEMBERED),
+            (Err(error), None) => return Err(ConnectError::Lookup(error)),
+        };
+        let connection = self.dialer.dial(mode, &address, to, timeout).await;
+        let connection = connection.map_err(ConnectError::Connect)?;
+        self.remember(&address, to);
+        Ok(connection)
     }
 
     fn remember(&self, address: &str, found: SocketAddr) {
-        let mut known = self.0.write().expect(POISON);
+        let mut known = self.resolved.write().expect(POISON);
         if known.address == address {
             known.last = Some(found);
         }
     }
 
     fn remembered(&self) -> Option<SocketAddr> {
-        self.0.read().expect(POISON).last
+        self.resolved.read().expect(POISON).last
     }
 }
 
@@ -104,20 +127,9 @@ fn no_answer() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, what)
 }
 
-async fn connect(
-    to: SocketAddr,
-    connect_timeout: Duration,
-) -> Result<Channel, tonic::transport::Error> {
-    Endpoint::from_shared(format!("http://{to}"))?
-        .connect_timeout(connect_timeout)
-        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .tcp_nodelay(true)
-        .connect()
-        .await
+/// The innermost cause of an error: only it says whether a port is closed or a certificate is refused.
+fn root_cause(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 const POISON: &str = "no thread panics while it holds the address";
@@ -132,13 +144,13 @@ mod tests {
     async fn a_node_is_found_again_when_its_name_is_not() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
-        let address = PeerAddress::new(format!("localhost:{port}"));
+        let address = PeerAddress::new(format!("localhost:{port}"), Dialer::default());
         address.connect().await.expect("it listens");
         let found = address.remembered().expect("it was found");
         assert_eq!(found.port(), port);
 
         // `.invalid` never resolves.
-        let lost = PeerAddress::new(format!("node.invalid:{port}"));
+        let lost = PeerAddress::new(format!("node.invalid:{port}"), Dialer::default());
         let error = lost.connect().await.expect_err("nothing is known of it");
         assert!(matches!(error, ConnectError::Lookup(_)), "{error}");
         lost.remember(&lost.host_port(), found);
@@ -147,7 +159,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_address_that_changed_forgets_where_the_old_one_led() {
-        let address = PeerAddress::new("a.invalid:1".into());
+        let address = PeerAddress::new("a.invalid:1".into(), Dialer::default());
         let found = SocketAddr::from(([127, 0, 0, 1], 1));
         address.remember("a.invalid:1", found);
         address.set("a.invalid:1".into());

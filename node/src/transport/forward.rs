@@ -1,20 +1,23 @@
 //! Forwards requests to the peer that leads their partition.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
 
 use flin_groups::forward::{Forwarded, Lost};
 use flin_proto::peer::forward_result::Result as Outcome;
-use flin_proto::peer::peer_client::PeerClient;
 use flin_proto::peer::{ForwardBatch, ForwardRequest, ForwardResults};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
+use tonic::Streaming;
 use tracing::debug;
 
+use super::RECONNECT_DELAY;
+use super::dialer::PeerConnection;
 use super::opening::open;
 use super::peer::PeerContext;
-use super::{MESSAGE_BYTES_MAX, RECONNECT_DELAY};
 
 /// Requests that may wait for the connection to one peer; more are refused with "try later".
 pub(crate) const WAITING_MAX: usize = 4_096;
@@ -27,12 +30,20 @@ const BATCH_BYTES: usize = 1 << 20;
 const IN_FLIGHT_MAX: usize = 16_384;
 /// Batches that may wait for the connection.
 const BATCHES_MAX: usize = 8;
+/// How long results are awaited on a connection that was replaced; the router gives up by then.
+const DRAIN_TIME: Duration = Duration::from_secs(10);
 
 /// Sends requests to the peer of `context` until told to stop, and reconnects whenever necessary.
 pub(crate) async fn send_loop(context: PeerContext, mut requests: mpsc::Receiver<Forwarded>) {
     while !context.stop.is_cancelled() {
         match reject_during(context.peer.address.connect(), &context.stop, &mut requests).await {
-            Some(Ok(channel)) => exchange(&context, channel, &mut requests).await,
+            Some(Ok(connection)) => {
+                if let Some((secure, plain)) = exchange(&context, connection, &mut requests).await {
+                    let plain =
+                        context.stop.run_until_cancelled(timeout(DRAIN_TIME, plain.drain()));
+                    tokio::join!(plain, exchange(&context, secure, &mut requests));
+                }
+            }
             Some(Err(error)) => debug!(peer = %context.peer.node, %error, "cannot forward to peer"),
             None => return,
         }
@@ -59,49 +70,70 @@ async fn reject_during<T>(
     }
 }
 
+/// Sends requests until the connection breaks, or returns the connection with TLS that replaces it and the call to finish.
 async fn exchange(
     context: &PeerContext,
-    channel: Channel,
+    connection: PeerConnection,
     requests: &mut mpsc::Receiver<Forwarded>,
-) {
-    let (batches, stream) = mpsc::channel(BATCHES_MAX);
-    let mut client = PeerClient::new(channel)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let call =
-        client.forward(context.credentials.request(context.peer.node, ReceiverStream::new(stream)));
-    let mut results = match reject_during(open(call), &context.stop, requests).await {
-        Some(Ok(response)) => response.into_inner(),
-        None => return,
-        Some(Err(status)) => {
-            debug!(peer = %context.peer.node, reason = %status.message(), "peer refuses forwarding");
-            return;
-        }
-    };
-    // Requests in `sent` may have reached the peer; dropping it reports them as lost after sending.
-    let mut sent = PendingRequests::default();
+) -> Option<(PeerConnection, Call)> {
+    let mut upgrade = pin!(context.peer.address.upgrade(connection.is_plain));
+    let opening = Call::open(context, connection);
+    let mut call = reject_during(opening, &context.stop, requests).await??;
     let mut waiting = Vec::with_capacity(BATCH_REQUESTS_MAX);
-    loop {
+    let secure = loop {
         tokio::select! {
-            () = context.stop.cancelled() => return,
-            message = results.message() => match message {
-                Ok(Some(results)) => sent.answer(results),
-                Ok(None) | Err(_) => return,
+            () = context.stop.cancelled() => break None,
+            secure = &mut upgrade => break Some(secure),
+            message = call.results.message() => match message {
+                Ok(Some(results)) => call.sent.answer(results),
+                Ok(None) | Err(_) => break None,
             },
-            permit = batches.reserve(), if !waiting.is_empty() => {
-                let Ok(permit) = permit else { break };
-                permit.send(sent.batch(&mut waiting));
+            permit = call.batches.reserve(), if !waiting.is_empty() => {
+                let Ok(permit) = permit else { break None };
+                permit.send(call.sent.batch(&mut waiting));
             }
             // 0 means that the channel is closed, because the node is stopping.
             n = requests.recv_many(&mut waiting, BATCH_REQUESTS_MAX),
-                if waiting.is_empty() && sent.answers.len() < IN_FLIGHT_MAX =>
+                if waiting.is_empty() && call.sent.answers.len() < IN_FLIGHT_MAX =>
             {
-                if n == 0 { return }
+                if n == 0 { break None }
             }
         }
-    }
+    };
     for request in waiting {
         let _ = request.answer.send(Err(Lost::NotSent));
+    }
+    Some((secure?, call))
+}
+
+/// The two streams of a call, and the requests that may have reached the peer.
+struct Call {
+    batches: mpsc::Sender<ForwardBatch>,
+    results: Streaming<ForwardResults>,
+    sent: PendingRequests,
+}
+
+impl Call {
+    async fn open(context: &PeerContext, connection: PeerConnection) -> Option<Call> {
+        let (batches, stream) = mpsc::channel(BATCHES_MAX);
+        let request = context.credentials.request(context.peer.node, ReceiverStream::new(stream));
+        let response = open(connection.client().forward(request)).await.inspect_err(|status| {
+            debug!(peer = %context.peer.node, reason = %status.message(), "peer refuses forwarding");
+        });
+        Some(Call {
+            batches,
+            results: response.ok()?.into_inner(),
+            sent: PendingRequests::default(),
+        })
+    }
+
+    /// Waits for the results of all requests that were sent.
+    async fn drain(mut self) {
+        while !self.sent.answers.is_empty()
+            && let Ok(Some(results)) = self.results.message().await
+        {
+            self.sent.answer(results);
+        }
     }
 }
 

@@ -6,12 +6,15 @@ use flin_state::ids::{ClusterId, NodeId};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 
-use crate::settings::Secret;
+use super::dialer::Dialer;
+use crate::settings::{Secret, Settings};
 
 const CLUSTER: &str = "flin-cluster-id";
 const FROM: &str = "flin-from-node";
 const TO: &str = "flin-to-node";
 const SECRET: &str = "flin-peer-secret";
+/// The SHA-256 of each previous secret that is still valid, for peers that have not read the new one yet.
+const PREVIOUS_SECRET: &str = "flin-previous-peer-secret";
 
 /// Stands for a node that is not a member yet, and for one of which only the address is known.
 const NO_NODE: NodeId = NodeId(0);
@@ -22,13 +25,21 @@ pub(crate) struct Credentials {
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
     /// `None` only in `dev`, where peers are not asked to prove anything.
-    pub(crate) secret: Option<Secret>,
+    secret: Option<Secret>,
+    /// Has the certificate.
+    pub(crate) dialer: Dialer,
 }
 
 impl Credentials {
+    /// The credentials of a member.
+    pub(crate) fn new(cluster: ClusterId, node: NodeId, settings: &Settings) -> Self {
+        let secret = settings.secrets.peer_secret.clone();
+        Credentials { cluster, node, secret, dialer: Dialer::new(settings) }
+    }
+
     /// The credentials of a node that is not a member yet.
-    pub(crate) fn unjoined(cluster: ClusterId, secret: Option<Secret>) -> Self {
-        Credentials { cluster, node: NO_NODE, secret }
+    pub(crate) fn unjoined(cluster: ClusterId, settings: &Settings) -> Self {
+        Credentials::new(cluster, NO_NODE, settings)
     }
 
     /// A request from this node to the node `to`.
@@ -48,7 +59,10 @@ impl Credentials {
         metadata.insert(FROM, ascii(&from.to_string()));
         metadata.insert(TO, ascii(&to.to_string()));
         if let Some(secret) = &self.secret {
-            metadata.insert(SECRET, ascii(secret.expose()));
+            metadata.insert(SECRET, ascii(&secret.expose()));
+            for digest in secret.digests().into_iter().skip(1) {
+                metadata.append(PREVIOUS_SECRET, ascii(&hex::encode(digest)));
+            }
         }
         request
     }
@@ -81,7 +95,7 @@ impl Credentials {
 
     fn check_cluster(&self, metadata: &MetadataMap) -> Result<(), Status> {
         if let Some(secret) = &self.secret
-            && !secret.matches(text(metadata, SECRET).unwrap_or_default().as_bytes())
+            && !proves(metadata, secret)
         {
             return Err(Status::unauthenticated(
                 "wrong peer secret: nodes of one cluster share the file given by --peer-secret-file",
@@ -96,6 +110,12 @@ impl Credentials {
         }
         Ok(())
     }
+}
+
+fn proves(metadata: &MetadataMap, secret: &Secret) -> bool {
+    let mut previous = metadata.get_all(PREVIOUS_SECRET).iter().flat_map(hex::decode);
+    secret.matches(text(metadata, SECRET).unwrap_or_default().as_bytes())
+        || previous.any(|digest| secret.matches_digest(&digest))
 }
 
 fn text<'a>(metadata: &'a MetadataMap, name: &'static str) -> Option<&'a str> {
@@ -118,7 +138,12 @@ mod tests {
 
     fn credentials(cluster: u128, node: u64, secret: &str) -> Credentials {
         let secret = Some(Secret::new(secret.to_owned()));
-        Credentials { cluster: ClusterId(cluster), node: NodeId(node), secret }
+        Credentials {
+            cluster: ClusterId(cluster),
+            node: NodeId(node),
+            secret,
+            dialer: Dialer::default(),
+        }
     }
 
     fn call(from: &Credentials, to: &Credentials, addressed: u64) -> Result<NodeId, Code> {
@@ -138,8 +163,7 @@ mod tests {
     fn nodes_without_membership_may_only_ask_to_join() {
         let here = credentials(1, 1, "secret");
         let ask = |cluster, secret: &str| {
-            let secret = Some(Secret::new(secret.to_owned()));
-            let stranger = Credentials::unjoined(ClusterId(cluster), secret);
+            let stranger = credentials(cluster, 0, secret);
             here.check_unjoined(stranger.request_to_address(()).metadata()).map_err(|s| s.code())
         };
         assert_eq!(ask(1, "secret"), Ok(()));

@@ -18,10 +18,11 @@ use tonic::transport::Channel;
 use tracing::info;
 
 use super::connecting::PeerAddress;
+use super::dialer::PeerConnection;
 use super::forward;
 use super::handshake::Credentials;
 use super::peer::{Peer, PeerContext, Round};
-use super::{MESSAGE_BYTES_MAX, pubsub, raft};
+use super::{pubsub, raft};
 use crate::pubsub::Broker;
 
 /// Rounds of raft messages that may wait for one peer. Messages for a full queue are dropped, and raft sends them again.
@@ -81,7 +82,7 @@ impl Peers {
             let (outbox, messages) = mpsc::channel(OUTBOX_ROUNDS_MAX);
             let (forward, requests) = mpsc::channel(forward::WAITING_MAX);
             let stop = self.stop.child_token();
-            let address = PeerAddress::new(address);
+            let address = PeerAddress::new(address, self.credentials.dialer.clone());
             let room = Arc::new(Semaphore::new(self.outbox_bytes_max));
             let peer = Peer { node, address, outbox, room, forward, stop: stop.clone() };
             let peer = Arc::new(peer);
@@ -124,12 +125,17 @@ impl Peers {
 
     /// A client for the peer service of `node`.
     pub(crate) async fn client(&self, node: NodeId) -> Result<PeerClient<Channel>, Status> {
+        Ok(self.connect(node).await?.1.client())
+    }
+
+    /// The peer `node`, and a new connection to it.
+    pub(crate) async fn connect(
+        &self,
+        node: NodeId,
+    ) -> Result<(Arc<Peer>, PeerConnection), Status> {
         let peer = self.get(node).ok_or_else(|| Status::unavailable("its address is not known"))?;
-        let channel = peer.address.connect().await;
-        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(PeerClient::new(channel)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX))
+        let connection = peer.address.connect().await;
+        Ok((peer, connection.map_err(|error| Status::unavailable(error.to_string()))?))
     }
 
     /// Queues a round of raft messages for `node`; returns false when they are dropped.

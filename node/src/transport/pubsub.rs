@@ -1,17 +1,18 @@
 //! Sends published messages to one peer, over a connection of their own so that they cannot delay raft.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use flin_proto::peer::BrokerBatch;
-use flin_proto::peer::peer_client::PeerClient;
+use futures::FutureExt as _;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use tracing::debug;
 
 use super::peer::PeerContext;
-use super::{KEEP_ALIVE_INTERVAL, MESSAGE_BYTES_MAX, RECONNECT_DELAY};
+use super::{KEEP_ALIVE_INTERVAL, RECONNECT_DELAY};
 use crate::pubsub::Broker;
 use crate::pubsub::link::{Link, QueuedRequest};
 
@@ -43,11 +44,10 @@ async fn exchange(
     link: &Link,
     queue: &mut Receiver<QueuedRequest>,
 ) -> Result<(), Status> {
-    let channel = context.peer.address.connect().await;
-    let mut client =
-        PeerClient::new(channel.map_err(|error| Status::unavailable(error.to_string()))?)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let connection = context.peer.address.connect().await;
+    let connection = connection.map_err(|error| Status::unavailable(error.to_string()))?;
+    let mut upgrade = pin!(context.peer.address.upgrade(connection.is_plain).fuse());
+    let mut client = connection.client();
     let mut batch: Vec<QueuedRequest> = Vec::new();
     loop {
         let (requests, senders): (_, Vec<_>) =
@@ -62,7 +62,14 @@ async fn exchange(
         if queue.is_empty() || began.elapsed() < QUICK_CALL {
             link.set_responsive(true);
         }
-        batch = next_batch(queue).await;
+        batch = tokio::select! {
+            biased;
+            secure = &mut upgrade => {
+                client = secure.client();
+                Vec::new()
+            }
+            batch = next_batch(queue) => batch,
+        };
     }
 }
 

@@ -4,19 +4,18 @@ use std::time::Duration;
 
 use flin_groups::Input;
 use flin_groups::wire::wire;
-use flin_proto::peer::peer_client::PeerClient;
 use flin_proto::peer::{LeaderReport, RaftBatch};
 use futures::StreamExt;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
-use tonic::transport::Channel;
 use tracing::{debug, info};
 
+use super::RECONNECT_DELAY;
+use super::dialer::PeerConnection;
 use super::opening::{open, open_and_run};
 use super::peer::{PeerContext, Round};
-use super::{MESSAGE_BYTES_MAX, RECONNECT_DELAY};
 
 /// The most rounds of one batch.
 const ROUNDS_PER_BATCH: usize = 64;
@@ -29,14 +28,20 @@ const BATCH_BYTES: usize = 4 << 20;
 /// sent are dropped and the peer is reported as unreachable: raft sends them again.
 pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<Round>) {
     let mut reports = context.cluster_view.reports();
-    let mut connected_before = false;
+    let mut logged_error = None;
     while !context.stop.is_cancelled() {
         let address = context.peer.address.host_port();
         match context.peer.address.connect().await {
-            Ok(channel) => {
-                info!(peer = %context.peer.node, %address, "connected to peer");
-                connected_before = true;
-                let end = stream(&context, channel, &mut outbox, &mut reports).await;
+            Ok(connection) => {
+                info!(peer = %context.peer.node, %address, tls = !connection.is_plain, "connected to peer");
+                logged_error = None;
+                let upgrade = context.peer.address.upgrade(connection.is_plain);
+                let end = tokio::select! {
+                    biased;
+                    end = stream(&context, connection, &mut outbox, &mut reports) => end,
+                    // Raft sends again what is lost with the plain stream.
+                    secure = upgrade => stream(&context, secure, &mut outbox, &mut reports).await,
+                };
                 match end {
                     Some(status) => {
                         info!(peer = %context.peer.node, reason = %status.message(), "lost the connection to peer")
@@ -44,9 +49,9 @@ pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<R
                     None => return,
                 }
             }
-            Err(error) if connected_before => {
+            Err(error) if logged_error != Some(error.to_string()) => {
                 info!(peer = %context.peer.node, %address, %error, "cannot reach peer");
-                connected_before = false;
+                logged_error = Some(error.to_string());
             }
             Err(error) => debug!(peer = %context.peer.node, %address, %error, "cannot reach peer"),
         }
@@ -71,12 +76,12 @@ async fn drain_for(context: &PeerContext, outbox: &mut mpsc::Receiver<Round>, de
 /// Sends until the stream breaks (`Some`) or the node stops (`None`).
 async fn stream(
     context: &PeerContext,
-    channel: Channel,
+    connection: PeerConnection,
     outbox: &mut mpsc::Receiver<Round>,
     reports: &mut watch::Receiver<LeaderReport>,
 ) -> Option<Status> {
     let (batches, stream) = mpsc::channel(BATCHES_MAX);
-    let mut client = PeerClient::new(channel).max_encoding_message_size(MESSAGE_BYTES_MAX);
+    let mut client = connection.client();
     let opened = CancellationToken::new();
     let taken = opened.clone();
     let stream = ReceiverStream::new(stream).inspect(move |_| taken.cancel());

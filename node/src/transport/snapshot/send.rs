@@ -136,7 +136,7 @@ struct PeerConnector {
 impl Connector for PeerConnector {
     async fn open(&self, frames: ReceiverStream<SnapshotFrame>) -> Result<Responses, OpenError> {
         let peer = self.peers.get(self.node).ok_or(OpenError::UnknownPeer)?;
-        let channel = peer.address.connect().await?;
+        let channel = peer.address.connect().await?.channel;
         let mut client = PeerClient::new(channel).max_encoding_message_size(MESSAGE_BYTES_MAX);
         let request = self.peers.credentials.request(self.node, frames);
         Ok(client.install_snapshot(request).await?.into_inner().boxed())

@@ -78,21 +78,36 @@ impl Cluster {
         partitions: u16,
         settings: &[(&'static str, &'static str)],
     ) -> Self {
+        let mut cluster = Cluster::new(version, places, partitions, settings);
+        cluster.form().await;
+        cluster
+    }
+
+    /// A cluster whose nodes are not started yet.
+    pub fn new(
+        version: Version,
+        places: Vec<Place>,
+        partitions: u16,
+        settings: &[(&'static str, &'static str)],
+    ) -> Self {
         let count = places.len();
         let nodes = places.into_iter().map(|place| Node::new(place, version)).collect();
         let directory = tempfile::tempdir().expect("a temporary directory");
         let settings = settings.to_vec();
-        let mut cluster = Cluster { directory, partitions, founders: count, settings, nodes };
-        cluster.write_bootstrap("Forming");
-        for node in 0..count {
-            cluster.launch(node);
+        Cluster { directory, partitions, founders: count, settings, nodes }
+    }
+
+    /// Starts the first nodes, and returns once they serve.
+    pub async fn form(&mut self) {
+        self.write_bootstrap("Forming");
+        for node in 0..self.founders {
+            self.launch(node);
         }
-        cluster.confirm_formed().await;
-        cluster.write_bootstrap("Formed");
-        for node in 0..count {
-            cluster.wait_for(node, |answer| answer.formed).await;
+        self.confirm_formed().await;
+        self.write_bootstrap("Formed");
+        for node in 0..self.founders {
+            self.wait_for(node, |answer| answer.formed).await;
         }
-        cluster
     }
 
     /// Declares the cluster formed, as whoever founds one does: again until every partition is led at that moment.
@@ -151,7 +166,7 @@ impl Cluster {
         command
             .arg("server")
             .args(["--node-name", &format!("n{node}"), "--allow-no-auth"])
-            .args(["--client-password-file", "", "--peer-secret-file", "", "--config-file", ""])
+            .args(["--config-file", ""])
             .args(["--resp-address", &resp, "--grpc-address", &grpc, "--http-address", &http])
             .args(["--peer-address", &peer, "--cluster-resp-address", &cluster])
             .arg("--data-dir")
@@ -159,19 +174,20 @@ impl Cluster {
             .arg("--bootstrap-file")
             .arg(self.path("cluster.json"))
             .stdin(Stdio::null())
-            .stdout(Stdio::null())
+            .stdout(log.try_clone().expect("a second handle"))
             .stderr(log)
             // The nodes share the machine; a setting of a test outranks this.
-            .env("FLIN_MEMORY_BYTES", "1GiB");
+            .env("FLIN_MEMORY_BYTES", "1GiB")
+            .envs([("FLIN_CLIENT_PASSWORD_FILE", ""), ("FLIN_PEER_SECRET_FILE", "")]);
         if node >= self.founders {
             command.env("FLIN_ADVERTISED_PEER_ADDRESS", &peer);
             command.env("FLIN_ADVERTISED_CLIENT_ADDRESS", &cluster);
         }
         for (name, value) in &self.settings {
-            command.arg(format!("--{name}")).arg(value);
+            command.arg(format!("--{name}={value}"));
         }
         for (name, value) in &self.nodes[node].settings {
-            command.arg(format!("--{name}")).arg(value);
+            command.arg(format!("--{name}={value}"));
         }
         command
     }
@@ -189,6 +205,11 @@ impl Cluster {
     /// The version of a node.
     pub fn version(&self, node: usize) -> Version {
         self.nodes[node].version
+    }
+
+    /// All addresses of a node, in the order of the default ports.
+    pub fn addresses(&self, node: usize) -> [String; 5] {
+        self.nodes[node].addresses()
     }
 
     /// Where a node listens for others.
@@ -368,7 +389,8 @@ impl Cluster {
         }
     }
 
-    fn grpc_address(&self, node: usize) -> String {
+    /// The URL of a node's gRPC port.
+    pub fn grpc_address(&self, node: usize) -> String {
         format!("http://{}", self.nodes[node].addresses()[1])
     }
 

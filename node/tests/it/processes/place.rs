@@ -26,7 +26,9 @@ pub fn free_ports() -> [u16; 5] {
     const FIRST: u16 = 20_000;
     const COUNT: u16 = 10_000;
     static TAKEN: AtomicU16 = AtomicU16::new(0);
-    let start = u16::try_from(std::process::id() % u32::from(COUNT)).expect("below COUNT");
+    // Test programs that start together have neighbouring ids, and must not begin at neighbouring ports.
+    let start = u16::try_from(std::process::id().wrapping_mul(3_821) % u32::from(COUNT))
+        .expect("below COUNT");
     std::array::from_fn(|_| {
         loop {
             let next = start.wrapping_add(TAKEN.fetch_add(1, Ordering::Relaxed));

@@ -11,11 +11,13 @@ use super::cluster::Cluster;
 const AWAY: Duration = Duration::from_secs(30);
 const MEMORY_BYTES: f64 = (1 << 30) as f64;
 
-fn plan(cluster: &Cluster, time: Duration, rate: Option<u32>) -> Plan {
+pub(super) fn plan(cluster: &Cluster, time: Duration, rate: Option<u32>) -> Plan {
     Plan {
         // This node stays, so every error and every wait is the cluster's.
         servers: vec![cluster.resp_address(0)],
         cluster: false,
+        connector: flin_load::Connector::plain(),
+        user: None,
         password: None,
         connections: 128,
         pipeline: 8,

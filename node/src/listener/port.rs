@@ -1,0 +1,167 @@
+//! What the connections of a port share, and how their refusals are reported.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use flin_tls::{Acceptor, Mode, NodeTls, Protocol, Refusal};
+use prometheus_client::metrics::gauge::Gauge;
+use tonic::Status;
+use tracing::warn;
+
+use super::metrics::PortMetrics;
+use crate::client_memory::ClientMemory;
+
+/// How often a port logs refusals for the same reason.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Which port of a node it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PortKind {
+    Resp,
+    Grpc,
+    Http,
+    Peer,
+    ClusterResp,
+}
+
+impl PortKind {
+    /// The setting with its address.
+    pub(crate) fn setting(self) -> &'static str {
+        match self {
+            PortKind::Resp => "resp_address",
+            PortKind::Grpc => "grpc_address",
+            PortKind::Http => "http_address",
+            PortKind::Peer => "peer_address",
+            PortKind::ClusterResp => "cluster_resp_address",
+        }
+    }
+
+    /// Its name in metrics and in the log.
+    pub(crate) fn name(self) -> &'static str {
+        self.setting().trim_end_matches("_address")
+    }
+
+    pub(super) fn is_resp(self) -> bool {
+        matches!(self, PortKind::Resp | PortKind::ClusterResp)
+    }
+
+    /// Whether its connections use the memory for clients. Nodes and health checks must get in without it.
+    pub(super) fn is_for_clients(self) -> bool {
+        !matches!(self, PortKind::Http | PortKind::Peer)
+    }
+
+    fn protocol(self) -> Protocol {
+        match self {
+            PortKind::Resp | PortKind::ClusterResp | PortKind::Http => Protocol::Text,
+            PortKind::Grpc => Protocol::Grpc,
+            PortKind::Peer => Protocol::Peer,
+        }
+    }
+}
+
+/// What the connections of a port share.
+pub(super) struct Port {
+    pub(super) kind: PortKind,
+    pub(super) tls: NodeTls,
+    pub(super) acceptor: Acceptor,
+    pub(super) memory: Arc<ClientMemory>,
+    metrics: PortMetrics,
+    logged: Mutex<BTreeMap<Refusal, Instant>>,
+}
+
+impl Port {
+    pub(super) fn new(
+        kind: PortKind,
+        tls: NodeTls,
+        metrics: PortMetrics,
+        memory: Arc<ClientMemory>,
+    ) -> Port {
+        let acceptor = Acceptor::new(tls.clone(), kind.protocol());
+        Port { kind, tls, acceptor, memory, metrics, logged: Mutex::default() }
+    }
+
+    fn may_log(&self, refusal: Refusal, now: Instant) -> bool {
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = logged.get(&refusal).is_none_or(|last| now >= *last + LOG_INTERVAL);
+        if is_due {
+            logged.insert(refusal, now);
+        }
+        is_due
+    }
+}
+
+/// Where a connection comes from, and whether it has TLS.
+#[derive(Clone)]
+pub(crate) struct Origin {
+    /// The address of the client.
+    pub(crate) address: SocketAddr,
+    is_plain: bool,
+    port: Arc<Port>,
+}
+
+impl Origin {
+    pub(super) fn new(address: SocketAddr, is_plain: bool, port: Arc<Port>) -> Origin {
+        Origin { address, is_plain, port }
+    }
+
+    /// Refuses a request on a plain connection while TLS is required.
+    pub(crate) fn check(&self) -> Result<(), Refusal> {
+        if self.lacks_tls() {
+            self.record(Refusal::Plain);
+            return Err(Refusal::Plain);
+        }
+        Ok(())
+    }
+
+    /// [`Origin::check`] for a gRPC call.
+    pub(crate) fn check_call(&self) -> Result<(), Status> {
+        self.check().map_err(|refusal| Status::failed_precondition(refusal.to_string()))
+    }
+
+    /// Whether the connection is plain while TLS is required.
+    pub(super) fn lacks_tls(&self) -> bool {
+        self.is_plain && self.port.tls.mode() == Mode::Required
+    }
+
+    pub(super) fn kind(&self) -> PortKind {
+        self.port.kind
+    }
+
+    /// The gauge that counts the connection.
+    pub(super) fn gauge(&self) -> &Gauge {
+        if self.is_plain { &self.port.metrics.plain } else { &self.port.metrics.tls }
+    }
+
+    /// Counts a refusal, and logs it unless the port has just logged the same.
+    pub(super) fn record(&self, refusal: Refusal) {
+        let total = self.port.metrics.count(refusal);
+        if self.port.may_log(refusal, Instant::now()) {
+            let (port, reason) = (self.port.kind.name(), refusal.label());
+            warn!(port, reason, client = %self.address, total, advice = %refusal, "a connection was refused");
+        }
+    }
+}
+
+/// A refusal as an error of RESP.
+pub(super) fn resp_error(refusal: Refusal) -> String {
+    format!("-ERR {refusal}\r\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::listener::TlsMetrics;
+
+    #[test]
+    fn each_reason_is_logged_once_in_an_interval() {
+        let metrics = TlsMetrics::default().port("resp");
+        let port = Port::new(PortKind::Resp, NodeTls::default(), metrics, ClientMemory::new(0));
+        let now = Instant::now();
+        assert!(port.may_log(Refusal::Plain, now));
+        assert!(port.may_log(Refusal::Expired, now));
+        assert!(!port.may_log(Refusal::Plain, now + LOG_INTERVAL / 2));
+        assert!(port.may_log(Refusal::Plain, now + LOG_INTERVAL));
+    }
+}

@@ -1,0 +1,157 @@
+//! An established connection of a port.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::ops::{Deref, DerefMut};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use flin_tls::{Refusal, Stream, is_handshake};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+use tonic::transport::server::Connected;
+
+use super::port::{Origin, PortKind, resp_error};
+use crate::client_memory::ConnectionMemory;
+
+/// How long calls in progress on a plain gRPC connection may go on once TLS is required.
+const PLAIN_DRAIN_TIME: Duration = Duration::from_secs(10);
+
+/// An established connection, counted for as long as it is open.
+pub(crate) struct Socket {
+    stream: Stream,
+    origin: Origin,
+    /// A plain connection of which nothing was read yet. While TLS is off, it may still turn out to want it.
+    is_unread: bool,
+    /// A plain gRPC connection, whose streams never end by themselves.
+    may_be_cut: bool,
+    cut_at: Option<Instant>,
+    _memory: Option<ConnectionMemory>,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Socket {
+    pub(super) fn new(stream: Stream, origin: Origin, memory: Option<ConnectionMemory>) -> Socket {
+        origin.gauge().inc();
+        let is_unread = stream.is_plain();
+        let may_be_cut = is_unread && matches!(origin.kind(), PortKind::Grpc | PortKind::Peer);
+        Socket {
+            stream,
+            origin,
+            is_unread,
+            may_be_cut,
+            cut_at: None,
+            _memory: memory,
+            _permit: None,
+        }
+    }
+
+    /// Keeps `permit` until the connection is closed.
+    pub(super) fn holding(mut self, permit: OwnedSemaphorePermit) -> Socket {
+        self._permit = Some(permit);
+        self
+    }
+
+    pub(crate) fn origin(&self) -> &Origin {
+        &self.origin
+    }
+
+    /// Fails once TLS has been required for a while. Keep-alive pings make idle connections come here too.
+    fn check_mode(&mut self) -> io::Result<()> {
+        if !self.origin.lacks_tls() {
+            self.cut_at = None;
+            return Ok(());
+        }
+        let now = Instant::now();
+        if now >= *self.cut_at.get_or_insert(now + PLAIN_DRAIN_TIME) {
+            return Err(io::Error::new(ErrorKind::PermissionDenied, Refusal::Plain));
+        }
+        Ok(())
+    }
+
+    /// Fails if these first bytes are a handshake. Its client would wait for ever if they were taken for half a request.
+    #[cold]
+    fn check_first(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.is_unread = false;
+        if is_handshake(bytes) {
+            self.origin.record(Refusal::Off);
+            let _ = self.stream.try_write(resp_error(Refusal::Off).as_bytes());
+            return Err(io::Error::new(ErrorKind::InvalidData, Refusal::Off));
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.origin.gauge().dec();
+    }
+}
+
+impl Deref for Socket {
+    type Target = Stream;
+
+    fn deref(&self) -> &Stream {
+        &self.stream
+    }
+}
+
+impl DerefMut for Socket {
+    fn deref_mut(&mut self) -> &mut Stream {
+        &mut self.stream
+    }
+}
+
+impl Connected for Socket {
+    type ConnectInfo = Origin;
+
+    fn connect_info(&self) -> Origin {
+        self.origin.clone()
+    }
+}
+
+impl AsyncRead for Socket {
+    #[inline]
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.may_be_cut {
+            self.check_mode()?;
+        }
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        Poll::Ready(if self.is_unread { self.check_first(buffer.filled()) } else { Ok(()) })
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

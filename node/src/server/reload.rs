@@ -1,0 +1,163 @@
+//! Follows the files that may change while a node runs: certificates, TLS mode and secrets.
+//!
+//! They are polled, because Kubernetes replaces them by switching a symbolic link.
+
+use std::collections::BTreeMap;
+use std::fs::{self, OpenOptions};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::{info, warn};
+
+use crate::listener::TlsMetrics;
+use crate::metrics::Metrics;
+use crate::settings::{Rotation, Settings};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The file in the data directory with the digests of the valid secrets. A node that restarts during a rotation finds only
+/// the new value in the secret's file, while other nodes and clients may still have the old one.
+const ROTATIONS_FILE: &str = "secrets.json";
+
+type Rotations = BTreeMap<String, Rotation>;
+
+/// Starts to follow the files. The caller sends `true` once the data directory has an identity: nothing may be stored before.
+pub(super) fn start(
+    settings: &Settings,
+    metrics: &Metrics,
+    tasks: &TaskTracker,
+    stop: &CancellationToken,
+) -> watch::Sender<bool> {
+    let (sender, has_identity) = watch::channel(false);
+    let reloader = Reloader::new(settings.clone(), metrics.tls.clone(), has_identity);
+    tasks.spawn(reloader.run(stop.clone()));
+    sender
+}
+
+struct Reloader {
+    settings: Settings,
+    metrics: TlsMetrics,
+    has_identity: watch::Receiver<bool>,
+    stored: Rotations,
+    /// What was logged last about each kind of files.
+    problems: BTreeMap<&'static str, Option<String>>,
+}
+
+impl Reloader {
+    /// Continues the rotations that were in progress when the node stopped.
+    fn new(
+        settings: Settings,
+        metrics: TlsMetrics,
+        has_identity: watch::Receiver<bool>,
+    ) -> Reloader {
+        let stored = load(&settings.data_dir.join(ROTATIONS_FILE)).unwrap_or_else(|error| {
+            warn!(%error, file = ROTATIONS_FILE, "only the current secrets are valid");
+            Rotations::new()
+        });
+        for (key, secret) in settings.secrets.all() {
+            if let Some(rotation) = stored.get(key) {
+                secret.resume(rotation.clone(), now_ms(), settings.secret_grace_ms);
+            }
+        }
+        let problems = BTreeMap::new();
+        let reloader = Reloader { settings, metrics, has_identity, stored, problems };
+        reloader.publish_tls();
+        reloader
+    }
+
+    /// Polls until `stop`.
+    async fn run(mut self, stop: CancellationToken) {
+        while !stop.is_cancelled() {
+            let Ok(reloader) = spawn_blocking(|| self.poll()).await else { return };
+            self = reloader;
+            tokio::select! {
+                () = stop.cancelled() => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                Ok(()) = self.has_identity.changed() => {}
+            }
+        }
+    }
+
+    fn poll(mut self) -> Reloader {
+        let (tls, secrets) = (self.reload_tls(), self.reload_secrets());
+        self.report("tls", tls.err());
+        self.report("secrets", secrets.err());
+        self
+    }
+
+    fn reload_tls(&self) -> Result<(), String> {
+        if self.settings.tls.reload().map_err(|error| error.to_string())? {
+            self.publish_tls();
+        }
+        match &self.settings.tls.current().certificates {
+            Some(own) if !own.is_valid() => Err(flin_tls::Refusal::Expired.to_string()),
+            _ => Ok(()),
+        }
+    }
+
+    fn publish_tls(&self) {
+        let current = self.settings.tls.current();
+        self.metrics.set_configuration(&current);
+        let fingerprint = current.certificates.as_ref().map(|own| own.fingerprint.as_str());
+        info!(mode = %current.mode, fingerprint, "TLS configuration loaded");
+    }
+
+    fn reload_secrets(&mut self) -> Result<(), String> {
+        let (mut rotations, mut outcome) = (Rotations::new(), Ok(()));
+        let grace_ms = self.settings.secret_grace_ms;
+        for (key, secret) in self.settings.secrets.all() {
+            match secret.reload(now_ms(), grace_ms) {
+                Ok(true) => info!(setting = key, grace_ms, "a secret has changed"),
+                Ok(false) => {}
+                Err(error) => outcome = Err(format!("{key}: {error}")),
+            }
+            rotations.insert(key.to_owned(), secret.rotation());
+        }
+        rotations.retain(|_, rotation| *rotation != Rotation::default());
+        if rotations != self.stored && *self.has_identity.borrow() {
+            let path = self.settings.data_dir.join(ROTATIONS_FILE);
+            store(&path, &rotations)
+                .map_err(|error| format!("write {}: {error}", path.display()))?;
+            self.stored = rotations;
+        }
+        outcome
+    }
+
+    fn report(&mut self, files: &'static str, problem: Option<String>) {
+        self.metrics.set_reload_failed(files, problem.is_some());
+        let before = self.problems.insert(files, problem.clone()).flatten();
+        match &problem {
+            _ if problem == before => {}
+            Some(problem) => {
+                warn!(files, problem, "files cannot be used; what was loaded stays in effect")
+            }
+            None => info!(files, "files can be used again"),
+        }
+    }
+}
+
+fn load(path: &Path) -> io::Result<Rotations> {
+    match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Rotations::new()),
+        bytes => Ok(serde_json::from_slice(&bytes?)?),
+    }
+}
+
+fn store(path: &Path, rotations: &Rotations) -> io::Result<()> {
+    let draft = path.with_extension("json.new");
+    let mut file =
+        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
+    file.write_all(&serde_json::to_vec(rotations)?)?;
+    file.sync_all()?;
+    fs::rename(draft, path)
+}
+
+fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}

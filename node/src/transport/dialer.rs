@@ -1,0 +1,98 @@
+//! Opens connections to other nodes, with or without TLS as the mode of this node says.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use flin_proto::peer::peer_client::PeerClient;
+use flin_tls::{Connector, Mode, NodeTls, host_of};
+use tonic::transport::{Channel, Endpoint, Error};
+
+use super::{
+    CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
+    STREAM_WINDOW_BYTES,
+};
+use crate::settings::Settings;
+
+/// Opens connections to other nodes. The default has no TLS.
+#[derive(Clone, Default)]
+pub(crate) struct Dialer {
+    pub(super) tls: NodeTls,
+    /// The host name of the join address. Nodes that were found there are known only by their IP address.
+    join_host: Option<String>,
+}
+
+/// A connection to another node.
+#[derive(Debug)]
+pub(crate) struct PeerConnection {
+    pub(crate) channel: Channel,
+    pub(crate) is_plain: bool,
+}
+
+impl PeerConnection {
+    pub(crate) fn client(self) -> PeerClient<Channel> {
+        PeerClient::new(self.channel)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    }
+}
+
+impl Dialer {
+    pub(crate) fn new(settings: &Settings) -> Dialer {
+        let join_host = settings.join_address.as_deref().map(host_of).filter(|host| !is_ip(host));
+        Dialer { tls: settings.tls.clone(), join_host: join_host.map(str::to_owned) }
+    }
+
+    /// Connects in `mode` to the node `address`, which was resolved to `to`.
+    pub(super) async fn dial(
+        &self,
+        mode: Mode,
+        address: &str,
+        to: SocketAddr,
+        timeout: Duration,
+    ) -> Result<PeerConnection, Error> {
+        let endpoint = endpoint(to, timeout)?;
+        if mode != Mode::Off {
+            let connector = Connector::from_node(self.tls.clone());
+            match connector.with_server_name(self.name_of(address)).channel(&endpoint).await {
+                Ok(channel) => return Ok(PeerConnection { channel, is_plain: false }),
+                Err(error) if mode == Mode::Required => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(PeerConnection { channel: endpoint.connect().await?, is_plain: true })
+    }
+
+    /// The name that the certificate of the node at `address` must have.
+    fn name_of<'a>(&'a self, address: &'a str) -> &'a str {
+        let host = host_of(address);
+        self.join_host.as_deref().filter(|_| is_ip(host)).unwrap_or(host)
+    }
+}
+
+fn endpoint(to: SocketAddr, connect_timeout: Duration) -> Result<Endpoint, Error> {
+    Ok(Endpoint::from_shared(format!("http://{to}"))?
+        .connect_timeout(connect_timeout)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_while_idle(true)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .tcp_nodelay(true))
+}
+
+fn is_ip(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_that_is_known_by_its_ip_address_must_have_the_name_of_the_join_address() {
+        let dialer = Dialer { join_host: Some("nodes.test".into()), ..Dialer::default() };
+        assert_eq!(dialer.name_of("n1.nodes.test:6383"), "n1.nodes.test");
+        assert_eq!(dialer.name_of("[::1]:6383"), "nodes.test");
+        assert_eq!(Dialer::default().name_of("[::1]:6383"), "::1");
+    }
+}
