@@ -9,11 +9,11 @@ use clap_complete::Shell;
 use tokio::runtime::Runtime;
 
 use crate::command::Command;
-use crate::connection::{Connection, GLOBAL_OPTIONS, Target, password};
+use crate::connection::{Connection, GLOBAL_OPTIONS, Target};
 use crate::failure::{EXIT_CODES, Failure};
 use crate::output::{Format, write};
 use crate::watch::Watch;
-use crate::{bench, manual, shell};
+use crate::{backup, bench, manual, migration, shell};
 
 /// Administers Flin clusters, and reads and changes their data.
 #[derive(Debug, Parser)]
@@ -39,6 +39,9 @@ struct Flin {
 enum Task {
     #[command(flatten)]
     Command(Command),
+    /// Back up a cluster to S3 or a folder, and restore it to any point in time
+    #[command(after_help = EXIT_CODES)]
+    Backup(backup::Options),
     /// Type commands of this program and of Redis over one connection
     ///
     /// Commands of this program are written without the leading `flin`, those of Redis as in redis-cli: set greeting hello EX 60
@@ -54,6 +57,10 @@ enum Task {
     /// With --rate each request has a time at which it is due, and its latency counts from there, so that a stall shows in the
     /// latency of every request that was due meanwhile.
     Bench(bench::Options),
+    /// Copy all data of a Redis server, a Redis Cluster or an RDB file into Flin
+    Import(migration::Import),
+    /// Copy all data of Flin to a Redis server or an RDB file
+    Export(migration::Options),
     /// Print the page docs/CLI.md
     #[command(hide = true)]
     Manual,
@@ -77,6 +84,7 @@ pub(crate) fn main() -> ExitCode {
 
 fn run() -> Result<(), Failure> {
     let Flin { target, output, task } = parse(&Flin::command().try_get_matches()?)?;
+    let target = target.resolve()?;
     match task {
         Task::Command(command) => {
             let (runtime, connection) = connect(&target)?;
@@ -84,14 +92,16 @@ fn run() -> Result<(), Failure> {
         }
         Task::Shell(options) => {
             let (runtime, connection) = connect(&target)?;
-            let password = password(&target, |name| std::env::var(name).ok())?;
-            shell::run(&runtime, &connection, output, options.redis(&connection, password))
+            shell::run(&runtime, &connection, output, options.redis(&connection, &target)?)
         }
         Task::Watch(watch) => {
             let (runtime, connection) = connect(&target)?;
             runtime.block_on(watch.run(&connection, output))
         }
+        Task::Backup(options) => backup::run(target, output, options),
         Task::Bench(options) => bench::run(&target, output, &options),
+        Task::Import(import) => migration::import(&target, output, import),
+        Task::Export(options) => migration::export(&target, output, options),
         Task::Manual => write(manual::markdown(Flin::command()).as_bytes()),
         Task::Completion { shell } => {
             // The generator panics when its output is closed, as `head` does.

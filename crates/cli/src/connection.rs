@@ -1,10 +1,12 @@
-//! The connection to a node: address, password, and a timeout for every call.
+//! The connection to a node: address, TLS, credentials, and a timeout for every call.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
+use clap::builder::FalseyValueParser;
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{
     Cluster, ConfigureRequest, FinalizeUpgradeRequest, FinalizeUpgradeResponse, GetClusterRequest,
@@ -13,14 +15,16 @@ use flin_proto::admin::{
 use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::queues_client::QueuesClient;
 use flin_proto::keys::streams_client::StreamsClient;
+use flin_tls::{CA_FILE, Connector, Mode};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
-use crate::failure::{Failure, innermost};
-use crate::port::Port;
+use crate::failure::{Failure, TLS_REMEDY};
+use crate::port::{Port, neighbour};
+use crate::redis_url::RedisUrl;
 
 /// How long a connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,19 +35,22 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The variable of a node with its password file, for this program in the pod of a node.
 const NODES_PASSWORD_FILE: &str = "FLIN_CLIENT_PASSWORD_FILE";
+/// The default of a node's setting `tls_dir`.
+const NODES_TLS_DIR: &str = "/etc/flin/tls";
 
 /// Where the help of each command lists what every command takes.
 pub(crate) const GLOBAL_OPTIONS: &str = "Global options";
 
-/// The node to connect to, and the password.
-#[derive(Clone, Debug, PartialEq, Eq, Args)]
+/// The node to connect to, and the credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct Target {
-    /// The gRPC port of any node
+    /// The gRPC port of any node, or the URL of the RESP port below it: `rediss://USER:PASSWORD@HOST:6380`
     #[arg(
         long,
         global = true,
         help_heading = GLOBAL_OPTIONS,
         env = "FLIN_ADDRESS",
+        hide_env_values = true,
         value_name = "HOST:PORT",
         default_value = "127.0.0.1:6381"
     )]
@@ -52,6 +59,67 @@ pub(crate) struct Target {
     /// file that FLIN_CLIENT_PASSWORD_FILE names
     #[arg(long, global = true, help_heading = GLOBAL_OPTIONS, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// The user that the password belongs to; without it the default user
+    #[arg(long = "user", global = true, help_heading = GLOBAL_OPTIONS, env = "FLIN_USER", value_name = "NAME")]
+    login: Option<String>,
+    /// Connect with TLS, and trust the CAs of this system
+    #[arg(long, global = true, help_heading = GLOBAL_OPTIONS, env = "FLIN_TLS", value_parser = FalseyValueParser::new())]
+    tls: bool,
+    /// Connect with TLS, and trust the CAs in this file
+    #[arg(long, global = true, help_heading = GLOBAL_OPTIONS, env = "FLIN_CA_FILE", value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    #[arg(skip)]
+    url: Option<RedisUrl>,
+}
+
+impl Target {
+    /// Takes the address apart if it is a URL.
+    ///
+    /// # Errors
+    /// The URL is malformed.
+    pub(crate) fn resolve(self) -> Result<Target, Failure> {
+        let Some(url) = RedisUrl::parse(&self.address)? else { return Ok(self) };
+        let address =
+            neighbour(&url.address, 1).ok_or_else(|| Failure::Address(url.address.clone()))?;
+        Ok(Target { address, ..self.with_url(url) })
+    }
+
+    /// Takes TLS, user and password from `url`, where it has them.
+    pub(crate) fn with_url(self, url: RedisUrl) -> Target {
+        let (tls, login) = (self.tls || url.has_tls, url.user.clone().or(self.login));
+        Target { tls, login, url: Some(url), ..self }
+    }
+
+    /// The gRPC port.
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// `None` for the default user.
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.login.as_deref().filter(|user| !matches!(*user, "" | "default"))
+    }
+
+    /// Connects with or without TLS, as the options say.
+    ///
+    /// # Errors
+    /// [`Failure::Invalid`] if there are no CAs to trust.
+    pub(crate) fn connector(&self) -> Result<Connector, Failure> {
+        let connector = match self.ca_file.clone().or_else(nodes_ca_file) {
+            Some(path) => Connector::from_ca_file(&path),
+            None if self.tls => Connector::from_system_roots(),
+            None => Ok(Connector::plain()),
+        };
+        connector.map_err(|error| Failure::Invalid(format!("{error}\n{TLS_REMEDY}")))
+    }
+}
+
+/// The trust bundle of a node with TLS, for this program in its pod.
+fn nodes_ca_file() -> Option<PathBuf> {
+    std::env::var_os(NODES_PASSWORD_FILE)?;
+    let directory = std::env::var_os("FLIN_TLS_DIR").map_or(NODES_TLS_DIR.into(), PathBuf::from);
+    let is_on = Mode::read(&directory).ok()? != Some(Mode::Off);
+    Some(directory.join(CA_FILE)).filter(|path| is_on && path.exists())
 }
 
 /// A connection to a node.
@@ -83,13 +151,12 @@ impl Connection {
     /// [`Failure::Address`], [`Failure::Connect`], and those of a password that cannot be used.
     pub(crate) async fn open(target: &Target) -> Result<Connection, Failure> {
         let password = password(target, |name| std::env::var(name).ok())?;
-        let authorization = AuthInterceptor(password.as_deref().map(bearer));
+        let authorization =
+            AuthInterceptor(password.map(|password| header(target.user(), &password)));
         let address = target.address.clone();
         let endpoint = endpoint(&address)?;
-        let channel = endpoint.connect().await.map_err(|error| Failure::Connect {
-            address: address.clone(),
-            reason: innermost(&error),
-        })?;
+        let channel = target.connector()?.channel(&endpoint).await;
+        let channel = channel.map_err(|error| Failure::of_connect(&error, &address))?;
         Ok(Connection { address, channel: InterceptedService::new(channel, authorization) })
     }
 
@@ -130,8 +197,13 @@ impl Connection {
         self.answer(self.admin().finalize_upgrade(request).await)
     }
 
+    /// The channel, for clients of other services.
+    pub(crate) fn channel(&self) -> AuthenticatedChannel {
+        self.channel.clone()
+    }
+
     fn admin(&self) -> AdminClient<AuthenticatedChannel> {
-        AdminClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        AdminClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
     /// The keys of the cluster.
@@ -185,7 +257,7 @@ fn endpoint(address: &str) -> Result<Endpoint, Failure> {
     Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT).tcp_nodelay(true))
 }
 
-/// The password to send: that of the file that was given; else of the first of two variables; else of the file that a
+/// The password to send: that of the URL; else of the file that was given; else of the first of two variables; else of the file that a
 /// third one names, as it does in the pods of a cluster. A variable that is empty is none.
 ///
 /// # Errors
@@ -195,28 +267,35 @@ pub(crate) fn password(
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<String>, Failure> {
     let filled = |name| variable(name).filter(|text| !text.is_empty());
+    if let Some(password) = target.url.as_ref().and_then(|url| url.password.clone()) {
+        return visible(password, "the URL");
+    }
     if let Some(path) = &target.password_file {
         return password_of_file(path).map(Some);
     }
     for name in ["FLIN_PASSWORD", "REDISCLI_AUTH"] {
         if let Some(password) = filled(name) {
-            return if is_visible(&password) {
-                Ok(Some(password))
-            } else {
-                Err(Failure::PasswordCharacters(name))
-            };
+            return visible(password, name);
         }
     }
     filled(NODES_PASSWORD_FILE).map(|path| password_of_file(Path::new(&path))).transpose()
 }
 
-fn password_of_file(path: &Path) -> Result<String, Failure> {
+pub(crate) fn password_of_file(path: &Path) -> Result<String, Failure> {
     let wrong = |words: String| Failure::PasswordFile { path: path.to_owned(), words };
     let text = fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
-    match text.trim() {
+    match text.trim_start_matches('\u{feff}').trim() {
         "" => Err(wrong("it is empty".into())),
         password if is_visible(password) => Ok(password.to_owned()),
         _ => Err(wrong("it holds a character that is not visible ASCII".into())),
+    }
+}
+
+fn visible(password: String, source: &'static str) -> Result<Option<String>, Failure> {
+    if is_visible(&password) {
+        Ok(Some(password))
+    } else {
+        Err(Failure::PasswordCharacters(source))
     }
 }
 
@@ -224,8 +303,14 @@ fn is_visible(password: &str) -> bool {
     password.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-fn bearer(password: &str) -> MetadataValue<Ascii> {
-    let value = format!("Bearer {password}").parse();
+/// The value of the header `authorization`.
+fn header(user: Option<&str>, password: &str) -> MetadataValue<Ascii> {
+    let value = match user {
+        Some(user) => {
+            format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))).parse()
+        }
+        None => format!("Bearer {password}").parse(),
+    };
     let mut value: MetadataValue<Ascii> = value.expect("visible ASCII can stand in a header");
     value.set_sensitive(true);
     value
@@ -237,7 +322,7 @@ mod tests {
 
     impl Target {
         pub(crate) fn of(address: &str, password_file: Option<PathBuf>) -> Target {
-            Target { address: address.into(), password_file }
+            Target { address: address.into(), password_file, ..Target::default() }
         }
     }
 
@@ -250,7 +335,7 @@ mod tests {
             variables.iter().find(|(known, _)| *known == name).map(|(_, text)| (*text).to_owned())
         };
         let password = password(target, get).map_err(|failure| failure.exit_code())?;
-        Ok(password.map(|password| bearer(&password).to_str().unwrap().to_owned()))
+        Ok(password.map(|password| header(target.user(), &password).to_str().unwrap().to_owned()))
     }
 
     #[test]
@@ -314,5 +399,17 @@ mod tests {
         let text = failure.to_string();
         assert!(text.contains(&address) && text.contains("Connection refused"), "{text}");
         assert!(text.contains("--address"), "{text}");
+    }
+
+    #[test]
+    fn url_names_port_tls_user_and_password() {
+        let target = Target::of("rediss://ada:p%40ss@[::1]:7380", None).resolve().unwrap();
+        assert_eq!((target.address.as_str(), target.tls), ("[::1]:7381", true));
+        assert_eq!(sent(&target, &[("FLIN_PASSWORD", "x")]), Ok(Some("Basic YWRhOnBAc3M=".into())));
+        let target = Target::of("redis://demo", None).resolve().unwrap();
+        assert_eq!(
+            (target.address.as_str(), target.tls, target.user()),
+            ("demo:6381", false, None)
+        );
     }
 }

@@ -17,7 +17,13 @@ Exit codes:
   2   an argument, address, password or name is wrong
   10  the cluster is not healthy (status)
   11  the cluster refused
-  12  bench --verify read wrong values";
+  12  bench --verify read wrong values
+  13  import or export left something out
+  65  a backup is missing, damaged or has another key, or its target is not empty";
+
+/// How to choose TLS and its CAs.
+pub(crate) const TLS_REMEDY: &str =
+    "--ca-file FILE or FLIN_CA_FILE turns TLS on, and names the CAs to trust";
 
 /// Why the program ends with another code than 0. The first line of a message is what is wrong, the second what to do.
 #[derive(Debug, thiserror::Error)]
@@ -134,12 +140,26 @@ pub(crate) enum Failure {
         "draining {node} was undone by another command\nrun `flin cluster drain` again if it is still to be emptied"
     )]
     DrainCancelled { node: String },
+    /// An import or export ended early.
+    #[error(transparent)]
+    Migration(#[from] flin_migrate::Error),
+    /// An import or export was ended with Ctrl-C.
+    #[error("interrupted: the copy is incomplete\nremove what was written, and start again")]
+    Interrupted,
+    /// An import or export is complete, except for what it has named.
+    #[error(
+        "not everything was carried over\nthe lines above name what is missing; the rest is complete"
+    )]
+    Omitted,
     /// A load could not be run.
     #[error("{source}\n{}", remedy(.source))]
     Load {
         #[from]
         source: LoadError,
     },
+    /// A backup could not be written, read or restored.
+    #[error(transparent)]
+    Backup(#[from] flin_backup::Error),
     /// A load ran, and nobody answered.
     #[error("no request was answered\nthe errors above say why")]
     Unanswered,
@@ -160,6 +180,18 @@ impl Failure {
         )
     }
 
+    /// The failure that an error of connecting to `address` means.
+    pub(crate) fn of_connect(error: &(dyn Error + 'static), address: &str) -> Failure {
+        let (address, reason) = (address.to_owned(), innermost(error));
+        let causes = std::iter::successors(Some(error), |&error| error.source());
+        if causes.filter_map(<dyn Error>::downcast_ref).any(is_tls) {
+            return Failure::Invalid(format!(
+                "cannot connect to {address}: {reason}\n{TLS_REMEDY}"
+            ));
+        }
+        Failure::Connect { address, reason }
+    }
+
     /// The failure that a status of the node at `address` means.
     pub(crate) fn of(status: &Status, address: &str) -> Failure {
         let (address, words) = (address.to_owned(), status.message().to_owned());
@@ -176,7 +208,10 @@ impl Failure {
             Code::Unknown | Code::DeadlineExceeded | Code::Cancelled => {
                 Failure::Unclear { address, words }
             }
-            Code::Unauthenticated | Code::PermissionDenied => Failure::Password { address, words },
+            Code::PermissionDenied => Failure::Refused(format!(
+                "{words}\nlog in as another user with --user, or ask an administrator for the right"
+            )),
+            Code::Unauthenticated => Failure::Password { address, words },
             Code::InvalidArgument | Code::OutOfRange | Code::NotFound => Failure::Invalid(words),
             Code::FailedPrecondition => Failure::Refused(words),
             code => Failure::Unexpected { address, code, words },
@@ -219,6 +254,7 @@ impl Failure {
             | Failure::DrainUnobserved { .. }
             | Failure::NotRecovered { .. }
             | Failure::Unanswered
+            | Failure::Interrupted
             | Failure::Output(_) => 1,
             Failure::Load { source } => match source {
                 LoadError::Connect { .. }
@@ -238,6 +274,8 @@ impl Failure {
             | Failure::PasswordCharacters(_)
             | Failure::Invalid(_)
             | Failure::UnknownNode { .. } => 2,
+            Failure::Backup(error) if error.is_transient() => 1,
+            Failure::Backup(_) => 65,
             Failure::Unhealthy(_) => 10,
             Failure::Refused(_)
             | Failure::NotFinalized(_)
@@ -245,13 +283,26 @@ impl Failure {
             | Failure::Unconfirmed(_)
             | Failure::DrainCancelled { .. } => 11,
             Failure::Wrong(_) => 12,
+            Failure::Omitted => 13,
+            Failure::Migration(error) => migration_exit_code(error),
         }
+    }
+}
+
+fn migration_exit_code(error: &flin_migrate::Error) -> u8 {
+    use flin_migrate::Error::*;
+    match error {
+        Unavailable { .. } | Resharding | Diverged(_) | Aborted => 1,
+        File(_) | Rdb(_) | TrailingData | ClusterTarget(_) | SameServer => 2,
+        Refused { .. } | NotEmpty(_) | NoReplication(_) => 11,
     }
 }
 
 /// What to do about a load that could not be run.
 fn remedy(error: &LoadError) -> &'static str {
     match error {
+        LoadError::Connect { source, .. } if is_tls(source) => TLS_REMEDY,
+        LoadError::Refused { message, .. } if message.contains("TLS") => TLS_REMEDY,
         LoadError::Plan(_) => "`flin bench --help` tells what goes together",
         LoadError::Connect { .. } | LoadError::NotResp { .. } => {
             "name the RESP port of a node (6380), or of any Redis: flin bench HOST:PORT"
@@ -265,6 +316,11 @@ fn remedy(error: &LoadError) -> &'static str {
         }
         LoadError::Machine { .. } => "this machine refused it; `ulimit -n` may be too low",
     }
+}
+
+/// Whether an error comes from [`flin_tls::explain`].
+fn is_tls(error: &std::io::Error) -> bool {
+    error.kind() == ErrorKind::InvalidData
 }
 
 /// The innermost cause, which says most about a failed connection.

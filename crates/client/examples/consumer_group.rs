@@ -5,7 +5,7 @@ use futures::StreamExt;
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    run(Client::connect("redis://127.0.0.1:6380").await?).await
+    run(Client::connect_from_env().await?).await
 }
 
 /// Does as many orders as it has published; yours will go on.

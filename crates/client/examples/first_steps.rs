@@ -7,7 +7,7 @@ use futures::TryStreamExt;
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    run("redis://127.0.0.1:6380").await
+    run(std::env::var("FLIN_URL").as_deref().unwrap_or("redis://127.0.0.1:6380")).await
 }
 
 /// Goes through all of them.

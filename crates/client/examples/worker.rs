@@ -6,7 +6,7 @@ use flin_client::{Client, Message, QueueSettings, Result, Take};
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    run(Client::connect("redis://127.0.0.1:6380").await?).await
+    run(Client::connect_from_env().await?).await
 }
 
 /// Works until nothing has come for a second; yours will wait longer.

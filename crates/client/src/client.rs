@@ -3,10 +3,12 @@
 use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 
-use redis::{ConnectionInfo, FromRedisValue, IntoConnectionInfo, Value, from_redis_value};
+use redis::{FromRedisValue, Value, from_redis_value};
 
+use crate::address::Address;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::request::{Effect, Request};
@@ -27,12 +29,39 @@ impl Client {
     /// Connects to `redis://:password@host:6380`, port 6380 of any node or of the cluster's Service. Several hosts are
     /// separated by commas, and share the password; another one is used when one is away.
     ///
+    /// `rediss://user:password@host:6380` connects with TLS and as that user. It trusts the CAs in the file that the
+    /// environment variable `FLIN_CA_FILE` names, or else those of the system.
+    ///
     /// The client asks there which node leads which keys, and sends requests directly to the leaders that it can reach.
     ///
     /// # Errors
     /// [`Error::Address`] and [`Error::NotLetIn`], and [`Error::TryLater`] if no node has answered for ten seconds.
     pub async fn connect(url: &str) -> Result<Client> {
-        let client = Client { cluster: Arc::new(Cluster::new(addresses(url)?)?) };
+        let ca_file = std::env::var_os("FLIN_CA_FILE");
+        let ca_file = ca_file.filter(|path| !path.is_empty() && url.starts_with("rediss://"));
+        Client::open(Address::parse_all(url, ca_file.as_ref().map(Path::new))?).await
+    }
+
+    /// Connects to a `rediss://` URL, and trusts the CAs in `ca_file`. The file is read for each new connection, so the CA
+    /// can be replaced while the program runs.
+    ///
+    /// # Errors
+    /// As [`Client::connect`].
+    pub async fn connect_with_ca_file(url: &str, ca_file: impl AsRef<Path>) -> Result<Client> {
+        Client::open(Address::parse_all(url, Some(ca_file.as_ref()))?).await
+    }
+
+    /// Connects to the URL in the environment variable `FLIN_URL`, or else to `redis://127.0.0.1:6380`.
+    ///
+    /// # Errors
+    /// As [`Client::connect`].
+    pub async fn connect_from_env() -> Result<Client> {
+        let url = std::env::var_os("FLIN_URL").unwrap_or_else(|| "redis://127.0.0.1:6380".into());
+        Client::connect(url.to_string_lossy().trim()).await
+    }
+
+    async fn open(addresses: Vec<Address>) -> Result<Client> {
+        let client = Client { cluster: Arc::new(Cluster::new(addresses)) };
         let greeting: HashMap<String, Value> =
             client.ask(Request::new("HELLO", Effect::ReadOnly)).await?;
         if greeting.get("mode") == Some(&Value::BulkString(b"cluster".into())) {
@@ -50,41 +79,5 @@ impl Client {
         from_redis_value(answer).map_err(|error| {
             Error::Unknown(format!("{} was answered in other words: {error}", request.name))
         })
-    }
-}
-
-/// The addresses in `scheme://user:password@host:port,host:port`.
-fn addresses(url: &str) -> Result<Vec<ConnectionInfo>> {
-    let wrong = |words: String| Error::Address(words);
-    let (scheme, rest) = url
-        .split_once("://")
-        .ok_or_else(|| wrong("it looks like redis://:password@host:6380".into()))?;
-    let (user, hosts) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
-    let address = |host: &str| format!("{scheme}://{user}{host}").into_connection_info();
-    let addresses: redis::RedisResult<_> = hosts.split(',').map(address).collect();
-    addresses.map_err(|error| wrong(error.to_string()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hosts_share_the_password() {
-        let found = addresses("redis://:secret@a:6380,b:7380").unwrap();
-        let found: Vec<_> = found
-            .iter()
-            .map(|info| (info.addr().to_string(), info.redis_settings().password()))
-            .collect();
-        assert_eq!(found, [("a:6380".into(), Some("secret")), ("b:7380".into(), Some("secret"))]);
-        assert_eq!(addresses("redis://[::1]:6380").unwrap()[0].addr().to_string(), "::1:6380");
-    }
-
-    #[test]
-    fn malformed_address_is_reported_without_the_password() {
-        for url in ["a:6380", "http://:secret@a:1", "redis://:secret@", "redis://:secret@a:6380,"] {
-            let Err(Error::Address(words)) = addresses(url) else { panic!("{url}") };
-            assert!(!words.contains("secret"), "{words}");
-        }
     }
 }

@@ -11,12 +11,13 @@ use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 
 use redis::cluster_routing::Slot;
-use redis::{ConnectionAddr, ConnectionInfo, Value, from_redis_value};
+use redis::{Value, from_redis_value};
 use tokio::time::timeout;
 use tracing::field::{self, Empty};
 use tracing::{Span, debug, instrument};
 
 use crate::POISON;
+use crate::address::Address;
 use crate::error::{Error, Result};
 use crate::node::{Failure, Node};
 use crate::request::{Effect, Request};
@@ -34,7 +35,7 @@ const SLOTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Cluster {
     /// The addresses that the program gave: ports that answer for every key.
-    seeds: Vec<(ConnectionInfo, Arc<Node>)>,
+    seeds: Vec<(Address, Arc<Node>)>,
     /// The index of the one in use.
     seed: AtomicUsize,
     map: RwLock<SlotMap>,
@@ -54,15 +55,14 @@ type Ranges = Vec<(u16, u16, (String, u16, String, Value))>;
 
 impl Cluster {
     /// `addresses` is not empty.
-    pub(crate) fn new(addresses: Vec<ConnectionInfo>) -> Result<Cluster> {
-        let seed = |address: ConnectionInfo| Ok((address.clone(), Arc::new(Node::new(address)?)));
-        let seeds: redis::RedisResult<_> = addresses.into_iter().map(seed).collect();
-        Ok(Cluster {
-            seeds: seeds.map_err(|error| Error::unreachable(&error))?,
+    pub(crate) fn new(addresses: Vec<Address>) -> Cluster {
+        let seed = |address: Address| (address.clone(), Arc::new(Node::new(address)));
+        Cluster {
+            seeds: addresses.into_iter().map(seed).collect(),
             seed: AtomicUsize::new(0),
             map: RwLock::default(),
             refreshing: tokio::sync::Mutex::default(),
-        })
+        }
     }
 
     /// Sends a request, and retries it as long as that is safe. The span has the names of OpenTelemetry for database calls.
@@ -96,7 +96,11 @@ impl Cluster {
                     Ok(answer) => return Ok(answer),
                     Err(error) => Error::from_reply(&error),
                 },
-                Err(Failure::NotSent(error)) => Error::unreachable(&error),
+                Err(Failure::NotSent(error)) => match Error::unreachable(&error) {
+                    // The certificate may lack the name of a leader, and have that of a seed.
+                    Error::Address(words) if !self.is_seed(&node) => Error::TryLater(words),
+                    error => error,
+                },
                 Err(Failure::NoAnswer(error)) if request.effect == Effect::ReadOnly => {
                     Error::TryLater(error.to_string())
                 }
@@ -171,16 +175,19 @@ impl Cluster {
         *known = map;
     }
 
-    /// A node from the map, with the password of the seeds.
+    /// A node from the map, with the credentials of the seeds.
     fn node_at(&self, (host, port): &(String, u16)) -> Option<Arc<Node>> {
         let (like, _) = self.seeds.first()?;
-        let address = like.clone().set_addr(ConnectionAddr::Tcp(host.clone(), *port));
-        Node::new(address).ok().map(Arc::new)
+        Some(Arc::new(Node::new(like.with_host(host.clone(), *port))))
     }
 
     fn leader(&self, slot: Option<Slot>) -> Option<Arc<Node>> {
         let map = self.map.read().expect(POISON);
         map.leaders.get(&slot?).filter(|node| node.is_reachable()).cloned()
+    }
+
+    fn is_seed(&self, node: &Arc<Node>) -> bool {
+        self.seeds.iter().any(|(_, seed)| Arc::ptr_eq(seed, node))
     }
 
     fn seed(&self) -> Arc<Node> {

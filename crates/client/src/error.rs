@@ -1,5 +1,9 @@
 //! The errors, split by what a program can do about them.
 
+use std::error::Error as StdError;
+use std::io;
+use std::sync::Arc;
+
 use redis::{ErrorKind, RedisError};
 
 /// The result of every request.
@@ -27,7 +31,7 @@ pub enum Error {
     /// The password is missing or wrong.
     #[error("not let in, look at the password: {0}")]
     NotLetIn(String),
-    /// The address is malformed, or is not port 6380 of a node.
+    /// The address is malformed, is not port 6380 of a node, or its certificate is not trusted.
     #[error("cannot connect to this address: {0}")]
     Address(String),
     /// A shard of a topic was given to another member of the group, which receives again what was not committed here. The
@@ -58,6 +62,9 @@ impl Error {
 
     /// Why there is no connection.
     pub(crate) fn unreachable(error: &RedisError) -> Error {
+        if let Some(refusal) = io_source(error).and_then(flin_tls::explain) {
+            return Error::Address(refusal.to_string());
+        }
         match error.kind() {
             ErrorKind::AuthenticationFailed => Error::NotLetIn(error.to_string()),
             ErrorKind::Server(_) | ErrorKind::Extension => Error::from_reply(error),
@@ -65,6 +72,10 @@ impl Error {
             _ => Error::TryLater(error.to_string()),
         }
     }
+}
+
+fn io_source(error: &RedisError) -> Option<&io::Error> {
+    error.source()?.downcast_ref::<Arc<dyn StdError + Send + Sync>>()?.downcast_ref()
 }
 
 #[cfg(test)]

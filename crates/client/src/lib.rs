@@ -36,6 +36,7 @@
 //! Every future may be dropped at any time, by `select!` or a timeout. A request that was sent is executed all the same, so the
 //! outcome of a dropped write is unknown.
 
+mod address;
 mod batch;
 mod client;
 mod cluster;
@@ -47,6 +48,7 @@ mod queue;
 mod request;
 mod stream;
 mod topic;
+mod transaction;
 
 pub use bytes::Bytes;
 pub use client::Client;
@@ -56,6 +58,7 @@ pub use keys::{Condition, Set};
 pub use queue::{Lengths, Message, Push, Queue, QueueSettings, Take};
 pub use stream::{Entry, EntryId, Stream};
 pub use topic::{Once, Place, Retention, Topic};
+pub use transaction::Transaction;
 
 /// Why no lock of this crate is poisoned.
 const POISON: &str = "nothing panics while it holds this lock";

@@ -8,11 +8,11 @@ use redis::aio::MultiplexedConnection;
 use redis::io::tcp::TcpSettings;
 use redis::io::tcp::socket2::TcpKeepalive;
 use redis::{
-    AsyncConnectionConfig, Client, ConnectionInfo, ProtocolVersion, PushInfo, PushKind, RedisError,
-    RedisResult, Value,
+    AsyncConnectionConfig, ProtocolVersion, PushInfo, PushKind, RedisError, RedisResult, Value,
 };
 
 use crate::POISON;
+use crate::address::Address;
 use crate::request::Request;
 
 /// How long it may take to connect.
@@ -27,7 +27,7 @@ const IDLE_MAX: usize = 100;
 
 /// The connections to one node.
 pub(crate) struct Node {
-    client: Client,
+    address: Address,
     /// One connection for all requests that do not block.
     shared: tokio::sync::Mutex<Shared>,
     /// Connections for blocking requests, one for each: it would delay others on the same connection.
@@ -57,18 +57,19 @@ struct Connection {
 }
 
 impl Node {
-    pub(crate) fn new(address: ConnectionInfo) -> RedisResult<Node> {
+    pub(crate) fn new(mut address: Address) -> Node {
         let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(10));
         let keepalive = keepalive.with_interval(Duration::from_secs(3)).with_retries(3);
         // With RESP3 the client hears at once of a lost connection, and sends no request into it.
-        let settings = address.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
+        let settings = address.info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
         let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive);
-        Ok(Node {
-            client: Client::open(address.set_redis_settings(settings).set_tcp_settings(tcp))?,
+        address.info = address.info.set_redis_settings(settings).set_tcp_settings(tcp);
+        Node {
+            address,
             shared: tokio::sync::Mutex::default(),
             idle: Mutex::default(),
             unreachable_since: Mutex::default(),
-        })
+        }
     }
 
     /// Whether it was reachable lately, or it is time to try again.
@@ -154,7 +155,8 @@ impl Node {
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(CONNECT_TIME_MAX))
             .set_push_sender(hear);
-        let connected = self.client.get_multiplexed_async_connection_with_config(&config).await;
+        let connected =
+            self.address.client()?.get_multiplexed_async_connection_with_config(&config).await;
         *self.unreachable_since.lock().expect(POISON) = connected.is_err().then(Instant::now);
         Ok(Connection { requests: connected?, is_lost })
     }

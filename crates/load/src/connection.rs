@@ -12,6 +12,7 @@ use crate::measurements::add_error;
 use crate::pipeline::Pipeline;
 use crate::reply::{self, Reply};
 use crate::request::encode;
+use crate::session::Session;
 use crate::workload::Workload;
 
 /// How long a broken connection waits before it reconnects.
@@ -27,6 +28,8 @@ pub(crate) struct Connection {
     state: State,
     /// When it entered this state.
     since_ns: u64,
+    /// `None` without TLS.
+    session: Option<Box<Session>>,
     incoming: Incoming,
     outgoing: Outgoing,
 }
@@ -36,7 +39,7 @@ enum State {
     Disconnected,
     /// The server has not accepted the connection yet.
     Connecting(TcpStream),
-    /// The password has been sent.
+    /// The password has been sent, or a PING that waits for the TLS handshake.
     Authenticating(TcpStream),
     /// Requests can be sent.
     Ready(TcpStream),
@@ -69,6 +72,7 @@ impl Connection {
             token,
             state: State::Disconnected,
             since_ns: 0,
+            session: None,
             incoming: Incoming::new(),
             outgoing: Outgoing::default(),
         }
@@ -159,13 +163,18 @@ impl Connection {
                 connected => connected?,
             };
             stream.set_nodelay(true)?;
+            let tls = workload.plan.connector.session(workload.topology.name(self.server))?;
+            self.session = tls.map(|tls| Box::new(Session::new(tls)));
             self.authenticate(workload);
         }
         loop {
             let (State::Authenticating(stream) | State::Ready(stream)) = &mut self.state else {
                 return Ok(());
             };
-            let more = self.incoming.read_from(stream)?;
+            let more = match &mut self.session {
+                Some(session) => session.read(stream, &mut self.incoming)?,
+                None => self.incoming.read_from(stream)?,
+            };
             let now_ns = workload.now_ns();
             self.receive(now_ns, workload)?;
             // The end of the stream comes after the last responses.
@@ -180,9 +189,9 @@ impl Connection {
         else {
             return;
         };
-        let next = match &workload.plan.password {
-            Some(password) => {
-                encode(&["AUTH", password], &mut self.outgoing.bytes);
+        let next = match workload.plan.auth().or(self.session.is_some().then(|| vec!["PING"])) {
+            Some(request) => {
+                encode(&request, &mut self.outgoing.bytes);
                 State::Authenticating(stream)
             }
             None => State::Ready(stream),
@@ -220,7 +229,10 @@ impl Connection {
             workload.send(&mut self.pipeline, self.server, now_ns, &mut self.outgoing.bytes);
         }
         if let State::Authenticating(stream) | State::Ready(stream) = &mut self.state {
-            self.outgoing.write_to(stream)?;
+            match &mut self.session {
+                Some(session) => session.write(stream, &mut self.outgoing)?,
+                None => self.outgoing.write_to(stream)?,
+            }
         }
         Ok(())
     }

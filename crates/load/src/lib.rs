@@ -32,6 +32,7 @@ mod reply;
 mod request;
 mod run;
 mod schedule;
+mod session;
 mod timer;
 mod topology;
 mod versions;
@@ -39,6 +40,7 @@ mod worker;
 mod workload;
 
 pub use error::LoadError;
+pub use flin_tls::Connector;
 pub use key_chooser::{KEYS_MAX, KeyDistribution};
 pub use measurements::{ErrorCount, Errors, Measurements, OperationStats};
 pub use plan::{End, Plan, VALUE_BYTES_MAX};

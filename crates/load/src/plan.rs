@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use flin_tls::Connector;
+
 use crate::error::LoadError;
 use crate::key_chooser::KeyDistribution;
 use crate::versions::STAMP_BYTES;
@@ -13,13 +15,17 @@ pub const VALUE_BYTES_MAX: usize = 16 << 20;
 const VERIFIED_KEYS_MAX: u64 = 100_000_000;
 
 /// A workload and its target.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Plan {
     /// The servers as `host:port`. Connections are distributed over them; in a cluster they are only used to
     /// get the topology.
     pub servers: Vec<String>,
     /// Whether to get the leaders of all hash slots, and to send each request to the leader of its key.
     pub cluster: bool,
+    /// Whether connections have TLS, and which CAs they trust.
+    pub connector: Connector,
+    /// The user for AUTH; `None`: the default user.
+    pub user: Option<String>,
     /// The password for AUTH.
     pub password: Option<String>,
     /// The number of connections of all threads.
@@ -63,6 +69,12 @@ pub enum End {
 }
 
 impl Plan {
+    /// The request that authenticates a connection, if there is a password.
+    pub(crate) fn auth(&self) -> Option<Vec<&str>> {
+        let password = self.password.as_deref()?;
+        Some(["AUTH"].into_iter().chain(self.user.as_deref()).chain([password]).collect())
+    }
+
     /// Checks that the plan is consistent.
     ///
     /// # Errors

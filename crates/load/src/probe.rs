@@ -1,11 +1,12 @@
 //! Checks the servers before a run, so that a wrong address or password is reported at once.
 
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use flin_resp::{ReplyDecoder, Value};
+use rustls::ClientConnection;
 
 use crate::error::LoadError;
 use crate::plan::Plan;
@@ -23,7 +24,7 @@ pub(crate) fn probe(plan: &Plan) -> Result<Topology, LoadError> {
     let mut topology = Topology::without_slots(&plan.servers)
         .map_err(|(address, source)| LoadError::Connect { address, source })?;
     for server in 0..topology.servers() {
-        let mut connection = BlockingConnection::open(&topology, server, plan.password.as_deref())?;
+        let mut connection = BlockingConnection::open(&topology, server, plan)?;
         if plan.cluster {
             let answer = connection.request(&["CLUSTER", "SLOTS"])?;
             let address = connection.address;
@@ -43,6 +44,7 @@ pub(crate) fn probe(plan: &Plan) -> Result<Topology, LoadError> {
 struct BlockingConnection {
     address: String,
     stream: TcpStream,
+    tls: Option<ClientConnection>,
     input: BytesMut,
 }
 
@@ -50,15 +52,16 @@ impl BlockingConnection {
     fn open(
         topology: &Topology,
         server: usize,
-        password: Option<&str>,
+        plan: &Plan,
     ) -> Result<BlockingConnection, LoadError> {
         let address = topology.name(server).to_owned();
+        let failed = |source| LoadError::Connect { address: address.clone(), source };
+        let tls = plan.connector.session(&address).map_err(failed)?;
         let stream = TcpStream::connect_timeout(&topology.address(server), TIMEOUT)
             .and_then(|stream| stream.set_read_timeout(Some(TIMEOUT)).map(|()| stream))
-            .map_err(|source| LoadError::Connect { address: address.clone(), source })?;
-        let mut connection = BlockingConnection { address, stream, input: BytesMut::new() };
-        let auth = password.map(|password| vec!["AUTH", password]);
-        for request in auth.into_iter().chain([vec!["PING"]]) {
+            .map_err(failed)?;
+        let mut connection = BlockingConnection { address, stream, tls, input: BytesMut::new() };
+        for request in plan.auth().into_iter().chain([vec!["PING"]]) {
             if let Value::Error(message) = connection.request(&request)? {
                 let address = connection.address;
                 return Err(LoadError::Refused { address, message: message.into_owned() });
@@ -68,28 +71,37 @@ impl BlockingConnection {
     }
 
     fn request(&mut self, request: &[&str]) -> Result<Value, LoadError> {
-        let mut out = Vec::new();
-        encode(request, &mut out);
-        let mut exchange = || {
-            self.stream.write_all(&out)?;
-            loop {
-                let decoded = ReplyDecoder::default().decode(&mut self.input);
-                if let Some(answer) = decoded.map_err(io::Error::other)? {
-                    return Ok(answer);
-                }
-                let mut piece = [0; 4096];
-                match self.stream.read(&mut piece)? {
-                    0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                    count => self.input.extend_from_slice(&piece[..count]),
-                }
-            }
+        let BlockingConnection { address, stream, tls, input } = self;
+        let response = match tls {
+            Some(tls) => exchange(&mut rustls::Stream::new(tls, stream), input, request),
+            None => exchange(stream, input, request),
         };
-        exchange().map_err(|source: io::Error| {
-            let address = self.address.clone();
+        response.map_err(|source| {
+            let (address, source) = (address.clone(), flin_tls::explain(&source).unwrap_or(source));
             match source.kind() {
                 io::ErrorKind::Other => LoadError::NotResp { address, message: source.to_string() },
                 _ => LoadError::Connect { address, source },
             }
         })
+    }
+}
+
+fn exchange(
+    stream: &mut (impl Read + Write),
+    input: &mut BytesMut,
+    request: &[&str],
+) -> io::Result<Value> {
+    let mut out = Vec::new();
+    encode(request, &mut out);
+    stream.write_all(&out)?;
+    loop {
+        if let Some(response) = ReplyDecoder::default().decode(input).map_err(io::Error::other)? {
+            return Ok(response);
+        }
+        let mut piece = [0; 4096];
+        match stream.read(&mut piece)? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            count => input.extend_from_slice(&piece[..count]),
+        }
     }
 }

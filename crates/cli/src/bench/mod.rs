@@ -11,13 +11,14 @@ use crate::connection::{Target, password};
 use crate::failure::Failure;
 use crate::output::{Format, print};
 use crate::progress::ProgressLine;
+use crate::redis_url::RedisUrl;
 use crate::units::{bytes, parse_bytes};
 use report::Report;
 
 /// The options of a load.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// The RESP ports to load; connections are distributed over them
+    /// The RESP ports to load, also as `rediss://` URLs; connections are distributed over them
     #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:6380")]
     servers: Vec<String>,
     /// Send each request to the leader of its key, as clients of Redis Cluster do
@@ -90,7 +91,7 @@ enum KeyOrder {
 /// [`Failure::Load`] when nothing can be measured; once the figures are shown [`Failure::Unanswered`], and
 /// [`Failure::Wrong`] for what `--verify` found.
 pub(crate) fn run(target: &Target, format: Format, options: &Options) -> Result<(), Failure> {
-    let plan = options.plan(password(target, |name| std::env::var(name).ok())?);
+    let plan = options.plan(target.clone())?;
     let mut line = ProgressLine::new();
     if options.ceiling && line.is_live() {
         line.show("measuring the generator itself");
@@ -108,12 +109,21 @@ pub(crate) fn run(target: &Target, format: Format, options: &Options) -> Result<
 }
 
 impl Options {
-    fn plan(&self, password: Option<String>) -> Plan {
+    fn plan(&self, mut target: Target) -> Result<Plan, Failure> {
+        let mut servers = self.servers.clone();
+        for server in &mut servers {
+            if let Some(url) = RedisUrl::parse(server)? {
+                server.clone_from(&url.address);
+                target = target.with_url(url);
+            }
+        }
         let seconds = |count: u32| Duration::from_secs(count.into());
-        Plan {
-            servers: self.servers.clone(),
+        Ok(Plan {
+            servers,
             cluster: self.cluster,
-            password,
+            connector: target.connector()?,
+            user: target.user().map(str::to_owned),
+            password: password(&target, |name| std::env::var(name).ok())?,
             connections: self.connections as usize,
             pipeline: self.pipeline as usize,
             threads: self.threads as usize,
@@ -132,7 +142,7 @@ impl Options {
             end: self.requests.map_or(End::After(seconds(self.seconds)), End::Requests),
             verify: self.verify,
             timeout: seconds(self.timeout),
-        }
+        })
     }
 }
 

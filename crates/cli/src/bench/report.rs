@@ -213,6 +213,8 @@ mod tests {
         Plan {
             servers: vec!["a:6380".into(), "b:6380".into()],
             cluster: false,
+            connector: flin_load::Connector::plain(),
+            user: None,
             password: None,
             connections: 64,
             pipeline: 16,

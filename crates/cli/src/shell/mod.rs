@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use tokio::signal::ctrl_c;
 
 use crate::command::Command;
-use crate::connection::Connection;
+use crate::connection::{Connection, Target};
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::port::neighbour;
@@ -26,9 +26,9 @@ pub(crate) struct Options {
 
 impl Options {
     /// Where Redis commands go.
-    pub(crate) fn redis(self, connection: &Connection, password: Option<String>) -> Redis {
+    pub(crate) fn redis(self, connection: &Connection, target: &Target) -> Result<Redis, Failure> {
         let beside = || neighbour(connection.address(), -1).unwrap_or_default();
-        Redis::new(self.resp_address.unwrap_or_else(beside), password)
+        Redis::new(self.resp_address.unwrap_or_else(beside), target)
     }
 }
 

@@ -7,12 +7,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use clap::CommandFactory as _;
 use flin_resp::{Limits, Protocol, ReplyDecoder, RequestDecoder, Value, commands};
+use flin_tls::{Connector, Stream};
 use serde::{Serialize, Serializer};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::ShellLine;
+use crate::connection::{Target, password};
 use crate::data::Data;
 use crate::failure::Failure;
 use crate::output::{Format, Printable, print, write};
@@ -44,13 +45,19 @@ pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>, Failure> {
 /// The RESP port of a node, connected to at the first command.
 pub(crate) struct Redis {
     address: String,
-    password: Option<String>,
+    connector: Connector,
+    /// The request AUTH, if there is a password.
+    auth: Option<Vec<Bytes>>,
     connection: Option<RespConnection>,
 }
 
 impl Redis {
-    pub(super) fn new(address: String, password: Option<String>) -> Redis {
-        Redis { address, password, connection: None }
+    pub(super) fn new(address: String, target: &Target) -> Result<Redis, Failure> {
+        let auth = password(target, |name| std::env::var(name).ok())?.map(|password| {
+            let words = ["AUTH"].into_iter().chain(target.user()).chain([password.as_str()]);
+            words.map(|word| Bytes::from(word.to_owned())).collect()
+        });
+        Ok(Redis { address, connector: target.connector()?, auth, connection: None })
     }
 
     /// Sends a command, and prints the reply.
@@ -80,12 +87,11 @@ impl Redis {
             address: self.address.clone(),
             reason: error.to_string(),
         };
-        let connecting = timeout(CONNECT_TIMEOUT, TcpStream::connect(&self.address));
+        let connecting = timeout(CONNECT_TIMEOUT, self.connector.connect(&self.address));
         let stream = connecting.await.map_err(|_| failed(io::ErrorKind::TimedOut.into()))?;
         let stream = stream.map_err(failed)?;
         let mut connection = RespConnection { stream, input: BytesMut::new() };
-        if let Some(password) = &self.password {
-            let words = vec![Bytes::from("AUTH"), Bytes::from(password.clone())];
+        if let Some(words) = self.auth.clone() {
             let reply = connection.ask(words).await.map_err(|error| self.broken(&error))?;
             if let Value::Error(words) = reply {
                 let (address, words) = (self.address.clone(), words.into_owned());
@@ -101,7 +107,7 @@ impl Redis {
 }
 
 struct RespConnection {
-    stream: TcpStream,
+    stream: Stream,
     input: BytesMut,
 }
 
@@ -111,6 +117,7 @@ impl RespConnection {
         let words = words.into_iter().map(Value::Bulk).collect();
         Value::Array(words).encode(Protocol::Resp2, &mut request);
         self.stream.write_all(&request).await?;
+        self.stream.flush().await?;
         loop {
             let reply = ReplyDecoder::default().decode(&mut self.input);
             if let Some(reply) = reply.map_err(io::Error::other)? {

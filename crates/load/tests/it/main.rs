@@ -17,6 +17,8 @@ fn plan(server: &str, requests: u64) -> Plan {
     Plan {
         servers: vec![server.to_owned()],
         cluster: false,
+        connector: flin_load::Connector::plain(),
+        user: None,
         password: None,
         connections: 7,
         pipeline: 3,

@@ -1,0 +1,74 @@
+//! URLs as Redis clients take them: `rediss://user:password@host:6380`.
+
+use percent_encoding::percent_decode_str;
+use url::Url;
+
+use crate::failure::Failure;
+
+/// The port of a URL that names none.
+const RESP_PORT: u16 = 6380;
+
+/// The parts of a `redis://` or `rediss://` URL.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct RedisUrl {
+    /// Host and RESP port.
+    pub(crate) address: String,
+    pub(crate) has_tls: bool,
+    pub(crate) user: Option<String>,
+    pub(crate) password: Option<String>,
+}
+
+impl RedisUrl {
+    /// `None` if `text` has no scheme.
+    ///
+    /// # Errors
+    /// [`Failure::Invalid`], without the text: it may have a password.
+    pub(crate) fn parse(text: &str) -> Result<Option<RedisUrl>, Failure> {
+        Self::with_default_port(text, RESP_PORT)
+    }
+
+    /// As [`RedisUrl::parse`], for another server than Flin.
+    pub(crate) fn with_default_port(text: &str, port: u16) -> Result<Option<RedisUrl>, Failure> {
+        if !text.contains("://") {
+            return Ok(None);
+        }
+        let advice = "the URL is malformed\ngive it as rediss://USER:PASSWORD@HOST:6380, or with redis:// without TLS";
+        let malformed = || Failure::Invalid(advice.to_owned());
+        let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "redis" | "rediss"));
+        let url = url.filter(|url| matches!(url.path(), "" | "/" | "/0")).ok_or_else(malformed)?;
+        let host = url.host_str().ok_or_else(malformed)?;
+        Ok(Some(RedisUrl {
+            address: format!("{host}:{}", url.port().unwrap_or(port)),
+            has_tls: url.scheme() == "rediss",
+            user: decode(url.username()),
+            password: url.password().and_then(decode),
+        }))
+    }
+}
+
+impl std::fmt::Debug for RedisUrl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "RedisUrl({})", self.address)
+    }
+}
+
+fn decode(part: &str) -> Option<String> {
+    (!part.is_empty()).then(|| percent_decode_str(part).decode_utf8_lossy().into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_url_is_reported_without_its_password() {
+        for url in [
+            "https://:secret@a:1",
+            "redis://:secret@",
+            "redis://:secret@a:x",
+            "redis://:secret@a/3",
+        ] {
+            assert!(!RedisUrl::parse(url).unwrap_err().to_string().contains("secret"));
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The address of a node, with the credentials and the CAs for it.
+
+use std::path::{Path, PathBuf};
+
+use redis::{
+    Client, ConnectionAddr, ConnectionInfo, ErrorKind, IntoConnectionInfo, RedisResult,
+    TlsCertificates,
+};
+
+use crate::error::{Error, Result};
+
+/// The address of a node, with the credentials and the CAs for it.
+#[derive(Clone)]
+pub(crate) struct Address {
+    pub(crate) info: ConnectionInfo,
+    /// `None`: no TLS, or the CAs of the system.
+    ca_file: Option<PathBuf>,
+}
+
+impl Address {
+    /// The addresses in `scheme://user:password@host:port,host:port`.
+    pub(crate) fn parse_all(url: &str, ca_file: Option<&Path>) -> Result<Vec<Address>> {
+        let (scheme, rest) = url
+            .split_once("://")
+            .ok_or_else(|| Error::Address("it looks like redis://:password@host:6380".into()))?;
+        let (user, hosts) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
+        let address = |host: &str| {
+            let info = format!("{scheme}://{user}{host}").into_connection_info()?;
+            Ok(Address { info, ca_file: ca_file.map(Path::to_owned) })
+        };
+        let addresses: RedisResult<_> = hosts.split(',').map(address).collect();
+        addresses.map_err(|error| Error::Address(error.to_string()))
+    }
+
+    /// Another node of the same cluster.
+    pub(crate) fn with_host(&self, host: String, port: u16) -> Address {
+        let addr = match self.has_tls() {
+            true => ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None },
+            false => ConnectionAddr::Tcp(host, port),
+        };
+        Address { info: self.info.clone().set_addr(addr), ca_file: self.ca_file.clone() }
+    }
+
+    /// A client for one connection, which trusts what the CA file holds now.
+    pub(crate) fn client(&self) -> RedisResult<Client> {
+        if self.has_tls() {
+            flin_tls::install_provider();
+        }
+        let Some(path) = &self.ca_file else { return Client::open(self.info.clone()) };
+        let ca = flin_tls::read_ca_file(path)
+            .map_err(|error| (ErrorKind::InvalidClientConfig, "TLS", error.to_string()))?;
+        let certificates = TlsCertificates { client_tls: None, root_cert: Some(ca.into()) };
+        Client::build_with_tls(self.info.clone(), certificates)
+    }
+
+    fn has_tls(&self) -> bool {
+        matches!(self.info.addr(), ConnectionAddr::TcpTls { .. })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn addresses(url: &str) -> Result<Vec<ConnectionInfo>> {
+        Ok(Address::parse_all(url, None)?.into_iter().map(|address| address.info).collect())
+    }
+
+    #[test]
+    fn hosts_share_the_password() {
+        let found = addresses("redis://:secret@a:6380,b:7380").unwrap();
+        let found: Vec<_> = found
+            .iter()
+            .map(|info| (info.addr().to_string(), info.redis_settings().password()))
+            .collect();
+        assert_eq!(found, [("a:6380".into(), Some("secret")), ("b:7380".into(), Some("secret"))]);
+        assert_eq!(addresses("redis://[::1]:6380").unwrap()[0].addr().to_string(), "::1:6380");
+    }
+
+    #[test]
+    fn malformed_address_is_reported_without_the_password() {
+        for url in ["a:6380", "http://:secret@a:1", "redis://:secret@", "redis://:secret@a:6380,"] {
+            let Err(Error::Address(words)) = addresses(url) else { panic!("{url}") };
+            assert!(!words.contains("secret"), "{words}");
+        }
+    }
+}
