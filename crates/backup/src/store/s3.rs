@@ -7,7 +7,9 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting};
 use object_store::path::Path;
-use object_store::{ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt};
+use object_store::{
+    BackoffConfig, ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig,
+};
 use tokio::runtime::Handle;
 use url::Url;
 
@@ -15,7 +17,9 @@ use crate::error::{Error, Result};
 use crate::format::object::check_size;
 use crate::store::Store;
 
-/// How long one request may take. Failed ones are repeated for at most three minutes.
+/// The least pause before each of the ten retries of a request.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long one request may take. It is not repeated after three minutes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The objects under a prefix of a bucket. Its methods must not be called on the threads of an asynchronous runtime.
@@ -104,7 +108,9 @@ fn configure(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> std::result::Result<AmazonS3Builder, String> {
     let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
-    let mut builder = AmazonS3Builder::new().with_client_options(options);
+    let backoff = BackoffConfig { init_backoff: RETRY_PAUSE, ..BackoffConfig::default() };
+    let retry = RetryConfig { backoff, ..RetryConfig::default() };
+    let mut builder = AmazonS3Builder::new().with_client_options(options).with_retry(retry);
     for (name, value) in variables.into_iter().filter(|(name, _)| name.starts_with("AWS_")) {
         // Values of Secrets often end with a newline.
         let value = value.trim();

@@ -89,8 +89,10 @@ async fn say_all(redis: &MultiplexedConnection, lines: &[&str]) -> String {
 }
 
 async fn start(nodes: usize, partitions: u16) -> (Cluster, Remote, MultiplexedConnection) {
-    let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
-    let cluster = Cluster::start(nodes, partitions, &small).await;
+    connect(Cluster::start(nodes, partitions, &[]).await, nodes).await
+}
+
+async fn connect(cluster: Cluster, nodes: usize) -> (Cluster, Remote, MultiplexedConnection) {
     cluster.wait_for(0, |answer| settled(answer, nodes)).await;
     let channel = Endpoint::from_shared(cluster.grpc_address(0))
         .expect("a URL")
@@ -218,7 +220,9 @@ async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals() {
-    let ((_cluster, remote, redis), folder) = (start(1, 1).await, tempfile::tempdir().unwrap());
+    let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
+    let (_cluster, remote, redis) = connect(Cluster::start(1, 1, &small).await, 1).await;
+    let folder = tempfile::tempdir().unwrap();
     let (repository, runtime) = (encrypted(folder.path()), Handle::current());
     let write = format!("SET large {}", "x".repeat(200_000));
     say::<()>(&redis, "SET first 1").await;
