@@ -1,0 +1,118 @@
+//! Which keys a request uses, and how.
+
+use bytes::Bytes;
+use flin_resp::commands::{Flag, Group};
+
+use crate::catalog::CommandInfo;
+
+/// What a command does with a key, in the flags of Redis' key specifications.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyUse(pub &'static [&'static str]);
+
+/// Returns nothing of the value but its existence, type or size.
+const INSPECT: KeyUse = KeyUse(&["RO"]);
+const READ: KeyUse = KeyUse(&["RO", "access"]);
+const CREATE: KeyUse = KeyUse(&["OW", "insert"]);
+const OVERWRITE: KeyUse = KeyUse(&["OW", "update"]);
+const REMOVE: KeyUse = KeyUse(&["RM", "delete"]);
+const INSERT: KeyUse = KeyUse(&["RW", "insert"]);
+const UPDATE: KeyUse = KeyUse(&["RW", "update"]);
+const DELETE: KeyUse = KeyUse(&["RW", "delete"]);
+const READ_INSERT: KeyUse = KeyUse(&["RW", "access", "insert"]);
+const READ_UPDATE: KeyUse = KeyUse(&["RW", "access", "update"]);
+const READ_DELETE: KeyUse = KeyUse(&["RW", "access", "delete"]);
+
+impl KeyUse {
+    pub(crate) fn reads(self) -> bool {
+        self.0.contains(&"access")
+    }
+
+    pub(crate) fn writes(self) -> bool {
+        !self.0.contains(&"RO")
+    }
+}
+
+/// The positions of the keys in `request`, with what `command` does to each.
+pub fn keys_of(command: &CommandInfo, request: &[Bytes]) -> impl Iterator<Item = (usize, KeyUse)> {
+    let (first, others) = uses(command, request);
+    let outermost = command.container.unwrap_or(command.command);
+    // The table lists shard channels as keys, for routing.
+    let listed = outermost.key_positions(request).filter(|_| outermost.group != Group::PubSub);
+    let destinations = options(command, request)
+        .filter(|(name, _)| name.starts_with("store"))
+        .map(|(_, position)| (position, OVERWRITE));
+    listed.zip([first].into_iter().chain(std::iter::repeat(others))).chain(destinations)
+}
+
+/// The position of a `BY` or `GET` pattern of `SORT`, which can read any key.
+pub(crate) fn lookup_pattern(command: &CommandInfo, request: &[Bytes]) -> Option<usize> {
+    options(command, request)
+        .find(|(name, position)| {
+            matches!(*name, "by" | "get") && request[*position].contains(&b'*')
+        })
+        .map(|(_, position)| position)
+}
+
+/// The options of `request` that name keys, each with the position of its value.
+fn options(
+    command: &CommandInfo,
+    request: &[Bytes],
+) -> impl Iterator<Item = (&'static str, usize)> {
+    let (first, names): (usize, &[&str]) = match command.name.as_str() {
+        "sort" => (2, &["by", "get", "store"]),
+        "sort_ro" => (2, &["by", "get"]),
+        "georadius" | "georadiusbymember" => (5, &["store", "storedist"]),
+        _ => (request.len(), &[]),
+    };
+    let mut positions = first..request.len();
+    std::iter::from_fn(move || {
+        let name = positions.find_map(|position| one_of(names, &request[position]))?;
+        Some((name, positions.next()?))
+    })
+}
+
+fn one_of(names: &[&'static str], word: &[u8]) -> Option<&'static str> {
+    names.iter().copied().find(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// The use of the first key, and that of the others.
+fn uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
+    match command.name.as_str() {
+        "bitop" | "geosearchstore" | "sdiffstore" | "sinterstore" | "sunionstore"
+        | "zdiffstore" | "zinterstore" | "zrangestore" | "zunionstore" => (OVERWRITE, READ),
+        "blmove" | "brpoplpush" | "lmove" | "rpoplpush" | "smove" => (READ_DELETE, INSERT),
+        "copy" => (READ, OVERWRITE),
+        "pfmerge" => (READ_INSERT, READ),
+        "rename" => (READ_DELETE, OVERWRITE),
+        "renamenx" => (READ_DELETE, CREATE),
+        _ => [use_of_all(command, request); 2].into(),
+    }
+}
+
+/// A write that is not listed needs both permissions, so that a new command is never allowed too much.
+#[rustfmt::skip]
+fn use_of_all(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
+    let has_option = |first, names| request.iter().skip(first).any(|word| one_of(names, word).is_some());
+    match command.name.as_str() {
+        "set" if !has_option(3, &["get", "ifeq"]) => OVERWRITE,
+        "bitfield" if !has_option(2, &["set", "incrby"]) => READ,
+        "exists" | "hexists" | "hlen" | "hstrlen" | "llen" | "memory|usage" | "object|encoding" | "object|freq"
+        | "object|idletime" | "object|refcount" | "q.len" | "scard" | "sismember" | "strlen" | "t.info" | "t.shards"
+        | "touch" | "type" | "watch" | "xlen" | "zcard" => INSPECT,
+        "georadius" | "georadiusbymember" | "sort" | "xreadgroup" => READ,
+        "msetnx" | "setnx" | "t.create" => CREATE,
+        "mset" | "psetex" | "restore" | "setex" => OVERWRITE,
+        "del" | "q.delete" | "t.delete" | "unlink" => REMOVE,
+        "append" | "hsetnx" | "linsert" | "lpush" | "lpushx" | "pfadd" | "q.push" | "rpush" | "rpushx" | "sadd"
+        | "t.batch" | "t.publish" | "xgroup|create" | "xgroup|createconsumer" => INSERT,
+        "expire" | "expireat" | "geoadd" | "hexpire" | "hexpireat" | "hmset" | "hpersist" | "hpexpire" | "hpexpireat"
+        | "hset" | "lset" | "persist" | "pexpire" | "pexpireat" | "q.config" | "setrange" | "t.config" | "xack" | "xadd"
+        | "xclaim" | "xgroup|setid" | "xsetid" | "zadd" => UPDATE,
+        "hdel" | "lrem" | "ltrim" | "q.purge" | "srem" | "xautoclaim" | "xdel" | "xgroup|delconsumer" | "xgroup|destroy"
+        | "xtrim" | "zrem" | "zremrangebylex" | "zremrangebyrank" | "zremrangebyscore" => DELETE,
+        "blmpop" | "blpop" | "brpop" | "bzmpop" | "bzpopmax" | "bzpopmin" | "getdel" | "lmpop" | "lpop" | "q.pop"
+        | "rpop" | "spop" | "zmpop" | "zpopmax" | "zpopmin" => READ_DELETE,
+        _ if command.command.has(Flag::ReadOnly) => READ,
+        _ => READ_UPDATE,
+    }
+}

@@ -1,0 +1,43 @@
+//! Passwords as they are stored.
+
+use std::fmt;
+
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+
+use crate::error::Problem;
+
+/// The SHA-256 of a password, compared in constant time. A fast hash protects only long random passwords; a slow one would let
+/// anybody who can connect use up the processor.
+#[derive(Clone, Copy, Debug, Eq)]
+pub struct PasswordHash([u8; 32]);
+
+impl PasswordHash {
+    /// Stands for a password that is kept elsewhere, such as in a file. No known password has this hash.
+    pub const EXTERNAL: PasswordHash = PasswordHash([0; 32]);
+
+    /// The hash of `password`.
+    pub fn of(password: &[u8]) -> Self {
+        PasswordHash(Sha256::digest(password).into())
+    }
+
+    pub(crate) fn parse(digits: &[u8]) -> Result<Self, Problem> {
+        let mut hash = [0; 32];
+        match hex::decode_to_slice(digits, &mut hash) {
+            Ok(()) if !digits.iter().any(u8::is_ascii_uppercase) => Ok(PasswordHash(hash)),
+            _ => Err(Problem::BadHash),
+        }
+    }
+}
+
+impl PartialEq for PasswordHash {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.ct_eq(&other.0).into()
+    }
+}
+
+impl fmt::Display for PasswordHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(self.0))
+    }
+}

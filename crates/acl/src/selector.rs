@@ -1,0 +1,188 @@
+//! A set of commands with the keys and channels that they may use.
+
+use bytes::Bytes;
+use flin_resp::commands::{Flag, Group};
+use flin_state::read::matches;
+
+use crate::catalog::CommandInfo;
+use crate::command_rules::CommandRules;
+use crate::error::{Denial, Problem};
+use crate::keys::{KeyUse, keys_of, lookup_pattern};
+
+/// Commands, and the keys and channels that they may use. At first it allows nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Selector {
+    commands: CommandRules,
+    keys: Vec<KeyPattern>,
+    channels: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct KeyPattern {
+    glob: String,
+    read: bool,
+    write: bool,
+}
+
+impl Selector {
+    pub(crate) fn new() -> Self {
+        Selector { commands: CommandRules::new(false), keys: Vec::new(), channels: Vec::new() }
+    }
+
+    pub(crate) fn apply(&mut self, rule: &[u8]) -> Result<(), Problem> {
+        let is_text = |rule: &&str| !rule.contains(|it: char| it == ' ' || it.is_control());
+        let rule = str::from_utf8(rule).ok().filter(is_text).ok_or(Problem::NotText)?;
+        match rule.to_ascii_lowercase().as_str() {
+            "allkeys" | "~*" => self.keys = vec![KeyPattern::parse("~*")?],
+            "allchannels" | "&*" => self.channels = vec!["*".to_owned()],
+            "resetkeys" => self.keys.clear(),
+            "resetchannels" => self.channels.clear(),
+            _ if rule.starts_with(['~', '%']) => self.add_keys(KeyPattern::parse(rule)?)?,
+            _ if rule.starts_with('&') => self.add_channels(&rule[1..])?,
+            lower_case => self.commands.apply(lower_case)?,
+        }
+        Ok(())
+    }
+
+    fn add_keys(&mut self, pattern: KeyPattern) -> Result<(), Problem> {
+        if self.allows_all_keys() {
+            return Err(Problem::PatternAfterAll("keys"));
+        }
+        match self.keys.iter_mut().find(|known| known.glob == pattern.glob) {
+            Some(known) => {
+                known.read |= pattern.read;
+                known.write |= pattern.write;
+            }
+            None => self.keys.push(pattern),
+        }
+        if self.allows_all_keys() {
+            self.keys.retain(|pattern| pattern.glob == "*");
+        }
+        Ok(())
+    }
+
+    fn add_channels(&mut self, glob: &str) -> Result<(), Problem> {
+        if self.channels == ["*"] {
+            return Err(Problem::PatternAfterAll("channels"));
+        }
+        if !self.channels.iter().any(|known| known == glob) {
+            self.channels.push(glob.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Its rules about commands.
+    pub fn command_rules(&self) -> Vec<String> {
+        self.commands.rules().to_vec()
+    }
+
+    /// Its rules about keys.
+    pub fn key_rules(&self) -> Vec<String> {
+        self.keys.iter().map(KeyPattern::rule).collect()
+    }
+
+    /// Its rules about channels.
+    pub fn channel_rules(&self) -> Vec<String> {
+        self.channels.iter().map(|glob| format!("&{glob}")).collect()
+    }
+
+    pub(crate) fn rules(&self) -> Vec<String> {
+        let reset = Vec::from_iter((self.channels != ["*"]).then(|| "resetchannels".to_owned()));
+        [self.key_rules(), reset, self.channel_rules(), self.command_rules()].concat()
+    }
+
+    pub(crate) fn allows_everything(&self) -> bool {
+        self.commands.allows_all() && self.allows_all_keys() && self.channels == ["*"]
+    }
+
+    fn allows_all_keys(&self) -> bool {
+        self.keys.iter().any(|pattern| pattern.glob == "*" && pattern.read && pattern.write)
+    }
+
+    /// The first argument of `request` that is not allowed, and its position.
+    pub(crate) fn denial(
+        &self,
+        command: &'static CommandInfo,
+        request: &[Bytes],
+    ) -> Option<(usize, Denial)> {
+        if !self.commands.allows(command, request) && !command.command.has(Flag::NoAuth) {
+            return Some((0, Denial::Command(&command.name)));
+        }
+        if let Some(position) = self.denied_key(command, request) {
+            return Some((position, Denial::Key(request[position].clone())));
+        }
+        let position = self.denied_channel(command, request)?;
+        Some((position, Denial::Channel(request[position].clone())))
+    }
+
+    fn denied_key(&self, command: &CommandInfo, request: &[Bytes]) -> Option<usize> {
+        if self.allows_all_keys() {
+            return None;
+        }
+        let has_shards =
+            matches!(command.command.group, Group::Queue | Group::Topic | Group::Stream);
+        let is_allowed = |key: &[u8], usage| {
+            let allows = |name| self.keys.iter().any(|pattern| pattern.allows(name, usage));
+            allows(key) || (has_shards && without_shard(key).is_some_and(allows))
+        };
+        let reads_all = || self.keys.iter().any(|pattern| pattern.glob == "*" && pattern.read);
+        keys_of(command, request)
+            .find_map(|(position, usage)| {
+                (!is_allowed(&request[position], usage)).then_some(position)
+            })
+            .or_else(|| lookup_pattern(command, request).filter(|_| !reads_all()))
+    }
+
+    fn denied_channel(&self, command: &CommandInfo, request: &[Bytes]) -> Option<usize> {
+        let end = match command.name.as_str() {
+            "publish" | "spublish" => request.len().min(2),
+            "subscribe" | "ssubscribe" | "psubscribe" => request.len(),
+            _ => return None,
+        };
+        (1..end).find(|position| {
+            !self.allows_channel(&request[*position], command.name == "psubscribe")
+        })
+    }
+
+    /// A pattern is allowed only if a rule has the very same one.
+    fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
+        let mut globs = self.channels.iter().map(String::as_bytes);
+        globs
+            .any(|glob| glob == b"*" || if is_pattern { glob == name } else { matches(glob, name) })
+    }
+}
+
+impl KeyPattern {
+    fn parse(rule: &str) -> Result<Self, Problem> {
+        let (permissions, glob) = rule.split_once('~').ok_or(Problem::Syntax)?;
+        let (read, write) = match permissions.to_ascii_uppercase().as_str() {
+            "" | "%RW" | "%WR" => (true, true),
+            "%R" => (true, false),
+            "%W" => (false, true),
+            _ => return Err(Problem::Syntax),
+        };
+        Ok(KeyPattern { glob: glob.to_owned(), read, write })
+    }
+
+    fn rule(&self) -> String {
+        let permissions = match (self.read, self.write) {
+            (true, true) => "",
+            (true, false) => "%R",
+            (false, _) => "%W",
+        };
+        format!("{permissions}~{}", self.glob)
+    }
+
+    fn allows(&self, key: &[u8], usage: KeyUse) -> bool {
+        (self.read || !usage.reads())
+            && (self.write || !usage.writes())
+            && matches(self.glob.as_bytes(), key)
+    }
+}
+
+/// `jobs` for `jobs[12]`.
+fn without_shard(key: &[u8]) -> Option<&[u8]> {
+    let key = key.strip_suffix(b"]")?;
+    let digits = key.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
+    key[..key.len() - digits].strip_suffix(b"[").filter(|_| digits > 0)
+}

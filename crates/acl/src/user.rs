@@ -1,0 +1,169 @@
+//! A user: whether and how it logs in, and what it may do.
+
+use bytes::Bytes;
+
+use crate::catalog::CommandInfo;
+use crate::error::{Denial, Problem, RULES_BYTES_MAX, RuleError, redacted};
+use crate::password::PasswordHash;
+use crate::selector::Selector;
+
+/// The passwords and rights of a user. A new one is off and may do nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct User {
+    is_enabled: bool,
+    /// `None`: any password is accepted.
+    passwords: Option<Vec<PasswordHash>>,
+    /// The rules outside of parentheses.
+    root: Selector,
+    selectors: Vec<Selector>,
+    /// Whether `root` allows everything, so that requests need no check.
+    is_unrestricted: bool,
+}
+
+impl Default for User {
+    fn default() -> Self {
+        User {
+            is_enabled: false,
+            passwords: Some(Vec::new()),
+            root: Selector::new(),
+            selectors: Vec::new(),
+            is_unrestricted: false,
+        }
+    }
+}
+
+impl User {
+    /// This user after `rules`, the arguments of `ACL SETUSER`. A selector is one of them or spans several.
+    ///
+    /// # Errors
+    /// The first rule that is invalid.
+    pub fn with(mut self, rules: &[impl AsRef<[u8]>]) -> Result<User, RuleError> {
+        check_length(rules)?;
+        let mut rules = rules.iter().map(AsRef::as_ref);
+        while let Some(first) = rules.next() {
+            let mut rule = first.to_vec();
+            while rule.starts_with(b"(") && !rule.ends_with(b")") {
+                rule.push(b' ');
+                rule.extend(rules.next().ok_or_else(|| RuleError::Unclosed(redacted(first)))?);
+            }
+            self.apply(&rule)
+                .map_err(|problem| RuleError::Invalid { rule: redacted(&rule), problem })?;
+        }
+        check_length(&self.rules())?;
+        self.is_unrestricted = self.root.allows_everything();
+        Ok(self)
+    }
+
+    fn apply(&mut self, rule: &[u8]) -> Result<(), Problem> {
+        match (rule.to_ascii_lowercase().as_slice(), rule) {
+            // RESTORE always validates its payload.
+            (b"" | b"sanitize-payload" | b"skip-sanitize-payload", _) => {}
+            (b"on", _) => self.is_enabled = true,
+            (b"off", _) => self.is_enabled = false,
+            (b"nopass", _) => self.passwords = None,
+            (b"resetpass", _) => self.passwords = Some(Vec::new()),
+            (b"clearselectors", _) => self.selectors.clear(),
+            (b"reset", _) => *self = User::default(),
+            (_, [b'>', password @ ..]) => self.add_password(PasswordHash::of(password)),
+            (_, [b'#', digits @ ..]) => self.add_password(PasswordHash::parse(digits)?),
+            (_, [b'<', password @ ..]) => self.remove_password(PasswordHash::of(password))?,
+            (_, [b'!', digits @ ..]) => self.remove_password(PasswordHash::parse(digits)?)?,
+            (_, [b'(', rules @ .., b')']) => self.add_selector(rules)?,
+            _ => self.root.apply(rule)?,
+        }
+        Ok(())
+    }
+
+    /// Makes a password valid, and ends `nopass`.
+    pub fn add_password(&mut self, hash: PasswordHash) {
+        let passwords = self.passwords.get_or_insert_default();
+        if !passwords.contains(&hash) {
+            passwords.push(hash);
+        }
+    }
+
+    fn remove_password(&mut self, hash: PasswordHash) -> Result<(), Problem> {
+        let passwords = self.passwords.as_mut().filter(|passwords| passwords.contains(&hash));
+        passwords.ok_or(Problem::UnknownPassword)?.retain(|known| *known != hash);
+        Ok(())
+    }
+
+    fn add_selector(&mut self, rules: &[u8]) -> Result<(), Problem> {
+        let mut selector = Selector::new();
+        for rule in rules.split(u8::is_ascii_whitespace).filter(|rule| !rule.is_empty()) {
+            selector.apply(rule)?;
+        }
+        self.selectors.push(selector);
+        Ok(())
+    }
+
+    /// The rules that make a new user equal to this one, with hashes in place of passwords.
+    pub fn rules(&self) -> Vec<String> {
+        let flags = self.flags().into_iter().map(str::to_owned);
+        let passwords = self.passwords().iter().map(|hash| format!("#{hash}"));
+        flags.chain(passwords).chain(self.rights()).collect()
+    }
+
+    /// The rules about commands, keys and channels.
+    pub fn rights(&self) -> Vec<String> {
+        let selectors = self.selectors.iter().map(|it| format!("({})", it.rules().join(" ")));
+        self.root.rules().into_iter().chain(selectors).collect()
+    }
+
+    /// `on` or `off`, and `nopass` if it needs no password.
+    pub fn flags(&self) -> Vec<&'static str> {
+        let state = if self.is_enabled { "on" } else { "off" };
+        if self.needs_password() { vec![state] } else { vec![state, "nopass"] }
+    }
+
+    /// The selector of the rules outside of parentheses, and the others.
+    pub fn selectors(&self) -> (&Selector, &[Selector]) {
+        (&self.root, &self.selectors)
+    }
+
+    /// Whether it may log in.
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    /// False after `nopass`.
+    pub fn needs_password(&self) -> bool {
+        self.passwords.is_some()
+    }
+
+    /// Its valid passwords.
+    pub fn passwords(&self) -> &[PasswordHash] {
+        self.passwords.as_deref().unwrap_or_default()
+    }
+
+    /// Whether it can log in with this password.
+    pub fn accepts(&self, password: PasswordHash) -> bool {
+        self.is_enabled && self.passwords.as_ref().is_none_or(|valid| valid.contains(&password))
+    }
+
+    /// Checks a request, which begins with the name of its command.
+    ///
+    /// # Errors
+    /// The denial of the selector that allows the most arguments.
+    #[inline]
+    pub fn check(&self, request: &[Bytes]) -> Result<(), Denial> {
+        if self.is_unrestricted { Ok(()) } else { self.denial(request).map_or(Ok(()), Err) }
+    }
+
+    fn denial(&self, request: &[Bytes]) -> Option<Denial> {
+        let Some(command) = CommandInfo::of(request) else {
+            return Some(Denial::Command("unknown"));
+        };
+        let mut furthest = self.root.denial(command, request)?;
+        for selector in &self.selectors {
+            let denial = selector.denial(command, request)?;
+            furthest = std::cmp::max_by_key(furthest, denial, |(position, _)| *position);
+        }
+        Some(furthest.1)
+    }
+}
+
+fn check_length(rules: &[impl AsRef<[u8]>]) -> Result<(), RuleError> {
+    let bytes: usize = rules.iter().map(|rule| rule.as_ref().len() + 1).sum();
+    if bytes > RULES_BYTES_MAX { Err(RuleError::TooLong) } else { Ok(()) }
+}

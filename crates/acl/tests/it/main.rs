@@ -1,0 +1,108 @@
+//! What Flin adds to the rules of Redis, and their limits. The tests of `flin-node` compare the rest with Redis.
+
+use bytes::Bytes;
+use flin_acl::{CATEGORIES, CommandInfo, PasswordHash, RULES_BYTES_MAX, RuleError, User};
+
+fn words(line: &str) -> Vec<Bytes> {
+    line.split(' ').map(|word| word.to_owned().into()).collect()
+}
+
+fn user(rules: &str) -> User {
+    User::default().with(&words(rules)).expect("the rules are valid")
+}
+
+/// Requests are separated by commas.
+#[track_caller]
+fn assert_rights(rules: &str, allowed: &str, denied: &str) {
+    let user = user(rules);
+    for (requests, expected) in [(allowed, true), (denied, false)] {
+        for request in requests.split(", ") {
+            assert!(CommandInfo::of(&words(request)).is_some(), "{request} is unknown");
+            assert_eq!(user.check(&words(request)).is_ok(), expected, "{rules}: {request}");
+        }
+    }
+}
+
+#[test]
+fn readers_and_writers_can_connect_and_cannot_administer() {
+    for role in ["role:read ~* &*", "role:write ~* &*"] {
+        assert_rights(
+            role,
+            "hello 3, info, echo a, ping, select 1, client setinfo a b, cluster slots, command, acl whoami",
+            "flushall, flushdb, acl setuser a, acl list, config set a b, client kill a, function load a, script flush",
+        );
+    }
+}
+
+#[test]
+fn only_writers_change_data() {
+    let writes = "set a b, del a, q.push a b, q.take a, t.publish a k f v, publish a b, sort a";
+    assert_rights("role:read ~* &*", "get a, q.peek a, t.info a, subscribe a, eval s 0", writes);
+    assert_rights("role:write ~a &a", writes, "set b a, publish b a");
+}
+
+#[test]
+fn role_replaces_the_commands_before_it_and_not_the_keys() {
+    assert_rights("~a +@all role:read +incr", "get a, incr a", "set a 1, get b");
+    assert_rights("~a role:admin", "flushall, acl setuser a", "get b");
+}
+
+#[test]
+fn name_of_a_queue_or_topic_covers_its_shards() {
+    assert_rights(
+        "+@all ~jobs",
+        "q.take jobs[12], xrange jobs[0] - +, t.read streams jobs[1] 0",
+        "get jobs[1], q.take jobs[], q.take jobs[a], q.take jobs1], q.take jobs2[1]",
+    );
+}
+
+#[test]
+fn producer_cannot_read_messages() {
+    assert_rights(
+        "+@queue +@topic %W~jobs",
+        "q.push jobs a, q.len jobs, t.publish jobs k f v, t.shards jobs",
+        "q.take jobs, q.pop jobs, q.peek jobs, q.dead jobs, t.read streams jobs 0",
+    );
+}
+
+#[test]
+fn keys_in_options_are_checked() {
+    assert_rights(
+        "+@all ~a* %W~w",
+        "sort a by nosort get # store w, sort a by store alpha, set w get",
+        "sort a by a*, sort_ro a get a*, sort a get get STORE b, georadius a 0 0 1 m storedist b, set w 1 ifeq 2",
+    );
+    assert_rights("+@all %R~*", "sort a by b* get c*", "sort a store b");
+}
+
+#[test]
+fn rules_of_a_user_make_the_same_user() {
+    let first = user("on >a >b <a ~k %R~* %W~* &c role:read -get +select|1 -debug (+set %W~x))");
+    assert_eq!(User::default().with(&first.rules()).as_ref(), Ok(&first));
+    assert!(first.accepts(PasswordHash::of(b"b")) && !first.accepts(PasswordHash::of(b"a")));
+    assert_eq!(
+        first.rights().join(" "),
+        "~* resetchannels &c role:read -get +select|1 -debug (%W~x) resetchannels -@all +set)"
+    );
+}
+
+#[test]
+fn errors_do_not_show_passwords() {
+    for rule in ["<secret", "#secret", "(>secret)", "(+get >secret", "on >secret"] {
+        let error = User::default().with(&[rule]).unwrap_err().to_string();
+        assert!(!error.contains("secret"), "{error}");
+    }
+}
+
+#[test]
+fn user_cannot_grow_without_limit() {
+    let half = |letter: &str| format!("~{}", letter.repeat(RULES_BYTES_MAX / 2));
+    assert_eq!(user(&half("a")).with(&[half("b")]), Err(RuleError::TooLong));
+}
+
+#[test]
+fn rules_can_name_every_category_of_a_command() {
+    for command in CommandInfo::all() {
+        assert!(command.categories.iter().all(|it| CATEGORIES.contains(it)), "{}", command.name);
+    }
+}
