@@ -1,64 +1,178 @@
-//! Who may call: `authorization: Bearer <client password>`.
+//! Authenticates every call, and checks the rights that do not depend on its message.
 
-use tonic::service::Interceptor;
-use tonic::{Request, Status};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use crate::settings::Secret;
+use bytes::Bytes;
+use futures::future::{BoxFuture, Either, FutureExt as _};
+use http_body::Frame;
+use tonic::body::Body;
+use tonic::codegen::http;
+use tonic::{Code, Status};
+use tower::{Layer, Service};
 
-/// Lets calls pass that prove the client password; all of them when there is none.
-#[derive(Clone, Debug)]
-pub(super) struct Bearer {
-    password: Option<Secret>,
+use super::connections::ConnectionInfo;
+use crate::auth::{Auth, Client, Login, RequestContext};
+
+/// An administrator is who may change users, and so can get every other right.
+static ADMINISTER: [Bytes; 2] = [Bytes::from_static(b"acl"), Bytes::from_static(b"setuser")];
+static OBSERVE: [Bytes; 2] = [Bytes::from_static(b"cluster"), Bytes::from_static(b"nodes")];
+
+/// How much of a method's name the audit log has.
+const PATH_BYTES_MAX: usize = 128;
+
+/// Who may call a method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Policy {
+    Anybody,
+    /// Any user. Services with data check each call through its [`Caller`](super::caller::Caller).
+    User,
+    /// A user who may run `CLUSTER NODES`.
+    Observer,
+    Administrator,
 }
 
-const HOW: &str = "send the metadata `authorization: Bearer <client password>`";
-
-impl Bearer {
-    pub(super) fn new(password: Option<Secret>) -> Self {
-        Bearer { password }
+impl Policy {
+    fn of(path: &str) -> Policy {
+        match path.rsplit_once('/').unwrap_or_default() {
+            ("/grpc.health.v1.Health", _) => Policy::Anybody,
+            ("/flin.v1.Keys" | "/flin.v1.Queues" | "/flin.v1.Streams", _)
+            | ("/grpc.reflection.v1.ServerReflection", _)
+            | ("/grpc.reflection.v1alpha.ServerReflection", _) => Policy::User,
+            ("/flin.admin.v1.Admin", "GetCluster" | "GetNode" | "ListPartitions") => {
+                Policy::Observer
+            }
+            _ => Policy::Administrator,
+        }
     }
 }
 
-impl Interceptor for Bearer {
-    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        let Some(password) = &self.password else { return Ok(request) };
-        let Some(header) = request.metadata().get("authorization") else {
-            return Err(Status::unauthenticated(format!("no password: {HOW}")));
+/// Guards all services of a server, and adds the [`Login`] to their requests.
+#[derive(Clone)]
+pub(super) struct AuthLayer(pub(super) Arc<Auth>);
+
+impl<S> Layer<S> for AuthLayer {
+    type Service = Guarded<S>;
+
+    fn layer(&self, inner: S) -> Guarded<S> {
+        Guarded { inner, auth: self.0.clone() }
+    }
+}
+
+/// The services behind an [`AuthLayer`].
+#[derive(Clone)]
+pub(super) struct Guarded<S> {
+    inner: S,
+    auth: Arc<Auth>,
+}
+
+impl<S> Service<http::Request<Body>> for Guarded<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>>,
+    S::Future: Send + 'static,
+{
+    type Response = http::Response<Body>;
+    type Error = S::Error;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Self::Response, S::Error>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let policy = Policy::of(request.uri().path());
+        if policy == Policy::Anybody {
+            return Either::Left(self.inner.call(request));
+        }
+        let login = match admit(&self.auth, &request, policy) {
+            Ok(login) => login,
+            Err(status) => return Either::Right(async { Ok(status.into_http()) }.boxed()),
         };
-        match token(header.as_bytes()) {
-            Some(token) if password.matches(token) => Ok(request),
-            Some(_) => Err(Status::unauthenticated("wrong password")),
-            None => Err(Status::unauthenticated(format!("not a bearer token: {HOW}"))),
+        request.extensions_mut().insert(login.clone());
+        if policy != Policy::Administrator {
+            return Either::Left(self.inner.call(request));
         }
+        let method = method_of(&request).to_owned();
+        login.record_administration(&method, "");
+        let response = self.inner.call(request.map(|body| Revocable::wrap(body, login.clone())));
+        Either::Right(async move { Ok(finish(response.await?, login, &method)) }.boxed())
     }
 }
 
-/// The scheme's name is not case sensitive (RFC 9110, section 11.1).
-fn token(header: &[u8]) -> Option<&[u8]> {
-    let (scheme, token) = header.split_at_checked(b"bearer ".len())?;
-    scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii())
+fn admit(auth: &Arc<Auth>, request: &http::Request<Body>, policy: Policy) -> Result<Login, Status> {
+    let connection = request.extensions().get::<ConnectionInfo>();
+    let connection = connection.ok_or_else(|| Status::internal("a call without a connection"))?;
+    let client = Client { protocol: "grpc", address: connection.origin.address };
+    let login = Login::from_headers(auth, request.headers(), client)?;
+    // Every call has credentials. Those of a connection's first user count as one login.
+    if connection.user.get().is_none_or(|user| user != login.name()) {
+        connection.user.get_or_init(|| login.name().to_owned());
+        login.record_login();
+    }
+    let needed = match policy {
+        Policy::Anybody | Policy::User => return Ok(login),
+        Policy::Observer => &OBSERVE,
+        Policy::Administrator => &ADMINISTER,
+    };
+    let method = method_of(request);
+    match login.authorize_action(method, needed, RequestContext::TopLevel) {
+        Ok(()) => Ok(login),
+        Err(denied) => Err(Status::permission_denied(format!("{denied}, which {method} needs"))),
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn method_of(request: &http::Request<Body>) -> &str {
+    let method = request.uri().path().trim_start_matches('/');
+    if method.len() > PATH_BYTES_MAX { "(unknown)" } else { method }
+}
 
-    fn call(password: Option<&str>, header: Option<&str>) -> Result<(), String> {
-        let mut bearer = Bearer::new(password.map(|text| Secret::new(text.to_owned())));
-        let mut request = Request::new(());
-        if let Some(header) = header {
-            request.metadata_mut().insert("authorization", header.parse().unwrap());
+/// Records the failure of an administrator's call, and ties its response to the login.
+fn finish(response: http::Response<Body>, login: Login, method: &str) -> http::Response<Body> {
+    if let Some(status) =
+        Status::from_header_map(response.headers()).filter(|it| it.code() != Code::Ok)
+    {
+        login.record_administration(method, &format!("failed: {:?}", status.code()));
+    }
+    // These report a change that is done, maybe that of the caller's own password.
+    if method.starts_with("flin.admin.v1.Users/") || method.starts_with("flin.admin.v1.Admin/") {
+        return response;
+    }
+    response.map(|body| Revocable::wrap(body, login))
+}
+
+/// A stream of messages that fails once its user is no administrator any more.
+struct Revocable {
+    body: Body,
+    /// `None` once that has happened.
+    revoked: Option<BoxFuture<'static, ()>>,
+}
+
+impl Revocable {
+    fn wrap(body: Body, login: Login) -> Body {
+        let revoked = Some(async move { login.revoked(&ADMINISTER).await }.boxed());
+        Body::new(Revocable { body, revoked })
+    }
+}
+
+impl http_body::Body for Revocable {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        self.revoked.take_if(|revoked| revoked.poll_unpin(cx).is_ready());
+        match self.revoked {
+            Some(_) => Pin::new(&mut self.body).poll_frame(cx),
+            None => {
+                Poll::Ready(Some(Err(Status::permission_denied("the user has lost its rights"))))
+            }
         }
-        bearer.call(request).map(|_| ()).map_err(|status| status.message().to_owned())
     }
 
-    #[test]
-    fn only_the_password_opens() {
-        assert_eq!(call(Some("hunter2"), Some("Bearer hunter2")), Ok(()));
-        assert_eq!(call(Some("hunter2"), Some("bearer hunter2")), Ok(()));
-        assert_eq!(call(Some("hunter2"), Some("Bearer hunter")), Err("wrong password".into()));
-        assert!(call(Some("hunter2"), Some("Basic aHVudGVyMg==")).unwrap_err().contains("Bearer"));
-        assert!(call(Some("hunter2"), None).unwrap_err().contains("authorization: Bearer"));
-        assert_eq!(call(None, None), Ok(()));
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
     }
 }

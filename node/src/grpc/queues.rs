@@ -1,7 +1,6 @@
 //! Queues over gRPC.
 
 use std::collections::HashMap;
-use std::future::pending;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +16,7 @@ use flin_state::operation::{Message, QueueRead, QueueSetting, QueueWrite, Receip
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
+use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve};
 use crate::keyspace::queues::{DeadMessageCursor, receipts_by_shard};
@@ -116,7 +116,8 @@ fn settings(given: &QueueSettings) -> Vec<(QueueSetting, u64)> {
 #[tonic::async_trait]
 impl<R: Requests> Queues for QueuesService<R> {
     async fn push(&self, request: Request<PushRequest>) -> Result<Response<PushResponse>, Status> {
-        let PushRequest { queue, messages, priority, delay_ms, ttl_ms } = request.into_inner();
+        let PushRequest { queue, messages, priority, delay_ms, ttl_ms } =
+            authorized(request, "q.push", |it| &it.queue)?;
         let messages = messages.into_iter().map(|message| Message {
             payload: message.payload,
             headers: message.headers.into_iter().flat_map(|(k, v)| [k.into(), v.into()]).collect(),
@@ -137,11 +138,17 @@ impl<R: Requests> Queues for QueuesService<R> {
         request: Request<TakeRequest>,
     ) -> Result<Response<MessagesResponse>, Status> {
         let reservation = reservation_of(&request);
+        let mut caller = Caller::of(&request)?;
         let TakeRequest { queue, count, visible_ms, wait_ms } = request.into_inner();
+        let needed = ["q.take".into(), queue.clone()];
+        caller.check_request(&needed)?;
         let lease = QueueWrite::Lease { count: count.max(1), visible_ms };
         let wait = Duration::from_millis(wait_ms);
-        let taken = self.queues()?.take(&queue, lease, wait, pending()).await;
+        let taken = self.queues()?.take(&queue, lease, wait, caller.0.revoked(&needed)).await;
         let taken = messages(taken?, false)?;
+        if taken.messages.is_empty() {
+            caller.check_request(&needed)?;
+        }
         reserve(reservation.as_deref(), taken.encoded_len())?;
         Ok(Response::new(taken))
     }
@@ -150,7 +157,7 @@ impl<R: Requests> Queues for QueuesService<R> {
         &self,
         request: Request<AcknowledgeRequest>,
     ) -> Result<Response<ReceiptsResponse>, Status> {
-        let AcknowledgeRequest { queue, receipts } = request.into_inner();
+        let AcknowledgeRequest { queue, receipts } = authorized(request, "q.ack", |it| &it.queue)?;
         self.settle(&queue, &receipts, |receipts| QueueWrite::Acknowledge { receipts }).await
     }
 
@@ -158,7 +165,8 @@ impl<R: Requests> Queues for QueuesService<R> {
         &self,
         request: Request<ReturnRequest>,
     ) -> Result<Response<ReceiptsResponse>, Status> {
-        let ReturnRequest { queue, receipts, delay_ms, reason } = request.into_inner();
+        let ReturnRequest { queue, receipts, delay_ms, reason } =
+            authorized(request, "q.nack", |it| &it.queue)?;
         let reason = Bytes::from(reason);
         let give_back =
             |receipts| QueueWrite::Return { receipts, delay_ms, reason: reason.clone() };
@@ -169,7 +177,8 @@ impl<R: Requests> Queues for QueuesService<R> {
         &self,
         request: Request<ExtendRequest>,
     ) -> Result<Response<ReceiptsResponse>, Status> {
-        let ExtendRequest { queue, receipts, visible_ms } = request.into_inner();
+        let ExtendRequest { queue, receipts, visible_ms } =
+            authorized(request, "q.extend", |it| &it.queue)?;
         self.settle(&queue, &receipts, |receipts| QueueWrite::Extend { receipts, visible_ms }).await
     }
 
@@ -178,7 +187,8 @@ impl<R: Requests> Queues for QueuesService<R> {
         request: Request<PeekRequest>,
     ) -> Result<Response<MessagesResponse>, Status> {
         let reservation = reservation_of(&request);
-        let PeekRequest { queue, count, dead } = request.into_inner();
+        let command = if request.get_ref().dead { "q.dead" } else { "q.peek" };
+        let PeekRequest { queue, count, dead } = authorized(request, command, |it| &it.queue)?;
         let count = count.max(1);
         let read = if dead { QueueRead::Dead { count } } else { QueueRead::Peek { count } };
         let found = messages(self.read(&queue, read).await?, dead)?;
@@ -190,7 +200,8 @@ impl<R: Requests> Queues for QueuesService<R> {
         &self,
         request: Request<RedriveRequest>,
     ) -> Result<Response<RedriveResponse>, Status> {
-        let RedriveRequest { queue, count, reason, after, shard } = request.into_inner();
+        let RedriveRequest { queue, count, reason, after, shard } =
+            authorized(request, "q.redrive", |it| &it.queue)?;
         let count = if count == 0 { u32::MAX } else { count };
         let from = DeadMessageCursor { shard, after };
         let redriven = self.queues()?.redrive(&queue, count, reason.into(), from).await;
@@ -203,7 +214,9 @@ impl<R: Requests> Queues for QueuesService<R> {
         &self,
         request: Request<QueueRequest>,
     ) -> Result<Response<CountResponse>, Status> {
-        let purged = self.write(&request.into_inner().queue, QueueWrite::Purge).await?;
+        let purged = self
+            .write(&authorized(request, "q.purge", |it| &it.queue)?.queue, QueueWrite::Purge)
+            .await?;
         Ok(Response::new(CountResponse { count: number(&purged)? }))
     }
 
@@ -211,7 +224,8 @@ impl<R: Requests> Queues for QueuesService<R> {
         &self,
         request: Request<QueueRequest>,
     ) -> Result<Response<CountResponse>, Status> {
-        let deleted = self.queues()?.delete(&request.into_inner().queue).await;
+        let deleted =
+            self.queues()?.delete(&authorized(request, "q.delete", |it| &it.queue)?.queue).await;
         let count = u64::from(deleted?);
         Ok(Response::new(CountResponse { count }))
     }
@@ -220,7 +234,9 @@ impl<R: Requests> Queues for QueuesService<R> {
         &self,
         request: Request<QueueRequest>,
     ) -> Result<Response<Lengths>, Status> {
-        let reply = self.read(&request.into_inner().queue, QueueRead::Lengths).await?;
+        let reply = self
+            .read(&authorized(request, "q.len", |it| &it.queue)?.queue, QueueRead::Lengths)
+            .await?;
         let [ready, leased, delayed, dead] = numbers(reply)?;
         Ok(Response::new(Lengths { ready, leased, delayed, dead }))
     }
@@ -229,8 +245,10 @@ impl<R: Requests> Queues for QueuesService<R> {
         &self,
         request: Request<ConfigureQueueRequest>,
     ) -> Result<Response<QueueSettings>, Status> {
+        let mut caller = Caller::of(&request)?;
         let ConfigureQueueRequest { queue, settings } = request.into_inner();
         let settings = settings.as_ref().map(self::settings).unwrap_or_default();
+        caller.check(if settings.is_empty() { "q.len" } else { "q.config" }, &queue)?;
         if !settings.is_empty() {
             self.write(&queue, QueueWrite::Configure { settings }).await?;
         }

@@ -22,6 +22,7 @@ use flin_state::operation::{
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
+use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve};
 use crate::keyspace::reply::{array, number};
@@ -173,7 +174,9 @@ impl<R: Requests> Streams for StreamsService<R> {
         &self,
         request: Request<PublishRequest>,
     ) -> Result<Response<PublishResponse>, Status> {
-        let PublishRequest { name, entries, producer, batch } = request.into_inner();
+        let command = if request.get_ref().batch.is_empty() { "t.publish" } else { "t.batch" };
+        let PublishRequest { name, entries, producer, batch } =
+            authorized(request, command, |it| &it.name)?;
         if entries.len() > ENTRIES_MAX {
             let words = format!("{} entries, {ENTRIES_MAX} is the most", entries.len());
             return Err(Status::invalid_argument(words));
@@ -201,13 +204,18 @@ impl<R: Requests> Streams for StreamsService<R> {
         request: Request<FetchRequest>,
     ) -> Result<Response<FetchResponse>, Status> {
         let reservation = reservation_of(&request);
+        let mut caller = Caller::of(&request)?;
         let FetchRequest { stream, after, count, wait_ms, batches } = request.into_inner();
+        let needed = ["t.read".into(), "streams".into(), stream.clone(), "0".into()];
+        caller.check_request(&needed)?;
         let (id, keyspace) = (id(&after)?, self.topics()?.keyspace);
         let deadline = Deadline::after(Some(Duration::from_millis(wait_ms)));
         let found = loop {
             let (source, slice) =
                 ((stream.clone(), WaitFor::Entry { after: id }), deadline.next_slice());
-            if keyspace.wait_for_any([source], slice).await?.is_some() {
+            let has_entries = keyspace.wait_for_any([source], slice).await?.is_some();
+            caller.check_request(&needed)?;
+            if has_entries {
                 let read = match batches {
                     true => StreamRead::Batches { id, count },
                     false => StreamRead::After { id, count },
@@ -230,7 +238,8 @@ impl<R: Requests> Streams for StreamsService<R> {
         &self,
         request: Request<CreateTopicRequest>,
     ) -> Result<Response<Topic>, Status> {
-        let CreateTopicRequest { name, shards, settings } = request.into_inner();
+        let CreateTopicRequest { name, shards, settings } =
+            authorized(request, "t.create", |it| &it.name)?;
         let topics = self.topics()?;
         topics.create(&name, shards, limits(settings)).await?;
         let there = topics.describe(&name).await.map_err(OperationError::after_a_change);
@@ -241,7 +250,8 @@ impl<R: Requests> Streams for StreamsService<R> {
         &self,
         request: Request<ConfigureStreamRequest>,
     ) -> Result<Response<Topic>, Status> {
-        let ConfigureStreamRequest { name, settings } = request.into_inner();
+        let ConfigureStreamRequest { name, settings } =
+            authorized(request, "t.config", |it| &it.name)?;
         let topics = self.topics()?;
         topics.limit(&name, limits(settings)).await?;
         let there = topics.describe(&name).await.map_err(OperationError::after_a_change);
@@ -249,7 +259,7 @@ impl<R: Requests> Streams for StreamsService<R> {
     }
 
     async fn get_topic(&self, request: Request<TopicRequest>) -> Result<Response<Topic>, Status> {
-        let name = request.into_inner().name;
+        let name = authorized(request, "t.info", |it| &it.name)?.name;
         let there = self.topics()?.describe(&name).await?;
         topic(name, there)
     }
@@ -258,12 +268,14 @@ impl<R: Requests> Streams for StreamsService<R> {
         &self,
         request: Request<TopicRequest>,
     ) -> Result<Response<DeleteTopicResponse>, Status> {
-        let deleted = self.topics()?.delete(&request.into_inner().name).await?;
+        let deleted =
+            self.topics()?.delete(&authorized(request, "t.delete", |it| &it.name)?.name).await?;
         Ok(Response::new(DeleteTopicResponse { deleted }))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        let JoinRequest { topic, group, member, session_ms, start } = request.into_inner();
+        let JoinRequest { topic, group, member, session_ms, start } =
+            authorized(request, "t.join", |it| &it.topic)?;
         let session_ms = if session_ms == 0 { SESSION_MS } else { session_ms };
         let (group, member, start) = (group.into(), member.into(), self::start(&start)?);
         let membership = GroupMember { group, member, session_ms, start };
@@ -277,7 +289,10 @@ impl<R: Requests> Streams for StreamsService<R> {
         &self,
         request: Request<CommitRequest>,
     ) -> Result<Response<CommitResponse>, Status> {
-        let CommitRequest { topic, group, positions } = request.into_inner();
+        let releases = request.get_ref().positions.iter().any(|position| position.release);
+        let command = if releases { "t.release" } else { "t.commit" };
+        let CommitRequest { topic, group, positions } =
+            authorized(request, command, |it| &it.topic)?;
         let positions = positions.into_iter().map(|said| {
             let (shard, generation, release) = (said.shard, said.generation, said.release);
             Ok(Position { shard, generation, id: id(&said.id)?, release })
@@ -292,7 +307,7 @@ impl<R: Requests> Streams for StreamsService<R> {
         &self,
         request: Request<LeaveRequest>,
     ) -> Result<Response<LeaveResponse>, Status> {
-        let LeaveRequest { topic, group, member } = request.into_inner();
+        let LeaveRequest { topic, group, member } = authorized(request, "t.leave", |it| &it.topic)?;
         let write = TopicGroupWrite::Leave { member: member.into() };
         let left = self.change(topic, group, write).await? == Reply::Int(1);
         Ok(Response::new(LeaveResponse { left }))
@@ -302,7 +317,10 @@ impl<R: Requests> Streams for StreamsService<R> {
         &self,
         request: Request<TopicRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
-        let groups = self.topics()?.groups(&request.into_inner().name, None).await;
+        let groups = self
+            .topics()?
+            .groups(&authorized(request, "t.groups", |it| &it.name)?.name, None)
+            .await;
         let groups = groups?.into_iter().map(group).collect();
         Ok(Response::new(ListGroupsResponse { groups }))
     }
@@ -311,7 +329,8 @@ impl<R: Requests> Streams for StreamsService<R> {
         &self,
         request: Request<SeekGroupRequest>,
     ) -> Result<Response<TopicGroup>, Status> {
-        let SeekGroupRequest { topic, group, start } = request.into_inner();
+        let SeekGroupRequest { topic, group, start } =
+            authorized(request, "t.seek", |it| &it.topic)?;
         let (topics, group) = (self.topics()?, group.into());
         topics.seek(&topic, &group, self::start(&start)?).await?;
         let groups =
@@ -325,7 +344,7 @@ impl<R: Requests> Streams for StreamsService<R> {
         &self,
         request: Request<DeleteGroupRequest>,
     ) -> Result<Response<DeleteGroupResponse>, Status> {
-        let DeleteGroupRequest { topic, group } = request.into_inner();
+        let DeleteGroupRequest { topic, group } = authorized(request, "t.forget", |it| &it.topic)?;
         let deleted = self.change(topic, group, TopicGroupWrite::Delete).await? == Reply::Int(1);
         Ok(Response::new(DeleteGroupResponse { deleted }))
     }

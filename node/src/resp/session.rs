@@ -12,14 +12,13 @@ use super::clients::{ConnectionInfo, Labels};
 use super::errors::{self, WRONGPASS};
 use super::stale_reads::StaleReads;
 use super::subscriber::Subscriber;
+use super::tracking::registration::Registration;
 use super::transaction::Transaction;
 use super::{INPUT_BYTES_MIN, Mode, RespOptions};
+use crate::auth::{Client, DEFAULT_USER, Login, LoginError};
 
 /// The version of Redis whose replies and commands Flin's follow, for clients that ask which they may use.
-pub(super) const REDIS_VERSION: &str = "7.2.0";
-
-/// The only user, until there are users with ACLs.
-const USER: &[u8] = b"default";
+pub(super) const REDIS_VERSION: &str = "7.4.0";
 
 /// The longest name of a connection or a library.
 const LABEL_BYTES_MAX: usize = 256;
@@ -33,8 +32,13 @@ pub(super) struct Session {
     pub(super) transaction: Transaction,
     /// `None` without subscriptions.
     pub(super) subscriber: Option<Subscriber>,
+    /// `None` without CLIENT TRACKING.
+    pub(super) tracking: Option<Registration>,
     pub(super) reply_mode: ReplyMode,
-    authenticated: bool,
+    /// `None` before the client has authenticated.
+    pub(super) login: Option<Login>,
+    /// The blocking request that runs; empty if there is none.
+    pub(super) blocking_request: Vec<Bytes>,
 }
 
 /// What CLIENT REPLY has asked for.
@@ -61,19 +65,22 @@ impl ReplyMode {
 
 impl Session {
     pub(super) fn new(info: Arc<ConnectionInfo>, options: &RespOptions) -> Self {
-        let (stale_reads, authenticated) = (StaleReads::default(), options.password.is_none());
         let transaction =
             Transaction::new(options.memory.reservation_above(INPUT_BYTES_MIN as u64));
-        Session {
+        let mut session = Session {
             protocol: Protocol::Resp2,
             database: Database::DEFAULT,
             info,
-            stale_reads,
+            stale_reads: StaleReads::default(),
             transaction,
             subscriber: None,
+            tracking: None,
             reply_mode: ReplyMode::On,
-            authenticated,
-        }
+            login: None,
+            blocking_request: Vec::new(),
+        };
+        session.set_login(session.anonymous(options));
+        session
     }
 
     /// Shows database and transaction to CLIENT LIST.
@@ -84,7 +91,7 @@ impl Session {
 
     /// The limits of the next request.
     pub(super) fn limits(&self, options: &RespOptions) -> Limits {
-        if self.authenticated {
+        if self.login.is_some() {
             options.limits
         } else {
             options.limits.min(Limits::UNAUTHENTICATED)
@@ -93,32 +100,48 @@ impl Session {
 
     /// Whether a command with these flags may be done now.
     pub(super) fn admits(&self, flags: &[Flag]) -> bool {
-        self.authenticated || flags.contains(&Flag::NoAuth)
+        self.login.is_some() || flags.contains(&Flag::NoAuth)
     }
 
     /// `AUTH [username] password`
     pub(super) fn auth(&mut self, arguments: &[Bytes], options: &RespOptions) -> Value {
         match arguments {
-            [_] if options.password.is_none() => errors::constant(
+            [_] if self.anonymous(options).is_some() => errors::constant(
                 "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",
             ),
-            [password] => self.authenticate(USER, password, options),
+            [password] => self.authenticate(DEFAULT_USER.as_bytes(), password, options),
             [user, password] => self.authenticate(user, password, options),
             _ => errors::SYNTAX,
         }
     }
 
     fn authenticate(&mut self, user: &[u8], password: &[u8], options: &RespOptions) -> Value {
-        // The password is compared whatever the user, so that the time tells nothing about either.
-        let right = options.password.as_ref().is_none_or(|secret| secret.matches(password));
-        if right && user == USER {
-            self.authenticated = true;
-            return Value::OK;
+        match Login::new(&options.auth, user, password, self.client()) {
+            Ok(login) => {
+                login.record_login();
+                self.set_login(Some(login));
+                Value::OK
+            }
+            Err(LoginError::Refused) => {
+                options.stats.wrong_password();
+                WRONGPASS
+            }
+            Err(error @ LoginError::Stale) => Value::error(format!("TRYAGAIN {error}")),
         }
-        options.stats.wrong_password();
-        tracing::warn!(peer = %self.info.peer, "a client offered a wrong password");
-        WRONGPASS
+    }
+
+    fn anonymous(&self, options: &RespOptions) -> Option<Login> {
+        Login::anonymous(&options.auth, self.client())
+    }
+
+    fn client(&self) -> Client {
+        Client { protocol: "resp", address: self.info.peer }
+    }
+
+    fn set_login(&mut self, login: Option<Login>) {
+        self.info.labels().login.clone_from(&login);
+        self.login = login;
     }
 
     /// `HELLO [protover [AUTH username password] [SETNAME name]]`
@@ -164,7 +187,7 @@ impl Session {
                 return answer;
             }
         }
-        if !self.authenticated {
+        if self.login.is_none() {
             return errors::constant(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
                  HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
@@ -184,10 +207,11 @@ impl Session {
         self.stale_reads.allow(false);
         self.transaction.end();
         self.subscriber = None;
+        self.tracking = None;
         self.reply_mode = ReplyMode::On;
         self.database = Database::DEFAULT;
-        self.authenticated = options.password.is_none();
         *self.info.labels() = Labels::default();
+        self.set_login(self.anonymous(options));
         Value::Simple("RESET".into())
     }
 
@@ -207,7 +231,8 @@ fn greeting(id: u64, protocol: Protocol, mode: Mode) -> Value {
         Mode::Redirect => "cluster",
     };
     Value::Map(vec![
-        (Value::text("server"), Value::text("flin")),
+        // With any other name redis-py refuses to cache.
+        (Value::text("server"), Value::text("redis")),
         (Value::text("version"), Value::text(REDIS_VERSION)),
         (Value::text("proto"), Value::Integer(version)),
         (Value::text("id"), Value::Integer(i64::try_from(id).unwrap_or(i64::MAX))),

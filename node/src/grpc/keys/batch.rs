@@ -20,6 +20,7 @@ use flin_state::transaction::Transaction;
 use tonic::Status;
 
 use super::{KeysService, WRITES_MAX, convert};
+use crate::grpc::caller::Caller;
 use crate::keyspace::OperationError;
 use crate::keyspace::reply::number;
 
@@ -78,6 +79,15 @@ impl<R: Requests> KeysService<R> {
             .map(|replies| results.into_iter().map(|result| result.of(&replies)).collect())
             .transpose()
     }
+}
+
+/// Checks that `caller` may do all of `writes`.
+pub(super) fn authorize(mut caller: Caller, writes: &[WireWrite]) -> Result<(), Status> {
+    writes.iter().filter_map(|write| write.write.as_ref()).try_for_each(|write| match write {
+        Body::Set(set) => caller.check("set", &set.key),
+        Body::Increment(increment) => caller.check("incrby", &increment.key),
+        Body::Delete(delete) => delete.keys.iter().try_for_each(|key| caller.check("del", key)),
+    })
 }
 
 fn limit(what: &str, count: usize) -> Result<(), Status> {

@@ -72,7 +72,7 @@ pub(in crate::grpc) fn refusal(refusal: Refusal) -> Status {
         | Refusal::GroupFull
         | Refusal::TooManyGroups
         | Refusal::SequenceTooSmall => Code::FailedPrecondition,
-        Refusal::Locked => Code::Unavailable,
+        Refusal::Locked | Refusal::Restoring => Code::Unavailable,
         Refusal::NoTopic | Refusal::NoGroup | Refusal::NoStream => Code::NotFound,
         _ => Code::InvalidArgument,
     };

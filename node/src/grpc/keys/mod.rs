@@ -21,6 +21,7 @@ use prost::Message;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
+use super::caller::{Caller, authorized};
 use super::memory_limit::{reservation_of, reserve};
 use crate::clock::SystemClock;
 use crate::keyspace::Keyspace;
@@ -71,7 +72,7 @@ impl<R: Requests> KeysService<R> {
 impl<R: Requests> Keys for KeysService<R> {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let reservation = reservation_of(&request);
-        let GetRequest { key, consistency } = request.into_inner();
+        let GetRequest { key, consistency } = authorized(request, "get", |it| &it.key)?;
         let consistency = consistency::wanted(consistency)?;
         let keyspace = Keyspace { route: consistency::route(consistency), ..self.keyspace()? };
         let reply = keyspace.read(&key, Read::GetWithTtl { key: key.clone() }).await?;
@@ -81,7 +82,7 @@ impl<R: Requests> Keys for KeysService<R> {
     }
 
     async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
-        let request = request.into_inner();
+        let request = authorized(request, "set", |it| &it.key)?;
         let key = request.key.clone();
         let reply = self.write(&key, convert::set(request)?).await?;
         Ok(Response::new(SetResponse { applied: convert::applied(&reply)? }))
@@ -91,6 +92,8 @@ impl<R: Requests> Keys for KeysService<R> {
         &self,
         request: Request<DeleteRequest>,
     ) -> Result<Response<DeleteResponse>, Status> {
+        let mut caller = Caller::of(&request)?;
+        request.get_ref().keys.iter().try_for_each(|key| caller.check("del", key))?;
         let deleted = self.delete_all(request.into_inner().keys).await?;
         Ok(Response::new(DeleteResponse { deleted }))
     }
@@ -99,7 +102,7 @@ impl<R: Requests> Keys for KeysService<R> {
         &self,
         request: Request<IncrementRequest>,
     ) -> Result<Response<IncrementResponse>, Status> {
-        let IncrementRequest { key, by } = request.into_inner();
+        let IncrementRequest { key, by } = authorized(request, "incrby", |it| &it.key)?;
         let reply = self.write(&key.clone(), Write::Increment { key, by }).await?;
         Ok(Response::new(IncrementResponse { value: convert::integer(&reply)? }))
     }
@@ -109,7 +112,10 @@ impl<R: Requests> Keys for KeysService<R> {
         request: Request<CompareAndSetRequest>,
     ) -> Result<Response<CompareAndSetResponse>, Status> {
         let reservation = reservation_of(&request);
+        let mut caller = Caller::of(&request)?;
         let CompareAndSetRequest { key, expected, value } = request.into_inner();
+        caller.check("get", &key)?;
+        caller.check(if value.is_some() { "set" } else { "del" }, &key)?;
         let write = Write::CompareAndSet { key: key.clone(), expected, value };
         let (applied, current) = match self.write(&key, write).await? {
             Reply::Ok => (true, None),
@@ -127,6 +133,7 @@ impl<R: Requests> Keys for KeysService<R> {
         &self,
         request: Request<BatchRequest>,
     ) -> Result<Response<BatchResponse>, Status> {
+        batch::authorize(Caller::of(&request)?, &request.get_ref().writes)?;
         let results = self.write_all(request.into_inner().writes).await?;
         Ok(Response::new(BatchResponse { results }))
     }
@@ -135,6 +142,9 @@ impl<R: Requests> Keys for KeysService<R> {
         &self,
         request: Request<TransactionRequest>,
     ) -> Result<Response<TransactionResponse>, Status> {
+        let mut caller = Caller::of(&request)?;
+        request.get_ref().conditions.iter().try_for_each(|it| caller.check("get", &it.key))?;
+        batch::authorize(caller, &request.get_ref().writes)?;
         let results = self.write_atomically(request.into_inner()).await?;
         Ok(Response::new(TransactionResponse {
             applied: results.is_some(),
@@ -144,12 +154,15 @@ impl<R: Requests> Keys for KeysService<R> {
 
     async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
         let reservation = reservation_of(&request);
+        let mut caller = Caller::of(&request)?;
+        caller.check_request(&["scan".into()])?;
         let range = scan::Range::of(request.into_inner())?;
         let keyspace = self.keyspace()?;
         let _place = self.scans.try_acquire().map_err(|_| {
             Status::resource_exhausted(format!("{SCANS_MAX} scans are under way here, try later"))
         })?;
-        let page = scan::page(&keyspace, range).await?;
+        let mut page = scan::page(&keyspace, range).await?;
+        page.pairs.retain(|pair| caller.0.allows(&["get".into(), pair.key.clone()]));
         reserve(reservation.as_deref(), page.encoded_len())?;
         Ok(Response::new(page))
     }

@@ -12,6 +12,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::Request;
 use super::running::{Run, SLOW_TIME};
+use crate::auth::RequestContext;
 use crate::keyspace::executor::{Interrupt, Scheduling};
 use crate::resp::atomic::{Atomic, Stop};
 use crate::resp::commands::arguments::integer;
@@ -86,6 +87,10 @@ impl Host for TransactionHost<'_, '_, '_> {
         }
     }
 
+    fn allows(&self, request: &[Bytes]) -> bool {
+        self.atomic.login.is_some_and(|login| login.allows(request))
+    }
+
     fn stop_check(&self) -> StopCheck {
         let began = Instant::now();
         match self.alone.clone() {
@@ -105,6 +110,10 @@ impl Host for TransactionHost<'_, '_, '_> {
 impl TransactionHost<'_, '_, '_> {
     fn execute(&mut self, request: &[Bytes]) -> Result<Value, Stop> {
         let (command, innermost) = resolve(request)?;
+        let login = self.atomic.login.ok_or(errors::NOAUTH)?;
+        if let Err(denied) = login.authorize(command, request, RequestContext::Script) {
+            return Ok(Value::error(format!("ERR ACL failure in script: {denied}")));
+        }
         match (command.name, &request[1..]) {
             ("ping", []) => Ok(Value::Simple("PONG".into())),
             ("ping" | "echo", [message]) => Ok(Value::Bulk(message.clone())),

@@ -1,0 +1,194 @@
+//! `flin user`: users and their rights.
+
+use std::io;
+use std::path::PathBuf;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use clap::{Args, Subcommand};
+use flin_proto::admin::users_client::UsersClient;
+use flin_proto::admin::{self, DeleteUserRequest, ListUsersRequest, PutUserRequest};
+use serde::Serialize;
+
+use crate::connection::{Connection, password_of_file};
+use crate::failure::Failure;
+use crate::output::{Count, Format, Printable, columns, facts, known, or_none, print};
+
+/// What to do with users.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Task {
+    /// List all users
+    List,
+    /// Create a user, and print its password
+    Create(Create),
+    /// Apply ACL rules to a user: flin user update shop -- -del '~cart:*'
+    Update {
+        /// The user
+        name: String,
+        /// The rules
+        #[arg(required = true)]
+        rules: Vec<String>,
+    },
+    /// Give a user one more password, and print it
+    Password {
+        /// The user
+        name: String,
+        #[command(flatten)]
+        password: NewPassword,
+        /// Remove its other passwords, and close the connections that used them
+        #[arg(long)]
+        only: bool,
+    },
+    /// Delete a user, and close its connections
+    Delete {
+        /// The user
+        name: String,
+        /// Delete a managed user whose manager is gone, named as `list` shows it
+        #[arg(long, value_name = "MANAGER")]
+        managed_by: Option<String>,
+    },
+}
+
+/// A new user.
+#[derive(Debug, Args)]
+pub(crate) struct Create {
+    /// The user
+    name: String,
+    /// Which commands it may use
+    #[arg(long, value_parser = ["read", "write", "admin"])]
+    role: String,
+    /// The keys, queues and topics that it may use; can be repeated
+    #[arg(long, value_name = "PATTERN", default_value = "*")]
+    keys: Vec<String>,
+    /// The channels that it may use; can be repeated
+    #[arg(long, value_name = "PATTERN", default_value = "*")]
+    channels: Vec<String>,
+    /// More ACL rules, separated by spaces
+    #[arg(long, allow_hyphen_values = true)]
+    rules: Vec<String>,
+    #[command(flatten)]
+    password: NewPassword,
+}
+
+/// Where a password comes from.
+#[derive(Debug, Args)]
+pub(crate) struct NewPassword {
+    /// Take the user's password from a file instead of generating one
+    #[arg(long, value_name = "FILE")]
+    new_password_file: Option<PathBuf>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct User {
+    name: String,
+    enabled: bool,
+    passwords: u32,
+    managed_by: Option<String>,
+    rules: String,
+    /// One that was just generated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    password: Option<String>,
+}
+
+/// Runs `task`, and prints its result.
+///
+/// # Errors
+/// Those of the connection and of a password file.
+pub(crate) async fn run(
+    connection: &Connection,
+    format: Format,
+    task: Task,
+) -> Result<(), Failure> {
+    let update = |name, rules| PutUserRequest { name, rules, update: true, ..Default::default() };
+    match task {
+        Task::List => print(&list(connection).await?, format),
+        Task::Create(user) => print(&create(connection, user).await?, format),
+        Task::Update { name, rules } => print(&put(connection, update(name, rules)).await?, format),
+        Task::Password { name, password, only } => {
+            let rules = Vec::from_iter(only.then(|| "resetpass".to_owned()));
+            print(&password.put(connection, update(name, rules)).await?, format)
+        }
+        Task::Delete { name, managed_by } => {
+            let request = DeleteUserRequest { name, managed_by: managed_by.unwrap_or_default() };
+            let answer = UsersClient::new(connection.channel()).delete_user(request).await;
+            let count = connection.answer(answer)?.deleted.into();
+            print(&Count { count, thing: "user", done: "deleted" }, format)
+        }
+    }
+}
+
+async fn list(connection: &Connection) -> Result<Vec<User>, Failure> {
+    let answer = UsersClient::new(connection.channel()).list_users(ListUsersRequest {}).await;
+    Ok(connection.answer(answer)?.users.into_iter().map(User::from).collect())
+}
+
+async fn create(connection: &Connection, user: Create) -> Result<User, Failure> {
+    let Create { name, role, keys, channels, rules, password } = user;
+    if list(connection).await?.iter().any(|user| user.name == name) {
+        return Err(Failure::Refused(format!(
+            "the user {name} exists\nchange it with `flin user update`"
+        )));
+    }
+    let request = PutUserRequest { name, role, keys, channels, rules, ..Default::default() };
+    password.put(connection, request).await
+}
+
+async fn put(connection: &Connection, request: PutUserRequest) -> Result<User, Failure> {
+    connection
+        .answer(UsersClient::new(connection.channel()).put_user(request).await)
+        .map(User::from)
+}
+
+impl NewPassword {
+    /// Sends `request` with this password as its last rule.
+    async fn put(
+        self,
+        connection: &Connection,
+        mut request: PutUserRequest,
+    ) -> Result<User, Failure> {
+        let password = self.new_password_file.as_deref().map_or_else(generate, password_of_file)?;
+        request.rules.push(format!(">{password}"));
+        let password = self.new_password_file.is_none().then_some(password);
+        Ok(User { password, ..put(connection, request).await? })
+    }
+}
+
+/// 240 random bits that need no quoting in a URL or a shell.
+fn generate() -> Result<String, Failure> {
+    let mut random = [0; 30];
+    getrandom::fill(&mut random).map_err(|error| Failure::Input {
+        name: "random bytes".to_owned(),
+        source: io::Error::other(error.to_string()),
+    })?;
+    Ok(BASE64_URL_SAFE_NO_PAD.encode(random))
+}
+
+impl From<admin::User> for User {
+    fn from(user: admin::User) -> User {
+        let admin::User { name, enabled, rules, passwords, managed_by } = user;
+        User { name, enabled, passwords, managed_by: known(managed_by), rules, password: None }
+    }
+}
+
+impl User {
+    fn cells(&self) -> Vec<String> {
+        let state = if self.enabled { "on" } else { "off" }.to_owned();
+        let manager = or_none(self.managed_by.as_ref());
+        vec![self.name.clone(), state, self.passwords.to_string(), manager, self.rules.clone()]
+    }
+}
+
+impl Printable for User {
+    fn table(&self) -> String {
+        let names = ["user", "state", "passwords", "managed by", "rules", "new password"];
+        let cells = self.cells().into_iter().chain(self.password.clone());
+        facts(&Vec::from_iter(names.into_iter().zip(cells)))
+    }
+}
+
+impl Printable for Vec<User> {
+    fn table(&self) -> String {
+        let names = ["USER", "STATE", "PASSWORDS", "MANAGED BY", "RULES"];
+        columns(&names, &["PASSWORDS"], self.iter().map(User::cells))
+    }
+}

@@ -1,0 +1,116 @@
+//! The users as this node knows them: those of the cluster state, and the built-in ones.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use flin_acl::{PasswordHash, User};
+use flin_state::cluster::{ClusterState, StoredUser};
+use tracing::error;
+
+use crate::settings::{Secret, Secrets};
+
+/// The user of clients that give no name.
+pub(crate) const DEFAULT_USER: &str = "default";
+const OPERATOR_USER: &str = "flin-operator";
+const METRICS_USER: &str = "flin-metrics";
+
+/// The users that nobody can change, and that are not listed.
+pub(super) const RESERVED_USERS: [&str; 2] = [OPERATOR_USER, METRICS_USER];
+
+/// A user with its name.
+#[derive(Debug)]
+pub(crate) struct Account {
+    pub(crate) name: String,
+    pub(crate) user: User,
+    /// What it was made from; `None` for a built-in user that was never changed.
+    stored: Option<StoredUser>,
+    /// The password that [`PasswordHash::EXTERNAL`] stands for.
+    secret: Option<Secret>,
+}
+
+impl Account {
+    /// `None` if the user is neither stored nor built in.
+    pub(super) fn new(name: &str, stored: Option<&StoredUser>, secrets: &Secrets) -> Option<Self> {
+        const EVERYTHING: &[&str] = &["on", "nopass", "~*", "&*", "+@all"];
+        let (rules, secret): (&[&str], _) = match name {
+            DEFAULT_USER => (EVERYTHING, secrets.client_password.clone()),
+            OPERATOR_USER => (EVERYTHING, Some(secrets.operator_password.clone()?)),
+            METRICS_USER => (&["on", "nopass", "+info"], Some(secrets.metrics_password.clone()?)),
+            _ if stored.is_some() => (&[], None),
+            _ => return None,
+        };
+        let parsed = match stored {
+            Some(stored) => User::default().with(&stored.rules),
+            None => User::default().with(rules),
+        };
+        let mut user = parsed.unwrap_or_else(|error| {
+            error!(user = name, %error, "this version cannot read the rules of a user, which is off here");
+            User::default()
+        });
+        // No rule opens a node that has a password file.
+        if secret.is_some() && !user.needs_password() {
+            user.add_password(PasswordHash::EXTERNAL);
+        }
+        Some(Account { name: name.to_owned(), user, stored: stored.cloned(), secret })
+    }
+
+    /// Who manages it; empty if nobody does.
+    pub(crate) fn managed_by(&self) -> &str {
+        self.stored.as_ref().map_or("", |stored| &stored.managed_by)
+    }
+
+    /// Whether `password` is that of its file, and valid.
+    pub(super) fn accepts_secret(&self, password: &[u8]) -> bool {
+        self.secret.as_ref().is_some_and(|secret| secret.matches(password))
+            && self.user.accepts(PasswordHash::EXTERNAL)
+    }
+}
+
+/// All users at one revision of the cluster state.
+#[derive(Debug)]
+pub(super) struct Accounts {
+    revision: u64,
+    pub(super) by_name: BTreeMap<String, Arc<Account>>,
+    /// Whether the node may have missed changes.
+    pub(super) is_stale: bool,
+}
+
+impl Accounts {
+    /// The built-in users.
+    pub(super) fn new(secrets: &Secrets) -> Self {
+        let mut accounts = Accounts { revision: 0, by_name: BTreeMap::new(), is_stale: true };
+        accounts.update(&BTreeMap::new(), secrets);
+        accounts
+    }
+
+    /// Takes the users of `state` if it is newer; returns whether any has changed.
+    pub(super) fn advance(&mut self, state: &ClusterState, secrets: &Secrets) -> bool {
+        if state.revision <= self.revision {
+            return false;
+        }
+        self.revision = state.revision;
+        self.update(&state.users, secrets)
+    }
+
+    fn update(&mut self, users: &BTreeMap<String, StoredUser>, secrets: &Secrets) -> bool {
+        let count = self.by_name.len();
+        self.by_name.retain(|name, account| account.stored.as_ref() == users.get(name));
+        let unchanged = self.by_name.len();
+        for name in users.keys().map(String::as_str).chain([DEFAULT_USER]).chain(RESERVED_USERS) {
+            if !self.by_name.contains_key(name)
+                && let Some(account) = Account::new(name, users.get(name), secrets)
+            {
+                self.by_name.insert(name.to_owned(), Arc::new(account));
+            }
+        }
+        unchanged < count.max(self.by_name.len())
+    }
+
+    /// Whether `name` must wait until the node is up to date. Built-in users need not: they repair the cluster.
+    pub(super) fn is_suspended(&self, name: &str) -> bool {
+        self.is_stale
+            && name != DEFAULT_USER
+            && !RESERVED_USERS.contains(&name)
+            && self.by_name.values().any(|account| account.stored.is_some())
+    }
+}

@@ -1,0 +1,64 @@
+//! Keeps the users of a node up to date, and suspends them while it cannot.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::authenticator::Auth;
+use super::store::UserStore;
+
+/// How long new connections wait for a node that has just started to catch up.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// A node is cut off after this many checks in a row. Counting them ignores a pause of the process.
+const MISSED_CHECKS_MAX: u32 = 10;
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Gives `auth` the users that the node knew last, and returns the task that follows them for ever.
+pub(crate) fn follow(auth: Arc<Auth>, store: UserStore) -> impl Future<Output = ()> {
+    let store = Arc::new(store);
+    auth.attach(store.clone());
+    async move {
+        tokio::join!(
+            follow_states(&auth, &store),
+            follow_contact(&auth, &store),
+            admit_clients(&auth, &store)
+        );
+    }
+}
+
+async fn follow_states(auth: &Auth, store: &UserStore) {
+    let mut states = store.cluster_view.cluster();
+    states.mark_changed();
+    while states.changed().await.is_ok() {
+        let state = states.borrow_and_update().clone();
+        auth.observe(state.as_deref());
+    }
+}
+
+async fn follow_contact(auth: &Auth, store: &UserStore) {
+    loop {
+        while !(store.is_connected() && store.catch_up().await) {
+            sleep(RETRY_INTERVAL).await;
+        }
+        auth.set_stale(false);
+        info!("the users are up to date");
+        let mut missed = 0;
+        while missed < MISSED_CHECKS_MAX {
+            sleep(CHECK_INTERVAL).await;
+            missed = if store.is_connected() { 0 } else { missed + 1 };
+        }
+        auth.set_stale(true);
+        warn!("this node is cut off from the cluster; only built-in users can log in");
+    }
+}
+
+async fn admit_clients(auth: &Auth, store: &UserStore) {
+    if store.state().is_some_and(|state| !state.users.is_empty()) {
+        let mut accounts = auth.accounts.subscribe();
+        let _ = timeout(START_TIMEOUT, accounts.wait_for(|accounts| !accounts.is_stale)).await;
+    }
+    auth.started.cancel();
+}

@@ -1,0 +1,86 @@
+//! The header `authorization` of gRPC and HTTP.
+
+use std::sync::Arc;
+
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
+use super::accounts::DEFAULT_USER;
+use super::audit::Client;
+use super::authenticator::Auth;
+use super::login::{Login, LoginError};
+
+const HOW: &str = "send the metadata `authorization: Bearer <client password>`, or `Basic` and user:password in base64";
+
+/// Why a request has no login.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum HeaderError {
+    #[error("no password: {HOW}")]
+    Missing,
+    #[error("not a bearer token: {HOW}")]
+    Malformed,
+    #[error("wrong password")]
+    WrongToken,
+    #[error(transparent)]
+    Login(#[from] LoginError),
+}
+
+impl Login {
+    /// Checks the credentials of a request, and records a refusal.
+    pub(crate) fn from_headers(
+        auth: &Arc<Auth>,
+        headers: &HeaderMap,
+        client: Client,
+    ) -> Result<Self, HeaderError> {
+        let header = headers.get(AUTHORIZATION).map_or(&[][..], |header| header.as_bytes());
+        if let Some(token) = after_scheme(header, "bearer ") {
+            let login = Login::new(auth, DEFAULT_USER.as_bytes(), token, client);
+            return login.map_err(|_| HeaderError::WrongToken);
+        }
+        if let Some(Ok(pair)) = after_scheme(header, "basic ").map(|it| BASE64_STANDARD.decode(it))
+            && let Some(colon) = pair.iter().position(|byte| *byte == b':')
+        {
+            return Ok(Login::new(auth, &pair[..colon], &pair[colon + 1..], client)?);
+        }
+        Login::anonymous(auth, client).ok_or_else(|| {
+            auth.record_refused_login(b"", client, "no credentials");
+            if header.is_empty() { HeaderError::Missing } else { HeaderError::Malformed }
+        })
+    }
+}
+
+/// The scheme's name is not case sensitive (RFC 9110, section 11.1).
+fn after_scheme<'a>(header: &'a [u8], scheme: &str) -> Option<&'a [u8]> {
+    let (given, rest) = header.split_at_checked(scheme.len())?;
+    given.eq_ignore_ascii_case(scheme.as_bytes()).then(|| rest.trim_ascii())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::Secret;
+
+    #[test]
+    fn only_the_password_opens() {
+        let error = |password: Option<&str>, header: &str| {
+            let auth = Auth::standalone(password.map(|text| Secret::new(text.to_owned())));
+            let headers = HeaderMap::from_iter([(AUTHORIZATION, header.parse().unwrap())]);
+            let client = Client { protocol: "grpc", address: ([127, 0, 0, 1], 1).into() };
+            Login::from_headers(&auth, &headers, client).err()
+        };
+        let basic = |pair| format!("Basic {}", BASE64_STANDARD.encode(pair));
+        for (header, expected) in [
+            ("Bearer a:b", None),
+            ("bearer a:b", None),
+            (&basic("default:a:b"), None),
+            ("Bearer a", Some(HeaderError::WrongToken)),
+            (&basic("flin-operator:a:b"), Some(LoginError::Refused.into())),
+            (&basic("default"), Some(HeaderError::Malformed)),
+            ("", Some(HeaderError::Missing)),
+        ] {
+            assert_eq!(error(Some("a:b"), header), expected, "{header}");
+        }
+        assert_eq!(error(None, ""), None);
+    }
+}

@@ -1,0 +1,187 @@
+//! A client that has proved who it is.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_acl::{CommandInfo, Denial, PasswordHash};
+use flin_resp::commands::{Command, Flag, Scope};
+use tokio::sync::watch;
+
+use super::accounts::{Account, Accounts, DEFAULT_USER};
+use super::audit::{Client, Event, Kind};
+use super::authenticator::Auth;
+use super::refusals::{Refusal, RequestContext};
+
+/// A client's user, with the rights that it had at the last [`Login::renew`].
+#[derive(Clone)]
+pub(crate) struct Login {
+    pub(super) auth: Arc<Auth>,
+    accounts: watch::Receiver<Accounts>,
+    account: Arc<Account>,
+    /// The login ends when the user does not accept this any more.
+    password: PasswordHash,
+    client: Client,
+}
+
+/// Why a client cannot log in, or is not logged in any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum LoginError {
+    #[error("wrong password, or the user does not exist or is off")]
+    Refused,
+    #[error(
+        "this node cannot reach the cluster and may not know the latest users; use another node"
+    )]
+    Stale,
+}
+
+/// A request that its user has no right to.
+#[derive(Debug, thiserror::Error)]
+#[error("User {user} has {denial}")]
+pub(crate) struct Denied {
+    pub(crate) user: String,
+    pub(crate) denial: Denial,
+}
+
+impl Login {
+    /// Checks a name and a password, and records a refusal.
+    pub(crate) fn new(
+        auth: &Arc<Auth>,
+        name: &[u8],
+        password: &[u8],
+        client: Client,
+    ) -> Result<Self, LoginError> {
+        Login::attempt(auth, str::from_utf8(name).unwrap_or_default(), password, client)
+            .inspect_err(|error| auth.record_refused_login(name, client, &error.to_string()))
+    }
+
+    /// The default user, if it needs no password.
+    pub(crate) fn anonymous(auth: &Arc<Auth>, client: Client) -> Option<Self> {
+        let login = Login::attempt(auth, DEFAULT_USER, b"", client).ok();
+        login.filter(|login| !login.account.user.needs_password())
+    }
+
+    fn attempt(
+        auth: &Arc<Auth>,
+        name: &str,
+        password: &[u8],
+        client: Client,
+    ) -> Result<Self, LoginError> {
+        auth.refresh();
+        // Before the user is looked up, so that the time tells little about which users exist.
+        let hash = PasswordHash::of(password);
+        let mut accounts = auth.accounts.subscribe();
+        let account = find(&accounts.borrow_and_update(), name)?;
+        let password = if account.accepts_secret(password) { PasswordHash::EXTERNAL } else { hash };
+        if !account.user.accepts(password) {
+            return Err(LoginError::Refused);
+        }
+        Ok(Login { auth: auth.clone(), accounts, account, password, client })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.account.name
+    }
+
+    /// Takes the latest rights of the user; returns whether they may have changed. If not, it only reads one number.
+    ///
+    /// # Errors
+    /// If the user is deleted, off or suspended, or the password was removed.
+    pub(crate) fn renew(&mut self) -> Result<bool, LoginError> {
+        if !self.accounts.has_changed().unwrap_or(true) {
+            return Ok(false);
+        }
+        let mut accounts = self.accounts.clone();
+        let account = find(&accounts.borrow_and_update(), self.name())?;
+        if !account.user.accepts(self.password) {
+            return Err(LoginError::Refused);
+        }
+        (self.accounts, self.account) = (accounts, account);
+        Ok(true)
+    }
+
+    /// Returns once [`Login::renew`] has something to do.
+    pub(crate) async fn outdated(&self) {
+        // The sender lives as long as `auth`.
+        let _ = self.accounts.clone().changed().await;
+    }
+
+    /// Returns once the login has ended, or `request` is not allowed any more.
+    pub(crate) async fn revoked(&self, request: &[Bytes]) {
+        let mut login = self.clone();
+        while login.renew().is_ok() && login.allows(request) {
+            login.outdated().await;
+        }
+    }
+
+    /// Whether the user may send `request`, which begins with the name of a command.
+    pub(crate) fn allows(&self, request: &[Bytes]) -> bool {
+        self.account.user.check(request).is_ok()
+    }
+
+    /// Checks a request of `command`, and records it if it is refused or administers something.
+    #[inline]
+    pub(crate) fn authorize(
+        &self,
+        command: &Command,
+        request: &[Bytes],
+        context: RequestContext,
+    ) -> Result<(), Denied> {
+        self.authorize_action(command.name, request, context)?;
+        if (is_administration(command) || !command.subcommands.is_empty())
+            && let Some(info) = CommandInfo::of(request).filter(|it| is_administration(it.command))
+        {
+            self.record_administration(&info.name, "");
+        }
+        Ok(())
+    }
+
+    /// Checks an `action` that needs the same rights as `request`, and records a refusal.
+    #[inline]
+    pub(crate) fn authorize_action(
+        &self,
+        action: &str,
+        request: &[Bytes],
+        context: RequestContext,
+    ) -> Result<(), Denied> {
+        self.account.user.check(request).map_err(|denial| self.refuse(action, denial, context))
+    }
+
+    #[cold]
+    fn refuse(&self, action: &str, denial: Denial, context: RequestContext) -> Denied {
+        self.record(Kind::RequestRefused, action, &denial.to_string());
+        let (user, reason, object) = (self.name().to_owned(), denial.reason(), denial.object());
+        self.auth
+            .count_refusal(Refusal { reason, context, object, user: user.clone() }, self.client);
+        Denied { user, denial }
+    }
+
+    /// Counts the login and writes it to the audit log, unless the node is open to everybody.
+    pub(crate) fn record_login(&self) {
+        if self.name() == DEFAULT_USER && !self.account.user.needs_password() {
+            return;
+        }
+        self.auth.metrics.logins.inc();
+        self.record(Kind::Login, "", "");
+    }
+
+    pub(crate) fn record_administration(&self, action: &str, detail: &str) {
+        self.record(Kind::Administration, action, detail);
+    }
+
+    pub(super) fn record(&self, kind: Kind, action: &str, detail: &str) {
+        self.auth.audit.record(Event::new(kind, self.name(), self.client, action, detail));
+    }
+}
+
+fn find(accounts: &Accounts, name: &str) -> Result<Arc<Account>, LoginError> {
+    if accounts.is_suspended(name) {
+        return Err(LoginError::Stale);
+    }
+    accounts.by_name.get(name).cloned().ok_or(LoginError::Refused)
+}
+
+/// Commands for administrators, and writes that name no key, such as `FLUSHALL` and `FUNCTION LOAD`.
+fn is_administration(command: &Command) -> bool {
+    matches!(command.scope, Scope::Connection | Scope::Cluster)
+        && (command.has(Flag::Admin) || command.has(Flag::Write))
+}

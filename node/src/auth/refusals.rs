@@ -1,0 +1,85 @@
+//! The latest refusals of this node, for `ACL LOG`.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::audit::Client;
+
+const ENTRIES_MAX: usize = 128;
+/// Equal refusals that follow each other within this time are one entry, as in Redis.
+const GROUPING_MS: i64 = 60_000;
+
+/// How a client has sent a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestContext {
+    TopLevel,
+    Multi,
+    Script,
+}
+
+/// A refused login or request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    /// `auth`, `command`, `key` or `channel`.
+    pub(crate) reason: &'static str,
+    pub(crate) context: RequestContext,
+    pub(crate) object: String,
+    pub(crate) user: String,
+}
+
+/// Equal refusals.
+#[derive(Clone, Debug)]
+pub(crate) struct LoggedRefusal {
+    pub(crate) refusal: Refusal,
+    pub(crate) id: i64,
+    pub(crate) count: i64,
+    /// That of the last one.
+    pub(crate) client: Client,
+    pub(crate) first_ms: i64,
+    pub(crate) last_ms: i64,
+}
+
+/// A bounded list of refusals.
+#[derive(Debug, Default)]
+pub(crate) struct RefusalLog(Mutex<Entries>);
+
+#[derive(Debug, Default)]
+struct Entries {
+    latest_first: VecDeque<LoggedRefusal>,
+    next_id: i64,
+}
+
+impl RefusalLog {
+    pub(super) fn record(&self, refusal: Refusal, client: Client) {
+        let now_ms = jiff::Timestamp::now().as_millisecond();
+        let Entries { latest_first, next_id } = &mut *self.lock();
+        let is_same = |entry: &LoggedRefusal| {
+            entry.refusal == refusal && now_ms - entry.last_ms < GROUPING_MS
+        };
+        let earlier = latest_first.iter().position(is_same).and_then(|at| latest_first.remove(at));
+        let (id, count, first_ms) = earlier
+            .map_or((*next_id, 1, now_ms), |entry| (entry.id, entry.count + 1, entry.first_ms));
+        *next_id = (id + 1).max(*next_id);
+        latest_first.push_front(LoggedRefusal {
+            refusal,
+            id,
+            count,
+            client,
+            first_ms,
+            last_ms: now_ms,
+        });
+        latest_first.truncate(ENTRIES_MAX);
+    }
+
+    pub(crate) fn latest(&self, count: usize) -> Vec<LoggedRefusal> {
+        self.lock().latest_first.iter().take(count).cloned().collect()
+    }
+
+    pub(crate) fn clear(&self) {
+        self.lock().latest_first.clear();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Entries> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

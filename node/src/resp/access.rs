@@ -1,0 +1,96 @@
+//! The rights of a connection: when a request arrives, and again when they change while it is queued, blocked or subscribed.
+
+use std::mem;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_groups::requests::Topology;
+use flin_resp::Value;
+use flin_resp::commands::{Command, Flag};
+use futures::StreamExt as _;
+
+use super::Port;
+use super::errors::NOAUTH;
+use super::session::Session;
+use super::transaction::QueuedRequests;
+use crate::auth::{Auth, Denied, RequestContext};
+
+impl Session {
+    /// Takes the latest rights; returns false if the connection has lost its login or one of its channels, and must be closed.
+    pub(super) fn renew(&mut self, auth: &Auth, topology: &Topology) -> bool {
+        auth.observe(topology.cluster.as_deref());
+        let Some(login) = &mut self.login else { return true };
+        match (login.renew(), &self.subscriber) {
+            (Ok(true), Some(subscriber)) => subscriber.requests().all(|it| login.allows(&it)),
+            (renewed, _) => renewed.is_ok(),
+        }
+    }
+
+    /// Returns once [`Session::renew`] has something to do.
+    pub(super) async fn outdated(&self) {
+        match &self.login {
+            Some(login) => login.outdated().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Checks a request that has arrived.
+    pub(super) fn authorize(&mut self, command: &Command, request: &[Bytes]) -> Result<(), Value> {
+        let Some(login) = &self.login else {
+            return if command.has(Flag::NoAuth) { Ok(()) } else { Err(NOAUTH) };
+        };
+        let is_queued = self.transaction.is_open();
+        let context = if is_queued { RequestContext::Multi } else { RequestContext::TopLevel };
+        login.authorize(command, request, context)?;
+        if !is_queued && command.has(Flag::Blocking) {
+            self.blocking_request = request.to_vec();
+        }
+        Ok(())
+    }
+
+    /// What EXEC is to execute, if all of it is still allowed.
+    pub(super) fn take_transaction(&mut self) -> Result<QueuedRequests, Value> {
+        let (queued, login) = (self.transaction.take()?, self.login.as_ref().ok_or(NOAUTH)?);
+        for request in &queued.requests {
+            login.authorize_action("exec", request, RequestContext::Multi)?;
+        }
+        Ok(queued)
+    }
+
+    /// Ends a blocking request. If it has taken nothing and is not allowed any more, its `reply` becomes an error.
+    pub(super) fn finish_blocking(&mut self, reply: &mut Value) {
+        let request = mem::take(&mut self.blocking_request);
+        let is_empty = [Value::Null, Value::NullArray, Value::Array(Vec::new())].contains(reply);
+        if request.is_empty() || !is_empty {
+            return;
+        }
+        // A clone, so that `renew` still sees the change.
+        let Some(mut login) = self.login.clone() else { return };
+        let command = String::from_utf8_lossy(&request[0]).to_ascii_lowercase();
+        if login.renew().is_ok()
+            && let Err(denied) =
+                login.authorize_action(&command, &request, RequestContext::TopLevel)
+        {
+            *reply = denied.into();
+        }
+    }
+}
+
+impl From<Denied> for Value {
+    fn from(denied: Denied) -> Value {
+        Value::error(format!("NOPERM {denied}"))
+    }
+}
+
+/// Closes the connections of `port` whose logins end, also those that send nothing.
+pub(super) async fn close_revoked<R>(port: Arc<Port<R>>) {
+    let mut changes = pin!(port.options.auth.changes());
+    while changes.next().await.is_some() {
+        for info in port.connections.cards() {
+            if info.labels().login.as_mut().is_some_and(|login| login.renew().is_err()) {
+                info.close.cancel();
+            }
+        }
+    }
+}

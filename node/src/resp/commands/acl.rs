@@ -1,0 +1,186 @@
+//! ACL: users and their rights.
+
+use bytes::Bytes;
+use flin_acl::{CATEGORIES, CommandInfo, Selector, User, shown};
+use flin_resp::Value;
+
+use super::arguments::integer;
+use super::table::map;
+use super::{Plan, Procedure};
+use crate::auth::{
+    Auth, DEFAULT_USER, Denied, Edit, EditError, LoggedRefusal, Login, RequestContext,
+};
+use crate::resp::context::Context;
+use crate::resp::errors::{self, NOAUTH, SYNTAX, constant};
+
+const PASSWORD_BITS: i64 = 256;
+const PASSWORD_BITS_MAX: i64 = 4_096;
+/// How many entries `ACL LOG` returns by default.
+const LOG_ENTRIES: usize = 10;
+
+/// Answers a subcommand that changes no user; `arguments` follow its name.
+pub(super) fn answer(
+    auth: &Auth,
+    login: Option<&Login>,
+    name: &str,
+    arguments: &[Bytes],
+) -> Result<Value, Value> {
+    Ok(match (name, arguments) {
+        ("cat", []) => strings(CATEGORIES),
+        ("cat", [category]) => commands_of(category)?,
+        ("dryrun", [user, request @ ..]) => dry_run(auth, user, request)?,
+        ("genpass", []) => generate_password(PASSWORD_BITS)?,
+        ("genpass", [bits]) => generate_password(integer(bits)?)?,
+        ("getuser", [name]) => auth.account(name).map_or(Value::Null, |it| describe(&it.user)),
+        ("list", _) => strings(
+            auth.list().iter().map(|it| format!("user {} {}", it.name, it.user.rules().join(" "))),
+        ),
+        ("load", _) => {
+            constant("ERR There is no ACL file: the cluster stores what ACL SETUSER sets")
+        }
+        ("log", []) => log(auth, LOG_ENTRIES),
+        ("log", [reset]) if reset.eq_ignore_ascii_case(b"reset") => {
+            auth.refusals.clear();
+            Value::OK
+        }
+        ("log", [count]) => log(auth, integer(count)?.try_into().unwrap_or(0)),
+        ("save", _) => Value::OK,
+        ("users", _) => strings(auth.list().iter().map(|account| account.name.clone())),
+        ("whoami", _) => Value::bulk(login.ok_or(NOAUTH)?.name().to_owned()),
+        _ => SYNTAX,
+    })
+}
+
+/// `ACL SETUSER` or `ACL DELUSER`.
+pub(in crate::resp) struct UserCommand {
+    names: Vec<Bytes>,
+    edit: Edit,
+}
+
+/// `arguments` begin with the name of the subcommand.
+pub(super) fn plan(arguments: &[Bytes]) -> Result<Plan, Value> {
+    let (names, edit) = match arguments {
+        [subcommand, name, rules @ ..] if subcommand.eq_ignore_ascii_case(b"setuser") => {
+            (vec![name.clone()], Edit::Set(rules.to_vec()))
+        }
+        [subcommand, names @ ..] if subcommand.eq_ignore_ascii_case(b"deluser") => {
+            if names.iter().any(|name| name == DEFAULT_USER) {
+                return Err(constant("ERR The 'default' user cannot be removed"));
+            }
+            (names.to_vec(), Edit::Delete)
+        }
+        _ => return Err(SYNTAX),
+    };
+    Ok(Plan::Procedure(Procedure::User(UserCommand { names, edit })))
+}
+
+impl UserCommand {
+    pub(super) async fn run<R>(self, context: &Context<'_, R>) -> Value {
+        let Some(login) = context.client.login else { return NOAUTH };
+        let mut changed = 0;
+        for name in &self.names {
+            match login.edit_user(name, "", &self.edit).await {
+                Ok(edited) => changed += i64::from(edited.has_changed),
+                Err(error) if changed > 0 => {
+                    return Value::error(format!(
+                        "ERR only {changed} of the users were deleted: {error}"
+                    ));
+                }
+                Err(EditError::Request(error)) => {
+                    return errors::failed(&error, true, None, context.mode, context.topology);
+                }
+                Err(error) => return Value::error(format!("ERR {error}")),
+            }
+        }
+        if matches!(self.edit, Edit::Delete) { Value::Integer(changed) } else { Value::OK }
+    }
+}
+
+fn commands_of(category: &[u8]) -> Result<Value, Value> {
+    let known = CATEGORIES.iter().find(|known| category.eq_ignore_ascii_case(known.as_bytes()));
+    let known =
+        known.ok_or_else(|| Value::error(format!("ERR Unknown category '{}'", shown(category))))?;
+    let commands = CommandInfo::all().filter(|command| command.categories.contains(known));
+    Ok(strings(commands.map(|command| command.name.as_str())))
+}
+
+fn dry_run(auth: &Auth, user: &[u8], request: &[Bytes]) -> Result<Value, Value> {
+    let not_found = |what, name| Value::error(format!("ERR {what} '{}' not found", shown(name)));
+    let account = auth.account(user).ok_or_else(|| not_found("User", user))?;
+    let info = CommandInfo::of(request)
+        .filter(|it| it.command.subcommands.is_empty() || request.len() == 1);
+    let info = info.ok_or_else(|| not_found("Command", &request[0]))?;
+    if !info.command.accepts(request.len()) {
+        return Err(errors::wrong_arity(info.command, info.container));
+    }
+    Ok(match account.user.check(request) {
+        Ok(()) => Value::OK,
+        Err(denial) => Value::bulk(Denied { user: account.name.clone(), denial }.to_string()),
+    })
+}
+
+fn generate_password(bits: i64) -> Result<Value, Value> {
+    if !(1..=PASSWORD_BITS_MAX).contains(&bits) {
+        return Err(Value::error(format!(
+            "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
+             number up to {PASSWORD_BITS_MAX}"
+        )));
+    }
+    let digits = (bits as usize).div_ceil(4);
+    let mut random = vec![0; digits.div_ceil(2)];
+    getrandom::fill(&mut random).map_err(|error| Value::error(format!("ERR {error}")))?;
+    Ok(Value::bulk(hex::encode(random)[..digits].to_owned()))
+}
+
+fn describe(user: &User) -> Value {
+    let rights = |selector: &Selector| {
+        [
+            ("commands", selector.command_rules()),
+            ("keys", selector.key_rules()),
+            ("channels", selector.channel_rules()),
+        ]
+        .map(|(name, rules)| (name, Value::bulk(rules.join(" "))))
+    };
+    let (root, selectors) = user.selectors();
+    let mut fields = vec![
+        ("flags", Value::Set(user.flags().into_iter().map(Value::text).collect())),
+        ("passwords", strings(user.passwords().iter().map(ToString::to_string))),
+    ];
+    fields.extend(rights(root));
+    fields.push((
+        "selectors",
+        Value::Array(selectors.iter().map(|it| map(rights(it).into())).collect()),
+    ));
+    map(fields)
+}
+
+fn log(auth: &Auth, count: usize) -> Value {
+    let now_ms = jiff::Timestamp::now().as_millisecond();
+    Value::Array(auth.refusals.latest(count).into_iter().map(|it| log_entry(it, now_ms)).collect())
+}
+
+fn log_entry(entry: LoggedRefusal, now_ms: i64) -> Value {
+    let LoggedRefusal { refusal, client, .. } = entry;
+    let context = match refusal.context {
+        RequestContext::TopLevel => "toplevel",
+        RequestContext::Multi => "multi",
+        RequestContext::Script => "lua",
+    };
+    let client = format!("addr={} user={}", client.address, refusal.user);
+    map(vec![
+        ("count", Value::Integer(entry.count)),
+        ("reason", Value::text(refusal.reason)),
+        ("context", Value::text(context)),
+        ("object", Value::bulk(refusal.object)),
+        ("username", Value::bulk(refusal.user)),
+        ("age-seconds", Value::Double((now_ms - entry.last_ms) as f64 / 1e3)),
+        ("client-info", Value::bulk(client)),
+        ("entry-id", Value::Integer(entry.id)),
+        ("timestamp-created", Value::Integer(entry.first_ms)),
+        ("timestamp-last-updated", Value::Integer(entry.last_ms)),
+    ])
+}
+
+fn strings(strings: impl IntoIterator<Item = impl Into<Bytes>>) -> Value {
+    Value::Array(strings.into_iter().map(Value::bulk).collect())
+}

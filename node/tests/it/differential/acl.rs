@@ -1,0 +1,149 @@
+//! Users with random rules have the same rights in Flin and in Redis.
+
+use std::collections::BTreeSet;
+
+use flin_acl::CommandInfo;
+use flin_resp::Value;
+use flin_resp::commands::Keys;
+use rand::prelude::*;
+
+use super::connection::Connection;
+use super::server::RedisServer;
+use super::{Request, seed, shown};
+use crate::processes::cluster::Cluster;
+
+const NAMES: &str = "a a1 b b1 c a*";
+const PATTERN_RULES: &str = "~a* ~b ~?1 ~[bc] %R~a* %W~a* %R~b* %W~b* %W~c %RW~c %R~* allkeys resetkeys &a* &b &?1 \
+    allchannels resetchannels";
+const OTHER_RULES: &str =
+    "+@all allcommands -@all +select|a -debug +nonsense -@nonsense +client|nonsense %X~a";
+
+fn words(line: &str) -> Request {
+    line.split_whitespace().map(|word| word.to_owned().into()).collect()
+}
+
+async fn names(server: &mut Connection, request: &str) -> BTreeSet<String> {
+    let name = |value| match value {
+        Value::Bulk(name) => String::from_utf8_lossy(&name).into_owned(),
+        other => panic!("{request}: {other:?}"),
+    };
+    match server.ask(&words(request)).await {
+        Value::Array(values) => values.into_iter().map(name).collect(),
+        other => panic!("{request}: {other:?}"),
+    }
+}
+
+/// Random rules and requests about what both servers have.
+struct Generator {
+    random: StdRng,
+    commands: Vec<&'static CommandInfo>,
+    categories: BTreeSet<String>,
+}
+
+impl Generator {
+    fn pick(&mut self, words: &'static str) -> &'static str {
+        words.split(' ').choose(&mut self.random).unwrap()
+    }
+
+    fn rule(&mut self) -> String {
+        let sign = self.pick("+ + -");
+        match self.random.random_range(0..20) {
+            0 => self.pick(OTHER_RULES).to_owned(),
+            1..5 => format!("{sign}{}", self.commands.choose(&mut self.random).unwrap().name),
+            5..10 => format!("{sign}@{}", self.categories.iter().choose(&mut self.random).unwrap()),
+            _ => self.pick(PATTERN_RULES).to_owned(),
+        }
+    }
+
+    fn selector(&mut self) -> String {
+        let rules = Vec::from_iter((0..6).map(|_| self.rule()));
+        format!("{} {}", self.pick("+@all +@read +@write"), rules.join(" "))
+    }
+
+    fn user(&mut self) -> Request {
+        let mut line = format!(
+            "ACL SETUSER u {} {}",
+            self.pick("reset reset clearselectors"),
+            self.selector()
+        );
+        while self.random.random_bool(0.3) {
+            line += &format!(" ({})", self.selector());
+        }
+        words(&line)
+    }
+
+    fn dry_run(&mut self, info: &CommandInfo) -> Request {
+        let mut request = words(&info.name.replace('|', " "));
+        let count = info.command.arity.unsigned_abs() as usize;
+        request.resize_with(count, || self.pick(NAMES).into());
+        let (one, other) = (self.pick(NAMES), self.pick(NAMES));
+        let more = match (info.name.as_str(), info.command.keys) {
+            (name, Keys::BehindStreams) => {
+                request.truncate(1);
+                let group = if name == "xreadgroup" { "GROUP g c" } else { "" };
+                format!("{group} STREAMS {one} {other} 0 0")
+            }
+            (_, Keys::Counted { at, .. }) => {
+                request[at] = self.pick("1 2").into();
+                format!("{one} {other}")
+            }
+            // Redis 7.0 wants other numbers of arguments, and checks no key of a PFMERGE without sources.
+            ("zrank" | "zrevrank", _) => String::new(),
+            ("command|getkeys" | "command|getkeysandflags" | "pfmerge", _) => one.to_owned(),
+            _ if info.command.arity > 0 || self.random.random_bool(0.4) => String::new(),
+            ("bitfield", _) => {
+                ["GET u8 0", "SET u8 0 1"].choose(&mut self.random).unwrap().to_string()
+            }
+            ("set", _) => self.pick("GET NX").to_owned(),
+            ("sort" | "georadius" | "georadiusbymember", _) => format!("STORE {one}"),
+            _ => format!("{one} {other}"),
+        };
+        [words("ACL DRYRUN u"), request, words(&more)].concat()
+    }
+}
+
+/// `OK`, `error`, or what is denied: `command`, `key` or `channel`. The other words depend on the version of Redis.
+fn verdict(reply: &Value) -> &str {
+    match reply {
+        Value::Simple(ok) => ok,
+        Value::Bulk(words) => str::from_utf8(words).unwrap().rsplit(' ').next().unwrap(),
+        _ => "error",
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_have_the_rights_that_redis_gives_them() {
+    let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 1, &[]));
+    let (mut redis, mut flin) =
+        (server.connect().await, Connection::tcp(&cluster.resp_address(0)).await);
+    let known = names(&mut redis, "COMMAND LIST").await;
+    let commands = Vec::from_iter(CommandInfo::all().filter(|info| known.contains(&info.name)));
+    let categories = names(&mut redis, "ACL CAT").await;
+    let mut differences = Vec::new();
+    for request in categories.iter().map(|category| format!("ACL CAT {category}")) {
+        let different = &names(&mut redis, &request).await ^ &names(&mut flin, &request).await;
+        let different = commands.iter().filter(|info| different.contains(&info.name));
+        differences.extend(different.map(|info| format!("{request}: {}", info.name)));
+    }
+    let random = StdRng::seed_from_u64(seed());
+    let mut generator = Generator { random, commands: commands.clone(), categories };
+    let mut verdicts = BTreeSet::new();
+    for _ in 0..150 {
+        let mut requests = vec![generator.user()];
+        requests.extend(commands.iter().map(|info| generator.dry_run(info)));
+        let (expected, replies) = tokio::join!(redis.ask_all(&requests), flin.ask_all(&requests));
+        for ((request, expected), reply) in requests.iter().zip(expected).zip(replies) {
+            verdicts.insert(verdict(&reply).to_owned());
+            if verdict(&expected) != verdict(&reply) {
+                differences.push(format!(
+                    "{}: {expected:?}, not {reply:?}, after {}",
+                    shown(request),
+                    shown(&requests[0])
+                ));
+            }
+        }
+    }
+    differences.truncate(20);
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+    assert_eq!(Vec::from_iter(verdicts), ["OK", "channel", "command", "error", "key"]);
+}

@@ -1,0 +1,150 @@
+//! Rights and users over gRPC.
+
+use flin_proto::admin::users_client::UsersClient;
+use flin_proto::admin::{DeleteUserRequest, ListUsersRequest, PutUserRequest};
+use flin_proto::keys::batch_request::{Write, write};
+use flin_proto::keys::keys_client::KeysClient;
+use flin_proto::keys::queues_client::QueuesClient;
+use flin_proto::keys::streams_client::StreamsClient;
+use flin_proto::keys::{
+    BatchRequest, DeleteRequest, FetchRequest, ScanRequest, TakeRequest, TransactionRequest,
+};
+use futures::stream;
+use prost::Message as _;
+use prost_types::FileDescriptorSet;
+use tonic::client::Grpc;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+use tonic_prost::ProstCodec;
+
+use super::{PASSWORD, channel, expect, log_in, sent_by, set_user, with_user};
+
+fn code<T>(result: Result<T, Status>) -> Code {
+    result.err().map_or(Code::Ok, |status| status.code())
+}
+
+/// The paths of all methods of all services.
+fn methods() -> Vec<String> {
+    let mut paths = Vec::new();
+    for file in FileDescriptorSet::decode(flin_proto::DESCRIPTORS).unwrap().file {
+        for service in &file.service {
+            let prefix = format!("/{}.{}/", file.package(), service.name());
+            paths.extend(service.method.iter().map(|method| prefix.clone() + method.name()));
+        }
+    }
+    paths
+}
+
+/// Calls a method as `ada`, with a stream of empty messages.
+async fn call(
+    channel: Channel,
+    path: &str,
+    messages: impl stream::Stream<Item = ()> + Send + 'static,
+) -> Code {
+    let (mut client, codec) = (Grpc::new(channel), ProstCodec::<(), ()>::default());
+    client.ready().await.unwrap();
+    code(client.client_streaming(sent_by("ada", messages), path.parse().unwrap(), codec).await)
+}
+
+async fn allowed_methods(channel: &Channel) -> String {
+    let mut allowed = Vec::new();
+    for path in methods() {
+        if call(channel.clone(), &path, stream::iter([()])).await != Code::PermissionDenied {
+            allowed.extend(path.rsplit('.').next().map(str::to_owned));
+        }
+    }
+    allowed.sort();
+    allowed.join(" ")
+}
+
+#[tokio::test]
+async fn every_method_checks_its_caller() {
+    let (cluster, mut admin, _) = with_user("role:write ~a").await;
+    let channel = channel(&cluster, 0);
+    // Empty messages of these name no key.
+    assert_eq!(
+        allowed_methods(&channel).await,
+        "Admin/GetCluster Admin/GetNode Admin/ListPartitions Keys/Batch Keys/Delete Keys/Scan Keys/Transaction"
+    );
+    set_user(&mut admin, "ada role:read allkeys -cluster -scan").await;
+    assert_eq!(
+        allowed_methods(&channel).await,
+        "Keys/Batch Keys/Delete Keys/Get Keys/Transaction Queues/Configure Queues/GetLengths Queues/Peek \
+         Streams/Fetch Streams/GetTopic Streams/ListGroups"
+    );
+}
+
+#[tokio::test]
+async fn calls_on_several_keys_touch_only_those_of_their_user() {
+    let (cluster, mut admin, _) = with_user("role:write ~a").await;
+    expect(&mut admin, "MSET a 1 b 2 => OK").await;
+    let mut keys = KeysClient::new(channel(&cluster, 0));
+    let delete = DeleteRequest { keys: vec!["a".into(), "b".into()] };
+    let writes = vec![Write { write: Some(write::Write::Delete(delete.clone())) }];
+    let conditional =
+        TransactionRequest { conditions: vec![Default::default()], writes: Vec::new() };
+    let codes = [
+        code(keys.delete(sent_by("ada", delete)).await),
+        code(keys.batch(sent_by("ada", BatchRequest { writes: writes.clone() })).await),
+        code(
+            keys.transaction(sent_by("ada", TransactionRequest { conditions: Vec::new(), writes }))
+                .await,
+        ),
+        code(keys.transaction(sent_by("ada", conditional)).await),
+    ];
+    assert_eq!(codes, [Code::PermissionDenied; 4]);
+    let page = keys.scan(sent_by("ada", ScanRequest::default())).await.unwrap().into_inner();
+    assert_eq!(Vec::from_iter(page.pairs.into_iter().map(|pair| pair.key)), ["a"]);
+}
+
+#[tokio::test]
+async fn revocation_ends_waiting_calls_and_streams() {
+    let (cluster, mut admin, _) = with_user("role:admin ~*").await;
+    let mut queues = QueuesClient::new(channel(&cluster, 0));
+    let mut streams = StreamsClient::new(channel(&cluster, 0));
+    let take = TakeRequest { queue: "q".into(), wait_ms: 600_000, ..Default::default() };
+    let fetch =
+        FetchRequest { stream: "s".into(), count: 1, wait_ms: 600_000, ..Default::default() };
+    let (taken, fetched, streamed, ()) = tokio::join!(
+        queues.take(sent_by("ada", take)),
+        streams.fetch(sent_by("ada", fetch)),
+        call(channel(&cluster, 0), "/flin.admin.v1.Users/ListUsers", stream::pending()),
+        async {
+            cluster.wait_for_metric(0, "flin_auth_logins_total", 4.0).await;
+            expect(&mut admin, "ACL DELUSER ada => :1\nXADD s 1-1 f v => \"1-1").await;
+        }
+    );
+    assert_eq!([code(taken), code(fetched)], [Code::Unauthenticated; 2]);
+    assert_eq!(streamed, Code::PermissionDenied);
+}
+
+#[tokio::test]
+async fn managed_user_is_changed_only_by_its_manager() {
+    let (cluster, mut admin, mut ada) = with_user("role:admin ~*").await;
+    let mut users = UsersClient::new(channel(&cluster, 0));
+    let managed = PutUserRequest {
+        name: "ada".into(),
+        role: "read".into(),
+        keys: vec!["a*".into()],
+        passwords: vec![PASSWORD.into(), "next".into()],
+        rules: vec!["-keys (+set ~b)".into()],
+        managed_by: "FlinUser shop/ada".into(),
+        ..Default::default()
+    };
+    let user = users.put_user(sent_by("ada", managed.clone())).await.unwrap().into_inner();
+    assert_eq!(user.rules, "~a* resetchannels role:read -keys (~b resetchannels -@all +set)");
+    assert_eq!(users.list_users(ListUsersRequest {}).await.unwrap().into_inner().users[0], user);
+    expect(&mut ada, "SET a 1 => -NOPERM\nSET b 1 => OK").await;
+    log_in(&cluster, 0, "ada", "next").await;
+
+    for request in ["ACL SETUSER ada +@all", "ACL DELUSER ada"] {
+        assert!(admin.ask(request).await.contains("managed by FlinUser shop/ada"));
+    }
+    let invalid = PutUserRequest { keys: vec!["a +@all".into()], ..managed.clone() };
+    assert_eq!(code(users.put_user(invalid).await), Code::InvalidArgument);
+    let delete =
+        |manager: &str| DeleteUserRequest { name: "ada".into(), managed_by: manager.into() };
+    assert_eq!(code(users.delete_user(delete("other")).await), Code::FailedPrecondition);
+    assert!(users.delete_user(delete(&managed.managed_by)).await.unwrap().into_inner().deleted);
+    assert_eq!(ada.reply().await, None);
+}
