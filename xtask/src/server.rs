@@ -191,6 +191,9 @@ fn flin(program: &Path, lowest_port: u16, data: &Path) -> Result<Server> {
     let process = run(program)
         .args(["dev", "--nodes", "3", "--base-port", &first.to_string(), "--data"])
         .arg(data.join("nodes"))
+        .arg("--")
+        // A suite may have this in its environment.
+        .args(std::env::var("NODE_FLAGS").unwrap_or_default().split_whitespace())
         .background(&log)?;
     let server = Server {
         processes: vec![process],

@@ -126,6 +126,24 @@ settings! {
     /// Whether the node starts without a password or peer secret if its file does not exist. Use it
     /// only in networks where everybody may do everything.
     allow_no_auth: bool = Some("false"), Kind::Flag;
+    /// The time in milliseconds for which the previous password or peer secret stays valid after
+    /// its file has changed. All nodes and clients must get the new one in this time.
+    secret_grace_ms: u64 = Some("600000"), Kind::Number { min: 0, max: 604_800_000 };
+    /// The directory with the files `tls.crt`, `tls.key`, `ca.crt` and `mode`, which may change
+    /// while the node runs. TLS is off if it is the default directory and has none of them.
+    tls_dir: Option<PathBuf> = Some("/etc/flin/tls"), Kind::OptionalPath;
+    /// The file with the password of the user `flin-operator`, which has all rights and
+    /// which no ACL command can change. While the file does not exist, there is no such user.
+    operator_password_file: Option<PathBuf> = Some("/etc/flin/secrets/operator-password"), Kind::OptionalPath;
+    /// The file with the password of the user `flin-metrics`, which may only read `/metrics` and run
+    /// `INFO`. While the file does not exist, there is no such user.
+    metrics_password_file: Option<PathBuf> = Some("/etc/flin/secrets/metrics-password"), Kind::OptionalPath;
+    /// Whether `http_address` asks for the credentials of a user who may run `INFO`, except for
+    /// `/healthz` and `/readyz`.
+    http_auth: bool = Some("false"), Kind::Flag;
+    /// What the audit log records, as JSON lines on standard output: nothing, refused logins and
+    /// requests, or also logins and administration.
+    audit_log: String = Some("all"), Kind::OneOf(&["off", "refusals", "all"]);
 
     /// The address for Redis clients. The node answers every command there and forwards it to the
     /// leader of the key.
@@ -152,12 +170,21 @@ settings! {
     /// The failure zone of the node. The replicas of a partition are placed in different zones as
     /// far as possible.
     zone: Option<String> = Some(""), Kind::OptionalText;
+    /// A JSON file that may appear and change while the node runs, with `clientAddress` and `zone`
+    /// by node name. The first replaces `advertised_client_address`; the second is used if `zone` is
+    /// not set.
+    advertise_file: Option<PathBuf> = Some("/etc/flin/bootstrap/advertise.json"), Kind::OptionalPath;
 
     /// The log level, or a list of levels by module.
     log_level: String = Some("info"), Kind::LogFilter, in_spec;
     /// The format of the log, which is written to standard error.
     log_format: String = Some("text"), Kind::OneOf(&["text", "json"]);
+    /// Requests that take at least this many milliseconds are listed by `SLOWLOG GET`.
+    slowlog_threshold_ms: u64 = Some("50"), Kind::Number { min: 0, max: 3_600_000 }, in_spec;
 
+    /// Whether `HELLO` names the server `redis` instead of `flin`. redis-py needs that for
+    /// client-side caching.
+    identify_as_redis: bool = Some("false"), Kind::Flag, in_spec;
     /// The number of connections that each port for clients (RESP, Redis Cluster and gRPC) accepts
     /// at the same time. Further ones are closed; Redis clients get an error before that.
     max_connections: usize = Some("10000"), Kind::Number { min: 1, max: 1_000_000 }, in_spec;

@@ -17,11 +17,16 @@ use super::transaction::QueuedRequests;
 use crate::auth::{Auth, Denied, RequestContext};
 
 impl Session {
-    /// Takes the latest rights; returns false if the connection has lost its login or one of its channels, and must be closed.
+    /// Takes the latest rights; returns false if the connection has lost its login or one of its channels or tracked prefixes, and must be closed.
     pub(super) fn renew(&mut self, auth: &Auth, topology: &Topology) -> bool {
         auth.observe(topology.cluster.as_deref());
         let Some(login) = &mut self.login else { return true };
         match (login.renew(), &self.subscriber) {
+            (Ok(true), _)
+                if self.tracking.as_ref().is_some_and(|it| !it.options.are_allowed(login)) =>
+            {
+                false
+            }
             (Ok(true), Some(subscriber)) => subscriber.requests().all(|it| login.allows(&it)),
             (renewed, _) => renewed.is_ok(),
         }

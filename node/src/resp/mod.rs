@@ -74,6 +74,8 @@ pub enum Mode {
 pub struct RespOptions {
     /// What it does with keys that another node leads.
     pub mode: Mode,
+    /// The name of the server in the reply to HELLO.
+    pub server_name: &'static str,
     /// The users; the ports of a node share them.
     pub auth: Arc<Auth>,
     /// The limits of one request.

@@ -140,6 +140,11 @@ impl Session {
     }
 
     fn set_login(&mut self, login: Option<Login>) {
+        if let (Some(tracking), Some(login)) = (&self.tracking, &login)
+            && !tracking.options.are_allowed(login)
+        {
+            self.info.close.cancel();
+        }
         self.info.labels().login.clone_from(&login);
         self.login = login;
     }
@@ -198,7 +203,7 @@ impl Session {
             self.info.labels().name = name;
         }
         self.speak(protocol);
-        greeting(self.info.id, protocol, options.mode)
+        greeting(self.info.id, protocol, options)
     }
 
     /// `RESET`
@@ -224,15 +229,14 @@ impl Session {
     }
 }
 
-fn greeting(id: u64, protocol: Protocol, mode: Mode) -> Value {
+fn greeting(id: u64, protocol: Protocol, options: &RespOptions) -> Value {
     let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
-    let mode = match mode {
+    let mode = match options.mode {
         Mode::Proxy => "standalone",
         Mode::Redirect => "cluster",
     };
     Value::Map(vec![
-        // With any other name redis-py refuses to cache.
-        (Value::text("server"), Value::text("redis")),
+        (Value::text("server"), Value::text(options.server_name)),
         (Value::text("version"), Value::text(REDIS_VERSION)),
         (Value::text("proto"), Value::Integer(version)),
         (Value::text("id"), Value::Integer(i64::try_from(id).unwrap_or(i64::MAX))),

@@ -162,6 +162,7 @@ async fn run<E: std::error::Error>(
 fn front_options(node: &Node, mode: Mode) -> RespOptions {
     RespOptions {
         mode,
+        server_name: if node.settings.identify_as_redis { "redis" } else { "flin" },
         auth: node.auth.clone(),
         limits: Limits {
             request_bytes_max: node.settings.max_request_bytes,

@@ -56,13 +56,11 @@ transaction's own changes, but are not isolated from keys that other clients add
 const NOT_SUPPORTED: &str = "
 ## Not supported
 
-| command of Redis 7.2 | reason |
+| command of Redis 7.4 | reason |
 |---|---|
-| `ACL` | not there yet: there is one user |
-| `SLOWLOG`, `MONITOR`, `LATENCY` | not there yet: the metrics have the latency of each command |
+| `MONITOR`, `LATENCY` | not there yet: the metrics have the latency of each command |
 | `MIGRATE` | nodes do not connect to other servers: use `DUMP` and `RESTORE` |
-| `CLIENT TRACKING`, `CLIENT TRACKINGINFO`, `CLIENT CACHING`, `CLIENT GETREDIR` | not there yet: client-side caching |
-| `CLIENT PAUSE`, `CLIENT UNPAUSE`, `COMMAND GETKEYSANDFLAGS` | not there yet |
+| `CLIENT PAUSE`, `CLIENT UNPAUSE` | not there yet |
 | `SWAPDB` | the database is a part of each stored key |
 | `OBJECT FREQ`, `OBJECT IDLETIME` | reads are not recorded |
 | `BGSAVE`, `BGREWRITEAOF` | every write is on disk, and the log is compacted automatically |

@@ -3,6 +3,7 @@
 //!
 //! Everything about a request that does not depend on state is checked here, so that an invalid one never reaches a log.
 
+mod acl;
 mod arguments;
 mod bitmaps;
 mod call;
@@ -11,7 +12,9 @@ mod cluster;
 mod consumer_groups;
 mod copy;
 pub(super) mod databases;
+mod diagnostics;
 mod dump;
+mod field_expiry;
 mod generic;
 mod geo;
 mod hashes;
@@ -38,6 +41,7 @@ mod streams;
 mod strings;
 mod table;
 mod topics;
+mod tracking;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -83,6 +87,7 @@ pub(super) enum Procedure {
     Broker(pubsub::BrokerCommand),
     Queue(queues::QueueCommand),
     Topic(topics::TopicCommand),
+    User(acl::UserCommand),
 }
 
 impl Procedure {
@@ -93,6 +98,7 @@ impl Procedure {
             Procedure::Blocking(command) => command.run(&context).await,
             Procedure::Broker(command) => command.run(&context).await,
             Procedure::Queue(command) => command.run(context).await,
+            Procedure::User(command) => command.run(&context).await,
             Procedure::Topic(command) => command.run(context).await,
         }
     }
@@ -105,6 +111,7 @@ impl Procedure {
             Procedure::Broker(_)
             | Procedure::Queue(_)
             | Procedure::Topic(_)
+            | Procedure::User(_)
             | Procedure::MultiRead(_) => Ok(()),
         }
     }
@@ -129,6 +136,7 @@ pub(super) fn plan(
     let plan = match command.group {
         Group::PubSub => pubsub::plan(command, rest)?,
         Group::Server if command.name == "config" => pubsub::plan(command, rest)?,
+        Group::Server if command.name == "acl" => acl::plan(rest)?,
         Group::Bitmap => bitmaps::plan(command, rest)?,
         Group::HyperLogLog => hyperloglog::plan(command, rest)?,
         Group::Hash => hashes::plan(command, rest)?,
@@ -255,6 +263,10 @@ mod tests {
         for command in commands::all().iter().filter(|c| c.scope != Scope::Connection) {
             // These need units and ranges. The differential tests send each of them.
             if matches!(command.group, Group::SortedSet | Group::Geo) {
+                continue;
+            }
+            // The test of forwarding sends each of these.
+            if command.syntax.contains("FIELDS numfields") {
                 continue;
             }
             let count = usize::try_from(command.arity.unsigned_abs()).expect("small");

@@ -76,9 +76,7 @@ fn authorize(
     else {
         return Err(errors::constant("NOPERM REDIRECT needs a connection of the same user"));
     };
-    // Rules have no control characters, so only a wildcard matches such a key.
-    let any_key = |prefix: &Bytes| [prefix, &[0; PREFIX_BYTES_MAX][..]].concat().into();
-    if options.prefixes.iter().all(|prefix| login.allows(&["get".into(), any_key(prefix)])) {
+    if options.are_allowed(login) {
         return Ok(());
     }
     Err(errors::constant("NOPERM BCAST needs the right to GET every key of its prefixes"))
@@ -150,6 +148,11 @@ fn caching(tracking: Option<&mut Registration>, choice: &[u8]) -> Value {
         b"no" => (TrackingMode::OptOut, "NO", "OPTOUT"),
         _ => return SYNTAX,
     };
+    if tracking.is_none() {
+        return errors::constant(
+            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
+        );
+    }
     let Some(tracking) = tracking.filter(|tracking| tracking.options.mode == mode) else {
         return Value::error(format!(
             "ERR CLIENT CACHING {choice} is only valid when tracking is enabled in {option} mode."

@@ -7,6 +7,7 @@ use flin_groups::requests::Requests;
 use flin_proto::peer::BrokerRequest;
 use flin_resp::commands::{Command, Group};
 use flin_resp::{Protocol, Value};
+use futures::future::OptionFuture;
 
 use super::{Connection, Flow};
 use crate::resp::INPUT_BYTES_MIN;
@@ -93,7 +94,7 @@ impl<R: Requests> Connection<'_, R> {
 
     /// Sends the messages that wait for this connection.
     pub(super) async fn send_messages(&mut self) -> io::Result<()> {
-        if self.session.subscriber.is_some()
+        if (self.session.subscriber.is_some() || self.session.tracking.is_some())
             && !self.session.renew(&self.port.options.auth, &self.port.requests.topology())
         {
             return Err(io::ErrorKind::PermissionDenied.into());
@@ -111,13 +112,16 @@ impl<R: Requests> Connection<'_, R> {
     }
 }
 
-/// Waits until there may be messages or invalidations, or a subscriber has other rights.
+/// Waits until there may be messages or invalidations, or their receiver has other rights.
 pub(super) async fn messages(session: &Session) {
     let invalidations = session.info.invalidations.filled();
-    let Some(subscriber) = &session.subscriber else { return invalidations.await };
+    if session.subscriber.is_none() && session.tracking.is_none() {
+        return invalidations.await;
+    }
+    let published = OptionFuture::from(session.subscriber.as_ref().map(|it| it.inbox.filled()));
     tokio::select! {
         () = invalidations => {}
-        () = subscriber.inbox.filled() => {}
+        Some(()) = published => {}
         () = session.outdated() => {}
     }
 }

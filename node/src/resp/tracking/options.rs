@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::auth::Login;
+
 /// Which keys a client is told of.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum TrackingMode {
@@ -28,4 +30,13 @@ pub(crate) struct TrackingOptions {
     pub(crate) redirect: Option<u64>,
     /// NOLOOP
     pub(crate) ignores_own_writes: bool,
+}
+
+impl TrackingOptions {
+    /// Whether the user may read all keys of the prefixes.
+    pub(crate) fn are_allowed(&self, login: &Login) -> bool {
+        // Rules have no control characters, so only a wildcard matches such a key.
+        let any_key = |prefix: &Bytes| [prefix, &[0; 256][..]].concat().into();
+        self.prefixes.iter().all(|prefix| login.allows(&["get".into(), any_key(prefix)]))
+    }
 }

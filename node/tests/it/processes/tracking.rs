@@ -91,4 +91,6 @@ async fn user_tracks_only_its_own_keys_for_its_own_connections() {
         assert!(reply.starts_with("-NOPERM"), "{options}: {reply}");
     }
     assert_eq!(user.ask("CLIENT TRACKING ON BCAST PREFIX ada:").await, "OK");
+    assert_eq!(admin.ask("ACL SETUSER ada resetkeys").await, "OK");
+    assert_eq!(user.reply().await, None);
 }

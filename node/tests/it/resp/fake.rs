@@ -9,6 +9,7 @@ use std::time::Duration;
 use flin_engine::memory::MemoryEngine;
 use flin_groups::clock::{Clock, Sleep};
 use flin_groups::requests::{BatchResult, Operations, RequestError, Requests, Route, Topology};
+use flin_node::auth::Auth;
 use flin_node::client_memory::ClientMemory;
 use flin_node::resp::{Mode, RespOptions, Stats, serve};
 use flin_node::settings::Secret;
@@ -273,7 +274,8 @@ pub struct Port {
 pub fn options(store: &Arc<Store>, mode: Mode) -> RespOptions {
     RespOptions {
         mode,
-        password: None,
+        server_name: "flin",
+        auth: Auth::standalone(None),
         limits: Limits::default(),
         connections_max: 100,
         stall: Duration::from_secs(30),
@@ -285,8 +287,8 @@ pub fn options(store: &Arc<Store>, mode: Mode) -> RespOptions {
     }
 }
 
-pub fn password(text: &str) -> Option<Secret> {
-    Some(Secret::new(text.into()))
+pub fn password(text: &str) -> Arc<Auth> {
+    Auth::standalone(Some(Secret::new(text.into())))
 }
 
 pub async fn open(node: Node, options: RespOptions) -> Port {

@@ -34,7 +34,7 @@ async fn nothing_is_done_before_authentication() {
     assert!(wire.ask("HELLO 3").await.starts_with("-NOAUTH HELLO must be called"));
     assert!(wire.ask("HELLO 3 AUTH default wrong").await.starts_with("-WRONGPASS"));
     let greeting = wire.ask("HELLO 3 AUTH default secret SETNAME me").await;
-    assert!(greeting.starts_with("{\"server\": \"redis\""), "{greeting}");
+    assert!(greeting.starts_with("{\"server\": \"flin\""), "{greeting}");
     assert!(greeting.contains("\"proto\": :3"), "{greeting}");
     assert_eq!(wire.ask("CLIENT GETNAME").await, "\"me\"");
 }

@@ -32,8 +32,8 @@ pub(super) const COMMANDS: &[Command] = &[
     command("renamenx", 3, &[Write], Generic).over(TWO_KEYS, Scope::Partition).says("source destination", "The same as `RENAME` unless the destination exists; returns 1 or 0."),
     command("sort", -2, &[Write, DenyOom], Generic).over(ONE_KEY, Scope::Partition).says("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]", "Sorts the elements of a list, set or sorted set; `ALPHA` compares bytes."),
     command("sort_ro", -2, &[ReadOnly], Generic).over(ONE_KEY, Scope::Partition).says("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]", "The same as `SORT`, without `STORE`."),
-    command("dump", 2, &[ReadOnly], Generic).over(ONE_KEY, Scope::Key).says("key", "Returns a string, list, set, hash or sorted set in the format of Redis."),
-    command("restore", -4, &[Write, DenyOom], Generic).over(ONE_KEY, Scope::Key).says("key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Creates a key from a `DUMP` of Flin or Redis 7, except of a stream; `IDLETIME` and `FREQ` have no effect."),
+    command("dump", 2, &[ReadOnly], Generic).over(ONE_KEY, Scope::Key).says("key", "Returns any value but a queue or topic in the format of Redis."),
+    command("restore", -4, &[Write, DenyOom], Generic).over(ONE_KEY, Scope::Key).says("key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Creates a key from a `DUMP` of Flin or Redis up to 7.4, without pending ids of deleted stream entries; `IDLETIME` and `FREQ` have no effect."),
 ];
 
 #[rustfmt::skip]

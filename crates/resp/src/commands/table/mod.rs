@@ -1,5 +1,6 @@
 //! The table itself: one file for each family, one line for each command.
 
+mod acl;
 mod bitmaps;
 mod cluster;
 mod connection;
@@ -34,6 +35,7 @@ const PAIRS: Keys = Keys::Range { first: 1, last: -1, step: 2 };
 /// All commands, ordered by name.
 pub(super) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     let families = [
+        acl::COMMANDS,
         bitmaps::COMMANDS,
         cluster::COMMANDS,
         connection::COMMANDS,

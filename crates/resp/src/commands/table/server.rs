@@ -7,6 +7,8 @@ pub(super) const COMMANDS: &[Command] = &[
     command("command", -1, &[Loading], Server).says("[subcommand]", "Describes the commands of this table.").with(COMMAND),
     command("config", -2, &[Admin, Loading], Server).says("subcommand", "Returns settings. To change them, use flags, environment or file, and restart.").with(CONFIG),
     command("info", -1, &[Loading], Server).says("[section ...]", "Returns statistics of the node as text. `Keyspace` estimates `expires`, leaves out partitions that do not reply, and is missing inside `MULTI`."),
+    command("slowlog", -2, &[Admin, Loading], Server).says("subcommand", "The last 128 requests to this node that took `slowlog_threshold_ms` or longer.").with(SLOWLOG),
+    command("flin.hotkeys", -1, &[Admin, Loading], Server).says("[count]", "Returns the keys with the most requests to this node in the last minute, estimated from a sample."),
     command("time", 1, &[Fast, Loading], Server).says("", "Returns the node's clock: Unix seconds and microseconds."),
     command("lastsave", 1, &[Fast, Loading], Server).says("", "Returns the current time: every acknowledged write is on disk."),
     command("role", 1, &[Fast, Loading], Server).says("", "Returns `master`: every node accepts writes."),
@@ -21,11 +23,13 @@ const COMMAND: &[Command] = &[
         .says("[name ...]", "Returns the documentation of commands."),
     command("getkeys", -3, &[Loading], Server)
         .says("command [argument ...]", "Returns which arguments of a command are keys."),
+    command("getkeysandflags", -3, &[Loading], Server)
+        .says("command [argument ...]", "Returns the keys of a command, and how it uses each."),
     command("help", 2, &[Loading], Server).says("", "Returns the subcommands."),
     command("info", -2, &[Loading], Server)
         .says("[name ...]", "Returns arity, flags and keys of commands."),
     command("list", -2, &[Loading], Server)
-        .says("[FILTERBY PATTERN pattern]", "Returns the names of the commands."),
+        .says("[FILTERBY PATTERN|ACLCAT|MODULE value]", "Returns the names of the commands."),
 ];
 
 const CONFIG: &[Command] = &[
@@ -40,4 +44,12 @@ const CONFIG: &[Command] = &[
         "name value [name value ...]",
         "Sets `notify-keyspace-events` for the whole cluster. Change other settings with flags, environment or file, and restart.",
     ),
+];
+
+const SLOWLOG: &[Command] = &[
+    command("get", -2, &[Admin, Loading], Server)
+        .says("[count]", "Returns the newest entries, with no arguments except the first key."),
+    command("help", 2, &[Admin, Loading], Server).says("", "Returns the subcommands."),
+    command("len", 2, &[Admin, Loading], Server).says("", "Returns the number of entries."),
+    command("reset", 2, &[Admin, Loading], Server).says("", "Removes all entries."),
 ];
