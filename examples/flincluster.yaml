@@ -18,6 +18,9 @@ spec:
   # Each key has three replicas. An acknowledged write is on the disks of at least two.
   replicationFactor: 3
   partitions: 64
+  tls:
+    # The operator issues the certificates. Clients find its CA in the Secret demo-ca.
+    mode: Required
   storage:
     size: 2Gi
     # Keep the volumes when the FlinCluster is deleted.

@@ -87,6 +87,10 @@ pub struct TlsStatus {
     /// The mode. It reaches that of the spec step by step.
     pub mode: TlsMode,
 
+    /// Whether all nodes accept TLS, so that backups and the Secrets of users switch to it.
+    #[serde(default)]
+    pub available: bool,
+
     /// When the certificate of the nodes expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires_at: Option<Time>,

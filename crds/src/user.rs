@@ -53,8 +53,8 @@ use serde::{Deserialize, Serialize};
     ),
     validation = Rule::new("size(self.metadata.name) <= 63")
         .message("the name of a FlinUser may have at most 63 characters, because it becomes a label"),
-    validation = Rule::new("!(self.metadata.name in ['default', 'flin-operator'])")
-        .message("the users default and flin-operator are built in: choose another name")
+    validation = Rule::new("!(self.metadata.name in ['default', 'flin-operator', 'flin-metrics'])")
+        .message("the users default, flin-operator and flin-metrics are built in: choose another name")
 )]
 #[x_kube(
     validation = Rule::new("has(self.access) || has(self.rules)")

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use flin_crds::reason;
 use kube::Client;
 use kube::runtime::reflector::Store;
 
@@ -9,6 +10,7 @@ use super::{Collection, CollectionRef, Collections, NotReady};
 use crate::metrics::Metrics;
 use crate::observe::{self, ClusterEndpoint};
 use crate::reconcile::{Error, Failures};
+use crate::secrets;
 
 /// The context of passes over one kind.
 pub struct Context<K: Collection> {
@@ -24,9 +26,9 @@ pub struct Context<K: Collection> {
     pub failures: Failures,
 }
 
-/// Why a collection is not as its spec says.
+/// Why a collection or user is not as its spec says.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SyncError {
+pub(crate) enum SyncError {
     /// A user must change something; the status says what.
     #[error(transparent)]
     NotReady(#[from] NotReady),
@@ -38,6 +40,17 @@ pub(super) enum SyncError {
 impl From<observe::Error> for SyncError {
     fn from(error: observe::Error) -> Self {
         Self::Failed(error.into())
+    }
+}
+
+impl From<secrets::Error> for SyncError {
+    fn from(error: secrets::Error) -> Self {
+        match error {
+            secrets::Error::NotOurs(_) => {
+                NotReady { reason: reason::OBJECT_NOT_OURS, message: error.to_string() }.into()
+            }
+            secrets::Error::Request(..) => Self::Failed(error.into()),
+        }
     }
 }
 

@@ -4,12 +4,11 @@
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
-use kube::ResourceExt;
 use kube::runtime::controller::{Action, Controller};
-use kube::runtime::{WatchStreamExt, predicates, reflector, watcher};
+use kube::runtime::{WatchStreamExt, predicates, watcher};
 
 use super::{Collection, Collections, Context, reconcile};
-use crate::controller::{ControllerOptions, api, deleted_object, watcher_config};
+use crate::controller::{ControllerOptions, deleted_object};
 use crate::nodes::RemoteNodes;
 use crate::reconcile::{Context as OperatorContext, Error, Failures, requeue_after_error};
 
@@ -19,13 +18,8 @@ where
     RemoteNodes: Collections<K>,
 {
     let client = operator.client.clone();
-    let (all, writer) = reflector::store();
-    K::report_metrics(&all, &operator.metrics);
-    let resources = watcher(api::<K>(&client, options.namespace.as_deref()), watcher_config())
-        .default_backoff()
-        .modify(|resource| resource.managed_fields_mut().clear())
-        .reflect(writer)
-        .applied_objects();
+    let (all, resources) = options.watch::<K>(&client);
+    K::report_metrics(options.namespace.clone(), &all, &operator.metrics);
     let context = Arc::new(Context {
         client,
         collections: Arc::new(RemoteNodes),

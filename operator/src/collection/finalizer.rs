@@ -1,17 +1,20 @@
-//! The finalizer that delays the deletion of a resource until its data is deleted. Only resources
-//! with the deletion policy `Delete` have it, so that others can be deleted without an operator.
+//! The finalizer that delays the deletion of a resource until its data is deleted. Only users and
+//! collections with the deletion policy `Delete` have it, so that others can be deleted without an
+//! operator.
+
+use std::fmt::Debug;
 
 use flin_crds::names::FINALIZER;
 use kube::api::{Patch, PatchParams};
-use kube::core::ObjectMeta;
-use kube::{Api, Client, ResourceExt};
+use kube::core::{NamespaceResourceScope, ObjectMeta};
+use kube::{Api, Client, Resource, ResourceExt};
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::Collection;
 use crate::reconcile::{Error, write_error};
 
 /// Whether the resource has the finalizer.
-pub(super) fn has_finalizer(meta: &ObjectMeta) -> bool {
+pub(crate) fn has_finalizer(meta: &ObjectMeta) -> bool {
     meta.finalizers.iter().flatten().any(|finalizer| finalizer == FINALIZER)
 }
 
@@ -19,11 +22,17 @@ pub(super) fn has_finalizer(meta: &ObjectMeta) -> bool {
 ///
 /// # Errors
 /// [`Error::Conflict`] if the resource was changed since it was read.
-pub(super) async fn set_finalizer<K: Collection>(
+pub(crate) async fn set_finalizer<K>(
     client: &Client,
     resource: &K,
     is_desired: bool,
-) -> Result<K, Error> {
+) -> Result<K, Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+        + Clone
+        + Debug
+        + DeserializeOwned,
+{
     let meta = resource.meta();
     if has_finalizer(meta) == is_desired {
         return Ok(resource.clone());

@@ -18,7 +18,9 @@ mod status;
 mod topic;
 
 pub use context::Context;
+pub(crate) use context::SyncError;
 pub use controller::run;
+pub(crate) use finalizer::{has_finalizer, set_finalizer};
 pub use not_ready::NotReady;
 pub use queue::Queue;
 pub use reconcile::reconcile;
@@ -73,7 +75,7 @@ pub trait Collection:
     fn common_status(status: &mut Self::Status) -> &mut CollectionStatus;
 
     /// Reports the numbers of all resources of the kind as metrics, if it has any.
-    fn report_metrics(_all: &Store<Self>, _metrics: &Metrics) {}
+    fn report_metrics(_namespace: Option<String>, _all: &Store<Self>, _metrics: &Metrics) {}
 }
 
 /// What a pass does with a collection.

@@ -20,9 +20,8 @@ pub struct NotReady {
 }
 
 impl NotReady {
-    pub(super) fn cluster_not_found(reference: &CollectionRef<'_>) -> Self {
-        let message =
-            format!("there is no FlinCluster {} in this namespace: create it", reference.cluster);
+    pub(crate) fn cluster_not_found(cluster: &str) -> Self {
+        let message = format!("there is no FlinCluster {cluster} in this namespace: create it");
         Self { reason: reason::CLUSTER_NOT_FOUND, message }
     }
 

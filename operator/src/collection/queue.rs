@@ -50,8 +50,8 @@ impl Collection for FlinQueue {
         &mut status.collection
     }
 
-    fn report_metrics(all: &Store<Self>, metrics: &Metrics) {
-        metrics.report_queues(all.clone());
+    fn report_metrics(namespace: Option<String>, all: &Store<Self>, metrics: &Metrics) {
+        metrics.report_queues(namespace, all.clone());
     }
 }
 

@@ -81,7 +81,9 @@ async fn sync<K: Collection>(resource: &K, context: &Context<K>) -> Result<Settl
         ClusterAccess::Unavailable { .. } => {
             return Err(NotReady::cluster_not_available(&reference).into());
         }
-        ClusterAccess::NotFound => return Err(NotReady::cluster_not_found(&reference).into()),
+        ClusterAccess::NotFound => {
+            return Err(NotReady::cluster_not_found(reference.cluster).into());
+        }
     };
     let observed = context.get(&reference, &endpoint).await?;
     let observed = match resource.plan(observed)? {

@@ -1,10 +1,6 @@
 //! Calls to clusters for queues and topics.
 
-use std::time::Duration;
-
 use flin_crds::{FlinQueue, FlinTopic};
-use flin_proto::admin::GetClusterRequest;
-use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::keys::queues_client::QueuesClient;
 use flin_proto::keys::streams_client::StreamsClient;
 use flin_proto::keys::{
@@ -19,16 +15,13 @@ use super::{Collections, Queue, Topic, TopicChange};
 use crate::nodes::{NodeConnection, NodeError, RemoteNodes};
 use crate::observe::ClusterEndpoint;
 
-/// The timeout of a call.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-
 impl Collections<FlinQueue> for RemoteNodes {
     fn get<'a>(
         &'a self,
         at: &'a ClusterEndpoint,
         key: &'a str,
     ) -> BoxFuture<'a, Result<Option<Queue>, NodeError>> {
-        async move { queue(&connect(at).await?, key, None).await.map(Some) }.boxed()
+        async move { queue(&at.connect().await?, key, None).await.map(Some) }.boxed()
     }
 
     fn change<'a>(
@@ -37,7 +30,7 @@ impl Collections<FlinQueue> for RemoteNodes {
         key: &'a str,
         settings: &'a QueueSettings,
     ) -> BoxFuture<'a, Result<Queue, NodeError>> {
-        async move { queue(&connect(at).await?, key, Some(*settings)).await }.boxed()
+        async move { queue(&at.connect().await?, key, Some(*settings)).await }.boxed()
     }
 
     fn delete<'a>(
@@ -46,7 +39,7 @@ impl Collections<FlinQueue> for RemoteNodes {
         key: &'a str,
     ) -> BoxFuture<'a, Result<(), NodeError>> {
         async move {
-            let connection = connect(at).await?;
+            let connection = at.connect().await?;
             let request = QueueRequest { queue: key.to_owned().into() };
             let response =
                 QueuesClient::new(connection.channel()).delete(connection.request(request)).await;
@@ -63,7 +56,7 @@ impl Collections<FlinTopic> for RemoteNodes {
         key: &'a str,
     ) -> BoxFuture<'a, Result<Option<Topic>, NodeError>> {
         async move {
-            match topic(&connect(at).await?, key).await {
+            match topic(&at.connect().await?, key).await {
                 Err(NodeError::Call { status, .. }) if status.code() == Code::NotFound => Ok(None),
                 observed => observed.map(Some),
             }
@@ -78,7 +71,7 @@ impl Collections<FlinTopic> for RemoteNodes {
         change: &'a TopicChange,
     ) -> BoxFuture<'a, Result<Topic, NodeError>> {
         async move {
-            let connection = connect(at).await?;
+            let connection = at.connect().await?;
             let mut streams = StreamsClient::new(connection.channel());
             let name = key.to_owned().into();
             match change {
@@ -105,25 +98,13 @@ impl Collections<FlinTopic> for RemoteNodes {
         key: &'a str,
     ) -> BoxFuture<'a, Result<(), NodeError>> {
         async move {
-            let connection = connect(at).await?;
+            let connection = at.connect().await?;
             let request = TopicRequest { name: key.to_owned().into() };
             let mut streams = StreamsClient::new(connection.channel());
             let response = streams.delete_topic(connection.request(request)).await;
             connection.check("delete topic", response).map(|_| ())
         }
         .boxed()
-    }
-}
-
-/// Connects to a cluster, and checks its id.
-async fn connect(at: &ClusterEndpoint) -> Result<NodeConnection, NodeError> {
-    let connection = NodeConnection::connect(&at.address, &at.password, CALL_TIMEOUT).await?;
-    let mut admin = AdminClient::new(connection.channel());
-    let response = admin.get_cluster(connection.request(GetClusterRequest {})).await;
-    if connection.check("get cluster", response)?.cluster_id == at.cluster_id {
-        Ok(connection)
-    } else {
-        Err(NodeError::WrongCluster { address: at.address.clone() })
     }
 }
 

@@ -1,21 +1,23 @@
-//! A gRPC connection to a node, authenticated with the password of clients.
+//! An authenticated gRPC connection to a node.
 
 use std::time::Duration;
 
+use flin_proto::admin::GetNodeRequest;
+use flin_proto::admin::admin_client::AdminClient;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
-use super::{NodeError, Password};
+use super::{Credentials, NodeError};
 
-/// The timeout for connecting.
+/// The timeout for connecting, with the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An authenticated connection to a node.
 pub(crate) struct NodeConnection {
     address: String,
     channel: Channel,
-    bearer: MetadataValue<Ascii>,
+    authorization: MetadataValue<Ascii>,
 }
 
 impl NodeConnection {
@@ -25,22 +27,35 @@ impl NodeConnection {
     /// [`NodeError`] if the connection fails, or the address or password is invalid.
     pub(crate) async fn connect(
         address: &str,
-        Password(password): &Password,
+        credentials: &Credentials,
         timeout: Duration,
     ) -> Result<Self, NodeError> {
-        let address = address.to_owned();
-        let prepare = |reason: &str| NodeError::Prepare {
-            address: address.clone(),
-            reason: reason.to_owned(),
+        let mut connection = Self {
+            address: address.to_owned(),
+            channel: open_channel(address, credentials, timeout).await?,
+            authorization: MetadataValue::from_static(""),
         };
-        let bearer = MetadataValue::try_from(format!("Bearer {password}")).map_err(|_| {
-            prepare("the client password has characters that are not allowed in a header")
-        })?;
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|_| prepare("the address is invalid"))?;
-        match endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(timeout).connect().await {
-            Ok(channel) => Ok(Self { address, channel, bearer }),
-            Err(source) => Err(NodeError::Connect { address, source: Box::new(source) }),
+        for authorization in credentials.authorizations() {
+            connection.authorization = authorization.try_into().map_err(|_| {
+                invalid(
+                    address,
+                    "the client password has characters that are not allowed in a header",
+                )
+            })?;
+            if connection.is_accepted().await? {
+                break;
+            }
+        }
+        Ok(connection)
+    }
+
+    /// Whether the node accepts the password.
+    async fn is_accepted(&self) -> Result<bool, NodeError> {
+        match AdminClient::new(self.channel()).get_node(self.request(GetNodeRequest {})).await {
+            Err(status) if status.code() == Code::Unauthenticated => Ok(false),
+            // The timeout: the next call would wait as long again.
+            Err(status) if status.code() == Code::Cancelled => self.check("log in", Err(status)),
+            _ => Ok(true),
         }
     }
 
@@ -52,7 +67,7 @@ impl NodeConnection {
     /// A request with the password.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request.metadata_mut().insert("authorization", self.bearer.clone());
+        request.metadata_mut().insert("authorization", self.authorization.clone());
         request
     }
 
@@ -71,4 +86,25 @@ impl NodeConnection {
             status: Box::new(status),
         })
     }
+}
+
+async fn open_channel(
+    address: &str,
+    credentials: &Credentials,
+    timeout: Duration,
+) -> Result<Channel, NodeError> {
+    let connector =
+        credentials.connector().map_err(|error| invalid(address, &error.to_string()))?;
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|_| invalid(address, "the address is invalid"))?;
+    let channel =
+        connector.channel(&endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(timeout)).await;
+    channel.map_err(|source| NodeError::Connect {
+        address: address.to_owned(),
+        source: Box::new(source),
+    })
+}
+
+fn invalid(address: &str, reason: &str) -> NodeError {
+    NodeError::Prepare { address: address.to_owned(), reason: reason.to_owned() }
 }

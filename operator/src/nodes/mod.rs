@@ -2,34 +2,20 @@
 //! with their gRPC administration service.
 
 mod connection;
+mod credentials;
+mod loaded_tls;
 mod remote;
 
 pub(crate) use connection::NodeConnection;
+pub use credentials::Credentials;
+pub use loaded_tls::LoadedTls;
 pub use remote::RemoteNodes;
 
 use std::collections::BTreeSet;
-use std::fmt;
+use std::io;
 
 use futures::future::BoxFuture;
 use tonic::{Code, Status};
-
-/// The password of clients. It is never printed.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Password(String);
-
-impl Password {
-    /// Wraps a password.
-    #[must_use]
-    pub fn new(secret: String) -> Self {
-        Self(secret)
-    }
-}
-
-impl fmt::Debug for Password {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("Password(hidden)")
-    }
-}
 
 /// The state of a cluster as one of its nodes reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -216,15 +202,18 @@ pub trait Nodes: Send + Sync {
     fn report<'a>(
         &'a self,
         address: &'a str,
-        password: &'a Password,
+        credentials: &'a Credentials,
     ) -> BoxFuture<'a, Result<Report, NodeError>>;
+
+    /// Gets the TLS files that the node at `ip` works with; `None` if its version has no TLS.
+    fn loaded_tls<'a>(&'a self, ip: &'a str) -> BoxFuture<'a, io::Result<Option<LoadedTls>>>;
 
     /// Tells the cluster, through the node at `address`, that the status records it as formed.
     /// Idempotent.
     fn confirm_formed<'a>(
         &'a self,
         address: &'a str,
-        password: &'a Password,
+        credentials: &'a Credentials,
         cluster_id: &'a str,
     ) -> BoxFuture<'a, Result<(), NodeError>>;
 
@@ -232,7 +221,7 @@ pub trait Nodes: Send + Sync {
     fn execute<'a>(
         &'a self,
         address: &'a str,
-        password: &'a Password,
+        credentials: &'a Credentials,
         cluster_id: &'a str,
         command: &'a AdminCommand,
     ) -> BoxFuture<'a, Result<(), NodeError>>;
@@ -243,7 +232,7 @@ pub trait Nodes: Send + Sync {
     fn step_down<'a>(
         &'a self,
         address: &'a str,
-        password: &'a Password,
+        credentials: &'a Credentials,
         undo: bool,
     ) -> BoxFuture<'a, Result<u32, NodeError>>;
 }

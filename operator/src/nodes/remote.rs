@@ -1,5 +1,6 @@
 //! Calls to nodes over the network.
 
+use std::io;
 use std::time::Duration;
 
 use flin_proto::admin::admin_client::AdminClient;
@@ -7,8 +8,9 @@ use flin_proto::admin::{self, member};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
+use super::loaded_tls::{self, LoadedTls};
 use super::{
-    AdminCommand, MemberState, NodeConnection, NodeError, Nodes, Password, Rebalance,
+    AdminCommand, Credentials, MemberState, NodeConnection, NodeError, Nodes, Rebalance,
     RebalanceSettings, Report, ReportedMember,
 };
 
@@ -25,10 +27,10 @@ impl Nodes for RemoteNodes {
     fn report<'a>(
         &'a self,
         address: &'a str,
-        password: &'a Password,
+        credentials: &'a Credentials,
     ) -> BoxFuture<'a, Result<Report, NodeError>> {
         async move {
-            let connection = NodeConnection::connect(address, password, READ_TIMEOUT).await?;
+            let connection = NodeConnection::connect(address, credentials, READ_TIMEOUT).await?;
             let mut node = AdminClient::new(connection.channel());
             let response = node.get_cluster(connection.request(admin::GetClusterRequest {})).await;
             let cluster = connection.check("get cluster", response)?;
@@ -42,14 +44,18 @@ impl Nodes for RemoteNodes {
         .boxed()
     }
 
+    fn loaded_tls<'a>(&'a self, ip: &'a str) -> BoxFuture<'a, io::Result<Option<LoadedTls>>> {
+        loaded_tls::query(ip).boxed()
+    }
+
     fn confirm_formed<'a>(
         &'a self,
         address: &'a str,
-        password: &'a Password,
+        credentials: &'a Credentials,
         cluster_id: &'a str,
     ) -> BoxFuture<'a, Result<(), NodeError>> {
         async move {
-            let connection = NodeConnection::connect(address, password, COMMAND_TIMEOUT).await?;
+            let connection = NodeConnection::connect(address, credentials, COMMAND_TIMEOUT).await?;
             let mut node = AdminClient::new(connection.channel());
             let request = admin::ConfirmFormedRequest { cluster_id: cluster_id.to_owned() };
             let response = node.confirm_formed(connection.request(request)).await;
@@ -61,12 +67,12 @@ impl Nodes for RemoteNodes {
     fn execute<'a>(
         &'a self,
         address: &'a str,
-        password: &'a Password,
+        credentials: &'a Credentials,
         cluster_id: &'a str,
         command: &'a AdminCommand,
     ) -> BoxFuture<'a, Result<(), NodeError>> {
         async move {
-            let connection = NodeConnection::connect(address, password, COMMAND_TIMEOUT).await?;
+            let connection = NodeConnection::connect(address, credentials, COMMAND_TIMEOUT).await?;
             send(&connection, cluster_id.to_owned(), command).await
         }
         .boxed()
@@ -75,11 +81,11 @@ impl Nodes for RemoteNodes {
     fn step_down<'a>(
         &'a self,
         address: &'a str,
-        password: &'a Password,
+        credentials: &'a Credentials,
         undo: bool,
     ) -> BoxFuture<'a, Result<u32, NodeError>> {
         async move {
-            let connection = NodeConnection::connect(address, password, READ_TIMEOUT).await?;
+            let connection = NodeConnection::connect(address, credentials, READ_TIMEOUT).await?;
             let mut node = AdminClient::new(connection.channel());
             let response =
                 node.step_down(connection.request(admin::StepDownRequest { undo })).await;

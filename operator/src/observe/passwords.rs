@@ -75,6 +75,7 @@ pub(super) async fn read(
         operator_password: Some(internal.operator_password).filter(|text| !text.is_empty()),
         client_password,
         tls_mode: internal.tls.mode,
+        is_tls_available: internal.tls.is_available,
         trust_bundle: internal.tls.trust_bundle,
         server_name: names::service_host(cluster, at.1),
     };

@@ -48,13 +48,9 @@ impl Security<'_> {
     pub(super) async fn reconcile(&self, desired: &mut DesiredState) -> Result<TlsProgress, Error> {
         let has_metrics = self.cluster.tls.mode != TlsMode::Off || desired.pod_config.http_auth;
         let progress = match self.sync_secrets(has_metrics).await {
-            Err(Error::Secret(error @ secrets::Error::NotOurs(_))) => TlsProgress {
-                state: self.recorded_state(),
-                waiting: Some(Waiting {
-                    reason: reason::OBJECT_NOT_OURS,
-                    message: error.to_string(),
-                }),
-            },
+            Err(Error::Secret(error @ secrets::Error::NotOurs(_))) => {
+                self.blocked(reason::OBJECT_NOT_OURS, error.to_string())
+            }
             progress => progress?,
         };
         if let Some(Waiting { reason, message }) = progress.waiting.clone()
@@ -73,9 +69,16 @@ impl Security<'_> {
     async fn sync_secrets(&self, has_metrics: bool) -> Result<TlsProgress, Error> {
         let (name, metrics) = (&self.cluster.name, &self.context.metrics);
         let secret = self.read_managed(names::internal_secret(name)).await?;
-        let stored = secret.stored().and_then(InternalSecret::parse);
-        let before = stored
-            .unwrap_or_else(|| InternalSecret { tls: self.recorded_state(), ..Default::default() });
+        let before = match secret.stored().map(InternalSecret::parse) {
+            Some(Some(stored)) => stored,
+            None => InternalSecret { tls: self.recorded_state(), ..InternalSecret::default() },
+            Some(None) => {
+                let name = names::internal_secret(name);
+                let message =
+                    format!("Secret {name} is damaged: restore it, or delete it to get a new CA");
+                return Ok(self.blocked(reason::SECRET_INCOMPLETE, message));
+            }
+        };
         let mut next = before.clone();
         if next.operator_password.is_empty() {
             next.operator_password = random_password()?;
@@ -112,7 +115,13 @@ impl Security<'_> {
     /// What the status knows, so that the loss of the Secret does not open a closed cluster.
     fn recorded_state(&self) -> TlsState {
         let recorded = self.object.status.as_ref().and_then(|status| status.tls.as_ref());
-        TlsState { mode: recorded.map(|tls| tls.mode).unwrap_or_default(), ..TlsState::default() }
+        let (mode, is_available) =
+            recorded.map(|tls| (tls.mode, tls.available)).unwrap_or_default();
+        TlsState { mode, is_available, ..TlsState::default() }
+    }
+
+    fn blocked(&self, reason: &'static str, message: String) -> TlsProgress {
+        TlsProgress { state: self.recorded_state(), waiting: Some(Waiting { reason, message }) }
     }
 
     async fn read_managed(&self, name: String) -> Result<ManagedSecret, secrets::Error> {
@@ -123,13 +132,15 @@ impl Security<'_> {
         let lagging = if state.is_loading { self.lagging_node(state).await } else { None };
         state.is_loading = lagging.is_some();
         let given = self.given_certificate().await?;
+        // It is 0 until nodes have reported. Pods may outlive their StatefulSet.
+        let feature_level = self.cluster.recorded.upgrade.feature_level;
         let input = tls::Input {
             spec: &self.cluster.tls,
             cluster: &self.cluster.name,
             names: &tls::host_names(self.cluster),
             given: given.as_ref().and_then(|given| given.as_ref().ok()),
-            has_nodes: self.observed.statefulset.is_some(),
-            is_upgrade_final: self.cluster.recorded.upgrade.feature_level >= FEATURE_LEVEL_TLS,
+            has_nodes: self.observed.statefulset.is_some() || feature_level > 0,
+            is_upgrade_final: feature_level >= FEATURE_LEVEL_TLS,
             now: Timestamp::now(),
         };
         let waiting = tls::advance(state, &input)?;

@@ -115,7 +115,9 @@ async fn running_cluster_is_closed_step_by_step_without_a_restart() {
     test.load_node(2, 1);
     test.load(&[0, 1]).await;
     assert!(test.condition("TLSReady").message.contains("demo-2 still has plain connections"));
+    assert!(!test.status().tls.unwrap().available);
     test.load(&[2]).await;
+    assert!(test.status().tls.unwrap().available);
     assert_eq!(test.condition_summary("TLSReady"), "False UpgradeNotFinal");
     assert_eq!(test.node_mode(), "optional");
 
@@ -166,8 +168,14 @@ async fn nodes_and_clients_trust_all_nodes_throughout_a_change_of_the_ca_althoug
 }
 
 #[tokio::test]
-async fn lost_internal_secret_does_not_open_the_cluster() {
+async fn damaged_internal_secret_is_kept_and_a_lost_one_does_not_open_the_cluster() {
     let test = TestCluster::closed().await;
+    test.api.change(&secret_path("demo-internal"), |secret| {
+        secret["data"]["state.json"] = json!("YQ==")
+    });
+    test.passes(1).await;
+    assert_eq!(test.condition_summary("TLSReady"), "False SecretIncomplete");
+    assert_eq!(test.secret_text("demo-internal", "state.json"), "a");
     test.api.remove(&secret_path("demo-internal"));
     test.passes(1).await;
     assert_eq!(test.node_mode(), "required");

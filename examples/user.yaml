@@ -1,0 +1,12 @@
+# A user of the cluster in flincluster.yaml. The operator creates the Secret `shop` with
+# host, port, username, password, url and ca.crt. See docs/SECURITY.md.
+apiVersion: flin.io/v1alpha1
+kind: FlinUser
+metadata:
+  name: shop
+  namespace: flin
+spec:
+  cluster: demo
+  access: write
+  keys: ["shop:*"]
+  channels: ["shop:*"]

@@ -1,0 +1,105 @@
+//! Reads and writes the Secrets that the operator manages. A write is a compare-and-set, so that
+//! no generated password or key is overwritten by a pass that has not seen it.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::{KeyToPath, Secret, SecretProjection, VolumeProjection};
+use kube::api::PostParams;
+use kube::core::ObjectMeta;
+use kube::{Api, Client, ResourceExt};
+use tracing::info;
+
+use crate::metrics::Metrics;
+
+/// The number of random bytes in a password.
+const PASSWORD_BYTES: usize = 32;
+
+/// The content of a Secret.
+pub(crate) type Data = BTreeMap<&'static str, String>;
+
+/// Why a Secret was not read or written.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// Somebody else has created it.
+    #[error("Secret {0} exists and was not created for this resource: give it another name")]
+    NotOurs(String),
+    /// The request to the API server failed.
+    #[error("read or write Secret {0}")]
+    Request(String, #[source] Box<kube::Error>),
+}
+
+/// A Secret of the operator as it was read.
+pub(crate) struct ManagedSecret {
+    api: Api<Secret>,
+    metadata: ObjectMeta,
+    stored: Option<Secret>,
+}
+
+impl ManagedSecret {
+    /// Reads the Secret that has this metadata or will get it. It is recognized by its labels,
+    /// because tools that restore a namespace drop owner references.
+    pub(crate) async fn read(client: &Client, metadata: ObjectMeta) -> Result<Self, Error> {
+        let name = metadata.name.clone().unwrap_or_default();
+        let namespace = metadata.namespace.as_deref().unwrap_or_default();
+        let api = Api::<Secret>::namespaced(client.clone(), namespace);
+        let is_ours = |stored: &Secret| {
+            let mut labels = metadata.labels.iter().flatten();
+            labels.all(|(key, value)| stored.labels().get(key) == Some(value))
+        };
+        match api.get_opt(&name).await {
+            Ok(stored) if stored.as_ref().is_none_or(is_ours) => Ok(Self { api, metadata, stored }),
+            Ok(_) => Err(Error::NotOurs(name)),
+            Err(source) => Err(Error::Request(name, Box::new(source))),
+        }
+    }
+
+    /// The Secret; `None` if it does not exist.
+    pub(crate) fn stored(&self) -> Option<&Secret> {
+        self.stored.as_ref()
+    }
+
+    /// Creates the Secret or replaces its content, if that changes anything.
+    pub(crate) async fn write(self, data: Data, metrics: &Metrics) -> Result<(), Error> {
+        let new = || Secret { metadata: self.metadata.clone(), ..Secret::default() };
+        let mut secret = self.stored.clone().unwrap_or_else(new);
+        secret.metadata.owner_references = self.metadata.owner_references;
+        let data = data.into_iter().map(|(key, value)| (key.to_owned(), ByteString(value.into())));
+        secret.data = Some(data.collect());
+        let (name, parameters) = (secret.name_any(), PostParams::default());
+        let written = match self.stored {
+            Some(stored) if stored == secret => return Ok(()),
+            Some(_) => self.api.replace(&name, &parameters, &secret).await,
+            None => self.api.create(&parameters, &secret).await,
+        };
+        written.map_err(|source| Error::Request(name.clone(), Box::new(source)))?;
+        metrics.count_write("Secret");
+        info!(%name, namespace = secret.namespace(), "wrote the Secret");
+        Ok(())
+    }
+}
+
+/// The value of a key without line breaks at its end; `None` if it is missing, empty or not text.
+pub(crate) fn text<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
+    let text = str::from_utf8(&secret.data.as_ref()?.get(key)?.0).ok()?;
+    Some(text.trim_end_matches(['\r', '\n'])).filter(|text| !text.is_empty())
+}
+
+/// Generates a password.
+pub(crate) fn random_password() -> Result<String, getrandom::Error> {
+    let mut bytes = [0; PASSWORD_BYTES];
+    getrandom::fill(&mut bytes)?;
+    Ok(hex::encode(bytes))
+}
+
+/// Some keys of a Secret as files of a volume. A pod starts without those that are optional.
+pub(crate) fn projection(secret: &str, keys: &[&str], is_optional: bool) -> VolumeProjection {
+    let item =
+        |key: &str| KeyToPath { key: key.to_owned(), path: key.to_owned(), ..KeyToPath::default() };
+    let secret = SecretProjection {
+        name: secret.to_owned(),
+        items: Some(keys.iter().copied().map(item).collect()),
+        optional: is_optional.then_some(true),
+    };
+    VolumeProjection { secret: Some(secret), ..VolumeProjection::default() }
+}

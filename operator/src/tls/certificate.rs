@@ -1,0 +1,91 @@
+//! The names and the lifetime of certificates, and the check of one that the user provides.
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
+
+use flin_crds::names;
+use flin_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Pem, inspect};
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
+
+use crate::error_chain::error_chain;
+use crate::secrets::text;
+use crate::validate::ValidatedCluster;
+
+/// A new certificate is valid since this long ago, because clocks differ.
+const BACKDATING: Duration = Duration::from_secs(3_600);
+
+/// The names that the nodes, the operator and its Jobs verify, which every certificate must have.
+fn required_names(cluster: &ValidatedCluster) -> [String; 4] {
+    let ValidatedCluster { name, namespace, cluster_domain, .. } = cluster;
+    let nodes = names::service_host(&names::headless_service(name), namespace);
+    let qualified = format!("{nodes}.{}", cluster_domain.trim_end_matches('.'));
+    [names::service_host(name, namespace), nodes, format!("*.{qualified}"), qualified]
+}
+
+/// The names of the operator's certificate. A wildcard covers the pods.
+#[must_use]
+pub fn host_names(cluster: &ValidatedCluster) -> Vec<String> {
+    let ValidatedCluster { name, namespace, cluster_domain, .. } = cluster;
+    let (nodes, domain) = (names::headless_service(name), cluster_domain.trim_end_matches('.'));
+    let hosts = [name.clone(), format!("*.{nodes}"), nodes, names::metrics(name)];
+    let qualified = hosts.into_iter().flat_map(|host| {
+        let service = names::service_host(&host, namespace);
+        [format!("{service}.{domain}"), service, format!("{host}.{namespace}")]
+    });
+    let short = [name, "localhost", "127.0.0.1", "::1"].map(str::to_owned);
+    let external = cluster.tls.extra_names.iter().chain(&cluster.external_hosts).cloned();
+    qualified.chain(short).chain(external).collect()
+}
+
+/// The certificate in the Secret of `spec.tls.secretName`.
+///
+/// # Errors
+/// Why nodes could not work with it, and what to do.
+pub fn given_certificate(
+    secret: &Secret,
+    cluster: &ValidatedCluster,
+    now: Timestamp,
+) -> Result<Pem, String> {
+    let file = |key| match text(secret, key) {
+        Some(text) => Ok(format!("{}\n", text.trim_start_matches('\u{feff}'))),
+        None => Err(format!("the key {key} is missing, or is not PEM in UTF-8: add it")),
+    };
+    let pem =
+        Pem { certificate: file(CERTIFICATE_FILE)?, key: file(KEY_FILE)?, ca: file(CA_FILE)? };
+    pem.check().map_err(|error| error_chain(&error))?;
+    if !validity(&pem.certificate).is_some_and(|valid| valid.contains(&SystemTime::from(now))) {
+        return Err("the certificate has expired or is not valid yet: renew it".to_owned());
+    }
+    let chain = inspect(&pem.certificate).map_err(|error| error_chain(&error))?;
+    let mut missing = required_names(cluster).to_vec();
+    missing.retain(|name| !chain.first().is_some_and(|leaf| leaf.names.contains(name)));
+    if !missing.is_empty() {
+        return Err(format!("add these DNS names to the certificate: {}", missing.join(", ")));
+    }
+    Ok(pem)
+}
+
+/// The validity of a certificate that is issued now.
+pub(super) fn valid_from(now: Timestamp, lifetime: Duration) -> Range<SystemTime> {
+    let now = SystemTime::from(now);
+    now - BACKDATING..now + lifetime
+}
+
+/// When the first certificate in `pem` expires.
+pub(super) fn expiry(pem: &str) -> Option<Timestamp> {
+    validity(pem)?.end.try_into().ok()
+}
+
+/// The share of its lifetime that the first certificate in `pem` has left; 0 if there is none.
+pub(super) fn lifetime_left(pem: &str, now: Timestamp) -> f64 {
+    let share = |valid: Range<SystemTime>| {
+        let left = valid.end.duration_since(now.into()).ok()?;
+        Some(left.div_duration_f64(valid.end.duration_since(valid.start).ok()?))
+    };
+    validity(pem).and_then(share).unwrap_or_default()
+}
+
+fn validity(pem: &str) -> Option<Range<SystemTime>> {
+    Some(inspect(pem).ok()?.into_iter().next()?.valid)
+}

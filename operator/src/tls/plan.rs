@@ -1,0 +1,185 @@
+//! Decides the next step of TLS. Apart from the random keys, it is a pure function.
+
+use std::time::Duration;
+
+use flin_crds::{Tls, TlsMode, reason};
+use flin_tls::{Authority, Error, Pem};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::certificate::{lifetime_left, valid_from};
+use super::state::{StoredAuthority, TlsState};
+use crate::nodes::LoadedTls;
+
+const DAY_SECONDS: u64 = 86_400;
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * DAY_SECONDS);
+const CA_LIFETIME: Duration = Duration::from_secs(3_650 * DAY_SECONDS);
+/// A certificate or CA is renewed when this share of its lifetime is left.
+const RENEW_BELOW: f64 = 1.0 / 3.0;
+/// With this share left, the certificate is replaced although a node or client may not trust the
+/// new CA yet: an expired one would lock all of them out.
+const URGENT_BELOW: f64 = 0.1;
+
+/// The input of the plan.
+#[derive(Clone, Copy)]
+pub struct Input<'a> {
+    /// `spec.tls`.
+    pub spec: &'a Tls,
+    /// The name of the cluster.
+    pub cluster: &'a str,
+    /// The names for the operator's certificate.
+    pub names: &'a [String],
+    /// The certificate of `spec.tls.secretName`, if it is usable.
+    pub given: Option<&'a Pem>,
+    /// Whether the cluster has nodes. A new one needs no steps.
+    pub has_nodes: bool,
+    /// Whether the cluster cannot go back to a version without TLS.
+    pub is_upgrade_final: bool,
+    /// The time.
+    pub now: Timestamp,
+}
+
+/// Why TLS is not as the spec says yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Waiting {
+    /// The reason of the condition.
+    pub reason: &'static str,
+    /// Its message.
+    pub message: String,
+}
+
+/// Takes the steps that are possible now. Returns what the next one waits for, if that is not the
+/// nodes.
+///
+/// # Errors
+/// If a certificate cannot be issued.
+pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<Waiting>, Error> {
+    let files = state.files();
+    let for_clients = match input.desired_ca(state)? {
+        Some(ca) => input.advance_certificate(state, ca)?,
+        None => None,
+    };
+    let for_upgrade = input.advance_mode(state);
+    state.is_loading |= state.files() != files;
+    state.is_available = match state.mode {
+        TlsMode::Off => false,
+        TlsMode::Optional => state.is_available || !state.is_loading,
+        TlsMode::Required => true,
+    };
+    Ok(for_upgrade.or(for_clients))
+}
+
+impl Input<'_> {
+    /// The CA that the nodes should use; `None` if their certificate stays as it is.
+    fn desired_ca(&self, state: &mut TlsState) -> Result<Option<String>, Error> {
+        if self.spec.mode == TlsMode::Off && state.mode == TlsMode::Off {
+            return Ok(None);
+        }
+        if self.spec.secret_name.is_some() {
+            return Ok(self.given.map(|given| given.ca.clone()));
+        }
+        let generation = self.spec.ca_generation;
+        let is_current = |authority: &StoredAuthority| {
+            authority.generation >= generation
+                && lifetime_left(&authority.certificate, self.now) >= RENEW_BELOW
+        };
+        if !state.authority.as_ref().is_some_and(is_current) {
+            // Clients look a CA up by its name, so each has another.
+            let name = format!("{} CA {generation}-{}", self.cluster, self.now.as_second());
+            let new = Authority::generate(&name, valid_from(self.now, CA_LIFETIME))?;
+            let (certificate, key) = (new.certificate_pem().to_owned(), new.key_pem());
+            state.authority = Some(StoredAuthority { certificate, key, generation });
+        }
+        Ok(state.authority.as_ref().map(|authority| authority.certificate.clone()))
+    }
+
+    fn advance_certificate(
+        &self,
+        state: &mut TlsState,
+        ca: String,
+    ) -> Result<Option<Waiting>, Error> {
+        if state.issuer != ca {
+            return self.replace_ca(state, ca);
+        }
+        if !state.is_loading {
+            state.trust_bundle = ca;
+        }
+        let is_due =
+            state.names != self.names || lifetime_left(&state.certificate, self.now) < RENEW_BELOW;
+        if self.given.is_some() || is_due {
+            self.replace_certificate(state)?;
+        }
+        Ok(None)
+    }
+
+    fn replace_ca(&self, state: &mut TlsState, ca: String) -> Result<Option<Waiting>, Error> {
+        if !state.trust_bundle.contains(&ca) {
+            state.trust_bundle.push_str(&ca);
+            state.trusted_since = self.now;
+            state.is_loading = true;
+        }
+        let grace = SignedDuration::from_secs(self.spec.ca_grace_seconds.into());
+        let use_at = state.trusted_since + grace;
+        let is_trusted = !state.is_loading && use_at <= self.now;
+        let is_urgent = lifetime_left(&state.certificate, self.now) < URGENT_BELOW;
+        if is_trusted || is_urgent || state.mode == TlsMode::Off {
+            state.issuer = ca;
+            self.replace_certificate(state)?;
+            return Ok(None);
+        }
+        let message = format!(
+            "a new CA is published, and is used from {}: clients must have read ca.crt again by then",
+            use_at.strftime("%Y-%m-%d %H:%M UTC")
+        );
+        Ok(Some(Waiting { reason: reason::NEW_CA_PUBLISHED, message }))
+    }
+
+    fn replace_certificate(&self, state: &mut TlsState) -> Result<(), Error> {
+        if let Some(given) = self.given {
+            state.certificate.clone_from(&given.certificate);
+            state.key.clone_from(&given.key);
+            (state.names, state.authority) = (Vec::new(), None);
+        } else if let Some(StoredAuthority { certificate, key, .. }) = &state.authority {
+            let valid = valid_from(self.now, CERTIFICATE_LIFETIME);
+            let issued = Authority::from_pem(certificate, key)?.issue(self.names, valid)?;
+            (state.certificate, state.key) = (issued.certificate, issued.key);
+            state.names = self.names.to_vec();
+        }
+        Ok(())
+    }
+
+    fn advance_mode(&self, state: &mut TlsState) -> Option<Waiting> {
+        let desired = self.spec.mode;
+        state.mode = match state.mode {
+            current if current == desired || !state.has_certificate() => current,
+            _ if !self.has_nodes => desired,
+            // Nodes in this mode connect to nodes in any mode, so the step to it never waits.
+            TlsMode::Off | TlsMode::Required => TlsMode::Optional,
+            TlsMode::Optional if state.is_loading => TlsMode::Optional,
+            TlsMode::Optional if desired == TlsMode::Required && !self.is_upgrade_final => {
+                let message = "TLS stays optional while the cluster can go back to a version without it: \
+                               set spec.upgrade.finalizeVersion";
+                return Some(Waiting {
+                    reason: reason::UPGRADE_NOT_FINAL,
+                    message: message.to_owned(),
+                });
+            }
+            TlsMode::Optional => desired,
+        };
+        None
+    }
+}
+
+/// Why the next step must wait for a node that has `loaded` this; `None` if it need not.
+#[must_use]
+pub fn lagging_node(state: &TlsState, loaded: Option<&LoadedTls>) -> Option<&'static str> {
+    let is_off = state.mode == TlsMode::Off;
+    let Some(loaded) = loaded else {
+        return (!is_off).then_some("runs a version without TLS: set spec.image to 0.2.0 or newer");
+    };
+    let has_certificate = is_off || loaded.fingerprint == state.pem().fingerprint();
+    if loaded.mode != state.node_mode() || !has_certificate {
+        return Some("has not loaded the current files; if this lasts for minutes, see its log");
+    }
+    (!is_off && loaded.plain_peer_connections > 0)
+        .then_some("still has plain connections from other nodes")
+}
