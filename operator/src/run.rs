@@ -44,11 +44,17 @@ pub async fn run(settings: Settings) -> anyhow::Result<()> {
     let version = env!("CARGO_PKG_VERSION");
     info!(version, node_image = %settings.node_image, "starting");
 
-    let stop = CancellationToken::new();
+    // Only after the lease is released: the end of the HTTP server ends the operator.
+    let stop_http = CancellationToken::new();
     let metrics = Arc::new(Metrics::default());
     let (set_ready, ready) = watch::channel(false);
     let mut servers = JoinSet::new();
-    servers.spawn(http::serve(settings.http_address, Arc::clone(&metrics), ready, stop.clone()));
+    servers.spawn(http::serve(
+        settings.http_address,
+        Arc::clone(&metrics),
+        ready,
+        stop_http.clone(),
+    ));
 
     let client = Client::try_default().await.context("configure the client of the API server")?;
     let server = client.apiserver_version().await.context("connect to the API server")?;
@@ -56,10 +62,10 @@ pub async fn run(settings: Settings) -> anyhow::Result<()> {
     set_ready.send_replace(true);
 
     let result = tokio::select! {
-        result = run_as_leader(&settings, client, Arc::clone(&metrics), &stop) => result,
+        result = run_as_leader(&settings, client, Arc::clone(&metrics)) => result,
         Some(ended) = servers.join_next() => ended.context("serve HTTP")?,
     };
-    stop.cancel();
+    stop_http.cancel();
     while let Some(ended) = servers.join_next().await {
         ended.context("serve HTTP")??;
     }
@@ -67,12 +73,11 @@ pub async fn run(settings: Settings) -> anyhow::Result<()> {
     result
 }
 
-/// Runs the controllers while this operator holds the lease, until `stop` or a signal.
+/// Runs the controllers while this operator holds the lease, until a signal.
 async fn run_as_leader(
     settings: &Settings,
     client: Client,
     metrics: Arc<Metrics>,
-    stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     let defaults = Defaults {
         node_image: settings.node_image.clone(),
@@ -92,6 +97,7 @@ async fn run_as_leader(
     let scopes = settings.controller_options();
     let leases = Api::namespaced(client, &settings.namespace);
     let candidate = Candidate::new(leases, settings.class.as_deref(), settings.pod_name.clone());
+    let stop = &CancellationToken::new();
     let stop_on_signal = async {
         shutdown_signal().await?;
         info!("stopping after a signal");

@@ -1,6 +1,7 @@
 //! Teams that share a Kubernetes cluster: an operator with a class for two namespaces, and the rights of editors.
 
 use anyhow::{Result, ensure};
+use k8s_openapi::api::coordination::v1::Lease;
 use serde_json::json;
 
 use crate::harness::{
@@ -37,7 +38,17 @@ async fn classes(first: &TestNamespace, second: &TestNamespace) -> Result<()> {
     })
     .await?;
     ensure!(!has_status(first, "unknown").await?, "an operator manages a queue of another class");
-    Ok(())
+    stop_operator(first).await
+}
+
+async fn stop_operator(namespace: &TestNamespace) -> Result<()> {
+    Release(namespace).install(CHART, &["replicas=0"]).await?;
+    await_condition("the operator has released its lease", OPERATOR_TIMEOUT, async || {
+        let lease = namespace.api::<Lease>().get("flin-operator-blue").await?;
+        let holder = lease.spec.and_then(|spec| spec.holder_identity);
+        Ok(Poll::when(holder.is_none(), format!("{holder:?}")))
+    })
+    .await
 }
 
 async fn has_status(namespace: &TestNamespace, queue: &str) -> Result<bool> {
