@@ -11,16 +11,9 @@ use crate::cluster::{Cluster, DEPENDENTS};
 use crate::json::{items, text};
 use crate::{logs, redact, status};
 
-const OWNED: [&str; 8] = [
-    "statefulsets",
-    "deployments",
-    "jobs",
-    "pods",
-    "services",
-    "configmaps",
-    "persistentvolumeclaims",
-    "poddisruptionbudgets",
-];
+const WORKLOADS: [&str; 3] = ["statefulsets", "deployments", "jobs"];
+const OWNED: [&str; 5] =
+    ["pods", "services", "configmaps", "persistentvolumeclaims", "poddisruptionbudgets"];
 
 /// Writes the bundle. It is needed most when something is broken, so a part that cannot be read has the error as its content.
 pub(crate) fn write(cluster: &Cluster, folder: Option<PathBuf>) -> Result<String> {
@@ -66,6 +59,7 @@ fn files(cluster: &Cluster) -> Vec<(String, Result<String>)> {
 fn objects(cluster: &Cluster) -> Vec<(&'static str, Result<Vec<Value>>)> {
     let mut lists = vec![("flinclusters", Ok(vec![cluster.object.clone()]))];
     lists.extend(DEPENDENTS.map(|resource| (resource, cluster.dependents(resource))));
+    lists.extend(WORKLOADS.map(|resource| (resource, cluster.workloads(resource))));
     lists.extend(OWNED.map(|resource| (resource, cluster.owned(resource))));
     let is_ours = |event: &Value| {
         let mut objects = lists.iter().flat_map(|(_, list)| list).flatten();

@@ -31,13 +31,23 @@ impl Cluster {
         Ok(Self { kubectl, name: name(&object), namespace, object })
     }
 
-    /// The objects that the operator created for it, those of backups included.
+    /// The objects that the operator created for it, pods of backups included.
     pub(crate) fn owned(&self, resource: &str) -> Result<Vec<Value>> {
         let selector = format!(
             "--selector=app.kubernetes.io/name=flin,app.kubernetes.io/instance={}",
             self.name
         );
         self.kubectl.list(&[resource, &selector])
+    }
+
+    /// The objects that create its pods. Those of backups name the cluster only in their pod template.
+    pub(crate) fn workloads(&self, resource: &str) -> Result<Vec<Value>> {
+        let selector = "--selector=app.kubernetes.io/managed-by=flin-operator";
+        let mut objects = self.kubectl.list(&[resource, selector])?;
+        objects.retain(|it| {
+            it["spec"]["template"]["metadata"]["labels"]["app.kubernetes.io/instance"] == self.name
+        });
+        Ok(objects)
     }
 
     pub(crate) fn node_pods(&self) -> Result<Vec<Value>> {

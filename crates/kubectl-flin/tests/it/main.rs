@@ -144,6 +144,7 @@ fn bundle_has_no_credentials() {
         "get-jobs",
         json!([{
             "metadata": {"annotations": {"last-applied": "hunter2", "flin.io/revision": "abc"}},
+            "spec": {"template": {"metadata": {"labels": {"app.kubernetes.io/instance": "demo"}}}},
             "containers": [{"env": [{"name": "TOKEN", "value": "hunter2"}], "args": ["hunter2"]}],
         }]),
     );
