@@ -66,11 +66,14 @@ enum Command {
     /// The benchmark's inner half; runs in a Job inside the cluster.
     #[command(subcommand)]
     Load(load::Command),
+    /// Prints the credentials that the pod of a Job has now.
+    Credentials(client::Login),
 }
 
 // One thread: the cores belong to the cluster under test.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
+    flin_tls::install_provider();
     let Cli { place, command, linger_seconds } = Cli::parse();
     let code = match run(place, command).await {
         Ok(()) => ExitCode::SUCCESS,
@@ -95,5 +98,6 @@ async fn run(place: Place, command: Command) -> Result<()> {
         Command::BenchLocal(options) => bench::local::run(&options),
         Command::Traffic(command) => traffic::run(command).await,
         Command::Load(command) => load::run(command).await,
+        Command::Credentials(login) => Ok(serde_json::to_writer(std::io::stdout(), &login.read())?),
     }
 }

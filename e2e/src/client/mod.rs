@@ -5,16 +5,18 @@
 
 mod answer;
 mod connection;
-mod password;
+mod credentials;
 mod queue;
 mod resp;
 mod router;
+mod stream;
 mod topology;
 
 pub(crate) use answer::Answer;
 pub(crate) use connection::{Connection, Fault};
-pub(crate) use password::Password;
+pub(crate) use credentials::{Credentials, Login};
 pub(crate) use queue::{Lengths, Message};
 pub(crate) use resp::Value;
 pub(crate) use router::{Client, Mode, Target};
+pub(crate) use stream::{Stream, secure};
 pub(crate) use topology::{SLOTS, Topology, keys_of_partitions, parse_slots, slot_of};

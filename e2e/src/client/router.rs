@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::answer::{Answer, Moved};
 use super::connection::{Connection, Fault};
+use super::credentials::Login;
 use super::resp::Value;
 use super::topology::{Topology, slot_of};
 
@@ -31,17 +32,23 @@ pub(crate) enum Mode {
 pub(crate) struct Target {
     /// `host:port` of the client Service or of one node.
     pub(crate) address: String,
-    pub(crate) password: Option<String>,
+    pub(crate) login: Login,
     pub(crate) mode: Mode,
     /// How long a request may go unanswered.
     pub(crate) timeout: Duration,
 }
 
 impl Target {
-    /// The address and the password for libraries that want them in one line.
-    pub(crate) fn url(&self) -> String {
-        let password = self.password.iter().map(|password| format!(":{password}@"));
-        format!("redis://{}{}", password.collect::<String>(), self.address)
+    /// Connects Flin's own client library.
+    ///
+    /// # Errors
+    /// Those of the library.
+    pub(crate) async fn library_client(&self) -> Result<flin_client::Client, flin_client::Error> {
+        let url = self.login.read().url(&self.address);
+        match self.login.file("ca.crt") {
+            Some(ca) => flin_client::Client::connect_with_ca_file(&url, &ca).await,
+            None => flin_client::Client::connect(&url).await,
+        }
     }
 }
 
@@ -132,9 +139,14 @@ impl Client {
     }
 
     async fn exchange(&mut self, address: &Arc<str>, parts: &[&[u8]]) -> Result<Value, Fault> {
+        let login = &self.target.login;
         let mut connection = match self.connections.remove(address) {
-            Some(connection) => connection,
-            None => Connection::open(address, self.target.password.as_deref()).await?,
+            Some(connection) if connection.opened.elapsed() < login.connection_lifetime() => {
+                connection
+            }
+            old => {
+                Connection::open_at(address, old.and_then(|old| old.peer), &login.read()).await?
+            }
         };
         // Kept only after an answer: a connection that owes one must not be used again.
         let answer = connection.call(parts, self.target.timeout).await?;

@@ -34,7 +34,7 @@ impl FlinCluster {
     ) -> Result<String> {
         let command = [&["flin"], arguments].concat();
         let what = format!("`{}` in {}-0", command.join(" "), self.name);
-        let said = timeout(time_limit, self.exec(&command)).await;
+        let said = timeout(time_limit, self.exec_in(&format!("{}-0", self.name), &command)).await;
         said.with_context(|| format!("{what} takes too long"))?.context(what)
     }
 
@@ -47,9 +47,13 @@ impl FlinCluster {
         serde_json::from_str(&said).with_context(|| format!("no JSON: {said}"))
     }
 
-    async fn exec(&self, command: &[&str]) -> Result<String> {
-        let (pods, pod) = (self.namespace.api::<Pod>(), format!("{}-0", self.name));
-        let mut process = pods.exec(&pod, command.to_vec(), &AttachParams::default()).await?;
+    /// What a command prints in a pod of this cluster's namespace.
+    ///
+    /// # Errors
+    /// As [`FlinCluster::flin`].
+    pub(crate) async fn exec_in(&self, pod: &str, command: &[&str]) -> Result<String> {
+        let pods = self.namespace.api::<Pod>();
+        let mut process = pods.exec(pod, command.to_vec(), &AttachParams::default()).await?;
         let mut out = process.stdout().context("it has an output")?;
         let mut error = process.stderr().context("it has a standard error")?;
         let ended = process.take_status().context("the status is taken once")?;

@@ -13,6 +13,8 @@ use serde_json::{Value, json};
 use super::condition::{Poll, await_condition};
 use super::job::JobOptions;
 use super::namespace::TestNamespace;
+use super::user::FlinUser;
+use crate::client::Credentials;
 
 /// How long a small cluster may take until it serves, on a busy machine.
 pub(crate) const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(150);
@@ -57,21 +59,39 @@ pub(crate) fn small_spec_with(fields: Value) -> Value {
 pub(crate) struct FlinCluster {
     pub(crate) namespace: TestNamespace,
     pub(crate) name: String,
+    /// Whether its Jobs connect anew every second.
+    pub(crate) clients_reconnect: bool,
+    /// Whether its Jobs log in as [`FlinCluster::user`].
+    has_user: bool,
     pub(super) api: Api<DynamicObject>,
 }
 
 impl FlinCluster {
     /// A cluster that may or may not exist.
     pub(crate) fn named(namespace: &TestNamespace, name: &str) -> Self {
-        Self { namespace: namespace.clone(), name: name.to_owned(), api: flinclusters(namespace) }
+        Self {
+            namespace: namespace.clone(),
+            name: name.to_owned(),
+            clients_reconnect: false,
+            has_user: false,
+            api: flinclusters(namespace),
+        }
     }
 
-    /// Creates the cluster.
+    /// Creates the cluster. It requires TLS and gets a user for its Jobs, unless the spec has a field `tls`.
     ///
     /// # Errors
     /// When the API server refuses the spec.
-    pub(crate) async fn create(namespace: &TestNamespace, name: &str, spec: Value) -> Result<Self> {
-        let cluster = Self::named(namespace, name);
+    pub(crate) async fn create(
+        namespace: &TestNamespace,
+        name: &str,
+        mut spec: Value,
+    ) -> Result<Self> {
+        let mut cluster = Self::named(namespace, name);
+        if spec.get("tls").is_none() {
+            spec["tls"] = json!({"mode": "Required"});
+            cluster.add_user().await?;
+        }
         let object = DynamicObject::new(name, &resource()).data(json!({"spec": spec}));
         let created = cluster.api.create(&PostParams::default(), &object).await;
         created.with_context(|| format!("create FlinCluster {name}"))?;
@@ -102,10 +122,34 @@ impl FlinCluster {
         format!("{}:6381", self.name)
     }
 
-    /// A Job with the passwords of this cluster.
+    /// The user that its Jobs log in as.
+    pub(crate) fn user(&self) -> FlinUser {
+        FlinUser::named(&self.namespace, &format!("{}-client", self.name))
+    }
+
+    /// Creates that user. It is an administrator, because the watcher asks for the state of the cluster.
+    ///
+    /// # Errors
+    /// When the API server refuses.
+    pub(crate) async fn add_user(&mut self) -> Result<()> {
+        self.has_user = true;
+        self.user().apply(json!({"cluster": self.name, "access": "admin"})).await
+    }
+
+    /// The password of the user `default`, and the CAs if the cluster has TLS.
+    ///
+    /// # Errors
+    /// When a Secret cannot be read.
+    pub(crate) async fn admin_credentials(&self) -> Result<Credentials> {
+        let ca = self.namespace.credentials(&format!("{}-ca", self.name)).await?.ca;
+        Ok(Credentials { ca, ..self.namespace.credentials(&self.secret()).await? })
+    }
+
+    /// A Job with credentials for this cluster.
     pub(crate) fn job(&self, name: &str, args: Vec<String>) -> JobOptions {
-        let password_secret = Some(self.secret());
-        JobOptions { name: name.to_owned(), args, password_secret, ..JobOptions::default() }
+        let secret = Some(if self.has_user { self.user().name } else { self.secret() });
+        let reconnects = self.clients_reconnect;
+        JobOptions { name: name.to_owned(), args, secret, reconnects, ..JobOptions::default() }
     }
 
     /// The name of the Secret with its passwords.
@@ -147,6 +191,9 @@ impl FlinCluster {
     /// When they stay.
     pub(crate) async fn delete(&self) -> Result<()> {
         self.api.delete(&self.name, &DeleteParams::default()).await.context("delete it")?;
+        if self.has_user {
+            self.user().delete().await?;
+        }
         let timeout = Duration::from_secs(90);
         await_condition("the FlinCluster and its pods are gone", timeout, async || {
             let object = self.api.get_opt(&self.name).await?;
@@ -195,11 +242,20 @@ impl FlinCluster {
     /// # Errors
     /// When that takes longer than [`AVAILABLE_TIMEOUT`].
     pub(crate) async fn await_available(&self) -> Result<Value> {
-        self.await_status("it is Available with every node ready", AVAILABLE_TIMEOUT, |object| {
-            let (wanted, ready) = (&object["spec"]["replicas"], &object["status"]["readyReplicas"]);
-            condition(object, "Available")["status"] == "True" && wanted == ready
-        })
-        .await
+        let available = self.await_status(
+            "it is Available with every node ready",
+            AVAILABLE_TIMEOUT,
+            |object| {
+                let (wanted, ready) =
+                    (&object["spec"]["replicas"], &object["status"]["readyReplicas"]);
+                condition(object, "Available")["status"] == "True" && wanted == ready
+            },
+        );
+        let object = available.await?;
+        if self.has_user {
+            self.user().credentials().await?;
+        }
+        Ok(object)
     }
 
     /// Waits for a condition with this status and reason; returns its message.

@@ -22,6 +22,10 @@ const START: Duration = Duration::from_secs(90);
 const LATE: Duration = Duration::from_secs(10);
 /// The pause before the log is read again.
 const PAUSE: Duration = Duration::from_millis(200);
+/// How long a Job that reconnects uses a connection.
+pub(crate) const RECONNECT: Duration = Duration::from_secs(1);
+/// Where its Secret is mounted.
+const CREDENTIALS: &str = "/credentials";
 /// The user that the images run as.
 const USER: i64 = 65_532;
 
@@ -30,8 +34,10 @@ const USER: i64 = 65_532;
 pub(crate) struct JobOptions {
     pub(crate) name: String,
     pub(crate) args: Vec<String>,
-    /// The Secret whose `client-password` becomes the password of the traffic.
-    pub(crate) password_secret: Option<String>,
+    /// The Secret with its credentials.
+    pub(crate) secret: Option<String>,
+    /// Whether it replaces each connection after [`RECONNECT`].
+    pub(crate) reconnects: bool,
     /// The machine it must run on; any when absent.
     pub(crate) machine: Option<String>,
     /// Whether it sees the processes of its machine.
@@ -216,9 +222,9 @@ fn manifest(options: &JobOptions, image: &str, timeout: Duration) -> Value {
         json!({"name": "RUST_LIB_BACKTRACE", "value": "0"}),
         json!({"name": "E2E_LINGER_SECONDS", "value": LATE.as_secs().to_string()}),
     ];
-    if let Some(secret) = &options.password_secret {
-        let source = json!({"secretKeyRef": {"name": secret, "key": "client-password"}});
-        env.push(json!({"name": "FLIN_PASSWORD", "valueFrom": source}));
+    env.push(json!({"name": "E2E_CREDENTIALS", "value": CREDENTIALS}));
+    if options.reconnects {
+        env.push(json!({"name": "E2E_RECONNECT_MS", "value": RECONNECT.as_millis().to_string()}));
     }
     let mut pod = json!({
         "restartPolicy": "Never",
@@ -241,6 +247,11 @@ fn manifest(options: &JobOptions, image: &str, timeout: Duration) -> Value {
             },
         }],
     });
+    if let Some(secret) = &options.secret {
+        pod["volumes"] = json!([{"name": "credentials", "secret": {"secretName": secret}}]);
+        pod["containers"][0]["volumeMounts"] =
+            json!([{"name": "credentials", "mountPath": CREDENTIALS}]);
+    }
     if let Some(machine) = &options.machine {
         pod["nodeName"] = json!(machine);
     }

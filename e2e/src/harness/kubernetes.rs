@@ -4,12 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::Secret;
 use kube::config::KubeConfigOptions;
 use kube::{Api, Client, Config};
 use serde_json::Value;
-
-use super::{DEMO, DEMO_NAMESPACE};
 
 /// How long an idle cluster is watched for writes by default.
 const IDLE_TIME: Duration = Duration::from_secs(60);
@@ -18,6 +15,7 @@ const IDLE_TIME: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub(crate) struct Kubernetes {
     pub(crate) client: Client,
+    pub(crate) context: String,
     pub(crate) image: String,
     /// Whether namespaces of failed scenarios stay.
     pub(crate) keep: bool,
@@ -37,7 +35,7 @@ impl Kubernetes {
         let config = Config::from_kubeconfig(&options).await.with_context(hint)?;
         let client = Client::try_from(config).with_context(hint)?;
         client.apiserver_version().await.with_context(hint)?;
-        Ok(Self { client, image, keep, rest: IDLE_TIME })
+        Ok(Self { client, context: context.to_owned(), image, keep, rest: IDLE_TIME })
     }
 
     /// The objects of one kind in a namespace.
@@ -46,28 +44,6 @@ impl Kubernetes {
         K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     {
         Api::namespaced(self.client.clone(), namespace)
-    }
-
-    /// The clients' password of a FlinCluster, from the Secret that the operator made.
-    ///
-    /// # Errors
-    /// When the Secret or its key is missing.
-    pub(crate) async fn password(&self, namespace: &str, cluster: &str) -> Result<String> {
-        let name = format!("{cluster}-auth");
-        let secret = self.api::<Secret>(namespace).get(&name).await;
-        let secret = secret.with_context(|| format!("read Secret {name} in {namespace}"))?;
-        let data = secret.data.unwrap_or_default();
-        let password = data.get("client-password");
-        let password = password.with_context(|| format!("Secret {name} has no client-password"))?;
-        String::from_utf8(password.0.clone()).context("the client password is text")
-    }
-
-    /// The password of the demo cluster.
-    ///
-    /// # Errors
-    /// As [`Kubernetes::password`].
-    pub(crate) async fn demo_password(&self) -> Result<String> {
-        self.password(DEMO_NAMESPACE, DEMO).await
     }
 
     /// A `GET` of any path of the API.

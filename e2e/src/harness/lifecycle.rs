@@ -16,8 +16,8 @@ use super::namespace::TestNamespace;
 
 /// The label of every namespace created here.
 const LABEL: &str = "flin.io/e2e=true";
-/// How long the deletion of a namespace may take.
-const REMOVAL: Duration = Duration::from_secs(120);
+/// How long the deletion of a namespace may take, also of one with 1,000 clusters.
+const REMOVAL: Duration = Duration::from_secs(600);
 
 /// Runs `body` in a namespace of its own. What an earlier run left under the name is removed first.
 ///

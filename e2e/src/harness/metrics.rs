@@ -7,9 +7,7 @@ use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::flincluster::FlinCluster;
-
-/// Where the nodes answer over HTTP.
-const PORT: u16 = 6382;
+use crate::client::Credentials;
 
 impl FlinCluster {
     /// The sum of a metric over all pods.
@@ -25,17 +23,22 @@ impl FlinCluster {
     /// # Errors
     /// As [`FlinCluster::metric`].
     pub(crate) async fn metric_by_pod(&self, name: &str) -> Result<BTreeMap<String, u64>> {
-        let pods = self.pods().await?;
-        let found = try_join_all(pods.into_iter().map(|pod| self.metric_of(pod, name))).await?;
+        let (pods, credentials) = (self.pods().await?, self.admin_credentials().await?);
+        let found =
+            try_join_all(pods.into_iter().map(|pod| self.metric_of(pod, name, &credentials)))
+                .await?;
         Ok(found.into_iter().collect())
     }
 
-    async fn metric_of(&self, pod: Pod, name: &str) -> Result<(String, u64)> {
-        let (namespace, pod) = (&self.namespace.name, pod.metadata);
+    async fn metric_of(
+        &self,
+        pod: Pod,
+        name: &str,
+        credentials: &Credentials,
+    ) -> Result<(String, u64)> {
+        let pod = pod.metadata;
         let (uid, pod) = pod.uid.zip(pod.name).context("a pod has a uid and a name")?;
-        let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{PORT}/proxy/metrics");
-        let request = http::Request::get(path).body(Vec::new()).context("the path of a pod")?;
-        let text = self.namespace.kubernetes.client.request_text(request).await;
+        let text = self.namespace.scrape(&pod, credentials).await;
         let text = text.with_context(|| format!("read the metrics of {pod}"))?;
         let value =
             metric_value(&text, name).with_context(|| format!("{pod} does not count {name}"))?;

@@ -17,25 +17,32 @@ mod machine;
 mod metrics;
 mod namespace;
 mod operator;
+mod port_forward;
+mod release;
+mod resource;
 mod small_disk;
+mod user;
 mod watch;
 
 pub(crate) use condition::{Poll, await_condition};
-pub(crate) use demo_client::connect_demo;
+pub(crate) use demo_client::{connect_demo, demo_credentials};
 pub(crate) use diagnostics::events_since;
 pub(crate) use failpoints::{Failpoints, with_failpoints};
 pub(crate) use flincluster::{
     FlinCluster, condition, flinclusters, small_spec, small_spec_with, summary,
 };
 pub(crate) use idle_check::IdleCheck;
-pub(crate) use job::{Job, JobOptions, Output};
+pub(crate) use job::{Job, JobOptions, Output, RECONNECT};
 pub(crate) use kubernetes::Kubernetes;
 pub(crate) use lifecycle::{await_all_removed, with_namespace};
 pub(crate) use machine::Machine;
 pub(crate) use metrics::metric_value;
 pub(crate) use namespace::TestNamespace;
 pub(crate) use operator::OPERATOR_TIMEOUT;
+pub(crate) use release::{CHART, Release};
+pub(crate) use resource::Resource;
 pub(crate) use small_disk::SmallDisks;
+pub(crate) use user::FlinUser;
 pub(crate) use watch::{Observation, Observer, PhaseChange, StatusWatcher, WatchOptions};
 
 /// The namespace and name of the FlinCluster that `cargo xtask up` makes.

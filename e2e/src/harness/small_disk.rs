@@ -61,6 +61,16 @@ impl SmallDisks {
         Ok(())
     }
 
+    /// Changes the size of every disk while it is in use.
+    ///
+    /// # Errors
+    /// When a machine refuses.
+    pub(crate) async fn resize(&self, mebibytes: u32) -> Result<()> {
+        let script = format!("mount -o remount,size={mebibytes}m {}", self.path());
+        try_join_all(self.machines.iter().map(|machine| machine.run(&script))).await?;
+        Ok(())
+    }
+
     /// Removes the volumes and the disks. A pod that still uses one keeps it to its end.
     ///
     /// # Errors

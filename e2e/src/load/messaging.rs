@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use tokio::time::sleep;
 
 use super::REQUEST_TIMEOUT;
-use crate::client::{Mode, Password, Target};
+use crate::client::{Login, Mode, Target};
 
 /// Attempts to create something until that is given up.
 const ATTEMPTS_MAX: u32 = 20;
@@ -28,7 +28,7 @@ pub(super) struct MessagingOptions {
     #[arg(required = true)]
     pub(super) members: Vec<String>,
     #[command(flatten)]
-    password: Password,
+    login: Login,
     /// Connections, each of a worker or publisher with one request in flight.
     #[arg(long, default_value_t = 64)]
     pub(super) connections: u32,
@@ -50,9 +50,9 @@ pub(super) struct Member {
 impl MessagingOptions {
     /// The member of each connection.
     pub(super) fn members(&self, count: u32) -> impl Iterator<Item = (u32, Member)> {
-        let (password, mode, timeout) = (self.password.given(), Mode::Cluster, REQUEST_TIMEOUT);
+        let (login, mode, timeout) = (self.login.clone(), Mode::Cluster, REQUEST_TIMEOUT);
         (0..count).zip(self.members.iter().cloned().cycle()).map(move |(number, address)| {
-            let target = Target { address, password: password.clone(), mode, timeout };
+            let target = Target { address, login: login.clone(), mode, timeout };
             (number, Member { store: self.store, target })
         })
     }

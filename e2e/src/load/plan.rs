@@ -10,7 +10,7 @@ use super::ledger::Ledger;
 use super::measure::{Driver, LoadParameters};
 use super::report::{DurabilityResult, System, Workload};
 use super::store::Addresses;
-use crate::client::Password;
+use crate::client::Login;
 use crate::traffic::note::{self, Note};
 
 /// Options of `load measure`.
@@ -45,7 +45,7 @@ pub(super) struct StoreOptions {
     #[arg(long)]
     target: String,
     #[command(flatten)]
-    password: Password,
+    login: Login,
     /// URLs of the members of etcd, separated by commas.
     #[arg(long, value_delimiter = ',')]
     etcd: Vec<String>,
@@ -54,7 +54,7 @@ pub(super) struct StoreOptions {
 impl StoreOptions {
     /// The stores.
     pub(super) fn addresses(self) -> Addresses {
-        Addresses { flin: self.target, password: self.password.given(), etcd: self.etcd }
+        Addresses { flin: self.target, login: self.login, etcd: self.etcd }
     }
 }
 

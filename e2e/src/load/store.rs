@@ -8,7 +8,7 @@ use etcd_client::{ConnectOptions, Error, KvClient};
 use super::REQUEST_TIMEOUT;
 use super::nats::Bucket;
 use super::report::System;
-use crate::client::{Answer, Client, Mode, Target, Topology, Value};
+use crate::client::{Answer, Client, Login, Mode, Target, Topology, Value};
 
 /// What became of a write.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) enum Put {
 pub(super) struct Addresses {
     /// The Service of the Flin cluster, `host:6380`.
     pub(super) flin: String,
-    pub(super) password: Option<String>,
+    pub(super) login: Login,
     /// The members of etcd, as URLs; empty when there is no peer.
     pub(super) etcd: Vec<String>,
 }
@@ -62,7 +62,7 @@ impl Addresses {
         };
         let target = Target {
             address: self.flin.clone(),
-            password: self.password.clone(),
+            login: self.login.clone(),
             mode,
             timeout: REQUEST_TIMEOUT,
         };

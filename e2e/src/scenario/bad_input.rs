@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
-use crate::client::{Connection, Fault, Value};
-use crate::harness::{DEMO, DEMO_NAMESPACE, DEMO_RESP, FlinCluster, Kubernetes, TestNamespace};
+use crate::client::{Connection, Credentials, Fault, Value};
+use crate::harness::{
+    DEMO, DEMO_NAMESPACE, DEMO_RESP, FlinCluster, Kubernetes, TestNamespace, demo_credentials,
+};
 
 /// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,8 +40,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         TestNamespace { kubernetes: kubernetes.clone(), name: DEMO_NAMESPACE.to_owned() };
     let demo = FlinCluster::named(&namespace, DEMO);
     let restarts = restarts(&demo).await?;
-    let password = kubernetes.demo_password().await?;
-    let mut client = open(&password).await?;
+    let credentials = demo_credentials(kubernetes).await?;
+    let mut client = open(&credentials).await?;
     let set = call(&mut client, &[b"SET", b"bad:input", b"no number"]).await?;
     ensure!(set.is_ok(), "SET was answered {set:?}");
     for (request, words) in COMMANDS {
@@ -48,7 +50,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     }
     for (bytes, words) in FRAMES {
         // The server may close the connection after a protocol error.
-        let reply = open(&password).await?.send_raw(bytes, TIMEOUT).await;
+        let reply = open(&credentials).await?.send_raw(bytes, TIMEOUT).await;
         expect_error(
             &format!("{:?}", String::from_utf8_lossy(bytes)),
             &reply.map_err(to_error)?,
@@ -82,8 +84,8 @@ async fn restarts(demo: &FlinCluster) -> Result<Vec<i32>> {
     Ok(statuses.flat_map(|s| s.container_statuses).flatten().map(|c| c.restart_count).collect())
 }
 
-async fn open(password: &str) -> Result<Connection> {
-    Connection::open(DEMO_RESP, Some(password)).await.map_err(to_error)
+async fn open(credentials: &Credentials) -> Result<Connection> {
+    Connection::open(DEMO_RESP, credentials).await.map_err(to_error)
 }
 
 async fn call(client: &mut Connection, request: &[&[u8]]) -> Result<Value> {

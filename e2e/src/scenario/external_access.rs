@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use redis::AsyncCommands;
 
-use crate::client::{Connection, Fault, Value};
-use crate::harness::{DEMO_RESP, Kubernetes, connect_demo};
+use crate::client::{Connection, Credentials, Fault, Value};
+use crate::harness::{DEMO_RESP, Kubernetes, connect_demo, demo_credentials};
 
 /// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -15,14 +15,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const KEYS: u32 = 500;
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    let password = kubernetes.demo_password().await?;
-    plain_client(&password).await.context("a plain Redis client")?;
-    wrong_password(&password).await.context("a client with a wrong password")?;
+    let credentials = demo_credentials(kubernetes).await?;
+    plain_client(kubernetes).await.context("a plain Redis client")?;
+    wrong_password(&credentials).await.context("a client with a wrong password")?;
     Ok(format!("{KEYS} keys of all partitions through one port"))
 }
 
-async fn plain_client(password: &str) -> Result<()> {
-    let mut connection = connect_demo(password).await?;
+async fn plain_client(kubernetes: &Kubernetes) -> Result<()> {
+    let mut connection = connect_demo(kubernetes).await?;
     for key in 0..KEYS {
         let (name, value) = (format!("external:{key}"), format!("value {key}"));
         let () = connection.set(&name, &value).await.with_context(|| format!("SET {name}"))?;
@@ -37,13 +37,13 @@ async fn plain_client(password: &str) -> Result<()> {
     Ok(())
 }
 
-async fn wrong_password(password: &str) -> Result<()> {
-    match Connection::open(DEMO_RESP, Some("not the password")).await {
+async fn wrong_password(credentials: &Credentials) -> Result<()> {
+    match Connection::open(DEMO_RESP, &credentials.with_password(Some("not the password"))).await {
         Err(Fault::Unsent(why)) => ensure!(why.contains("WRONGPASS"), "the error is: {why}"),
         Err(Fault::Unanswered(why)) => bail!("the error is: {why}"),
         Ok(_) => bail!("it was accepted"),
     }
-    let mut nameless = open(None).await?;
+    let mut nameless = open(&credentials.with_password(None)).await?;
     for request in
         [[b"GET".as_slice(), b"external:0"], [b"DEL", b"external:0"], [b"CLUSTER", b"SLOTS"]]
     {
@@ -52,15 +52,16 @@ async fn wrong_password(password: &str) -> Result<()> {
         ensure!(refused, "without a password {:?} was answered {reply:?}", request[0]);
     }
     // The same connection can still authenticate.
-    let reply = nameless.call(&[b"AUTH", password.as_bytes()], TIMEOUT).await.map_err(to_error)?;
+    let auth = credentials.auth_command().context("the user has a password")?;
+    let reply = nameless.call(&auth, TIMEOUT).await.map_err(to_error)?;
     ensure!(reply.is_ok(), "the right password was answered {reply:?}");
     let reply = nameless.call(&[b"PING"], TIMEOUT).await.map_err(to_error)?;
     ensure!(reply.text() == Some("PONG"), "PING was answered {reply:?}");
     Ok(())
 }
 
-async fn open(password: Option<&str>) -> Result<Connection> {
-    Connection::open(DEMO_RESP, password).await.map_err(to_error)
+async fn open(credentials: &Credentials) -> Result<Connection> {
+    Connection::open(DEMO_RESP, credentials).await.map_err(to_error)
 }
 
 fn to_error(fault: Fault) -> anyhow::Error {

@@ -10,10 +10,12 @@ use serde_yaml::Deserializer;
 use crate::harness::{DEMO, DEMO_NAMESPACE, FlinCluster, Kubernetes, TestNamespace, flinclusters};
 
 /// The committed examples.
-const EXAMPLES: [(&str, &str); 3] = [
+const EXAMPLES: [(&str, &str); 5] = [
+    ("examples/backup.yaml", include_str!("../../../examples/backup.yaml")),
     ("examples/flincluster.yaml", include_str!("../../../examples/flincluster.yaml")),
     ("examples/hpa.yaml", include_str!("../../../examples/hpa.yaml")),
     ("examples/queue-and-topic.yaml", include_str!("../../../examples/queue-and-topic.yaml")),
+    ("examples/user.yaml", include_str!("../../../examples/user.yaml")),
 ];
 
 /// Invalid new clusters: a JSON pointer, the value there, a part of the expected message.

@@ -4,22 +4,24 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use crate::harness::{DEMO, DEMO_NAMESPACE, JobOptions, Kubernetes, with_namespace};
+use crate::harness::{
+    DEMO, DEMO_NAMESPACE, JobOptions, Kubernetes, demo_credentials, with_namespace,
+};
 use crate::traffic::Note;
 
 /// How many keys the clients write and read.
 const KEYS: &str = "600";
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    let password = kubernetes.demo_password().await?;
+    let credentials = demo_credentials(kubernetes).await?;
     with_namespace(kubernetes, "e2e-topology", async |namespace| {
-        namespace.copy_password(DEMO, &password).await?;
+        namespace.copy_credentials(DEMO, &credentials).await?;
         let target = format!("{DEMO}.{DEMO_NAMESPACE}:6380");
         let args = ["traffic", "route", "--target", &target, "--keys", KEYS, "--prefix", "route:"];
         let options = JobOptions {
             name: "route".to_owned(),
             args: args.map(str::to_owned).into(),
-            password_secret: Some(format!("{DEMO}-auth")),
+            secret: Some(DEMO.to_owned()),
             ..JobOptions::default()
         };
         let output = namespace.run_job(options, Duration::from_secs(90)).await?;

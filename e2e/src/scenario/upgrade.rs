@@ -24,7 +24,9 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-upgrade", async |namespace| {
-        let fields = json!({"replicas": NODES, "partitions": PARTITIONS, "image": image(RELEASED)});
+        let fields = json!({
+            "replicas": NODES, "partitions": PARTITIONS, "image": image(RELEASED), "tls": {"mode": "Off"},
+        });
         let cluster =
             FlinCluster::create_available(namespace, "upgraded", small_spec_with(fields)).await?;
         let options = LoadOptions::modest(KEYS, PARTITIONS);

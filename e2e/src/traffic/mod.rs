@@ -24,7 +24,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 pub(crate) use note::{Note, OutputLine};
 pub(crate) use value::Tagged;
 
-use crate::client::{Mode, Password, Target};
+use crate::client::{Login, Mode, Target};
 
 /// The subcommands of `traffic`.
 #[derive(Debug, Subcommand)]
@@ -61,7 +61,7 @@ pub(crate) struct TargetOptions {
     #[arg(long)]
     pub(crate) target: String,
     #[command(flatten)]
-    password: Password,
+    login: Login,
     /// How requests find their node.
     #[arg(long, value_enum, default_value = "plain")]
     mode: Mode,
@@ -80,7 +80,7 @@ impl TargetOptions {
     pub(crate) fn in_mode(&self, mode: Mode) -> Arc<Target> {
         Arc::new(Target {
             address: self.target.clone(),
-            password: self.password.given(),
+            login: self.login.clone(),
             mode,
             timeout: Duration::from_millis(self.request_timeout_ms),
         })

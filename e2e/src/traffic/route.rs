@@ -14,7 +14,8 @@ use redis::cluster::ClusterClientBuilder;
 use super::Options;
 use super::note::{self, Note};
 use crate::client::{
-    Answer, Client, Connection, Fault, Mode, SLOTS, Topology, Value, parse_slots, slot_of,
+    Answer, Client, Connection, Credentials, Fault, Mode, SLOTS, Topology, Value, parse_slots,
+    slot_of,
 };
 
 /// How long one request may take.
@@ -34,7 +35,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 /// The owners of all slots, checked to be complete: (first slot, last slot, address).
 async fn owners(options: &Options) -> Result<Vec<(u16, u16, String)>> {
     let target = options.target.target();
-    let mut connection = open(&target.address, target.password.as_deref()).await?;
+    let mut connection = open(&target.address, &target.login.read()).await?;
     let answer = call(&mut connection, &[b"CLUSTER", b"SLOTS"]).await?;
     let mut ranges = parse_slots(&answer).map_err(anyhow::Error::msg)?;
     ranges.sort();
@@ -50,13 +51,12 @@ async fn owners(options: &Options) -> Result<Vec<(u16, u16, String)>> {
 
 async fn with_redis_cluster_client(options: &Options) -> Result<()> {
     let target = options.target.target();
-    let mut builder = ClusterClientBuilder::new(vec![format!("redis://{}/", target.address)])
+    let credentials = target.login.read();
+    let builder = ClusterClientBuilder::new(vec![credentials.url(&target.address)])
+        .certs(credentials.redis_certificates())
         .connection_timeout(TIMEOUT)
         .response_timeout(TIMEOUT)
         .retries(0);
-    if let Some(password) = &target.password {
-        builder = builder.password(password.clone());
-    }
     let mut connection = builder.build()?.get_async_connection().await.context("connect")?;
     for key in 0..options.keys.keys {
         let (name, value) = (options.keys.name(key), format!("by a cluster client {key}"));
@@ -87,15 +87,15 @@ async fn without_redirections(options: &Options) -> Result<()> {
 
 /// On every node and for every key, port 6384 redirects to the owner and port 6380 answers.
 async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result<()> {
-    let password = options.target.target().password.clone();
+    let credentials = options.target.login.read();
     let mut nodes: Vec<&str> = owners.iter().map(|(_, _, address)| address.as_str()).collect();
     nodes.sort_unstable();
     nodes.dedup();
     let (mut moved, mut answered) = (0, 0);
     for node in &nodes {
-        let mut routed = open(node, password.as_deref()).await?;
+        let mut routed = open(node, &credentials).await?;
         let proxying = node.replace(":6384", ":6380");
-        let mut proxied = open(&proxying, password.as_deref()).await?;
+        let mut proxied = open(&proxying, &credentials).await?;
         for key in 0..options.keys.keys.min(200) {
             let name = options.keys.name(key);
             let request: [&[u8]; 2] = [b"GET", name.as_bytes()];
@@ -120,8 +120,8 @@ async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result
     Ok(())
 }
 
-async fn open(address: &str, password: Option<&str>) -> Result<Connection> {
-    Connection::open(address, password).await.map_err(to_error)
+async fn open(address: &str, credentials: &Credentials) -> Result<Connection> {
+    Connection::open(address, credentials).await.map_err(to_error)
 }
 
 async fn call(connection: &mut Connection, parts: &[&[u8]]) -> Result<Value> {

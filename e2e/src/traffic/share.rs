@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use flin_client::{Client, Error, Membership, Once, Retention, Topic};
+use flin_client::{Error, Membership, Once, Retention, Topic};
 use futures::StreamExt as _;
 use futures::future::try_join_all;
 use tokio::signal::unix::{SignalKind, signal};
@@ -73,7 +73,7 @@ struct Member {
 /// When something is refused or never answered, or an entry was not done once and in its order.
 pub(super) async fn run(options: &Options) -> Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
-    let client = Client::connect(&options.target.target().url()).await.context("connect")?;
+    let client = options.target.target().library_client().await.context("connect")?;
     let topic = client.topic(TOPIC);
     topic.create(SHARDS, Retention::default()).await.context("create the topic")?;
     let state = Arc::<GroupState>::default();

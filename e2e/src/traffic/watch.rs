@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::member::State;
 use flin_proto::admin::{Cluster, GetClusterRequest};
+use flin_tls::Connector;
 use tokio::task::JoinSet;
-use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 
 use super::TargetOptions;
 use super::note::{self, Note};
 use super::recorder::unix_us;
 use super::results::{ClusterInfo, MemberInfo, ProbeResult};
-use crate::client::{Answer, Client, Mode, Topology, keys_of_partitions};
+use crate::client::{Answer, Client, Login, Mode, Topology, keys_of_partitions};
 
 /// How often a node is asked.
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
@@ -48,7 +48,7 @@ pub(crate) struct Options {
 /// Measures until the process is ended.
 ///
 /// # Errors
-/// When address or password cannot be put into a request.
+/// When the address is invalid.
 pub(super) async fn run(options: &Options) -> Result<()> {
     let answered = (0..options.partitions).map(|_| AtomicU64::new(unix_us())).collect::<Vec<_>>();
     let (answered, mut probes) = (Arc::new(answered), JoinSet::new());
@@ -95,7 +95,7 @@ async fn probe(
 /// A connection to whichever node the Service chose, made again when it breaks.
 struct AdminConnection {
     endpoint: Endpoint,
-    bearer: MetadataValue<Ascii>,
+    login: Login,
     connection: Option<AdminClient<Channel>>,
     /// The newest revision so far: nodes learn of changes one after the other.
     revision: u64,
@@ -104,21 +104,24 @@ struct AdminConnection {
 impl AdminConnection {
     fn new(options: &Options) -> Result<Self> {
         let endpoint = Endpoint::from_shared(format!("http://{}", options.admin))?;
-        let target = options.target.target();
-        let bearer = format!("Bearer {}", target.password.as_deref().unwrap_or_default());
-        let bearer = bearer.parse().context("the password cannot be sent")?;
         let endpoint = endpoint.connect_timeout(CALL).timeout(CALL);
-        Ok(Self { endpoint, bearer, connection: None, revision: 0 })
+        Ok(Self { endpoint, login: options.target.login.clone(), connection: None, revision: 0 })
     }
 
     /// The report of a node; none when it does not answer or the report is older than an earlier one.
     async fn ask(&mut self) -> Option<ClusterInfo> {
+        let credentials = self.login.read();
         let mut admin = match self.connection.take() {
             Some(admin) => admin,
-            None => AdminClient::new(self.endpoint.connect().await.ok()?),
+            None => {
+                let tls = credentials.ca.as_deref().map(Connector::from_ca_pem).transpose().ok()?;
+                AdminClient::new(
+                    tls.unwrap_or_else(Connector::plain).channel(&self.endpoint).await.ok()?,
+                )
+            }
         };
         let mut request = tonic::Request::new(GetClusterRequest {});
-        request.metadata_mut().insert("authorization", self.bearer.clone());
+        request.metadata_mut().insert("authorization", credentials.authorization().parse().ok()?);
         let cluster = admin.get_cluster(request).await.ok()?.into_inner();
         if cluster.revision < self.revision {
             // Another node may know more: the connection is not kept.

@@ -179,7 +179,8 @@ impl LoadedCluster {
         )
         .await?;
         let secrets = self.count::<Secret>().await?;
-        ensure!(secrets == 1, "there are {secrets} Secrets, not 1");
+        // Passwords, internal state, CAs, and the users for metrics and for the load.
+        ensure!(secrets <= 5, "there are {secrets} Secrets, not 5");
         Ok(())
     }
 

@@ -204,8 +204,12 @@ async fn follow_budget(cluster: &FlinCluster, observer: &Observer) -> Result<Inf
     follow(cluster.namespace.api::<PodDisruptionBudget>(), only, |event| {
         let disruptions = match event {
             Event::Apply(budget) | Event::InitApply(budget) => {
-                match budget.spec.and_then(|spec| spec.max_unavailable) {
-                    Some(IntOrString::Int(most)) => Some(most),
+                // The number includes the pods without replicas, which the selector leaves out.
+                let spec = budget.spec.unwrap_or_default();
+                let exempt = &json!(spec.selector)["matchExpressions"][0]["values"];
+                let exempt = i32::try_from(exempt.as_array().map_or(0, Vec::len));
+                match (spec.max_unavailable, exempt) {
+                    (Some(IntOrString::Int(most)), Ok(exempt)) => Some(most - exempt),
                     _ => None,
                 }
             }

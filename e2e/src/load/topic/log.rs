@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use flin_client::{Client, Retention, Topic};
+use flin_client::{Retention, Topic};
 use futures::StreamExt as _;
 use tokio::time::sleep;
 
@@ -109,7 +109,7 @@ impl Consumer {
 }
 
 async fn topic(member: &Member, name: &str) -> Result<Topic, String> {
-    let client = Client::connect(&member.target.url()).await.map_err(to_text)?;
+    let client = member.target.library_client().await.map_err(to_text)?;
     Ok(client.topic(name))
 }
 

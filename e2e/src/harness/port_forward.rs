@@ -1,0 +1,71 @@
+//! Connections to a node from outside of Kubernetes, as with `kubectl port-forward`.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::time::timeout;
+
+use super::namespace::TestNamespace;
+use crate::client::{Connection, Credentials, Stream, secure};
+
+const PORT_RESP: u16 = 6380;
+const PORT_HTTP: u16 = 6382;
+/// How long connecting and one request may take.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+impl TestNamespace {
+    /// A Redis connection to a pod.
+    ///
+    /// # Errors
+    /// When the connection, the certificate or the password is refused.
+    pub(crate) async fn connect(&self, pod: &str, credentials: &Credentials) -> Result<Connection> {
+        let connect = async {
+            let stream = self.forward(pod, PORT_RESP, credentials).await?;
+            Connection::log_in(stream, credentials).await.map_err(anyhow::Error::msg)
+        };
+        timeout(TIMEOUT, connect).await?
+    }
+
+    /// The page `/metrics` of a pod.
+    ///
+    /// # Errors
+    /// When the pod does not answer, or refuses.
+    pub(crate) async fn scrape(&self, pod: &str, credentials: &Credentials) -> Result<String> {
+        let scrape = async {
+            let mut stream = self.forward(pod, PORT_HTTP, credentials).await?;
+            let headers =
+                format!("host: localhost\r\nauthorization: {}", credentials.authorization());
+            stream
+                .write_all(format!("GET /metrics HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes())
+                .await?;
+            stream.flush().await?;
+            read_response(BufReader::new(stream)).await
+        };
+        timeout(TIMEOUT, scrape).await?
+    }
+
+    async fn forward(
+        &self,
+        pod: &str,
+        port: u16,
+        credentials: &Credentials,
+    ) -> Result<Box<dyn Stream>> {
+        let mut forwarder = self.api::<Pod>().portforward(pod, &[port]).await?;
+        let stream = forwarder.take_stream(port).context("the port is forwarded")?;
+        secure(stream, "localhost", credentials.ca.as_deref()).await
+    }
+}
+
+async fn read_response(mut stream: BufReader<Box<dyn Stream>>) -> Result<String> {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        ensure!(stream.read_line(&mut head).await? > 0, "the response ends after {head:?}");
+    }
+    ensure!(head.starts_with("HTTP/1.1 200"), "the response is {head:?}");
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let mut body = vec![0; length.context("the response has no length")?.parse()?];
+    stream.read_exact(&mut body).await?;
+    Ok(String::from_utf8(body)?)
+}

@@ -1,0 +1,90 @@
+//! A FlinUser, and the credentials in Secrets.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use kube::api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams};
+use serde_json::{Value, json};
+
+use super::condition::{Poll, await_condition};
+use super::namespace::TestNamespace;
+use crate::client::Credentials;
+
+/// How long a change may take, also if the operator has just been killed.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// One FlinUser. Its Secret has the same name.
+pub(crate) struct FlinUser {
+    namespace: TestNamespace,
+    pub(crate) name: String,
+    api: Api<DynamicObject>,
+}
+
+impl FlinUser {
+    /// A user that may or may not exist.
+    pub(crate) fn named(namespace: &TestNamespace, name: &str) -> Self {
+        let client = namespace.kubernetes.client.clone();
+        let api = Api::namespaced_with(client, &namespace.name, &resource());
+        Self { namespace: namespace.clone(), name: name.to_owned(), api }
+    }
+
+    /// Creates the user, or replaces its spec.
+    ///
+    /// # Errors
+    /// When the API server refuses.
+    pub(crate) async fn apply(&self, spec: Value) -> Result<()> {
+        let user = DynamicObject::new(&self.name, &resource()).data(json!({"spec": spec}));
+        let parameters = PatchParams::apply("flin-e2e").force();
+        let applied = self.api.patch(&self.name, &parameters, &Patch::Apply(user)).await;
+        applied.with_context(|| format!("apply FlinUser {}", self.name))?;
+        Ok(())
+    }
+
+    /// Waits until the user is as its spec says, and returns the content of its Secret.
+    ///
+    /// # Errors
+    /// When that takes too long.
+    pub(crate) async fn credentials(&self) -> Result<Credentials> {
+        await_condition(&format!("FlinUser {} is ready", self.name), TIMEOUT, async || {
+            let user = self.api.get(&self.name).await?;
+            let ready = &user.data["status"]["conditions"][0];
+            let is_current = ready["observedGeneration"].as_i64() == user.metadata.generation;
+            Ok(Poll::when(is_current && ready["status"] == "True", ready.to_string()))
+        })
+        .await?;
+        self.namespace.credentials(&self.name).await
+    }
+
+    /// Deletes the user and waits until its Secret is gone, too.
+    ///
+    /// # Errors
+    /// When it stays.
+    pub(crate) async fn delete(&self) -> Result<()> {
+        self.api.delete(&self.name, &DeleteParams::default()).await.context("delete the user")?;
+        await_condition(&format!("FlinUser {} is gone", self.name), TIMEOUT, async || {
+            let user = self.api.get_opt(&self.name).await?;
+            let secret = self.namespace.api::<Secret>().get_opt(&self.name).await?;
+            Ok(Poll::when(user.is_none() && secret.is_none(), "it or its Secret is there"))
+        })
+        .await
+    }
+}
+
+fn resource() -> ApiResource {
+    ApiResource::from_gvk(&GroupVersionKind::gvk("flin.io", "v1alpha1", "FlinUser"))
+}
+
+impl TestNamespace {
+    /// The content of a Secret; nothing if it does not exist.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub(crate) async fn credentials(&self, secret: &str) -> Result<Credentials> {
+        let found = self.api::<Secret>().get_opt(secret).await;
+        let found = found.with_context(|| format!("read Secret {secret}"))?;
+        let data = found.and_then(|secret| secret.data).unwrap_or_default();
+        Ok(Credentials::from_keys(|key| String::from_utf8(data.get(key)?.0.clone()).ok()))
+    }
+}
