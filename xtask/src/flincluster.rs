@@ -70,6 +70,12 @@ pub(crate) fn client_password(workspace: &Workspace) -> Result<String> {
     flin(workspace).args(["get", "secret", &format!("{NAME}-auth"), "-o", template]).output()
 }
 
+/// The certificates of the CAs that clients must trust.
+pub(crate) fn ca_certificates(workspace: &Workspace) -> Result<String> {
+    let template = r#"go-template={{index .data "ca.crt" | base64decode}}"#;
+    flin(workspace).args(["get", "secret", &format!("{NAME}-ca"), "-o", template]).output()
+}
+
 /// Restarts the operator, after its image changed under the same name.
 pub(crate) fn restart_operator(workspace: &Workspace, step: &Step) -> Result<()> {
     operator(workspace)

@@ -151,13 +151,15 @@ fn deploy(workspace: &Workspace, progress: &Progress) -> Result<()> {
 fn write_and_read(workspace: &Workspace, step: &Step) -> Result<()> {
     let (key, value) = ("cargo-xtask-up", "works");
     let password = flincluster::client_password(workspace)?;
+    let ca = ca_file(workspace);
+    std::fs::write(&ca, flincluster::ca_certificates(workspace)?)?;
     let redis = |words: &[&str]| {
         let client = run("redis-cli").env("REDISCLI_AUTH", &password).args(["-p", RESP_PORT]);
-        client.args(words).output()
+        client.args(["--tls", "--cacert"]).arg(&ca).args(words).output()
     };
     let flin = |words: &[&str]| {
         let client = run(workspace.binary("flin")).env("FLIN_PASSWORD", &password);
-        client.args(["--address", GRPC_ADDRESS]).args(words).output()
+        client.args(["--address", GRPC_ADDRESS, "--ca-file"]).arg(&ca).args(words).output()
     };
     let attempt = || {
         let reply = redis(&["set", key, value, "ex", "60"])?;
@@ -177,7 +179,13 @@ fn write_and_read(workspace: &Workspace, step: &Step) -> Result<()> {
     Ok(())
 }
 
+/// Where the CA of the cluster is kept for clients on this machine.
+fn ca_file(workspace: &Workspace) -> std::path::PathBuf {
+    workspace.cache.join("demo-ca.crt")
+}
+
 fn print_what_next(workspace: &Workspace) {
+    let redis = format!("redis-cli -p 6380 --tls --cacert {}", ca_file(workspace).display());
     let kubectl = gotools::kubectl_program(workspace);
     let kubectl = if find("kubectl").is_some() {
         "kubectl".to_owned()
@@ -189,12 +197,12 @@ fn print_what_next(workspace: &Workspace) {
         flincluster::NAMESPACE
     );
     println!(
-        "Flin serves Redis clients on 127.0.0.1:6380 and gRPC clients on 127.0.0.1:6381.\n\
+        "Flin serves Redis clients on 127.0.0.1:6380 and gRPC clients on 127.0.0.1:6381, with TLS.\n\
          \n\
          Try next:\n\
          \x20 export REDISCLI_AUTH=$({secret})\n\
-         \x20 redis-cli -p 6380 set greeting hello\n\
-         \x20 redis-cli -p 6380 get greeting\n\
+         \x20 {redis} set greeting hello\n\
+         \x20 {redis} get greeting\n\
          \x20 {kubectl} get flin -n {0}\n\
          \x20 {kubectl} describe flin {1} -n {0}\n\
          \x20 {kubectl} get pods -n {0} -o wide\n\
