@@ -17,6 +17,9 @@ use crate::load::exceeds_limits;
 
 /// Flin trims at most this many entries of a stream at a time.
 const TRIMMED_MAX: i64 = 100_000;
+/// A write of several keys is a transaction, for which a pipeline waits. If there is more than one
+/// among so many writes, a single transaction of all is faster.
+const WRITES_PER_TRANSACTION: usize = 50;
 
 pub(super) struct Replayer<'a> {
     pub(super) source: Client,
@@ -115,8 +118,7 @@ impl Replayer<'_> {
     fn send(&mut self, pipelines: Pipelines) -> Result<bool, Error> {
         let mut has_failures = false;
         for (database, writes) in pipelines {
-            let requests = writes.iter().filter_map(|write| write.request.as_ref());
-            let replies = match self.target.attempt(database, requests) {
+            let replies = match self.attempt(database, &writes) {
                 Err(Error::Unavailable { .. }) => {
                     has_failures = true;
                     // This waits until the target is back.
@@ -138,6 +140,22 @@ impl Replayer<'_> {
             }
         }
         Ok(has_failures)
+    }
+
+    /// Returns the replies to the writes that can be replayed.
+    fn attempt(&mut self, database: u64, writes: &[Write]) -> Result<Vec<Value>, Error> {
+        let requests = writes.iter().filter_map(|write| write.request.as_ref());
+        let transactions = writes.iter().filter(|write| write.keys.len() > 1).count();
+        if transactions * WRITES_PER_TRANSACTION <= writes.len() {
+            return self.target.attempt(database, requests);
+        }
+        let (multi, exec) = (request!["MULTI"], request!["EXEC"]);
+        let mut replies =
+            self.target.attempt(database, [&multi].into_iter().chain(requests).chain([&exec]))?;
+        Ok(match replies.iter().find(|reply| reply.is_error()) {
+            Some(error) => vec![error.clone(); writes.len()],
+            None => replies.pop().and_then(reply::items).unwrap_or_default(),
+        })
     }
 
     /// Updates the stale keys after a write, whose `outcome` is its command and reply.

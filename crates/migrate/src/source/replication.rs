@@ -14,6 +14,8 @@ use crate::error::Error;
 
 /// How long [`Replica::next_writes`] waits for the first one.
 const POLL_TIME: Duration = Duration::from_millis(100);
+/// The most requests between two acknowledgements, without which the source drops a replica.
+const REQUESTS_MAX: usize = 1_000;
 const BUFFER_HINT: &str = "its log says why; `client-output-buffer-limit replica` may be too low";
 
 pub(crate) struct Replica {
@@ -75,22 +77,31 @@ impl Replica {
     /// Acknowledges the earlier requests, and returns those that have arrived since.
     pub(crate) fn next_writes(&mut self) -> Result<Vec<Request>, Error> {
         let acknowledged = self.connection.send(&request!["REPLCONF", "ACK", self.offset]);
+        let buffered = self.decode()?;
+        if !buffered.is_empty() {
+            return Ok(buffered);
+        }
         match acknowledged.and_then(|()| self.connection.receive(POLL_TIME)) {
             Ok(()) => self.heard_at = Instant::now(),
             Err(error)
                 if error.kind() == ErrorKind::TimedOut && self.heard_at.elapsed() < TIMEOUT => {}
             Err(_) => retry(|| self.resume())?,
         }
+        self.decode()
+    }
+
+    fn decode(&mut self) -> Result<Vec<Request>, Error> {
         let (input, mut requests) = (&mut self.connection.input, Vec::new());
-        loop {
+        while requests.len() < REQUESTS_MAX {
             let before = input.len();
             let request =
                 self.decoder.decode(input).map_err(|error| Error::Diverged(error.to_string()))?;
             self.partial_bytes += before - input.len();
-            let Some(request) = request else { return Ok(requests) };
+            let Some(request) = request else { break };
             self.offset += std::mem::take(&mut self.partial_bytes) as u64;
             requests.push(request);
         }
+        Ok(requests)
     }
 
     /// Continues on a new connection, from the backlog of the source.

@@ -32,6 +32,11 @@ pub trait ValueSource {
 
     /// The time in Unix milliseconds.
     fn now_ms(&self) -> u64;
+
+    /// Whether the value has fields that expire, if that is known without asking for each.
+    fn has_expiring_fields(&self) -> Option<bool> {
+        None
+    }
 }
 
 /// Reads a value. Outside of a transaction its pages are from different moments.
@@ -65,14 +70,20 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         }
     }
 
+    /// Pages overlap by one item, which shows if pushes or pops have shifted the others.
     fn list(&mut self) -> Result<(), S::Error> {
-        let mut start = 0;
+        let (mut start, mut last) = (0, None);
         loop {
-            let end = start + self.page_elements;
-            let page =
-                self.page(request!["LRANGE", self.key, start, end - 1], |page| list(page, string))?;
-            start += page.len();
-            page.into_iter().try_for_each(|item| self.source.emit(Element::Item(item)))?;
+            let (overlap, end) = (usize::from(last.is_some()), start + self.page_elements);
+            let range = request!["LRANGE", self.key, start - overlap, end - 1];
+            let page = self.page(range, |page| list(page, string))?;
+            if last.is_some() && page.first() != last.as_ref() {
+                return Err(S::unreadable("ERR the list changed while it was read".to_owned()));
+            }
+            (start, last) = (start + page.len() - overlap, page.last().cloned());
+            page.into_iter()
+                .skip(overlap)
+                .try_for_each(|item| self.source.emit(Element::Item(item)))?;
             if start < end {
                 return Ok(());
             }
@@ -107,6 +118,9 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
     }
 
     fn has_expiring_fields(&mut self) -> Result<bool, S::Error> {
+        if let Some(known) = self.source.has_expiring_fields() {
+            return Ok(known);
+        }
         // Servers without this command have no such fields.
         let probe = self.source.call(request!["HPEXPIRETIME", self.key, "FIELDS", "1", ""])?;
         if matches!(probe, Value::Error(error) if error.starts_with("ERR")) {

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod pages;
+
 use std::io::Cursor;
 
 use bytes::Bytes;

@@ -166,6 +166,14 @@ impl Transaction<'_> {
         self.workspace.keys().cloned().collect()
     }
 
+    /// Whether `key` is a hash with a field that expires.
+    pub fn has_expiring_fields(&mut self, key: &Bytes) -> Result<bool, Abort> {
+        self.run(std::slice::from_ref(key), false, |Apply { context }| {
+            let entry = context.buffer.entry(key, context.state.last_time)?;
+            Ok(entry.record().is_some_and(|record| record.first_field_expiry().is_some()))
+        })
+    }
+
     /// Replaces whatever `to` holds by the value and expiry of `from`, and returns whether that exists. If not, nothing changes.
     /// The caller has checked the length of both keys, and that neither is a queue or a topic, which may have shards.
     pub fn copy(&mut self, from: &Bytes, to: &Bytes) -> Result<bool, Abort> {

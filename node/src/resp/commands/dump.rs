@@ -19,7 +19,9 @@ pub(super) fn dump(key: Bytes) -> Plan {
         None => Ok(Value::Null),
         Some(Kind::Queue | Kind::Topic) => Ok(constant("ERR queues and topics cannot be dumped")),
         Some(kind) => {
-            let mut dump = Dump { atomic, encoder: ValueEncoder::default(), bytes: 0 };
+            let has_expiring_fields = atomic.transaction.has_expiring_fields(&key)?;
+            let mut dump =
+                Dump { atomic, has_expiring_fields, encoder: ValueEncoder::default(), bytes: 0 };
             ValueReader::read(&mut dump, Database::split(&key).1, kind.as_str())?;
             Ok(dump.encoder.into_payload().map_or(Value::Null, Value::Bulk))
         }
@@ -29,6 +31,7 @@ pub(super) fn dump(key: Bytes) -> Plan {
 /// A call of DUMP.
 struct Dump<'d, 'a, 't> {
     atomic: &'d mut Atomic<'a, 't>,
+    has_expiring_fields: bool,
     encoder: ValueEncoder,
     bytes: usize,
 }
@@ -51,6 +54,10 @@ impl ValueSource for Dump<'_, '_, '_> {
 
     fn unreadable(reason: String) -> Stop {
         Value::error(reason).into()
+    }
+
+    fn has_expiring_fields(&self) -> Option<bool> {
+        Some(self.has_expiring_fields)
     }
 
     fn now_ms(&self) -> u64 {
@@ -98,10 +105,13 @@ impl Restore {
         if kind_of(atomic, &self.key)?.is_some() && !self.replaces {
             return Ok(constant("BUSYKEY Target key name already exists."));
         }
-        let elements = read_payload(&self.payload, REPLY_BYTES_MAX).map_err(|error| match error {
-            Error::Checksum | Error::Version(_) => constant("ERR DUMP payload version or checksum are wrong"),
-            _ => constant("ERR Bad data format"),
-        })?;
+        let elements =
+            read_payload(&self.payload, REPLY_BYTES_MAX).map_err(|error| match error {
+                Error::Checksum | Error::Version(_) => {
+                    constant("ERR DUMP payload version or checksum are wrong")
+                }
+                _ => constant("ERR Bad data format"),
+            })?;
         match rename_events(atomic, &[(&self.key, "restore")], |atomic| {
             self.store(atomic, elements)
         }) {
@@ -111,11 +121,7 @@ impl Restore {
         }
     }
 
-    fn store(
-        &self,
-        atomic: &mut Atomic<'_, '_>,
-        elements: Vec<Element>,
-    ) -> Result<Value, Stop> {
+    fn store(&self, atomic: &mut Atomic<'_, '_>, elements: Vec<Element>) -> Result<Value, Stop> {
         let name = Database::split(&self.key).1;
         call(atomic, "del", &name, [])?;
         let mut writer = ValueWriter::new(name.clone());
