@@ -96,6 +96,8 @@ use crate::tls::{MetricsEndpoint, Tls};
     validation = Rule::new("self.replicas >= self.replicationFactor")
         .message("replicas must be at least replicationFactor: each partition keeps its replicas on different nodes")
         .field_path(".replicas"),
+    validation = Rule::new("!self.adopt || !has(self.bootstrap) || !has(self.bootstrap.restoreFrom)")
+        .message("adopt excludes bootstrap.restoreFrom: to restore, delete the old volumes; if their restore was complete, remove restoreFrom"),
     validation = Rule::new("has(self.auth) == has(oldSelf.auth)")
         .message("auth cannot be added or removed once the cluster exists")
 )]

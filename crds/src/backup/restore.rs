@@ -10,7 +10,7 @@ use super::store::BackupStore;
 #[serde(rename_all = "camelCase")]
 pub struct BootstrapSpec {
     /// Restore a backup before clients are served. The numbers of nodes and partitions may differ
-    /// from those of the backup. It has no effect on a cluster that exists or adopts volumes.
+    /// from those of the backup. It has no effect on a cluster that exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreFrom>,
 }
@@ -41,4 +41,10 @@ pub struct RestoreFrom {
         regex(pattern = r"^(latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[-+]\d\d:\d\d))$")
     )]
     pub time: Option<String>,
+
+    /// The name of a PersistentVolumeClaim with room for the replayed log and the keys that it
+    /// changes. By default they are kept on the disk of the machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub scratch_claim_name: Option<String>,
 }

@@ -1,4 +1,4 @@
-use flin_crds::FlinBackupSchedule;
+use flin_crds::{FlinBackupSchedule, FlinCluster};
 use serde_json::json;
 
 #[test]
@@ -15,4 +15,14 @@ fn store_needs_one_place_and_one_kind_of_credentials() {
         schedule.spec.store = serde_json::from_value(store).unwrap();
         assert!(schedule.validate_cel().unwrap_err().to_string().contains(message));
     }
+}
+
+#[test]
+fn volumes_are_not_adopted_in_place_of_a_restore() {
+    let bootstrap = json!({"restoreFrom": {"store": {"volume": {"claimName": "c"}}}});
+    let spec = json!({"storage": {"size": "1Gi"}, "bootstrap": bootstrap});
+    let mut cluster = FlinCluster::new("demo", serde_json::from_value(spec).unwrap());
+    cluster.validate_cel().unwrap();
+    cluster.spec.adopt = true;
+    assert!(cluster.validate_cel().unwrap_err().to_string().contains("adopt excludes"));
 }

@@ -34,6 +34,7 @@ pub(super) struct PodBuilder {
     cluster: FlinCluster,
     node_pod: PodSpec,
     node: Container,
+    scratch_claim: Option<String>,
 }
 
 impl PodBuilder {
@@ -41,7 +42,11 @@ impl PodBuilder {
         let node_pod = nodes.spec.template.spec.clone()?;
         let node =
             node_pod.containers.iter().find(|one| one.name == names::CONTAINER_NODE)?.clone();
-        Some(Self { cluster: cluster.clone(), node_pod, node })
+        Some(Self { cluster: cluster.clone(), node_pod, node, scratch_claim: None })
+    }
+
+    pub(super) fn with_scratch_claim(self, scratch_claim: Option<String>) -> Self {
+        Self { scratch_claim, ..self }
     }
 
     /// The pod of the Job or Deployment `task`, which runs `flin backup` with `arguments`.
@@ -70,8 +75,13 @@ impl PodBuilder {
             ("app.kubernetes.io/instance", &self.cluster.name_any()),
             (LABEL_TASK, task),
         ]);
-        let empty_dir = Some(EmptyDirVolumeSource::default());
-        mount(&mut pod, DIRECTORY_SCRATCH, Volume { empty_dir, ..Volume::default() });
+        let persistent_volume_claim = self.scratch_claim.as_deref().map(claim_source);
+        let empty_dir = self.scratch_claim.is_none().then(EmptyDirVolumeSource::default);
+        mount(
+            &mut pod,
+            DIRECTORY_SCRATCH,
+            Volume { empty_dir, persistent_volume_claim, ..Volume::default() },
+        );
         if let Some(volume) = &store.volume {
             labels.extend(mount_store(&mut pod, &volume.claim_name));
         }
@@ -175,8 +185,7 @@ fn secret(name: &str, secret: &str, key: &str) -> EnvVar {
 /// Most volumes attach to one machine at a time, so pods with the same claim run on the same one.
 /// Returns the label by which they find each other.
 fn mount_store(pod: &mut PodSpec, claim: &str) -> BTreeMap<String, String> {
-    let source =
-        PersistentVolumeClaimVolumeSource { claim_name: claim.to_owned(), read_only: None };
+    let source = claim_source(claim);
     mount(
         pod,
         DIRECTORY_STORE,
@@ -197,6 +206,10 @@ fn mount_store(pod: &mut PodSpec, claim: &str) -> BTreeMap<String, String> {
     });
     pod.affinity = Some(Affinity { pod_affinity, ..Affinity::default() });
     label
+}
+
+fn claim_source(claim: &str) -> PersistentVolumeClaimVolumeSource {
+    PersistentVolumeClaimVolumeSource { claim_name: claim.to_owned(), read_only: None }
 }
 
 fn mount(pod: &mut PodSpec, directory: &str, volume: Volume) {

@@ -105,7 +105,11 @@ async fn advance(
         return Ok(replacing);
     }
     let pod = match pod_builder(cluster, state, observed) {
-        Ok(pods) => pods.build(&name, &from.store, arguments(from)),
+        Ok(pods) => pods.with_scratch_claim(from.scratch_claim_name.clone()).build(
+            &name,
+            &from.store,
+            arguments(from),
+        ),
         Err(waiting) => return Ok(TransferStatus::new(Pending, waiting)),
     };
     let mut metadata = owned_by(cluster, &name);

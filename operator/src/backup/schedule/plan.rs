@@ -49,14 +49,25 @@ pub(super) fn plan<'a>(
         _ if spec.suspend => Some((reason::SUSPENDED, "spec.suspend is set".to_owned())),
         (_, problem) => problem.map(|problem| (reason::CLUSTER_NOT_AVAILABLE, problem.clone())),
     };
-    let starts_backup = is_due && obstacle.is_none() && backups.iter().all(FlinBackup::is_finished);
+    // A backup with a mistyped Secret or claim never ends, so a correction replaces it.
+    let is_outdated =
+        |backup: &&FlinBackup| !backup.is_finished() && backup.spec.store != spec.store;
+    let is_idle = backups.iter().all(|backup| backup.is_finished() || is_outdated(&backup));
+    let replaces_newest = backups.first().as_ref().is_some_and(is_outdated);
+    let starts_backup = (is_due || replaces_newest) && obstacle.is_none() && is_idle;
+    let replaced = backups.iter().skip(1).filter(is_outdated);
     let not_ready =
         obstacle.or_else(|| backup_problem(backups, status.last_backup.is_some(), is_due));
     let count = spec.retention.and_then(|retention| usize::try_from(retention.count?).ok());
     let history = count.unwrap_or(HISTORY_MAX).clamp(1, HISTORY_MAX);
     Plan {
         starts_backup,
-        obsolete: backups.iter().filter(|backup| backup.is_finished()).skip(history).collect(),
+        obsolete: backups
+            .iter()
+            .filter(|backup| backup.is_finished())
+            .skip(history)
+            .chain(replaced)
+            .collect(),
         status,
         not_ready: not_ready.map(|(reason, message)| NotReady { reason, message }),
     }

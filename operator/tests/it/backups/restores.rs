@@ -5,7 +5,7 @@ use crate::fake_api_server::Fault;
 use crate::test_cluster::{DEMO, SERVICE};
 
 fn bootstrap() -> Value {
-    json!({"restoreFrom": {"store": store(), "backupName": "b", "time": "latest"}})
+    json!({"restoreFrom": {"store": store(), "backupName": "b", "time": "latest", "scratchClaimName": "room"}})
 }
 
 fn new_cluster() -> TestCluster {
@@ -28,6 +28,8 @@ async fn clients_are_served_only_after_the_success_is_recorded() {
     assert!(!serves_clients(&test) && test.api.all(JOBS).is_empty());
     let test = test.with_backups().await;
     assert_eq!(container(&test.only(JOBS))["args"], json!(["restore", "b", "--time=latest"]));
+    let scratch = json!({"name": "scratch", "persistentVolumeClaim": {"claimName": "room"}});
+    assert_eq!(test.only(JOBS)["spec"]["template"]["spec"]["volumes"][0], scratch);
     assert_eq!(test.status().phase, Some(Phase::Restoring));
     test.assert_at_rest().await;
     test.end_job(0, &result("2026-03-01T03:00:00.250Z"));

@@ -100,3 +100,14 @@ async fn archive_is_watched_until_the_schedule_is_suspended() {
     assert_eq!(pass(&test, "02T03:00").await, "Suspended");
     assert_eq!((test.api.all(DEPLOYMENTS).len(), backups(&test).len()), (0, 1));
 }
+
+#[tokio::test]
+async fn changed_store_replaces_an_unfinished_backup() {
+    let test = scheduled().await;
+    pass(&test, "02T03:00").await;
+    set(&test, "store", json!({"volume": {"claimName": "corrected"}}));
+    for time in ["02T03:00", "02T03:01", "02T03:02"] {
+        pass(&test, time).await;
+    }
+    assert_eq!(backups(&test), ["nightly-20260301-1200", "nightly-20260302-0301"]);
+}
