@@ -1,8 +1,10 @@
 //! The end-to-end scenarios: what users do with Flin in a real cluster, and what fails there. They run one after
 //! the other.
 
+mod backup;
 mod bad_input;
 mod bad_scale;
+mod chart_upgrade;
 mod collections;
 mod control_plane_away;
 mod durability;
@@ -10,7 +12,9 @@ mod external_access;
 mod install;
 mod interrupted_install;
 mod invalid_specs;
+mod many_clusters;
 mod no_room;
+mod operations;
 mod operator_steps;
 mod overload;
 mod quorum_lost;
@@ -19,10 +23,11 @@ mod replication_factor;
 mod rollout;
 mod scale;
 mod scale_faults;
+mod security;
+mod tenants;
 mod topology;
 mod upgrade;
 mod volume_lost;
-mod worker_drained;
 mod worker_stopped;
 mod workers;
 
@@ -132,6 +137,12 @@ const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| durability::run(kubernetes).boxed_local(),
     },
     Scenario {
+        name: "backup",
+        tier: Tier::Default,
+        about: "a backup under load is restored into another shape, to a moment between two writes",
+        run: |kubernetes| backup::run(kubernetes).boxed_local(),
+    },
+    Scenario {
         name: "overload",
         tier: Tier::Long,
         about: "2,500 connections and 16 values of 16 MiB at once: nothing lost, no node out of memory",
@@ -172,6 +183,18 @@ const SCENARIOS: &[Scenario] = &[
         tier: Tier::Default,
         about: "from the released version half of the way, back, and forward under load; final, it cannot go back",
         run: |kubernetes| upgrade::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "security",
+        tier: Tier::Default,
+        about: "plain clients, wrong passwords and missing rights are refused; CA and passwords change under load",
+        run: |kubernetes| security::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "tls-on",
+        tier: Tier::Long,
+        about: "a plain cluster under load comes to require TLS, without a restart or a client error",
+        run: |kubernetes| security::run_switch_on(kubernetes).boxed_local(),
     },
     Scenario {
         name: "workers",
@@ -222,16 +245,64 @@ const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| control_plane_away::run(kubernetes).boxed_local(),
     },
     Scenario {
+        name: "volumes",
+        tier: Tier::Long,
+        about: "volumes grow without a restart; a class that cannot is named, and the request is withdrawn",
+        run: |kubernetes| operations::volumes::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "lifecycle",
+        tier: Tier::Long,
+        about: "data outlives hibernation, its StatefulSet and its status; a protected cluster cannot be deleted",
+        run: |kubernetes| operations::lifecycle::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "pod-template",
+        tier: Tier::Long,
+        about: "a forming cluster shrinks; other units restart nothing; mistakes in the pod template are named",
+        run: |kubernetes| operations::pod_template::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "addresses",
+        tier: Tier::Long,
+        about: "running nodes learn their zones and advertise node ports, through which clients route",
+        run: |kubernetes| operations::addresses::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "maintenance",
+        tier: Tier::Long,
+        about: "a requested restart, maintenance and the eviction of an empty node, without a client error",
+        run: |kubernetes| operations::evictions::run_maintenance(kubernetes).boxed_local(),
+    },
+    Scenario {
         name: "worker-drained",
         tier: Tier::Long,
-        about: "`kubectl drain` evicts one node, is refused a second one, and the first comes back",
-        run: |kubernetes| worker_drained::run(kubernetes).boxed_local(),
+        about: "every machine is drained in turn without a client error; a second eviction is refused",
+        run: |kubernetes| operations::evictions::run_drain(kubernetes).boxed_local(),
     },
     Scenario {
         name: "worker-stopped",
         tier: Tier::Long,
         about: "a machine is stopped for good: its replicas, then its node, are replaced on other machines",
         run: |kubernetes| worker_stopped::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "tenants",
+        tier: Tier::Long,
+        about: "an operator with a class watches two namespaces; editors of a namespace may create clusters",
+        run: |kubernetes| tenants::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "chart-upgrade",
+        tier: Tier::Long,
+        about: "helm upgrade from the released chart leaves every pod as it is",
+        run: |kubernetes| chart_upgrade::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "many-clusters",
+        tier: Tier::Long,
+        about: "1,000 FlinClusters without pods: little memory, quick passes, no writes at rest",
+        run: |kubernetes| many_clusters::run(kubernetes).boxed_local(),
     },
 ];
 

@@ -1,0 +1,126 @@
+//! Nodes are taken out of service under load: for maintenance, after `flin cluster drain`, and with
+//! each machine in turn. No client sees an error.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use kube::api::EvictParams;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::{TIMEOUT, apply, await_members, pod_uids};
+use crate::harness::{
+    FlinCluster, Kubernetes, Machine, Observation, Poll, await_condition, small_spec_with,
+    with_namespace,
+};
+use crate::traffic::recorder::unix_us;
+use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
+
+const KEYS: u32 = 1_000;
+const PARTITIONS: u32 = 8;
+/// The client retries an eviction that is refused; after this long it counts as refused.
+const REFUSED: Duration = Duration::from_secs(3);
+
+pub(crate) async fn run_drain(kubernetes: &Kubernetes) -> Result<String> {
+    without_errors(kubernetes, "e2e-worker-drained", 3, async |loaded| {
+        for machine in Machine::workers(kubernetes).await? {
+            let drained = drain(loaded, &machine).await;
+            // The volumes are on the machine: its pods wait for it.
+            machine.uncordon().await?;
+            drained.with_context(|| format!("drain {}", machine.name))?;
+            loaded.settled(3, TIMEOUT).await?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+pub(crate) async fn run_maintenance(kubernetes: &Kubernetes) -> Result<String> {
+    without_errors(kubernetes, "e2e-maintenance", 4, async |loaded| {
+        let cluster = &loaded.cluster;
+        loaded.observer.forget_pods();
+        apply(cluster, json!({"restartedAt": "now"})).await?;
+        loaded.check_restarted_once(4)?;
+
+        apply(cluster, json!({"maintenance": {"node": "drained-1"}})).await?;
+        let is_idle = |member: &Value| member["name"] != "drained-1" || member["leaders"] == 0;
+        await_members(cluster, "the node in maintenance leads nothing", is_idle).await?;
+        ensure!(!evict(cluster, "drained-2").await?, "another node was evicted");
+        await_eviction(cluster, "drained-1").await?;
+        apply(cluster, json!({"maintenance": null})).await?;
+
+        cluster.flin_within(TIMEOUT, &["cluster", "drain", "drained-3"]).await?;
+        await_eviction(cluster, "drained-3").await?;
+        await_eviction(cluster, "drained-2").await
+    })
+    .await
+}
+
+async fn without_errors(
+    kubernetes: &Kubernetes,
+    namespace: &str,
+    nodes: u32,
+    change: impl AsyncFnOnce(&LoadedCluster) -> Result<()>,
+) -> Result<String> {
+    with_namespace(kubernetes, namespace, async |namespace| {
+        let spec = small_spec_with(json!({"replicas": nodes}));
+        let cluster = FlinCluster::create_available(namespace, "drained", spec).await?;
+        let options = LoadOptions::modest(KEYS, PARTITIONS);
+        let (impact, settled) = with_load(&cluster, &options, async |loaded| {
+            loaded.settled(nodes, TIMEOUT).await?;
+            let begin_us = unix_us();
+            change(loaded).await?;
+            loaded.impact(begin_us, unix_us()).await
+        })
+        .await?;
+        let summary = format!("{impact}; {}", summarize(&settled));
+        ensure!(impact.proxied_retries == 0 && settled.maybe == 0, "clients saw errors: {summary}");
+        Ok(summary)
+    })
+    .await
+}
+
+/// Moves the operator away and evicts the node; no other one may be evicted until it is back.
+async fn drain(loaded: &LoadedCluster, machine: &Machine) -> Result<()> {
+    let cluster = &loaded.cluster;
+    let (here, elsewhere): (Vec<Pod>, Vec<Pod>) =
+        cluster.pods().await?.into_iter().partition(|pod| machine.hosts(pod));
+    let ([pod], [other, ..]) = (&here[..], &elsewhere[..]) else {
+        bail!("it has {} nodes, not one", here.len());
+    };
+    machine.clear().await?;
+    await_eviction(cluster, &pod.name_any()).await?;
+    let missing = |seen: &Observation| seen.is("Degraded", "True") && seen.probe.silent == 0;
+    loaded
+        .observer
+        .until("a node is missing and every partition answers", TIMEOUT, missing)
+        .await?;
+    ensure!(!evict(cluster, &other.name_any()).await?, "a second node was evicted");
+    Ok(())
+}
+
+/// Evicts a pod as `kubectl drain` does: it tries until that is allowed, and waits for its end.
+async fn await_eviction(cluster: &FlinCluster, pod: &str) -> Result<()> {
+    let uid = cluster.pod(pod).await?.uid().unwrap_or_default();
+    await_condition(&format!("{pod} may go"), TIMEOUT, async || {
+        Ok(Poll::when(evict(cluster, pod).await?, "the PodDisruptionBudget does not let it"))
+    })
+    .await?;
+    await_condition(&format!("{pod} is gone"), TIMEOUT, async || {
+        Ok(Poll::when(!pod_uids(cluster).await?.contains(&uid), "it is stopping"))
+    })
+    .await
+}
+
+/// Evicts a pod; returns whether that was allowed.
+async fn evict(cluster: &FlinCluster, pod: &str) -> Result<bool> {
+    let pods = cluster.namespace.api::<Pod>();
+    match timeout(REFUSED, pods.evict(pod, &EvictParams::default())).await {
+        Ok(Ok(_)) => Ok(true),
+        Ok(Err(kube::Error::Api(status))) if status.code == 429 => Ok(false),
+        Ok(Err(error)) => bail!("evict {pod}: {error}"),
+        Err(_) => Ok(false),
+    }
+}

@@ -1,0 +1,62 @@
+//! A pod template with other ids, as OpenShift assigns them, and one node for each machine. Five
+//! nodes do not fit, so the cluster is shrunk while it forms. Then come mistakes in the template.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use super::{TIMEOUT, apply, pod_uids};
+use crate::harness::{FlinCluster, Kubernetes, small_spec_with, with_namespace};
+
+const USER: u32 = 1_000_680_000;
+
+pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
+    with_namespace(kubernetes, "e2e-pod-template", async |namespace| {
+        let cluster = FlinCluster::create(namespace, "patched", spec()).await?;
+        let is_stuck =
+            |object: &Value| object["status"]["members"].to_string().contains("Unschedulable");
+        cluster.await_status("a node finds no machine", TIMEOUT, is_stuck).await?;
+        apply(&cluster, json!({"replicas": 3})).await.context("shrink it while it forms")?;
+        let pod = json!(cluster.pod("patched-0").await?.spec);
+        ensure!(pod["securityContext"]["runAsUser"] == USER, "the pod is not patched: {pod}");
+        let requests = &pod["containers"][0]["resources"]["requests"];
+        ensure!(requests["memory"] == "1Gi", "the limit is not reserved: {requests}");
+
+        let before = pod_uids(&cluster).await?;
+        apply(&cluster, json!({"resources": {"limits": {"memory": "1024Mi"}}})).await?;
+        mistake(&cluster, "volumes", json!([{"name": "data"}]), "InvalidSpec", "volumes[data]")
+            .await?;
+        mistake(&cluster, "dnsPolicy", json!("Maybe"), "RefusedByKubernetes", "dnsPolicy").await?;
+        ensure!(pod_uids(&cluster).await? == before, "pods were restarted for nothing");
+        let sidecar = json!([{"name": "agent", "image": "missing", "imagePullPolicy": "Never"}]);
+        mistake(&cluster, "containers", sidecar, "RolloutBlocked", "container agent").await?;
+        ensure!(pod_uids(&cluster).await?[..2] == before[..2], "the sidecar reached other pods");
+        Ok("5 -> 3 nodes while forming; three mistakes were named and reverted".to_owned())
+    })
+    .await
+}
+
+fn spec() -> Value {
+    let labels = json!({"team": "storage"});
+    let apart =
+        json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}});
+    let pod = json!({
+        "securityContext": {"runAsUser": USER, "runAsGroup": 0, "fsGroup": USER},
+        "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart]}},
+    });
+    let template = json!({"metadata": {"labels": labels}, "spec": pod});
+    small_spec_with(json!({"replicas": 5, "resources": {}, "podTemplate": template}))
+}
+
+/// Sets a field of the pod, expects the status to name the mistake, and reverts it.
+async fn mistake(
+    cluster: &FlinCluster,
+    field: &str,
+    value: Value,
+    reason: &str,
+    words: &str,
+) -> Result<()> {
+    cluster.change(json!({"podTemplate": {"spec": {field: value}}})).await?;
+    let message = cluster.await_reason("Ready", "False", reason).await?;
+    ensure!(message.contains(words), "the message lacks {words:?}: {message}");
+    apply(cluster, json!({"podTemplate": {"spec": {field: null}}})).await.map(drop)
+}

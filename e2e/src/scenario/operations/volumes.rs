@@ -1,0 +1,76 @@
+//! Volumes grow: refused at first, and without a restart once their class allows it.
+
+use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+
+use super::{apply, await_members, await_ready, ensure_refused, pod_uids};
+use crate::harness::{FlinCluster, Kubernetes, SmallDisks, small_spec_with, with_namespace};
+
+const CLASS: &str = "e2e-volumes";
+const GROWN_MIB: u32 = 2_048;
+
+pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
+    with_namespace(kubernetes, CLASS, async |namespace| {
+        let classes = Api::all(kubernetes.client.clone());
+        apply_class(&classes, false).await?;
+        let disks = SmallDisks::make(kubernetes, CLASS, 1_024).await?;
+        let tried = async {
+            let spec =
+                small_spec_with(json!({"storage": {"size": "1Gi", "storageClassName": CLASS}}));
+            let cluster = FlinCluster::create_available(namespace, "growing", spec).await?;
+            refuse(&cluster).await.context("without allowVolumeExpansion")?;
+            apply_class(&classes, true).await?;
+            grow(&cluster, &disks).await.context("with allowVolumeExpansion")
+        };
+        let tried = tried.await;
+        disks.remove().await?;
+        classes.delete(CLASS, &DeleteParams::default()).await?;
+        tried.map(|()| "refused, withdrawn, then grown to 2Gi without a restart".to_owned())
+    })
+    .await
+}
+
+async fn apply_class(classes: &Api<StorageClass>, allows_expansion: bool) -> Result<()> {
+    let class = json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": CLASS},
+        "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer",
+        "allowVolumeExpansion": allows_expansion,
+    });
+    classes.patch(CLASS, &PatchParams::apply("flin-e2e"), &Patch::Apply(class)).await?;
+    Ok(())
+}
+
+fn size(size: &str) -> Value {
+    json!({"storage": {"size": size}})
+}
+
+async fn refuse(cluster: &FlinCluster) -> Result<()> {
+    cluster.change(size("2Gi")).await?;
+    let message = cluster.await_reason("Ready", "False", "StorageResizeNotSupported").await?;
+    ensure!(message.contains(CLASS), "the class is not named: {message}");
+    apply(cluster, size("1Gi")).await.map(drop)
+}
+
+async fn grow(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
+    let before = pod_uids(cluster).await?;
+    cluster.change(size("2Gi")).await?;
+    cluster.await_reason("Ready", "False", "VolumesGrowing").await?;
+    // The kind cluster has no storage driver that would do this.
+    disks.resize(GROWN_MIB).await?;
+    let claims = cluster.namespace.api::<PersistentVolumeClaim>();
+    for claim in claims.list(&ListParams::default()).await? {
+        let grown = json!({"status": {"capacity": json!(claim.spec)["resources"]["requests"]}});
+        claims
+            .patch_status(&claim.name_any(), &PatchParams::default(), &Patch::Merge(grown))
+            .await?;
+    }
+    await_ready(cluster).await?;
+    let has_grown = |member: &Value| member["diskTotalBytes"] == u64::from(GROWN_MIB) << 20;
+    await_members(cluster, "the nodes see the space", has_grown).await?;
+    ensure!(pod_uids(cluster).await? == before, "pods were restarted");
+    ensure_refused(cluster.change(size("1Gi")).await, "never shrinks")
+}
