@@ -21,6 +21,11 @@ impl PasswordHash {
         PasswordHash(Sha256::digest(password).into())
     }
 
+    /// The 32 bytes.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     pub(crate) fn parse(digits: &[u8]) -> Result<Self, Problem> {
         let mut hash = [0; 32];
         match hex::decode_to_slice(digits, &mut hash) {

@@ -59,10 +59,12 @@ impl Account {
         self.stored.as_ref().map_or("", |stored| &stored.managed_by)
     }
 
-    /// Whether `password` is that of its file, and valid.
-    pub(super) fn accepts_secret(&self, password: &[u8]) -> bool {
-        self.secret.as_ref().is_some_and(|secret| secret.matches(password))
-            && self.user.accepts(PasswordHash::EXTERNAL)
+    /// Whether `password` is valid: by the rules of the user, or by its file.
+    pub(super) fn accepts(&self, password: PasswordHash) -> bool {
+        let is_in_file = |secret: &Secret| secret.matches_digest(password.as_bytes());
+        self.user.accepts(password)
+            || (self.secret.as_ref().is_some_and(is_in_file)
+                && self.user.accepts(PasswordHash::EXTERNAL))
     }
 }
 

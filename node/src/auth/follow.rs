@@ -24,6 +24,7 @@ pub(crate) fn follow(auth: Arc<Auth>, store: UserStore) -> impl Future<Output = 
         tokio::join!(
             follow_states(&auth, &store),
             follow_contact(&auth, &store),
+            follow_secrets(&auth),
             admit_clients(&auth, &store)
         );
     }
@@ -35,6 +36,19 @@ async fn follow_states(auth: &Auth, store: &UserStore) {
     while states.changed().await.is_ok() {
         let state = states.borrow_and_update().clone();
         auth.observe(state.as_deref());
+    }
+}
+
+/// Has all logins checked again when the password of a file has expired.
+async fn follow_secrets(auth: &Auth) {
+    let mut known = Vec::new();
+    loop {
+        let valid: Vec<_> = auth.secrets.all().map(|(_, secret)| secret.digests()).collect();
+        if valid != known {
+            known = valid;
+            auth.accounts.send_modify(|_| {});
+        }
+        sleep(CHECK_INTERVAL).await;
     }
 }
 

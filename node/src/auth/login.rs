@@ -68,11 +68,10 @@ impl Login {
     ) -> Result<Self, LoginError> {
         auth.refresh();
         // Before the user is looked up, so that the time tells little about which users exist.
-        let hash = PasswordHash::of(password);
+        let password = PasswordHash::of(password);
         let mut accounts = auth.accounts.subscribe();
         let account = find(&accounts.borrow_and_update(), name)?;
-        let password = if account.accepts_secret(password) { PasswordHash::EXTERNAL } else { hash };
-        if !account.user.accepts(password) {
+        if !account.accepts(password) {
             return Err(LoginError::Refused);
         }
         Ok(Login { auth: auth.clone(), accounts, account, password, client })
@@ -92,7 +91,7 @@ impl Login {
         }
         let mut accounts = self.accounts.clone();
         let account = find(&accounts.borrow_and_update(), self.name())?;
-        if !account.user.accepts(self.password) {
+        if !account.accepts(self.password) {
             return Err(LoginError::Refused);
         }
         (self.accounts, self.account) = (accounts, account);

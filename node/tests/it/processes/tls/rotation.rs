@@ -112,4 +112,11 @@ async fn old_password_is_valid_beside_the_new_one_until_its_grace_time_ends() {
     cluster.set(0, "secret-grace-ms", "0".into());
     restart(&mut cluster).await;
     assert_has(log_in("old").await, "WRONGPASS");
+
+    let mut open = Connector::plain().connect(&address).await.unwrap();
+    open.write_all(b"AUTH new\r\n").await.unwrap();
+    assert_eq!(open.read_u8().await.unwrap(), b'+');
+    cluster.write_secret(0, "password", "newer");
+    let closed = timeout(TIMEOUT, open.read_to_end(&mut Vec::new())).await;
+    assert!(closed.is_ok(), "a connection outlives its password");
 }
