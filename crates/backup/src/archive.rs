@@ -2,12 +2,16 @@
 
 use crate::catalog::Selection;
 use crate::cluster::Source;
+use crate::create::default_name;
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::format::payload::Chunk;
 use crate::log_writer::LogWriter;
 use crate::objects::Objects;
 use crate::repository::Repository;
+
+/// How the names of the backups begin that an archiver makes by itself.
+pub(crate) const NAME_PREFIX: &str = "gap-";
 
 /// Archives the log of one cluster. All its state is in the store, so a new one continues where the last one ended.
 pub struct Archiver<'a> {
@@ -41,7 +45,9 @@ impl<'a> Archiver<'a> {
             Err(reason) if matches!(reason, Error::Gap(_)) || !reason.is_transient() => {
                 on_gap(&reason);
                 self.current = None;
-                Ok(self.repository.create(self.source, None)?.time_ms)
+                let name =
+                    format!("{NAME_PREFIX}{}", default_name(self.source.positions()?.time_ms));
+                Ok(self.repository.create(self.source, Some(&name))?.time_ms)
             }
             done => done,
         }

@@ -223,7 +223,7 @@ pub fn check_name(name: &str) -> Result<()> {
     )))
 }
 
-fn default_name(time_ms: u64) -> String {
+pub(crate) fn default_name(time_ms: u64) -> String {
     let time = jiff::Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or_default();
     format!("{}-{}", time.strftime("%Y%m%d-%H%M%S"), hex::encode(random::<3>()))
 }

@@ -1,5 +1,6 @@
 //! Deletes backups, each with its archived log.
 
+use crate::archive;
 use crate::catalog::{Catalog, Selection, check_one_cluster};
 use crate::error::Result;
 use crate::format::manifest::{Manifest, begun_ms};
@@ -11,18 +12,24 @@ const ABANDONED_AFTER_MS: u64 = 3 * 24 * 3_600_000;
 /// Which backups stay: those that either rule keeps, and always the newest.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retention {
-    /// So many of the newest.
+    /// So many of the newest. Those that the archiver made between them stay too and do not count, or a bad day would displace a week.
     pub count: usize,
     /// Those that are needed to restore this time and all later ones, in milliseconds since 1970.
     pub since_ms: Option<u64>,
 }
 
 impl Retention {
-    /// How many of the backups of these times, which ascend, are not kept.
-    fn expired(&self, times_ms: &[u64]) -> usize {
+    /// How many of the backups with these names and ascending times are not kept.
+    fn expired(&self, backups: &[(&str, u64)]) -> usize {
         let before =
-            times_ms.partition_point(|time| self.since_ms.is_none_or(|since| *time <= since));
-        before.saturating_sub(1).min(times_ms.len().saturating_sub(self.count))
+            backups.partition_point(|(_, time)| self.since_ms.is_none_or(|since| *time <= since));
+        let mut counted =
+            (0..backups.len()).filter(|at| !backups[*at].0.starts_with(archive::NAME_PREFIX));
+        let oldest_kept = match self.count {
+            0 => backups.len(),
+            count => counted.nth_back(count - 1).unwrap_or(0),
+        };
+        before.saturating_sub(1).min(oldest_kept)
     }
 }
 
@@ -34,8 +41,8 @@ impl Repository {
     pub fn prune(&self, cluster_id: Option<String>, retention: Retention) -> Result<Vec<String>> {
         let Catalog { backups, unreadable } = self.list(&Selection { cluster_id, name: None })?;
         check_one_cluster(backups.iter().map(|backup| &backup.cluster_id))?;
-        let times_ms: Vec<u64> = backups.iter().map(|backup| backup.time_ms).collect();
-        let (expired, kept) = backups.split_at(retention.expired(&times_ms));
+        let named: Vec<_> = backups.iter().map(|backup| (&*backup.name, backup.time_ms)).collect();
+        let (expired, kept) = backups.split_at(retention.expired(&named));
         expired
             .iter()
             .try_for_each(|backup| self.delete_backup(&backup.cluster_id, &backup.name))?;
@@ -96,7 +103,17 @@ mod tests {
             (1, Some(5), 0),
         ] {
             let retention = Retention { count, since_ms };
-            assert_eq!(retention.expired(&[10, 20, 30, 40]), expired, "{retention:?}");
+            assert_eq!(
+                retention.expired(&[10, 20, 30, 40].map(|time| ("daily", time))),
+                expired,
+                "{retention:?}"
+            );
         }
+    }
+
+    #[test]
+    fn backups_after_gaps_displace_no_others() {
+        let backups = [("gap-1", 1), ("monday", 2), ("gap-3", 3), ("gap-4", 4), ("tuesday", 5)];
+        assert_eq!(Retention { count: 2, since_ms: None }.expired(&backups), 1);
     }
 }
