@@ -5,8 +5,15 @@ use std::{env, error, fs};
 
 use prost::Message;
 
-const FILES: [&str; 5] =
-    ["keys.proto", "queues.proto", "streams.proto", "admin.proto", "peer.proto"];
+const FILES: [&str; 7] = [
+    "keys.proto",
+    "queues.proto",
+    "streams.proto",
+    "admin.proto",
+    "users.proto",
+    "backup.proto",
+    "peer.proto",
+];
 
 fn main() -> Result<(), Box<dyn error::Error>> {
     println!("cargo:rerun-if-changed=proto");

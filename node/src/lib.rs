@@ -8,6 +8,8 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub(crate) mod administration;
+pub mod auth;
+pub(crate) mod backup;
 pub mod bootstrap;
 pub mod client_memory;
 pub mod clock;
@@ -17,6 +19,7 @@ pub mod dev;
 pub mod grpc;
 pub mod http;
 pub(crate) mod keyspace;
+pub mod listener;
 pub mod metrics;
 pub mod pubsub;
 pub(crate) mod recovery;

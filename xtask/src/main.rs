@@ -6,6 +6,7 @@ mod chart;
 mod clients;
 mod cluster;
 mod command;
+mod distribution;
 mod docker;
 mod flincluster;
 mod frameworks;
@@ -14,6 +15,7 @@ mod gotools;
 mod images;
 mod libtest;
 mod loaded_images;
+mod monitoring;
 mod network;
 mod nodeimage;
 mod packages;
@@ -76,6 +78,10 @@ enum Command {
     Generate,
     /// Build the container images
     Images,
+    /// Test the chart's alerts and dashboards with Prometheus
+    Monitoring(server::ServerOptions),
+    /// Write the chart, the images and their SBOMs as files to publish
+    Package(command::package::Options),
 }
 
 fn main() -> ExitCode {
@@ -118,6 +124,12 @@ fn act(command: Command) -> Result<ExitCode> {
                 Command::Generate => {
                     command::generate::generate(&workspace).map(|()| ExitCode::SUCCESS)
                 }
+                Command::Package(options) => {
+                    command::package::package(&workspace, options).map(|()| ExitCode::SUCCESS)
+                }
+                Command::Monitoring(options) => progress::Progress::start(&workspace)
+                    .step("monitoring", |step| monitoring::check(&workspace, step, &options))
+                    .map(|()| ExitCode::SUCCESS),
                 Command::Images => command::images::images(&workspace).map(|()| ExitCode::SUCCESS),
                 Command::Dev(_) | Command::Tidy(_) | Command::WithServer(_) => {
                     Ok(ExitCode::SUCCESS)

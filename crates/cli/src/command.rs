@@ -6,7 +6,7 @@ use crate::connection::Connection;
 use crate::failure::{EXIT_CODES, Failure};
 use crate::input::Source;
 use crate::output::Format;
-use crate::{cluster, group, kv, queue, topic};
+use crate::{cluster, group, kv, queue, topic, user};
 
 /// The commands that need a connection.
 #[derive(Debug, Subcommand)]
@@ -26,6 +26,9 @@ pub(crate) enum Command {
     /// Show consumer groups of a topic, and change their position
     #[command(subcommand, after_help = EXIT_CODES)]
     Group(group::Task),
+    /// Create users, and change their rights and passwords
+    #[command(subcommand, after_help = EXIT_CODES)]
+    User(user::Task),
 }
 
 impl Command {
@@ -46,6 +49,7 @@ impl Command {
             Command::Kv(task) => kv::run(connection, output, task).await,
             Command::Queue(task) => queue::run(connection, output, task).await,
             Command::Topic(task) => topic::run(connection, output, task).await,
+            Command::User(task) => user::run(connection, output, task).await,
             Command::Group(task) => group::run(connection, output, task).await,
         }
     }
@@ -62,6 +66,7 @@ impl Command {
                     queue::Task::Status { .. } | queue::Task::Dead(_) | queue::Task::Peek(_)
                 )
             }
+            Command::User(task) => matches!(task, user::Task::List),
             Command::Topic(task) => matches!(task, topic::Task::Show { .. }),
             Command::Group(task) => {
                 matches!(task, group::Task::List { .. } | group::Task::Show(_))

@@ -8,6 +8,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod arguments;
+mod backup;
 mod bench;
 mod cluster;
 mod command;
@@ -19,13 +20,16 @@ mod group;
 mod input;
 mod kv;
 mod manual;
+mod migration;
 mod output;
 mod port;
 mod progress;
 mod queue;
+mod redis_url;
 mod shell;
 mod topic;
 mod units;
+mod user;
 mod watch;
 
 use std::process::ExitCode;

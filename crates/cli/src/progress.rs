@@ -14,6 +14,12 @@ impl ProgressLine {
         ProgressLine { over: std::io::stderr().is_terminal(), shown: String::new() }
     }
 
+    /// Prints a line that stays, in place of any progress on a terminal.
+    pub(crate) fn interrupt(words: &str) {
+        let erase = if std::io::stderr().is_terminal() { "\r\x1b[2K" } else { "" };
+        let _ = writeln!(std::io::stderr(), "{erase}{words}");
+    }
+
     /// Whether it is on a terminal.
     pub(crate) fn is_live(&self) -> bool {
         self.over

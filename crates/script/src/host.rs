@@ -11,6 +11,9 @@ pub trait Host {
     /// [`Aborted`] ends the script, which cannot catch that.
     fn call(&mut self, request: &[Bytes]) -> Result<Value, Aborted>;
 
+    /// Whether the user who runs the script may send `request`.
+    fn allows(&self, request: &[Bytes]) -> bool;
+
     /// The check for this run.
     fn stop_check(&self) -> StopCheck;
 }

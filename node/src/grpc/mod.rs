@@ -1,10 +1,10 @@
 //! The gRPC port: keys, queues and streams for clients, administration for the operator and people, reflection and health.
 //!
-//! Keys and administration ask for the client password ([`auth`]). Reflection does too; health does not,
-//! since a kubelet cannot prove anything.
+//! Every service asks for credentials ([`auth`]) except health, since a kubelet has none.
 
 pub mod admin;
 mod auth;
+mod caller;
 mod connections;
 mod health;
 mod keys;
@@ -12,31 +12,35 @@ mod memory_limit;
 mod queues;
 mod streams;
 mod unsent_bytes;
+mod users;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::requests::Requests;
 use flin_proto::admin::admin_server::AdminServer;
+use flin_proto::admin::users_server::UsersServer;
 use flin_proto::keys::keys_server::KeysServer;
 use flin_proto::keys::queues_server::QueuesServer;
 use flin_proto::keys::streams_server::StreamsServer;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tonic::service::interceptor::InterceptedService;
+use tonic::service::InterceptorLayer;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
 
+use crate::auth::Auth;
 use crate::client_memory::ClientMemory;
 use crate::http::Health;
-use crate::settings::Secret;
+use crate::listener::Listener;
 use admin::{AdminService, Administration};
-use auth::Bearer;
+use auth::AuthLayer;
 use health::StandardHealth;
 use keys::KeysService;
 use memory_limit::MemoryLimitLayer;
 use queues::QueuesService;
 use streams::StreamsService;
+use users::UsersService;
 
 /// Calls that one connection may have in flight; the next ones wait.
 const CALLS_PER_CONNECTION_MAX: u32 = 1_024;
@@ -54,8 +58,8 @@ const DRAIN_TIME: Duration = Duration::from_secs(2);
 /// What the gRPC port is told.
 #[derive(Clone, Debug)]
 pub struct GrpcOptions {
-    /// What clients must prove; `None`: nothing.
-    pub password: Option<Secret>,
+    /// The users.
+    pub auth: Arc<Auth>,
     /// The largest request.
     pub request_bytes_max: usize,
     /// How many clients may be connected; the next ones wait to be accepted.
@@ -64,6 +68,8 @@ pub struct GrpcOptions {
     pub stall: Duration,
     /// What requests and replies are counted against.
     pub memory: Arc<ClientMemory>,
+    /// Further services for administrators.
+    pub routes: Routes,
 }
 
 /// Serves gRPC on `listener` until `stop`; calls in flight may finish then, for a while.
@@ -71,15 +77,15 @@ pub struct GrpcOptions {
 /// # Errors
 /// Those of the transport and of the reflection service's descriptors.
 pub async fn serve<R: Requests, A: Administration>(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     requests: R,
     administration: Arc<A>,
     health: Arc<dyn Health>,
     options: GrpcOptions,
     stop: CancellationToken,
 ) -> Result<(), GrpcError> {
-    let GrpcOptions { password, request_bytes_max, connections_max, stall, memory } = options;
-    let bearer = Bearer::new(password);
+    let GrpcOptions { auth, request_bytes_max, connections_max, stall, memory, routes } = options;
+    auth.started().await;
     let keys = KeysServer::new(KeysService::new(requests.clone()))
         .max_decoding_message_size(request_bytes_max)
         .max_encoding_message_size(REPLY_BYTES_MAX);
@@ -102,16 +108,20 @@ pub async fn serve<R: Requests, A: Administration>(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+        .layer(InterceptorLayer::new(connections::refuse_plain))
+        .layer(AuthLayer(auth.clone()))
         .layer(MemoryLimitLayer { memory: memory.clone(), stall })
-        .add_service(InterceptedService::new(keys, bearer.clone()))
-        .add_service(InterceptedService::new(queues, bearer.clone()))
-        .add_service(InterceptedService::new(streams, bearer.clone()))
-        .add_service(InterceptedService::new(admin, bearer.clone()))
-        .add_service(InterceptedService::new(reflection().build_v1()?, bearer.clone()))
-        .add_service(InterceptedService::new(reflection().build_v1alpha()?, bearer))
+        .add_routes(routes)
+        .add_service(keys)
+        .add_service(queues)
+        .add_service(streams)
+        .add_service(admin)
+        .add_service(reflection().build_v1()?)
+        .add_service(reflection().build_v1alpha()?)
+        .add_service(UsersServer::new(UsersService(auth)))
         .add_service(HealthServer::new(StandardHealth::new(health)))
         .serve_with_incoming_shutdown(
-            connections::accept(listener, connections_max, stall, memory),
+            connections::accept(listener.into(), connections_max, stall, memory),
             stop.clone().cancelled_owned(),
         );
     let deadline = async {

@@ -43,6 +43,14 @@ impl Subscriber {
         self.names.each_ref().map(BTreeSet::len)
     }
 
+    /// For each subscription a request that makes it.
+    pub(super) fn requests(&self) -> impl Iterator<Item = [Bytes; 2]> {
+        let kinds = ["subscribe", "psubscribe", "ssubscribe"].into_iter().zip(&self.names);
+        kinds.flat_map(|(command, names)| {
+            names.iter().map(move |name| [command.into(), name.clone()])
+        })
+    }
+
     /// Executes SUBSCRIBE, UNSUBSCRIBE or one of their kin; there is a reply for each name.
     pub(super) fn execute(&mut self, command: &Command, names: &[Bytes]) -> Vec<Value> {
         let kind = match command.name {

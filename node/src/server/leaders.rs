@@ -7,6 +7,7 @@ use flin_groups::clock::Clock;
 use flin_groups::cluster_view::ClusterView;
 use flin_state::cluster::ClusterState;
 use flin_state::ids::PartitionId;
+use prometheus_client::metrics::gauge::Gauge;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -22,11 +23,12 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How many partitions a message names.
 const NAMED_MAX: usize = 8;
 
-/// Reports partitions without a leader to the log and to `readiness` until told to stop.
+/// Reports partitions without a leader to the log, `readiness` and `gauge` until told to stop.
 pub(super) async fn watch(
     cluster_view: Arc<ClusterView>,
     clock: Arc<dyn Clock>,
     readiness: Arc<Readiness>,
+    gauge: Gauge,
     stop: CancellationToken,
 ) {
     let work = async {
@@ -51,6 +53,7 @@ pub(super) async fn watch(
                 Report::Over => info!("every partition has a leader again"),
             }
             let count = if outage.is_reported() { leaderless.len() } else { 0 };
+            gauge.set(count as i64);
             readiness.set_leaderless(count, state.partitions.into());
         }
     };

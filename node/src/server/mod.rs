@@ -8,6 +8,7 @@ mod log_budget;
 mod outbox;
 mod ports;
 mod readiness;
+mod reload;
 mod shutdown;
 
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use tracing::{error, info};
 
 pub use data::DataError;
 
+use crate::auth::Auth;
 use crate::bootstrap::{Bootstrap, BootstrapError};
 use crate::clock::SystemClock;
 use crate::cluster::{self, AdvertisedMember, JoinError, UpgradeCoordinator};
@@ -110,7 +112,7 @@ pub async fn run(settings: Settings) -> Result<(), ServerError> {
     let bootstrap = Bootstrap::read(&settings.bootstrap_file, &settings.node_name)?;
     let (known, told) = (settings.clone(), bootstrap.clone());
     let data_dir = run_blocking(move || LockedDataDir::lock(&known, &told)).await?;
-    let context = NodeContext::new(settings.memory().client_bytes);
+    let context = NodeContext::new(&settings);
     let ended = run_within(&context, settings, bootstrap, data_dir).await;
     // A node that was started has drained its tasks already, before its threads ended.
     if !context.stop.is_cancelled() {
@@ -126,6 +128,8 @@ async fn run_within(
     data_dir: LockedDataDir,
 ) -> Result<(), ServerError> {
     let mut signals = Signals::listen().map_err(ServerError::Start)?;
+    let has_identity = reload::start(&settings, &context.metrics, &context.tasks, &context.stop);
+    context.tasks.spawn(context.auth.clone().write_audit_log(context.stop.clone()));
     ports::open_health(&settings, context).await?;
     let (data_dir, id) = tokio::select! {
         settled = identity::determine_identity(data_dir, &settings, &bootstrap, &context.readiness) => settled?,
@@ -136,6 +140,7 @@ async fn run_within(
     };
     let (known, told) = (settings.clone(), bootstrap.clone());
     let data = run_blocking(move || data_dir.open(id, &known, &told)).await?;
+    has_identity.send_replace(true);
     let mut node = Node::start(context, settings, bootstrap, id, data)?;
     let mut ports = ports::open(&node).await?;
     let ended = node.serve(&mut ports, &mut signals).await;
@@ -149,6 +154,7 @@ async fn run_within(
 
 /// What is there before the node itself: clock, metrics, readiness, and the tasks to stop.
 struct NodeContext {
+    auth: Arc<Auth>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     readiness: Arc<Readiness>,
@@ -158,10 +164,12 @@ struct NodeContext {
 }
 
 impl NodeContext {
-    fn new(client_memory_bytes: u64) -> Self {
+    fn new(settings: &Settings) -> Self {
+        let metrics = Metrics::new(settings.memory().client_bytes);
         NodeContext {
+            auth: Auth::new(settings.secrets.clone(), &settings.audit_log, metrics.auth.clone()),
             clock: Arc::new(SystemClock::start()),
-            metrics: Metrics::new(client_memory_bytes),
+            metrics,
             readiness: Arc::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -171,6 +179,7 @@ impl NodeContext {
 
 /// A running node.
 struct Node {
+    auth: Arc<Auth>,
     settings: Settings,
     bootstrap: Bootstrap,
     cluster_view: Arc<ClusterView>,
@@ -211,11 +220,7 @@ impl Node {
         context.readiness.set_running(cluster_view.clone());
         let mailbox = Mailbox::new();
         let groups = mailbox.groups.clone();
-        let credentials = Arc::new(Credentials {
-            cluster: bootstrap.genesis.cluster_id,
-            node: id,
-            secret: settings.secrets.peer_secret.clone(),
-        });
+        let credentials = Arc::new(Credentials::new(bootstrap.genesis.cluster_id, id, &settings));
         let memory = settings.memory();
         let peers = Peers::new(
             credentials,
@@ -225,6 +230,8 @@ impl Node {
             tasks.clone(),
             stop.clone(),
         );
+        metrics.running.attach(cluster_view.clone(), peers.broker.clone());
+        metrics.resp.slow_log.set_threshold_ms(settings.slowlog_threshold_ms);
         groups.set_event_sink(peers.broker.clone());
         let deps = Dependencies {
             log: data.log.clone(),
@@ -295,6 +302,7 @@ impl Node {
         });
         let stop_clients = CancellationToken::new();
         Ok(Node {
+            auth: context.auth.clone(),
             settings,
             bootstrap,
             cluster_view,
@@ -387,7 +395,8 @@ impl Node {
         self.tasks.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view(), stop()));
         let (engine, log) = (self.data.engine.clone(), self.data.log.clone());
         self.tasks.spawn(disk_space::reclaim_space(engine, log, cluster_view(), stop()));
-        self.tasks.spawn(leaders::watch(cluster_view(), clock(), self.readiness.clone(), stop()));
+        let (readiness, gauge) = (self.readiness.clone(), self.metrics.leaderless.clone());
+        self.tasks.spawn(leaders::watch(cluster_view(), clock(), readiness, gauge, stop()));
     }
 
     /// Marks the data directory to be emptied if the node was removed, and returns why the node stops.

@@ -1,5 +1,6 @@
 //! The gRPC port over a cluster in memory, through real connections.
 
+mod credentials;
 mod fake;
 mod memory_limit;
 mod queues;
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_groups::requests::RequestError;
+use flin_node::auth::Auth;
 use flin_node::client_memory::ClientMemory;
 use flin_node::grpc::admin::ConfigUpdate;
 use flin_node::grpc::{GrpcOptions, serve};
@@ -33,8 +35,6 @@ use flin_state::slot::partition_of_key;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tonic::metadata::MetadataValue;
-use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
@@ -47,6 +47,7 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
 
 use crate::memory::MemoryCluster;
+use credentials::Credentials;
 use fake::Fake;
 
 const PARTITIONS: u16 = 8;
@@ -55,20 +56,6 @@ const PASSWORD: &str = "hunter2";
 const MEMORY_BYTES: u64 = 64 << 20;
 /// What a client takes of a reply before somebody reads it.
 const WINDOW_BYTES: u32 = 64 << 10;
-
-/// Adds the password that it has to every call.
-#[derive(Clone)]
-struct Credentials(Option<&'static str>);
-
-impl Interceptor for Credentials {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(password) = self.0 {
-            let header = MetadataValue::try_from(format!("Bearer {password}")).unwrap();
-            request.metadata_mut().insert("authorization", header);
-        }
-        Ok(request)
-    }
-}
 
 type AuthenticatedChannel = InterceptedService<Channel, Credentials>;
 
@@ -94,9 +81,10 @@ impl TestServer {
         let address = listener.local_addr().unwrap();
         let memory = ClientMemory::new(MEMORY_BYTES);
         let options = GrpcOptions {
-            password: Some(Secret::new(PASSWORD.to_owned())),
+            auth: Auth::standalone(Some(Secret::new(PASSWORD.to_owned()))),
             request_bytes_max: 1 << 20,
             connections_max: 2,
+            routes: Default::default(),
             stall,
             memory: memory.clone(),
         };

@@ -11,13 +11,15 @@ use crate::chart;
 use crate::cluster;
 use crate::generated;
 use crate::gotools;
-use crate::images::{self, NODE};
+use crate::images::{self, NODE, OPERATOR};
 use crate::libtest::{self, Tests};
+use crate::monitoring;
 use crate::packages::{self, Purpose};
 use crate::porcupine;
 use crate::progress::{Progress, Step};
 use crate::released::{self, RELEASES};
 use crate::rocksdb;
+use crate::server::ServerOptions;
 use crate::shell::{Run, run};
 use crate::stages::Stages;
 use crate::tidy;
@@ -139,6 +141,9 @@ fn all(workspace: &Workspace, stages: &mut Stages<'_>, progress: &Progress, long
     if stages.check("helm", |step| gotools::ensure_helm(workspace, step)) {
         stages.check("helm lint", |step| chart::lint(workspace, step));
         stages.check("chart snapshots", |_| chart::compare_snapshots(workspace));
+        stages.check("monitoring", |step| {
+            monitoring::check(workspace, step, &ServerOptions::default())
+        });
     } else {
         stages.skip("chart", "helm is missing");
     }
@@ -147,7 +152,7 @@ fn all(workspace: &Workspace, stages: &mut Stages<'_>, progress: &Progress, long
         return;
     }
     // The scenario that needs them says so if they are missing.
-    stages.check("images of releases", |step| load_released_images(workspace, step));
+    stages.check("images of releases", |step| load_released_images(workspace, step, long));
     let tier = if long { "long" } else { "default" };
     stages.tests("scenarios", |step| scenarios(workspace, step, &["--tier", tier]));
     if long {
@@ -206,13 +211,15 @@ fn workspace_tests(workspace: &Workspace) -> Result<Run> {
 }
 
 /// Brings an image of each released version into the cluster, for scenarios that upgrade.
-fn load_released_images(workspace: &Workspace, step: &Step) -> Result<()> {
+fn load_released_images(workspace: &Workspace, step: &Step, long: bool) -> Result<()> {
     released::ensure(workspace, step)?;
     let mut loaded = Vec::new();
-    for release in RELEASES {
-        let image = NODE.image_of(release.version);
+    let operator = long.then(|| released::ensure_operator(workspace, step)).transpose()?;
+    let nodes = RELEASES.map(|release| (NODE, release));
+    for (program, release) in nodes.into_iter().chain(operator.map(|release| (OPERATOR, release))) {
+        let image = program.image_of(release.version);
         let folder = release.folder(workspace);
-        let key = images::ensure_from(workspace, step, NODE, &folder, &image)?;
+        let key = images::ensure_from(workspace, step, program, &folder, &image)?;
         loaded.push((image, key));
     }
     cluster::load_images(workspace, step, &loaded)
@@ -231,6 +238,9 @@ fn own_tests(workspace: &Workspace, step: &Step) -> Result<Tests> {
 
 fn scenarios(workspace: &Workspace, step: &Step, which: &[&str]) -> Result<Tests> {
     let run = run(workspace.binary("flin-e2e")).dir(&workspace.root).arg("run").args(which);
+    let run = run
+        .env("HELM", workspace.tool("helm"))
+        .env("RELEASED_CHART", released::last_chart(workspace));
     libtest::run_to_end(run, step, libtest::read_scenarios)
 }
 

@@ -16,7 +16,7 @@ use anyhow::{Result, bail};
 use crate::workspace::files_below;
 
 /// The crates that use no clock, no randomness, no input or output and no unordered map.
-const PURE: [&str; 6] = ["batch", "state", "replica", "resp", "check", "settings"];
+const PURE: [&str; 8] = ["rdb", "acl", "batch", "state", "replica", "resp", "check", "settings"];
 
 /// One file of Rust, with its place in the tree.
 pub(crate) struct SourceFile {

@@ -3,6 +3,7 @@
 // A test that unwraps fails with the line it stands on, which is all that a test needs.
 #![allow(clippy::unwrap_used)]
 
+mod backup;
 mod keys;
 mod ports;
 mod queues;

@@ -28,11 +28,15 @@ pub(crate) fn with_host<T>(
     run: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
     lua.scope(|scope| {
-        let exchange = scope.create_function_mut(|lua, ()| {
+        let exchange = scope.create_function_mut(|lua, only_checks: bool| {
             let mut connection = connection(lua)?;
             let request = std::mem::take(&mut connection.request);
-            connection.reply =
-                host.call(&request).map_err(|Aborted| limits::stop(lua, Stopped::ByHost))?;
+            connection.reply = match only_checks {
+                true => Reply::Boolean(host.allows(&request)),
+                false => {
+                    host.call(&request).map_err(|Aborted| limits::stop(lua, Stopped::ByHost))?
+                }
+            };
             Ok(())
         })?;
         lua.set_app_data(Connection {
@@ -70,6 +74,14 @@ pub(super) fn call(lua: &Lua, arguments: &Arguments<'_>) -> Result<Received> {
 }
 
 pub(super) fn pcall(lua: &Lua, arguments: &Arguments<'_>) -> Result<Received> {
+    send(lua, arguments, false)
+}
+
+pub(super) fn is_allowed(lua: &Lua, arguments: &Arguments<'_>) -> Result<bool> {
+    Ok(send(lua, arguments, true)?.0 == Reply::Boolean(true))
+}
+
+fn send(lua: &Lua, arguments: &Arguments<'_>, only_checks: bool) -> Result<Received> {
     limits::check(lua)?;
     let refused = |text| Ok(Received(Reply::error(text), Protocol::Resp2));
     let (mut meter, mut request) = (Meter::new(lua), Vec::with_capacity(arguments.len()));
@@ -88,7 +100,7 @@ pub(super) fn pcall(lua: &Lua, arguments: &Arguments<'_>) -> Result<Received> {
         connection.request = request;
         connection.exchange.clone()
     };
-    exchange.call::<()>(())?;
+    exchange.call::<()>(only_checks)?;
     let mut connection = connection(lua)?;
     Ok(Received(std::mem::replace(&mut connection.reply, Reply::Null), connection.protocol))
 }

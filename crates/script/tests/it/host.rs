@@ -25,6 +25,10 @@ impl Host for FakeHost {
         self.reply.clone()
     }
 
+    fn allows(&self, _: &[Bytes]) -> bool {
+        true
+    }
+
     fn stop_check(&self) -> StopCheck {
         let (checks, last) = (Cell::new(0), self.stops_at_check);
         Box::new(move || checks.replace(checks.get() + 1) == last)

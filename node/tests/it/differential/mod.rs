@@ -3,12 +3,14 @@
 //! What differs is listed in [`differences`], with its reason; anything else fails. The seed is printed, and
 //! `DIFFERENTIAL_SEED` sends the same requests again.
 
+mod acl;
 mod collections;
 mod comparison;
 mod connection;
 mod databases;
 mod differences;
 mod lists;
+mod migration;
 mod requests;
 mod scripts;
 mod server;

@@ -1,19 +1,23 @@
 //! What real processes promise each other and their clients.
 
 mod administration;
+mod backup;
 pub mod cluster;
 mod followers;
 mod forwarding;
 mod groups;
 pub mod place;
-mod proxy;
+pub mod proxy;
 mod pubsub;
 mod recovery;
 mod rejoin;
 mod scale;
 mod snapshots;
 mod soak;
+mod tls;
+mod tracking;
 mod transactions;
+mod users;
 pub mod version;
 mod waiting;
 

@@ -51,7 +51,7 @@ async fn a_plain_client_authenticates_by_its_url() {
     let store = Store::new();
     for mode in [Mode::Proxy, Mode::Redirect] {
         let mut locked = options(&store, mode);
-        locked.password = password("s3cret");
+        locked.auth = password("s3cret");
         let port = open(store.node(1), locked).await;
         let mut client = connect(format!("redis://:s3cret@{}", port.address)).await.unwrap();
         let pong: String = client.ping().await.unwrap();

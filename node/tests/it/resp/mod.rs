@@ -5,6 +5,7 @@ mod clients;
 mod cluster;
 mod collections;
 mod databases;
+mod diagnostics;
 mod errors;
 pub mod fake;
 mod keys;

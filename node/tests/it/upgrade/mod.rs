@@ -24,6 +24,7 @@ use crate::processes::cluster::{Cluster, wait_for_exit};
 use crate::processes::place::Place;
 use crate::processes::version::Version;
 use crate::processes::{RETIRED, UNUSABLE_DATA, settled};
+use crate::resp::wire::Wire;
 use crate::storm::clients::Client;
 use crate::storm::recorder::HistoryRecorder;
 use crate::storm::replicas;
@@ -87,6 +88,9 @@ impl Upgrade {
         self.replace(leaving, Version::Released).await;
         self.assert_got_snapshots(leaving).await;
 
+        let mut wire = Wire::connect(self.cluster.resp_address(JOINING).parse().unwrap()).await;
+        let refused = wire.ask("ACL SETUSER ada").await;
+        assert!(refused.contains("finalize the upgrade"), "{refused}");
         let older = self.cluster.finalize_upgrade(JOINING).await.expect_err("a node is older");
         let reason = format!("n{leaving} runs Flin 0.1.0, which is older than others");
         assert!(older.message().starts_with(&reason), "{older}");
