@@ -110,6 +110,130 @@ spec:
                 required:
                 - secretName
                 type: object
+              bootstrap:
+                description: The first data of a new cluster.
+                nullable: true
+                properties:
+                  restoreFrom:
+                    description: |-
+                      Restore a backup before clients are served. The numbers of nodes and partitions may differ
+                      from those of the backup. It has no effect on a cluster that exists.
+                    nullable: true
+                    properties:
+                      backupName:
+                        description: |-
+                          The name of the backup in the store: `status.backup.name` of a FlinBackup. The default is
+                          the newest backup, before `time` if that is given.
+                        maxLength: 128
+                        nullable: true
+                        pattern: ^[a-z0-9][-.a-z0-9]*$
+                        type: string
+                      clusterId:
+                        description: The id of the cluster that was backed up, if the store has backups of several.
+                        maxLength: 128
+                        nullable: true
+                        pattern: ^[-.\w]+$
+                        type: string
+                      scratchClaimName:
+                        description: |-
+                          The name of a PersistentVolumeClaim with room for the replayed log and the keys that it
+                          changes. By default they are kept on the disk of the machine.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      store:
+                        description: Where the backup is.
+                        properties:
+                          bytesPerSecond:
+                            description: The highest rate in bytes per second, for example `50Mi`. There is no limit by default.
+                            maxLength: 12
+                            nullable: true
+                            pattern: ^[1-9][0-9]*(Mi|Gi)$
+                            type: string
+                          encryptionSecretName:
+                            description: |-
+                              The name of a Secret with the key `passphrase`, which encrypts the backups. They cannot be
+                              restored without it, so keep a copy outside of Kubernetes.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          path:
+                            description: The folder in the bucket or on the volume, for example `flin/daily`.
+                            maxLength: 512
+                            nullable: true
+                            pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
+                            type: string
+                          s3:
+                            description: A bucket of S3 or of a compatible service.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: The name of the bucket.
+                                maxLength: 255
+                                pattern: ^[-.\w]+$
+                                type: string
+                              credentialsSecretName:
+                                description: |-
+                                  The name of a Secret with the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and
+                                  optionally `AWS_SESSION_TOKEN`.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: The URL of a service other than AWS, for example `https://s3.example.com`.
+                                maxLength: 512
+                                nullable: true
+                                pattern: ^https?://[^\s$]+$
+                                type: string
+                              region:
+                                description: The region of the bucket.
+                                maxLength: 64
+                                nullable: true
+                                pattern: ^[-\w]+$
+                                type: string
+                              serviceAccountName:
+                                description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - message: s3 needs either credentialsSecretName or serviceAccountName
+                              rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
+                          volume:
+                            description: A volume.
+                            nullable: true
+                            properties:
+                              claimName:
+                                description: The name of a PersistentVolumeClaim in the same namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a store needs either s3 or volume
+                          rule: has(self.s3) != has(self.volume)
+                      time:
+                        description: |-
+                          Replay the log archive up to this time, for example `2026-03-01T14:30:00.250Z`, or all of
+                          it with `latest`. By default only the backup is restored.
+                        maxLength: 40
+                        nullable: true
+                        pattern: ^(latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[-+]\d\d:\d\d))$
+                        type: string
+                    required:
+                    - store
+                    type: object
+                type: object
               config:
                 description: |-
                   Settings of the nodes. Settings without a value have the default of the node. A change
@@ -129,6 +253,10 @@ spec:
                     minimum: 1048576.0
                     nullable: true
                     type: integer
+                  identifyAsRedis:
+                    description: Whether `HELLO` names the server `redis` instead of `flin`. redis-py needs that for client-side caching.
+                    nullable: true
+                    type: boolean
                   leaseReads:
                     description: Whether a leader answers reads alone for about half a second after a majority confirmed it. Turn it off if machines can be paused without their clocks counting the pause, as some hypervisors do. Every read then costs a round trip between nodes.
                     nullable: true
@@ -164,6 +292,13 @@ spec:
                     minimum: 65536.0
                     nullable: true
                     type: integer
+                  slowlogThresholdMs:
+                    description: Requests that take at least this many milliseconds are listed by `SLOWLOG GET`.
+                    format: int32
+                    maximum: 3600000.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
                   writeBufferBytes:
                     description: 'The size of a write buffer (memtable). There may be four of them. If it is not set: a thirty-second of `memory_bytes`. In bytes.'
                     format: int64
@@ -172,6 +307,65 @@ spec:
                     nullable: true
                     type: integer
                 type: object
+              deletionProtection:
+                default: false
+                description: |-
+                  Whether the API server refuses to delete the FlinCluster and its namespace. It needs the
+                  admission policy of the chart.
+                type: boolean
+              externalAccess:
+                description: |-
+                  An address for each node, for Redis Cluster clients outside of Kubernetes. It can be changed
+                  at any time.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the Services. In their values `{node}` stands for the name of the pod.
+                    type: object
+                  host:
+                    description: |-
+                      The host that nodes advertise, in which `{node}` stands for the name of the pod. The default
+                      is the address of the load balancer, or with `NodePort` that of the pod's machine.
+                    maxLength: 200
+                    nullable: true
+                    pattern: ^([-a-z0-9.]|\{node\})+$
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: The networks from which the load balancers accept clients; all by default.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  port:
+                    description: The port of the Services, which nodes advertise. The default is 6384.
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  type:
+                    description: The type of the Services. `ClusterIP` is for a gateway that routes by TLS server name.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                required:
+                - type
+                type: object
+                x-kubernetes-validations:
+                - message: externalAccess.host must contain {node}, so that each node has an address of its own
+                  rule: 'self.type == ''NodePort'' || (has(self.host) ? self.host.contains(''{node}'') : self.type == ''LoadBalancer'')'
+                - message: 'externalAccess.port cannot be set with the type NodePort: Kubernetes chooses a port for each node'
+                  rule: self.type != 'NodePort' || !has(self.port)
+                - message: externalAccess.loadBalancerSourceRanges needs the type LoadBalancer
+                  rule: self.type == 'LoadBalancer' || !has(self.loadBalancerSourceRanges)
+              hibernated:
+                default: false
+                description: Whether all pods are stopped. The volumes keep the data.
+                type: boolean
               image:
                 description: |-
                   The image of the nodes. The default is the node image of the operator that created the
@@ -181,6 +375,34 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              maintenance:
+                description: Takes one node out of service, for work on its machine.
+                nullable: true
+                properties:
+                  node:
+                    description: |-
+                      The name of its pod. The node leads no partition, gets no new clients, can be evicted, and is
+                      not replaced while it is down.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - node
+                type: object
+              metrics:
+                description: |-
+                  The metrics endpoint. Without this field, a new cluster asks for credentials if it has TLS,
+                  and an existing one stays as it is. A change restarts one node at a time.
+                nullable: true
+                properties:
+                  authentication:
+                    description: |-
+                      Whether port 6382 asks for credentials, except on `/healthz` and `/readyz`, and is left out
+                      of the Service for clients. The Secret `<name>-metrics` has credentials.
+                    type: boolean
+                required:
+                - authentication
+                type: object
               partitions:
                 default: 64
                 description: |-
@@ -193,6 +415,19 @@ spec:
                 x-kubernetes-validations:
                 - message: 'partitions is fixed when the cluster is created: keys cannot be redistributed'
                   rule: self == oldSelf
+              paused:
+                default: false
+                description: |-
+                  Whether the operator leaves the cluster as it is. It still updates the status, the
+                  PodDisruptionBudget, TLS, passwords and the retention of volumes.
+                type: boolean
+              podTemplate:
+                description: |-
+                  A strategic merge patch of the pod template: labels, annotations, affinity, sidecars and so
+                  on. The container of the node is named `node`. A change restarts one node at a time.
+                nullable: true
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               rebalance:
                 default:
                   maxMoves: 4
@@ -262,7 +497,6 @@ spec:
                     memory: 1Gi
                   requests:
                     cpu: 100m
-                    memory: 256Mi
                 description: Resource requests and limits of each node. A change restarts one node at a time.
                 properties:
                   limits:
@@ -279,10 +513,17 @@ spec:
                       x-kubernetes-int-or-string: true
                     default:
                       cpu: 100m
-                      memory: 256Mi
-                    description: The resources that are reserved for the pod.
+                    description: |-
+                      The resources that are reserved for the pod. Without `memory`, Kubernetes reserves the
+                      limit, by which the node sizes its caches.
                     type: object
                 type: object
+              restartedAt:
+                description: Any text, by convention the time. A change restarts one node at a time.
+                maxLength: 64
+                minLength: 1
+                nullable: true
+                type: string
               scheduling:
                 description: |-
                   Constraints on where pods run. Pods are always spread over hosts and zones as far as
@@ -396,9 +637,8 @@ spec:
                     type: string
                   size:
                     description: |-
-                      The size of each node's volume, for example `10Gi`; at least `1Gi`. It cannot be changed
-                      yet: the schema rejects a smaller size, and the operator rejects a larger one in the
-                      condition Progressing.
+                      The size of each node's volume, for example `10Gi`; at least `1Gi`. Volumes grow while
+                      clients are served if their StorageClass allows it. They never shrink.
                     maxLength: 20
                     pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -416,10 +656,58 @@ spec:
                 x-kubernetes-validations:
                 - message: storage.storageClassName is fixed when the cluster is created
                   rule: has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
-                - message: 'storage.size never shrinks: a volume cannot be made smaller'
-                  rule: quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0
                 - message: storage.size must be at least 1Gi
                   rule: quantity(self.size).compareTo(quantity('1Gi')) >= 0
+              tls:
+                description: TLS on all ports; off by default. It can be changed at any time, and no node is restarted.
+                nullable: true
+                properties:
+                  caGeneration:
+                    default: 0
+                    description: Increase it to replace the operator's CA.
+                    format: int32
+                    minimum: 0.0
+                    type: integer
+                  caGraceSeconds:
+                    default: 604800
+                    description: For how many seconds a new CA is published to clients before the nodes use it.
+                    format: int32
+                    maximum: 1209600.0
+                    minimum: 0.0
+                    type: integer
+                  extraNames:
+                    description: |-
+                      More DNS names and IP addresses for the operator's certificate, such as those of a load
+                      balancer.
+                    items:
+                      maxLength: 253
+                      pattern: ^(\*\.)?[-a-z0-9.:]+$
+                      type: string
+                    maxItems: 32
+                    type: array
+                  mode:
+                    description: |-
+                      `Required` accepts only TLS, `Optional` also plain connections, `"Off"` only plain ones.
+                      YAML needs the quotes around the last.
+                    enum:
+                    - 'Off'
+                    - Optional
+                    - Required
+                    type: string
+                  secretName:
+                    description: |-
+                      The name of a Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it. By
+                      default the operator issues and renews the certificate with a CA of its own.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - mode
+                type: object
+                x-kubernetes-validations:
+                - message: 'tls.extraNames is for the operator''s certificate: with tls.secretName, add the names to your own'
+                  rule: '!has(self.secretName) || !has(self.extraNames)'
               upgrade:
                 default:
                   finalizeAfterSeconds: 86400
@@ -453,6 +741,8 @@ spec:
             - fieldPath: .replicas
               message: 'replicas must be at least replicationFactor: each partition keeps its replicas on different nodes'
               rule: self.replicas >= self.replicationFactor
+            - message: 'adopt excludes bootstrap.restoreFrom: to restore, delete the old volumes; if their restore was complete, remove restoreFrom'
+              rule: '!self.adopt || !has(self.bootstrap) || !has(self.bootstrap.restoreFrom)'
             - message: auth cannot be added or removed once the cluster exists
               rule: has(self.auth) == has(oldSelf.auth)
           status:
@@ -461,10 +751,16 @@ spec:
             properties:
               bootstrap:
                 description: |-
-                  The bootstrap of the cluster. It is written before any object is created, and only its phase
-                  changes. Do not remove it: the operator would not know that the cluster exists.
+                  The bootstrap of the cluster. It is written before any object is created. If it is lost, it is
+                  recovered from the bootstrap ConfigMap or the volume claims.
                 nullable: true
                 properties:
+                  abandonedClusterId:
+                    description: |-
+                      The id of an earlier attempt with more nodes, which never served clients. Its StatefulSet
+                      and volume claims are deleted.
+                    nullable: true
+                    type: string
                   clusterId:
                     description: The id of the cluster, a random UUID.
                     type: string
@@ -518,7 +814,7 @@ spec:
                 - replicationFactor
                 type: object
               conditions:
-                description: The conditions Available, Progressing, Degraded and Rebalancing.
+                description: The conditions Ready, Available, Progressing, Degraded and Rebalancing.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -562,6 +858,10 @@ spec:
                       default: false
                       description: Whether the other nodes get heartbeats from it.
                       type: boolean
+                    externalAddress:
+                      description: Its address by `spec.externalAccess`, as `host:port`.
+                      nullable: true
+                      type: string
                     leaders:
                       default: 0
                       description: The number of partitions that it leads.
@@ -595,6 +895,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              nodeInMaintenance:
+                description: The node that is in maintenance, recorded before it is taken out of service.
+                nullable: true
+                type: string
               observedGeneration:
                 description: The generation of the spec that the status is about.
                 format: int64
@@ -627,12 +931,14 @@ spec:
                 - Pending
                 - FoundExistingData
                 - Forming
+                - Restoring
                 - Running
                 - Scaling
                 - RollingOut
                 - Degraded
                 - Unavailable
                 - DataLost
+                - Hibernated
                 nullable: true
                 type: string
               ready:
@@ -649,6 +955,75 @@ spec:
                 description: The number of nodes.
                 format: int32
                 type: integer
+              restore:
+                description: The state of `spec.bootstrap.restoreFrom`.
+                nullable: true
+                properties:
+                  backup:
+                    description: The backup that was made or restored.
+                    nullable: true
+                    properties:
+                      clusterId:
+                        description: The id of the cluster that it was made of.
+                        type: string
+                      keys:
+                        description: The number of keys.
+                        format: int64
+                        type: integer
+                      name:
+                        description: Its name in the store, for `restoreFrom.backupName`.
+                        type: string
+                      storedBytes:
+                        description: Its size in the store in bytes.
+                        format: int64
+                        nullable: true
+                        type: integer
+                      time:
+                        description: The time of its data.
+                        format: date-time
+                        type: string
+                    required:
+                    - clusterId
+                    - keys
+                    - name
+                    - time
+                    type: object
+                  message:
+                    default: ''
+                    description: What it waits for, how far it is, or why it failed.
+                    type: string
+                  phase:
+                    default: Pending
+                    description: The current phase.
+                    enum:
+                    - Pending
+                    - Running
+                    - Succeeded
+                    - Failed
+                    - Skipped
+                    type: string
+                  progress:
+                    description: The progress while it runs.
+                    nullable: true
+                    properties:
+                      bytes:
+                        description: The bytes that were copied.
+                        format: int64
+                        type: integer
+                      partitions:
+                        description: The number of partitions of the backup.
+                        format: int32
+                        type: integer
+                      partitionsDone:
+                        description: The number of complete partitions.
+                        format: int32
+                        type: integer
+                    required:
+                    - bytes
+                    - partitions
+                    - partitionsDone
+                    type: object
+                type: object
               rollout:
                 description: |-
                   The progress of a rollout: the restart of nodes after a change of image, resources, settings
@@ -740,6 +1115,45 @@ spec:
                 description: The label selector of the pods, for autoscalers.
                 nullable: true
                 type: string
+              storage:
+                description: The volumes.
+                nullable: true
+                properties:
+                  size:
+                    description: The size that all volumes have reached. `spec.storage.size` can be set back to it.
+                    maxLength: 32
+                    type: string
+                required:
+                - size
+                type: object
+              tls:
+                description: TLS; absent if it was never switched on.
+                nullable: true
+                properties:
+                  available:
+                    default: false
+                    description: Whether all nodes accept TLS, so that backups and the Secrets of users switch to it.
+                    type: boolean
+                  caExpiresAt:
+                    description: When its CA expires.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  certificateExpiresAt:
+                    description: When the certificate of the nodes expires.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  mode:
+                    description: The mode. It reaches that of the spec step by step.
+                    enum:
+                    - 'Off'
+                    - Optional
+                    - Required
+                    type: string
+                required:
+                - mode
+                type: object
               upgrade:
                 description: The feature level of the cluster, and an upgrade that is not final yet.
                 nullable: true
@@ -790,6 +1204,8 @@ spec:
         title: FlinCluster
         type: object
         x-kubernetes-validations:
+        - message: 'storage.size never shrinks below status.storage.size: a volume cannot be made smaller'
+          rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.storage) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storage.size)) >= 0)
         - message: the name of a FlinCluster may have at most 40 characters, because names and labels are derived from it
           rule: size(self.metadata.name) <= 40
         - message: the name of a FlinCluster must begin with a letter, end with a letter or digit and have only lower case letters, digits and '-', because Services are named after it
@@ -1266,6 +1682,801 @@ spec:
       status: {}
 
 ---
+# Source: flin/templates/crd.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: flinusers.flin.io
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  group: flin.io
+  names:
+    kind: FlinUser
+    plural: flinusers
+    singular: flinuser
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Whether the user is as its spec says
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - description: FlinCluster of the user
+      jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - description: Role of the user
+      jsonPath: .spec.access
+      name: Access
+      type: string
+    - description: Secret with its credentials
+      jsonPath: .status.secretName
+      name: Secret
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - description: Message of the condition Ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Message
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A user of a FlinCluster, with its rights and a Secret for applications.
+        properties:
+          spec:
+            description: The desired state of a user. It logs in with the name of the FlinUser.
+            properties:
+              access:
+                description: The role of a user.
+                enum:
+                - read
+                - write
+                - admin
+                nullable: true
+                type: string
+              channels:
+                default:
+                - '*'
+                description: Glob patterns of the channels that it may use. An empty list allows none.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                type: array
+              cluster:
+                description: The FlinCluster of the user, in the same namespace. It cannot be changed.
+                maxLength: 40
+                minLength: 1
+                type: string
+                x-kubernetes-validations:
+                - message: 'cluster is fixed: a user does not move to another cluster'
+                  rule: self == oldSelf
+              keys:
+                default:
+                - '*'
+                description: Glob patterns of the keys, queues and topics that it may use. An empty list allows none.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                type: array
+              password:
+                default:
+                  generation: 0
+                  graceSeconds: 86400
+                description: The rotation of the password.
+                properties:
+                  generation:
+                    default: 0
+                    description: Increase it to get a new password. A rotation waits until the one before has ended.
+                    format: int32
+                    minimum: 0.0
+                    type: integer
+                  graceSeconds:
+                    default: 86400
+                    description: |-
+                      For how many seconds after a rotation the previous password is valid, too. Then the
+                      connections that used it are closed.
+                    format: int32
+                    maximum: 31536000.0
+                    minimum: 0.0
+                    type: integer
+                type: object
+              rules:
+                description: ACL rules as in Redis, which are applied last, for example `-flushdb`.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                type: array
+              secretName:
+                description: |-
+                  The Secret that the operator creates, with `host`, `port`, `username`, `password`, `url` and,
+                  with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed.
+                maxLength: 253
+                nullable: true
+                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                type: string
+            required:
+            - cluster
+            type: object
+            x-kubernetes-validations:
+            - message: 'a user needs rights: set access to read, write or admin, or give rules'
+              rule: has(self.access) || has(self.rules)
+            - message: secretName is fixed when the user is created
+              rule: has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) || self.secretName == oldSelf.secretName)
+          status:
+            description: The observed state of a user.
+            nullable: true
+            properties:
+              conditions:
+                description: The condition Ready.
+                items:
+                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: The generation of the spec that the status is about.
+                format: int64
+                nullable: true
+                type: integer
+              passwordGeneration:
+                description: The generation of the password in the Secret.
+                format: int32
+                nullable: true
+                type: integer
+              previousPasswordExpiresAt:
+                description: Until when the previous password is valid; absent if there is none.
+                format: date-time
+                nullable: true
+                type: string
+              secretName:
+                description: The Secret with its credentials.
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: FlinUser
+        type: object
+        x-kubernetes-validations:
+        - message: the name of a FlinUser may have at most 63 characters, because it becomes a label
+          rule: size(self.metadata.name) <= 63
+        - message: 'the users default, flin-operator and flin-metrics are built in: choose another name'
+          rule: '!(self.metadata.name in [''default'', ''flin-operator'', ''flin-metrics''])'
+    served: true
+    storage: true
+    subresources:
+      status: {}
+
+---
+# Source: flin/templates/crd.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: flinbackups.flin.io
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  group: flin.io
+  names:
+    kind: FlinBackup
+    plural: flinbackups
+    shortNames:
+    - fb
+    singular: flinbackup
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: FlinCluster that is backed up
+      jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - description: State of the backup
+      jsonPath: .status.phase
+      name: Phase
+      type: string
+    - description: Name in the store
+      jsonPath: .status.backup.name
+      name: Backup
+      type: string
+    - description: Size in the store
+      jsonPath: .status.backup.storedBytes
+      name: Bytes
+      type: integer
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - description: Progress, or the reason of a failure
+      jsonPath: .status.message
+      name: Message
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A full backup of a FlinCluster. Deleting the resource keeps the data in the store.
+        properties:
+          spec:
+            description: A full backup that is made once. It cannot be changed.
+            properties:
+              cluster:
+                description: The FlinCluster to back up, in the same namespace.
+                maxLength: 40
+                minLength: 1
+                type: string
+              retention:
+                description: Which backups of the cluster stay in the store after this one. By default all stay.
+                nullable: true
+                properties:
+                  count:
+                    description: Keep this number of the newest backups.
+                    format: int32
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  days:
+                    description: Keep what is needed to go back this number of days, also beyond `count`.
+                    format: int32
+                    maximum: 36500.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                type: object
+              store:
+                description: Where the backup is stored.
+                properties:
+                  bytesPerSecond:
+                    description: The highest rate in bytes per second, for example `50Mi`. There is no limit by default.
+                    maxLength: 12
+                    nullable: true
+                    pattern: ^[1-9][0-9]*(Mi|Gi)$
+                    type: string
+                  encryptionSecretName:
+                    description: |-
+                      The name of a Secret with the key `passphrase`, which encrypts the backups. They cannot be
+                      restored without it, so keep a copy outside of Kubernetes.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  path:
+                    description: The folder in the bucket or on the volume, for example `flin/daily`.
+                    maxLength: 512
+                    nullable: true
+                    pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
+                    type: string
+                  s3:
+                    description: A bucket of S3 or of a compatible service.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: The name of the bucket.
+                        maxLength: 255
+                        pattern: ^[-.\w]+$
+                        type: string
+                      credentialsSecretName:
+                        description: |-
+                          The name of a Secret with the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and
+                          optionally `AWS_SESSION_TOKEN`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of a service other than AWS, for example `https://s3.example.com`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$]+$
+                        type: string
+                      region:
+                        description: The region of the bucket.
+                        maxLength: 64
+                        nullable: true
+                        pattern: ^[-\w]+$
+                        type: string
+                      serviceAccountName:
+                        description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: s3 needs either credentialsSecretName or serviceAccountName
+                      rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
+                  volume:
+                    description: A volume.
+                    nullable: true
+                    properties:
+                      claimName:
+                        description: The name of a PersistentVolumeClaim in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - claimName
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: a store needs either s3 or volume
+                  rule: has(self.s3) != has(self.volume)
+            required:
+            - cluster
+            - store
+            type: object
+            x-kubernetes-validations:
+            - message: 'a FlinBackup cannot be changed: create another one'
+              rule: self == oldSelf
+          status:
+            description: The observed state of a backup.
+            nullable: true
+            properties:
+              backup:
+                description: The backup that was made or restored.
+                nullable: true
+                properties:
+                  clusterId:
+                    description: The id of the cluster that it was made of.
+                    type: string
+                  keys:
+                    description: The number of keys.
+                    format: int64
+                    type: integer
+                  name:
+                    description: Its name in the store, for `restoreFrom.backupName`.
+                    type: string
+                  storedBytes:
+                    description: Its size in the store in bytes.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  time:
+                    description: The time of its data.
+                    format: date-time
+                    type: string
+                required:
+                - clusterId
+                - keys
+                - name
+                - time
+                type: object
+              conditions:
+                description: 'The condition Ready: whether the backup is complete.'
+                items:
+                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              message:
+                default: ''
+                description: What it waits for, how far it is, or why it failed.
+                type: string
+              phase:
+                default: Pending
+                description: The current phase.
+                enum:
+                - Pending
+                - Running
+                - Succeeded
+                - Failed
+                - Skipped
+                type: string
+              progress:
+                description: The progress while it runs.
+                nullable: true
+                properties:
+                  bytes:
+                    description: The bytes that were copied.
+                    format: int64
+                    type: integer
+                  partitions:
+                    description: The number of partitions of the backup.
+                    format: int32
+                    type: integer
+                  partitionsDone:
+                    description: The number of complete partitions.
+                    format: int32
+                    type: integer
+                required:
+                - bytes
+                - partitions
+                - partitionsDone
+                type: object
+            type: object
+        required:
+        - spec
+        title: FlinBackup
+        type: object
+        x-kubernetes-validations:
+        - message: the name of a FlinBackup may have at most 54 characters, because names of Jobs are derived from it
+          rule: size(self.metadata.name) <= 54
+    served: true
+    storage: true
+    subresources:
+      status: {}
+
+---
+# Source: flin/templates/crd.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: flinbackupschedules.flin.io
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  group: flin.io
+  names:
+    kind: FlinBackupSchedule
+    plural: flinbackupschedules
+    shortNames:
+    - fbs
+    singular: flinbackupschedule
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Whether backups are made and succeed
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - description: FlinCluster that is backed up
+      jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - description: When backups start
+      jsonPath: .spec.schedule
+      name: Schedule
+      type: string
+    - description: Whether backups are suspended
+      jsonPath: .spec.suspend
+      name: Suspend
+      type: boolean
+    - description: Age of the last successful backup
+      jsonPath: .status.lastBackup.time
+      name: Last-Backup
+      type: date
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - description: Message of the condition Ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Message
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Regular backups of a FlinCluster, and an archive of its log.
+        properties:
+          spec:
+            description: Regular backups of a cluster.
+            properties:
+              cluster:
+                description: The FlinCluster to back up, in the same namespace. It cannot be changed.
+                maxLength: 40
+                minLength: 1
+                type: string
+                x-kubernetes-validations:
+                - message: 'cluster is fixed: make another FlinBackupSchedule for another cluster'
+                  rule: self == oldSelf
+              logArchive:
+                description: Also archive the log, so that any point in time can be restored.
+                nullable: true
+                properties:
+                  intervalSeconds:
+                    default: 10
+                    description: How often new writes are copied to the store, in seconds.
+                    format: int32
+                    maximum: 300.0
+                    minimum: 1.0
+                    type: integer
+                type: object
+              retention:
+                description: Which backups of the cluster stay in the store. By default all stay.
+                nullable: true
+                properties:
+                  count:
+                    description: Keep this number of the newest backups.
+                    format: int32
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  days:
+                    description: Keep what is needed to go back this number of days, also beyond `count`.
+                    format: int32
+                    maximum: 36500.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                type: object
+              schedule:
+                description: |-
+                  When full backups start, in cron format and UTC, for example `0 3 * * *` or `@daily`. The
+                  first one starts at once. A backup that is due waits for the previous one.
+                maxLength: 256
+                minLength: 1
+                type: string
+              store:
+                description: Where the backups are stored.
+                properties:
+                  bytesPerSecond:
+                    description: The highest rate in bytes per second, for example `50Mi`. There is no limit by default.
+                    maxLength: 12
+                    nullable: true
+                    pattern: ^[1-9][0-9]*(Mi|Gi)$
+                    type: string
+                  encryptionSecretName:
+                    description: |-
+                      The name of a Secret with the key `passphrase`, which encrypts the backups. They cannot be
+                      restored without it, so keep a copy outside of Kubernetes.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  path:
+                    description: The folder in the bucket or on the volume, for example `flin/daily`.
+                    maxLength: 512
+                    nullable: true
+                    pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
+                    type: string
+                  s3:
+                    description: A bucket of S3 or of a compatible service.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: The name of the bucket.
+                        maxLength: 255
+                        pattern: ^[-.\w]+$
+                        type: string
+                      credentialsSecretName:
+                        description: |-
+                          The name of a Secret with the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and
+                          optionally `AWS_SESSION_TOKEN`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: The URL of a service other than AWS, for example `https://s3.example.com`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^https?://[^\s$]+$
+                        type: string
+                      region:
+                        description: The region of the bucket.
+                        maxLength: 64
+                        nullable: true
+                        pattern: ^[-\w]+$
+                        type: string
+                      serviceAccountName:
+                        description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: s3 needs either credentialsSecretName or serviceAccountName
+                      rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
+                  volume:
+                    description: A volume.
+                    nullable: true
+                    properties:
+                      claimName:
+                        description: The name of a PersistentVolumeClaim in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - claimName
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: a store needs either s3 or volume
+                  rule: has(self.s3) != has(self.volume)
+              suspend:
+                default: false
+                description: Start no backups, and stop the log archive. A running backup is finished.
+                type: boolean
+            required:
+            - cluster
+            - schedule
+            - store
+            type: object
+          status:
+            description: The observed state of a schedule.
+            nullable: true
+            properties:
+              archivedUntil:
+                description: The log is archived at least up to this time.
+                format: date-time
+                nullable: true
+                type: string
+              conditions:
+                description: 'The condition Ready: whether the last backup succeeded and the log archive keeps up.'
+                items:
+                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              lastBackup:
+                description: The last successful backup.
+                nullable: true
+                properties:
+                  clusterId:
+                    description: The id of the cluster that it was made of.
+                    type: string
+                  keys:
+                    description: The number of keys.
+                    format: int64
+                    type: integer
+                  name:
+                    description: Its name in the store, for `restoreFrom.backupName`.
+                    type: string
+                  storedBytes:
+                    description: Its size in the store in bytes.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  time:
+                    description: The time of its data.
+                    format: date-time
+                    type: string
+                required:
+                - clusterId
+                - keys
+                - name
+                - time
+                type: object
+              lastScheduleTime:
+                description: When the last FlinBackup was created.
+                format: date-time
+                nullable: true
+                type: string
+              nextScheduleTime:
+                description: When the next backup is due.
+                format: date-time
+                nullable: true
+                type: string
+              observedGeneration:
+                description: The generation of the spec that the status is about.
+                format: int64
+                nullable: true
+                type: integer
+            type: object
+        required:
+        - spec
+        title: FlinBackupSchedule
+        type: object
+        x-kubernetes-validations:
+        - message: the name of a FlinBackupSchedule may have at most 40 characters, because names of Jobs are derived from it
+          rule: size(self.metadata.name) <= 40
+    served: true
+    storage: true
+    subresources:
+      status: {}
+
+---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -1282,38 +2493,126 @@ rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
     resources: [flinclusters]
-    verbs: [get, list, watch]
+    # The patch writes the annotation with the id of the cluster.
+    verbs: [get, list, watch, patch]
   - apiGroups: [flin.io]
-    resources: [flinqueues, flintopics]
+    resources: [flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
     # The patch adds and removes the finalizer.
-    verbs: [list, watch, patch]
+    verbs: [get, list, watch, patch]
+  # The backups of a schedule.
   - apiGroups: [flin.io]
-    resources: [flinclusters/status, flinqueues/status, flintopics/status]
+    resources: [flinbackups]
+    verbs: [create, delete]
+  - apiGroups: [flin.io]
+    resources:
+      - flinclusters/status
+      - flinqueues/status
+      - flintopics/status
+      - flinusers/status
+      - flinbackups/status
+      - flinbackupschedules/status
+    verbs: [update, patch]
+  # OpenShift requires this right to create an object that blocks the deletion of its owner.
+  - apiGroups: [flin.io]
+    resources: [flinclusters/finalizers, flinusers/finalizers, flinbackups/finalizers, flinbackupschedules/finalizers]
     verbs: [update]
   # The objects that it creates for a FlinCluster.
   - apiGroups: [apps]
     resources: [statefulsets]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [services, configmaps, serviceaccounts]
     verbs: [get, list, watch, create, patch]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch]
   # The Secret with the passwords, which it reads by name.
   - apiGroups: [""]
     resources: [secrets]
-    verbs: [get, create]
-  # The pods, which it deletes to restart nodes, and the volumes of earlier clusters.
+    verbs: [get, create, update]
+  # The pods, which it deletes to restart nodes, and their volume claims.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, watch, delete]
+    verbs: [list, watch, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [list]
+    verbs: [get, list, create, patch, delete]
+  # Backups, restores and the log archive, whose progress is in the log of their pods.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get, list, watch, create, delete]
+  - apiGroups: [apps]
+    resources: [deployments]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [""]
+    resources: [pods/log]
+    verbs: [get]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
+
+---
+# Source: flin/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: flin-operator-cluster-reads
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+rules:
+  # The zones of machines, and whether volumes can grow.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses]
+    verbs: [get]
+
+---
+# Source: flin/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: flin-operator-edit
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+rules:
+  - apiGroups: [flin.io]
+    resources: [flinclusters, flinclusters/scale, flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
+    verbs: [create, update, patch, delete, deletecollection]
+
+---
+# Source: flin/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: flin-operator-view
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - apiGroups: [flin.io]
+    resources: [flinclusters, flinclusters/scale, flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
+    verbs: [get, list, watch]
 
 ---
 # Source: flin/templates/rbac.yaml
@@ -1339,12 +2638,33 @@ subjects:
 
 ---
 # Source: flin/templates/rbac.yaml
-# The lease, which the active operator holds.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: flin-operator-cluster-reads
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: flin-operator-cluster-reads
+subjects:
+  - kind: ServiceAccount
+    name: flin-operator
+    namespace: flin-system
+
+---
+# Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: flin-operator-lease
-  namespace: flin-system
+  namespace: "flin-system"
   labels:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
@@ -1353,6 +2673,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: flin-0.2.0
 rules:
+  # The lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     resourceNames: [flin-operator]
@@ -1367,7 +2688,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: flin-operator-lease
-  namespace: flin-system
+  namespace: "flin-system"
   labels:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
@@ -1425,9 +2746,8 @@ spec:
       enableServiceLinks: false
       terminationGracePeriodSeconds: 10
       securityContext:
+        # The user is that of the image, unless the platform assigns one, as OpenShift does.
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -1483,3 +2803,87 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+
+---
+# Source: flin/templates/deletion-protection.yaml
+# Enforces spec.deletionProtection. A finalizer could only delay a deletion, and not take it back.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: protect-clusters.flin.io
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+spec:
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [flin.io], apiVersions: ["*"], resources: [flinclusters], operations: [DELETE]}
+  validations:
+    - expression: "!oldObject.spec.?deletionProtection.orValue(false)"
+      message: the FlinCluster has spec.deletionProtection; set it to false first
+      reason: Forbidden
+
+---
+# Source: flin/templates/deletion-protection.yaml
+# The deletion of a namespace would delete the volumes. Each FlinCluster in it is a parameter.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: protect-namespaces.flin.io
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+spec:
+  # Namespaces can be deleted also if the kind FlinCluster does not exist.
+  failurePolicy: Ignore
+  paramKind: {apiVersion: flin.io/v1alpha1, kind: FlinCluster}
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [namespaces], operations: [DELETE]}
+  validations:
+    - expression: "params.metadata.namespace != oldObject.metadata.name || !params.spec.?deletionProtection.orValue(false)"
+      message: a FlinCluster in the namespace has spec.deletionProtection; set it to false first
+      reason: Forbidden
+
+---
+# Source: flin/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: protect-clusters.flin.io
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+spec:
+  policyName: protect-clusters.flin.io
+  validationActions: [Deny]
+
+---
+# Source: flin/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: protect-namespaces.flin.io
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+spec:
+  policyName: protect-namespaces.flin.io
+  validationActions: [Deny]
+  paramRef: {selector: {}, parameterNotFoundAction: Allow}

@@ -1,4 +1,120 @@
 ---
+# Source: flin/templates/networkpolicy.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: flin-operator
+  namespace: flin-system
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: flin
+      app.kubernetes.io/instance: flin
+      app.kubernetes.io/component: operator
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: monitoring
+      ports: [{port: http}]
+
+---
+# Source: flin/templates/networkpolicy.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: flin-operator-nodes
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: backup}
+      ports: [{port: 6381}]
+    - from:
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: "flin-system"}
+          podSelector:
+            matchLabels:
+              app.kubernetes.io/name: flin
+              app.kubernetes.io/instance: flin
+              app.kubernetes.io/component: operator
+      ports: [{port: 6381}, {port: 6382}]
+    - from:
+        - podSelector: {}
+      ports: [{port: 6380}, {port: 6381}, {port: 6384}]
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: monitoring
+      ports: [{port: 6382}]
+
+---
+# Source: flin/templates/networkpolicy.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: flin-operator-nodes
+  namespace: "data"
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: backup}
+      ports: [{port: 6381}]
+    - from:
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: "flin-system"}
+          podSelector:
+            matchLabels:
+              app.kubernetes.io/name: flin
+              app.kubernetes.io/instance: flin
+              app.kubernetes.io/component: operator
+      ports: [{port: 6381}, {port: 6382}]
+    - from:
+        - podSelector: {}
+      ports: [{port: 6380}, {port: 6381}, {port: 6384}]
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: monitoring
+      ports: [{port: 6382}]
+
+---
 # Source: flin/templates/serviceaccount.yaml
 apiVersion: v1
 kind: ServiceAccount
@@ -22,7 +138,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: flin-operator
-  namespace: data
+  namespace: "shop"
   labels:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
@@ -34,47 +150,77 @@ rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
     resources: [flinclusters]
-    verbs: [get, list, watch]
+    # The patch writes the annotation with the id of the cluster.
+    verbs: [get, list, watch, patch]
   - apiGroups: [flin.io]
-    resources: [flinqueues, flintopics]
+    resources: [flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
     # The patch adds and removes the finalizer.
-    verbs: [list, watch, patch]
+    verbs: [get, list, watch, patch]
+  # The backups of a schedule.
   - apiGroups: [flin.io]
-    resources: [flinclusters/status, flinqueues/status, flintopics/status]
+    resources: [flinbackups]
+    verbs: [create, delete]
+  - apiGroups: [flin.io]
+    resources:
+      - flinclusters/status
+      - flinqueues/status
+      - flintopics/status
+      - flinusers/status
+      - flinbackups/status
+      - flinbackupschedules/status
+    verbs: [update, patch]
+  # OpenShift requires this right to create an object that blocks the deletion of its owner.
+  - apiGroups: [flin.io]
+    resources: [flinclusters/finalizers, flinusers/finalizers, flinbackups/finalizers, flinbackupschedules/finalizers]
     verbs: [update]
   # The objects that it creates for a FlinCluster.
   - apiGroups: [apps]
     resources: [statefulsets]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [services, configmaps, serviceaccounts]
     verbs: [get, list, watch, create, patch]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [delete]
+  - apiGroups: [monitoring.coreos.com]
+    resources: [podmonitors]
+    verbs: [get, create, patch]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch]
   # The Secret with the passwords, which it reads by name.
   - apiGroups: [""]
     resources: [secrets]
-    verbs: [get, create]
-  # The pods, which it deletes to restart nodes, and the volumes of earlier clusters.
+    verbs: [get, create, update]
+  # The pods, which it deletes to restart nodes, and their volume claims.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, watch, delete]
+    verbs: [list, watch, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [list]
+    verbs: [get, list, create, patch, delete]
+  # Backups, restores and the log archive, whose progress is in the log of their pods.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get, list, watch, create, delete]
+  - apiGroups: [apps]
+    resources: [deployments]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [""]
+    resources: [pods/log]
+    verbs: [get]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
 
 ---
 # Source: flin/templates/rbac.yaml
-# The lease, which the active operator holds.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: flin-operator-lease
-  namespace: flin-system
+  name: flin-operator
+  namespace: "data"
   labels:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
@@ -83,9 +229,92 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: flin-0.2.0
 rules:
+  # The resources that the operator reconciles, and their status.
+  - apiGroups: [flin.io]
+    resources: [flinclusters]
+    # The patch writes the annotation with the id of the cluster.
+    verbs: [get, list, watch, patch]
+  - apiGroups: [flin.io]
+    resources: [flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
+    # The patch adds and removes the finalizer.
+    verbs: [get, list, watch, patch]
+  # The backups of a schedule.
+  - apiGroups: [flin.io]
+    resources: [flinbackups]
+    verbs: [create, delete]
+  - apiGroups: [flin.io]
+    resources:
+      - flinclusters/status
+      - flinqueues/status
+      - flintopics/status
+      - flinusers/status
+      - flinbackups/status
+      - flinbackupschedules/status
+    verbs: [update, patch]
+  # OpenShift requires this right to create an object that blocks the deletion of its owner.
+  - apiGroups: [flin.io]
+    resources: [flinclusters/finalizers, flinusers/finalizers, flinbackups/finalizers, flinbackupschedules/finalizers]
+    verbs: [update]
+  # The objects that it creates for a FlinCluster.
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [""]
+    resources: [services, configmaps, serviceaccounts]
+    verbs: [get, list, watch, create, patch]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [delete]
+  - apiGroups: [monitoring.coreos.com]
+    resources: [podmonitors]
+    verbs: [get, create, patch]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [get, list, watch, create, patch]
+  # The Secret with the passwords, which it reads by name.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, create, update]
+  # The pods, which it deletes to restart nodes, and their volume claims.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list, watch, patch, delete]
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [get, list, create, patch, delete]
+  # Backups, restores and the log archive, whose progress is in the log of their pods.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get, list, watch, create, delete]
+  - apiGroups: [apps]
+    resources: [deployments]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [""]
+    resources: [pods/log]
+    verbs: [get]
+  - apiGroups: [events.k8s.io]
+    resources: [events]
+    verbs: [create, patch]
+
+---
+# Source: flin/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: flin-operator-lease
+  namespace: "flin-system"
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+rules:
+  # The lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
-    resourceNames: [flin-operator]
+    resourceNames: [flin-operator-canary]
     verbs: [get, patch]
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -97,7 +326,30 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: flin-operator
-  namespace: data
+  namespace: "shop"
+  labels:
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: flin-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: flin-operator
+subjects:
+  - kind: ServiceAccount
+    name: flin-operator
+    namespace: flin-system
+
+---
+# Source: flin/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: flin-operator
+  namespace: "data"
   labels:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
@@ -120,7 +372,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: flin-operator-lease
-  namespace: flin-system
+  namespace: "flin-system"
   labels:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
@@ -183,9 +435,8 @@ spec:
       imagePullSecrets:
         - name: registry
       securityContext:
+        # The user is that of the image, unless the platform assigns one, as OpenShift does.
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -204,7 +455,11 @@ spec:
             - name: FLIN_OPERATOR_NODE_IMAGE
               value: "registry.example.com/flin-node:0.1.0-custom"
             - name: FLIN_OPERATOR_WATCH_NAMESPACE
-              value: "data"
+              value: "shop,data"
+            - name: FLIN_OPERATOR_CLASS
+              value: "canary"
+            - name: FLIN_OPERATOR_POD_MONITOR_LABELS
+              value: "{\"release\":\"prometheus\"}"
             - name: FLIN_OPERATOR_CLUSTER_DOMAIN
               value: "example.local"
             - name: FLIN_OPERATOR_CONCURRENCY
@@ -256,3 +511,153 @@ spec:
         - effect: NoSchedule
           key: dedicated
           operator: Exists
+
+---
+# Source: flin/templates/podmonitor.yaml
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: flin-operator
+  namespace: flin-system
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: flin-0.2.0
+    release: prometheus
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: flin
+      app.kubernetes.io/instance: flin
+      app.kubernetes.io/component: operator
+  podMetricsEndpoints:
+    - port: http
+      # The label `namespace` is that of the resource, not that of the operator.
+      honorLabels: true
+
+---
+# Source: flin/templates/alerts.yaml
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: flin-operator
+  namespace: flin-system
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: flin
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: flin
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: flin-0.2.0
+    release: prometheus
+spec:
+  groups:
+    - name: flin
+      rules:
+        - alert: FlinClusterUnavailable
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinclusterunavailable
+            summary: Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} does
+              not serve all its keys.
+          expr: |
+            min by (namespace, flin_cluster) (flin_partitions_leaderless) > 0
+            or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Available", reason!~"Forming|Hibernated|Restoring"}) == 0
+          for: 2m
+          labels:
+            severity: critical
+            team: storage
+        - alert: FlinClusterDegraded
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinclusterdegraded
+            summary: Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} lacks
+              a node, replica or Secret.
+          expr: |
+            max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Degraded", reason!~"NodeInMaintenance|NodeRestarting"}) == 1
+          for: 15m
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinRolloutBlocked
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinrolloutblocked
+            summary: A restarted node of {{ $labels.namespace }}/{{ $labels.flin_cluster }}
+              does not become ready.
+          expr: |
+            count by (namespace, flin_cluster) (flin_operator_cluster_condition{reason="RolloutBlocked"})
+          for: 10m
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinDiskFillingUp
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flindiskfillingup
+            summary: The volume of {{ $labels.namespace }}/{{ $labels.pod }} is full, or will
+              be within a day.
+          expr: |
+            flin_disk_full == 1
+            or (flin_disk_free_bytes / flin_disk_size_bytes < 0.4 and predict_linear(flin_disk_free_bytes[6h], 24 * 3600) < 0)
+          for: 5m
+          labels:
+            severity: critical
+            team: storage
+        - alert: FlinSlowDisk
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinslowdisk
+            summary: One in a hundred fsyncs of {{ $labels.namespace }}/{{ $labels.pod }}
+              takes over 100 ms.
+          expr: |
+            histogram_quantile(0.99, rate(flin_log_sync_seconds_bucket[5m])) > 0.1
+          for: 10m
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinClientsRefused
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinclientsrefused
+            summary: '{{ $labels.namespace }}/{{ $labels.pod }} refuses requests for lack
+              of memory, or connections.'
+          expr: |
+            rate(flin_client_memory_refusals_total[5m]) > 0 or rate(flin_front_connections_refused_total[5m]) > 0
+          for: 10m
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinCertificateExpiring
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flincertificateexpiring
+            summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{
+              $labels.flin_cluster }} expires within a week.
+          expr: |
+            min by (namespace, flin_cluster, certificate) (flin_tls_certificate_expiry_timestamp_seconds) - time() < 7 * 24 * 3600
+          for: 10m
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinBackupMissing
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinbackupmissing
+            summary: The last backup of {{ $labels.namespace }}/{{ $labels.flin_cluster }}
+              failed or is over 170 hours old.
+          expr: |
+            (
+              time() - max by (namespace, flin_cluster) (flin_operator_backup_last_success_timestamp_seconds) > 170 * 3600
+              or max by (namespace, flin_cluster) (flin_operator_backup_last_failed{schedule!=""}) == 1
+            )
+            and on (namespace, flin_cluster) flin_operator_backup_next_timestamp_seconds
+          for: 10m
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinOperatorDown
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinoperatordown
+            summary: No Flin operator is active.
+          expr: |
+            max by (job) (flin_operator_leading) == 0 or absent(flin_operator_leading)
+          for: 10m
+          labels:
+            severity: warning
+            team: storage

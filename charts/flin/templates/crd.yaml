@@ -98,7 +98,7 @@ spec:
                   restoreFrom:
                     description: |-
                       Restore a backup before clients are served. The numbers of nodes and partitions may differ
-                      from those of the backup. It has no effect on a cluster that exists or adopts volumes.
+                      from those of the backup. It has no effect on a cluster that exists.
                     nullable: true
                     properties:
                       backupName:
@@ -114,6 +114,14 @@ spec:
                         maxLength: 128
                         nullable: true
                         pattern: ^[-.\w]+$
+                        type: string
+                      scratchClaimName:
+                        description: |-
+                          The name of a PersistentVolumeClaim with room for the replayed log and the keys that it
+                          changes. By default they are kept on the disk of the machine.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
                         type: string
                       store:
                         description: Where the backup is.
@@ -226,6 +234,10 @@ spec:
                     minimum: 1048576.0
                     nullable: true
                     type: integer
+                  identifyAsRedis:
+                    description: Whether `HELLO` names the server `redis` instead of `flin`. redis-py needs that for client-side caching.
+                    nullable: true
+                    type: boolean
                   leaseReads:
                     description: Whether a leader answers reads alone for about half a second after a majority confirmed it. Turn it off if machines can be paused without their clocks counting the pause, as some hypervisors do. Every read then costs a round trip between nodes.
                     nullable: true
@@ -710,6 +722,8 @@ spec:
             - fieldPath: .replicas
               message: 'replicas must be at least replicationFactor: each partition keeps its replicas on different nodes'
               rule: self.replicas >= self.replicationFactor
+            - message: 'adopt excludes bootstrap.restoreFrom: to restore, delete the old volumes; if their restore was complete, remove restoreFrom'
+              rule: '!self.adopt || !has(self.bootstrap) || !has(self.bootstrap.restoreFrom)'
             - message: auth cannot be added or removed once the cluster exists
               rule: has(self.auth) == has(oldSelf.auth)
           status:
@@ -1097,6 +1111,10 @@ spec:
                 description: TLS; absent if it was never switched on.
                 nullable: true
                 properties:
+                  available:
+                    default: false
+                    description: Whether all nodes accept TLS, so that backups and the Secrets of users switch to it.
+                    type: boolean
                   caExpiresAt:
                     description: When its CA expires.
                     format: date-time
@@ -1834,8 +1852,8 @@ spec:
         x-kubernetes-validations:
         - message: the name of a FlinUser may have at most 63 characters, because it becomes a label
           rule: size(self.metadata.name) <= 63
-        - message: 'the users default and flin-operator are built in: choose another name'
-          rule: '!(self.metadata.name in [''default'', ''flin-operator''])'
+        - message: 'the users default, flin-operator and flin-metrics are built in: choose another name'
+          rule: '!(self.metadata.name in [''default'', ''flin-operator'', ''flin-metrics''])'
     served: true
     storage: true
     subresources:
