@@ -221,7 +221,8 @@ impl<W: Connector + Sync, F: Fn() -> bool + Sync> Delivery<'_, W, F> {
         // Whether the rate limit lets the next frame pass, and whether the call still accepts frames.
         let (mut is_due, mut is_taken) = (false, true);
         loop {
-            let (began, owed) = (Instant::now(), transfer.outgoing.awaits_answer());
+            // A receiver that has acknowledged everything still has to take the frame that is due.
+            let (began, owed) = (Instant::now(), is_due || transfer.outgoing.awaits_answer());
             let (limit, deadline) = transfer.limit(self.limits);
             let next_bytes = transfer.outgoing.next().map(pair_bytes);
             tokio::select! {

@@ -270,8 +270,11 @@ async fn borne_with(fault: Fault) -> Duration {
 #[tokio::test(start_paused = true)]
 async fn receiver_that_stands_still_is_given_up() {
     let limit = Limits::default().stall_time + Duration::from_secs(18);
-    let time = borne_with(Fault::StandsStill(20)).await;
-    assert!(time <= limit, "{time:?}");
+    // After the head alone, no frame waits for its acknowledgement.
+    for frames in [1, 20] {
+        let time = borne_with(Fault::StandsStill(frames)).await;
+        assert!(time <= limit, "{time:?} after {frames} frames");
+    }
 }
 
 #[tokio::test(start_paused = true)]
