@@ -5,7 +5,7 @@ use clap::{Arg, Command};
 const PAGE: &str = include_str!("page.md");
 
 /// The page. A line `{{commands NAME}}` stands for the commands below `flin NAME`, `{{options NAME}}` for their options, and
-/// `{{global options}}` for those of every command.
+/// `{{shared NAME}}` for those that they all have. `{{global options}}` are those of every command.
 pub(crate) fn markdown(mut flin: Command) -> String {
     flin.build();
     let text = |line: &str| match placeholder(line) {
@@ -19,6 +19,9 @@ pub(crate) fn markdown(mut flin: Command) -> String {
             };
             match kind {
                 "commands" => table("| command | what it does |\n|---|---|\n", &commands, usage),
+                "shared" => options(&[group], |option| {
+                    flin.get_arguments().all(|global| global.get_id() != option.get_id())
+                }),
                 _ => options(&commands, |option| !option.is_global_set()),
             }
         }
