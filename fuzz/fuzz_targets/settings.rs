@@ -18,6 +18,16 @@ use settings::{Given, Settings, SettingsError, effective, flags};
 #[path = "../../node/src/settings/mod.rs"]
 mod settings;
 
+/// The settings whose files are read. They are emptied: a path could be a device without an end, and a default one is
+/// optional only until it is named.
+const FILES_READ: [&str; 5] = [
+    "client_password_file",
+    "peer_secret_file",
+    "operator_password_file",
+    "metrics_password_file",
+    "tls_dir",
+];
+
 thread_local! {
     static FILES: RefCell<[MemoryFile; 2]> = RefCell::new([MemoryFile::new(), MemoryFile::new()]);
     static COMMAND: Command = Command::new("server").no_binary_name(true).args(flags());
@@ -44,10 +54,8 @@ fuzz_target!(|data: &[u8]| {
             Ok(text) => read_back(&given, &text, second),
             Err(error) => assert_has_message(&error),
         }
-        // Secret files are not read: the path could be a device without an end.
         let mut given = given;
-        given.flag("client_password_file", "");
-        given.flag("peer_secret_file", "");
+        FILES_READ.iter().for_each(|key| given.flag(key, ""));
         given.flag("allow_no_auth", "true");
         match Settings::load(&given) {
             Ok(settings) => check_listing(&settings),

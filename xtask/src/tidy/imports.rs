@@ -24,7 +24,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("crds", &["settings"]),
     ("xtask", &[]),
     ("kubectl-flin", &[]),
-    ("fuzz", &["acl", "batch", "state", "replica", "engine", "resp", "check", "crds", "settings"]),
+    (
+        "fuzz",
+        &["acl", "batch", "state", "replica", "engine", "resp", "check", "crds", "settings", "tls"],
+    ),
     ("replica", &["state", "mutant"]),
     ("engine", &["state", "mutant", "powercut"]),
     ("groups", &["state", "replica", "proto", "engine", "mutant", "powercut"]),
