@@ -62,16 +62,24 @@ impl UserStore {
         self.fetch_from(nodes, 0).await >= needed
     }
 
-    /// The same after a start. A leader that has just started too may not have applied its log yet, which a change without
-    /// effect waits for.
+    /// Gets every change of the users that was committed before the call; returns whether that worked.
+    ///
+    /// Nodes that have just started may not have applied their logs yet, even a majority of them or a leader. So only the
+    /// state of a leader counts, after it has applied a change without effect.
     pub(super) async fn catch_up(&self) -> bool {
-        let Some(state) = self.state() else { return false };
-        let has_leader = self.meta_leader().is_some() || state.members.len() == 1;
-        let barrier = Change::ConfirmFormed { cluster_id: state.cluster_id };
-        if has_leader && !state.users.is_empty() && self.router.change(barrier).await.is_err() {
+        if !self.fetch().await {
             return false;
         }
-        self.fetch().await
+        let Some(state) = self.state() else { return false };
+        if state.users.is_empty() {
+            return true;
+        }
+        let known = || self.cluster_view.leadership(GroupId::META);
+        let (Some(leader), term) = (known().leader, known().term) else { return false };
+        let barrier = Change::ConfirmFormed { cluster_id: state.cluster_id };
+        self.router.change(barrier).await.is_ok()
+            && known().term == term
+            && self.fetch_from(vec![leader], 0).await == 1
     }
 
     fn meta_leader(&self) -> Option<NodeId> {

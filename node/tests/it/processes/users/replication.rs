@@ -77,6 +77,23 @@ async fn node_that_missed_a_revocation_admits_only_built_in_users() {
 }
 
 #[tokio::test]
+async fn majority_without_a_meta_leader_does_not_bring_a_node_up_to_date() {
+    // The first three of five nodes have the replicas of the meta group.
+    let mut cluster = Cluster::start(5, 1, &[]).await;
+    set_user(&mut connect(&cluster, 0).await, &format!("ada on >{PASSWORD}")).await;
+    log_in(&cluster, 4, "ada", PASSWORD).await;
+    cluster.terminate(4).await;
+    cluster.kill(0);
+    cluster.kill(1);
+    cluster.launch(4);
+    cluster.redis(4).await;
+    let mut client = connect(&cluster, 4).await;
+    expect(&mut client, "AUTH ada s3cret => -TRYAGAIN").await;
+    cluster.launch(0);
+    wait_for_reply(&mut client, "AUTH ada s3cret", "OK").await;
+}
+
+#[tokio::test]
 #[ignore = "long: a node counts as cut off after about 13 seconds"]
 async fn node_that_is_cut_off_closes_the_connections_of_users() {
     let cluster = Cluster::start(3, 1, &[]).await;
