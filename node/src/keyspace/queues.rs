@@ -79,7 +79,8 @@ pub(crate) fn receipts_by_shard<'r>(
     Ok(receipts.map(|(shard, receipts)| (shard, write(receipts))).collect())
 }
 
-fn key_of(queue: &Bytes, shard: u32) -> Bytes {
+/// The key of a shard.
+pub(crate) fn key_of(queue: &Bytes, shard: u32) -> Bytes {
     if shard == 0 { queue.clone() } else { shard_key(queue, shard) }
 }
 
@@ -406,7 +407,10 @@ impl<R: Requests> Queues<'_, R> {
         let shards = self.shards(queue).await?;
         let (count, is_dead) = match read {
             _ if shards == 1 => return self.read_shard(queue, 0, read).await,
-            QueueRead::Settings => return self.read_shard(queue, 0, read).await,
+            // Whoever inspects a queue asks each shard.
+            QueueRead::Settings | QueueRead::Inspect(_) => {
+                return self.read_shard(queue, 0, read).await;
+            }
             QueueRead::Lengths => {
                 let all =
                     (0..shards).map(|shard| self.read_shard(queue, shard, QueueRead::Lengths));

@@ -31,6 +31,32 @@ pub enum DatabaseRead {
     Statistics,
     /// Returns `Int`: the bytes of this key, its record and its elements; or `Nil`.
     Size(Bytes),
+    /// Returns an `Array` of where the next page begins (`Bytes`, or `Nil`) and an `Array` of keys and folders in ascending order.
+    /// Each is an `Array` of its name, its `Type` (`None`: a folder), its expiry or 0, and its size in bytes.
+    Browse(Box<Browse>),
+    /// Finds the queues, streams and topics of all databases, in hash order and without loading other values. Returns an `Array`
+    /// of where the next page begins (`Bytes`, or `Nil`), how many keys were examined, and an `Array` of what was found. Each is an
+    /// `Array` of its stored key, its `Type`, and an `Array` of `Int`: the [lengths](crate::operation::QueueRead::Lengths) of
+    /// a queue; the entries, bytes and groups of a stream.
+    Catalog {
+        /// Where the page begins; empty for the first.
+        from: Bytes,
+    },
+}
+
+/// A page of the keys below a prefix, as if they were files in folders. Names are without the prefix of the database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Browse {
+    /// The database.
+    pub database: Database,
+    /// What all names begin with.
+    pub prefix: Bytes,
+    /// The names that have this byte behind the prefix are in a folder, whose name ends with the first such byte.
+    pub delimiter: Option<u8>,
+    /// The first name.
+    pub from: Bytes,
+    /// How many keys and folders to examine, clamped to 1 to 500.
+    pub count: u32,
 }
 
 /// A step of emptying databases.
@@ -55,6 +81,7 @@ impl DatabaseRead {
             {
                 Err(Refusal::PatternTooLong)
             }
+            DatabaseRead::Browse(browse) => check_key(&browse.prefix),
             _ => self.keys().iter().try_for_each(check_key),
         }
     }
@@ -75,6 +102,18 @@ impl DatabaseRead {
                 out.push(4);
                 put_bytes(out, key);
             }
+            DatabaseRead::Browse(browse) => {
+                out.extend([5, browse.database.number()]);
+                put_bytes(out, &browse.prefix);
+                out.push(browse.delimiter.is_some().into());
+                out.extend(browse.delimiter);
+                put_bytes(out, &browse.from);
+                put_varint(out, u64::from(browse.count));
+            }
+            DatabaseRead::Catalog { from } => {
+                out.push(6);
+                put_bytes(out, from);
+            }
         }
     }
 
@@ -91,6 +130,14 @@ impl DatabaseRead {
             },
             3 => DatabaseRead::Statistics,
             4 => DatabaseRead::Size(input.bytes()?),
+            5 => DatabaseRead::Browse(Box::new(Browse {
+                database: Database::take(input)?,
+                prefix: input.bytes()?,
+                delimiter: if input.flag()? { Some(input.byte()?) } else { None },
+                from: input.bytes()?,
+                count: input.small()?,
+            })),
+            6 => DatabaseRead::Catalog { from: input.bytes()? },
             _ => return Err(error),
         })
     }

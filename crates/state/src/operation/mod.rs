@@ -15,7 +15,7 @@ pub use read::{Read, TtlUnit};
 pub use waiter::{WaiterId, WaiterRequest, WaiterStep};
 pub use write::Write;
 
-pub use crate::database::operation::{DatabaseRead, DatabaseWrite};
+pub use crate::database::operation::{Browse, DatabaseRead, DatabaseWrite};
 pub use crate::keys::Kind;
 pub use crate::limits::{
     COMMAND_BYTES_MAX, GROUPS_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES_MAX,
@@ -24,10 +24,11 @@ pub use crate::limits::{
 };
 pub use crate::list::operation::{End, ListRead, ListWrite};
 pub use crate::members::operation::{MemberPart, MembersRead, MembersWrite};
+pub use crate::queue::inspection::{Inspection, MessagePosition, MessageState};
 pub use crate::queue::operation::{
-    MESSAGES_MAX, Message, PRIORITY_MAX, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueSetting,
-    QueueSettings, QueueWrite, Receipt,
+    MESSAGES_MAX, Message, PRIORITY_MAX, QueueRead, QueueWrite, Receipt,
 };
+pub use crate::queue::settings::{QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueSetting, QueueSettings};
 pub use crate::refusal::Refusal;
 pub use crate::reply::{KeyPage, PairPage, Reply};
 pub use crate::sorted_set::operation::{AddCondition, SortedSetRead, SortedSetWrite};

@@ -192,7 +192,9 @@ impl Read {
             Read::SortedSet { .. }
             | Read::Await { what: WaitFor::Member, .. }
             | Read::ScanByHash { kind: Some(Kind::SortedSet), .. } => FeatureLevel::SECOND,
-            Read::List { read: ListRead::Find { .. }, .. } => FeatureLevel::SECOND,
+            Read::List { read: ListRead::Find { .. }, .. }
+            | Read::Queue { read: QueueRead::Inspect(_), .. }
+            | Read::Stream { read: StreamRead::Lag { .. }, .. } => FeatureLevel::SECOND,
             Read::Get { .. }
             | Read::GetWithTtl { .. }
             | Read::GetMany { .. }
@@ -252,6 +254,9 @@ impl Read {
     pub fn check(&self) -> Result<(), Refusal> {
         match self {
             Read::Database(read) => read.check(),
+            Read::Queue { key, read: QueueRead::Inspect(inspection) } => {
+                check_key(key).and_then(|()| inspection.check())
+            }
             Read::Get { key }
             | Read::GetWithTtl { key }
             | Read::Length { key }

@@ -229,7 +229,11 @@ impl Write {
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                 writes.iter().map(Write::feature_level).max().unwrap_or(FeatureLevel::FIRST)
             }
-            Write::SortedSet { .. } => FeatureLevel::SECOND,
+            Write::SortedSet { .. }
+            | Write::Queue {
+                write: QueueWrite::RedriveOne { .. } | QueueWrite::RemoveDead { .. },
+                ..
+            } => FeatureLevel::SECOND,
             Write::String { .. } | Write::Stream { write: StreamWrite::SetLastId { .. }, .. } => {
                 FeatureLevel::SECOND
             }
@@ -287,6 +291,7 @@ impl Write {
                 QueueWrite::Push { messages, .. } => note(key, messages.len()),
                 QueueWrite::Return { receipts, .. } => note(key, receipts.len()),
                 QueueWrite::Redrive { count, .. } => note(key, *count as usize),
+                QueueWrite::RedriveOne { .. } => note(key, 1),
                 _ => {}
             },
             Write::SortedSet { key, write: SortedSetWrite::Add { members, .. } } => {

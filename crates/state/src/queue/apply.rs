@@ -1,6 +1,8 @@
 //! Writes of queues. Each one first fires the timers that are due: delays and leases end, messages expire, deduplication ids are
 //! forgotten.
 
+mod dead_messages;
+
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -12,22 +14,19 @@ use crate::collection::Elements;
 use crate::engine::{EngineError, Result};
 use crate::keys::Kind;
 use crate::limits::RUN_REPLY_BYTES;
+use crate::queue::inspection::MessageState;
 use crate::queue::layout::{
-    MessageState, Status, Timer, body, dead, deduplication, encode_body, first_behind_head, id_of,
-    load_status, message_reply, next_ready, parse_timer, ready, receipt, status, timer,
+    Status, Timer, body, dead, deduplication, encode_body, first_behind_head, id_of, load_status,
+    message_reply, next_ready, parse_timer, ready, receipt, status, timer,
 };
-use crate::queue::operation::{
-    MESSAGES_MAX, Message, QueueSetting, QueueSettings, QueueWrite, Receipt,
-};
+use crate::queue::operation::{Message, QueueWrite, Receipt};
+use crate::queue::settings::{QueueSetting, QueueSettings};
 use crate::queue::state::{HEAD_MAX, QueueState};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 
 /// The most timers that fire before one write; the others fire before the next ones.
 const TIMERS_MAX: usize = 1_000;
-
-/// The most dead messages that a redrive examines.
-const DEAD_EXAMINED_MAX: u32 = 10_000;
 
 /// The reply, or why nothing was done; the outer error is that of the engine.
 type WriteResult<T = Reply> = Result<std::result::Result<T, Refusal>>;
@@ -288,6 +287,8 @@ impl Queue<'_> {
                 })?
             }
             QueueWrite::Redrive { count, after, reason } => self.redrive(count, after, &reason)?,
+            QueueWrite::RedriveOne { id } => Reply::Int(self.redrive_one(id)?.into()),
+            QueueWrite::RemoveDead { id } => Reply::Int(self.remove_dead(id)?.into()),
             QueueWrite::Purge => {
                 let removed = self.state.live_count() + self.state.dead;
                 self.elements.clear();
@@ -466,34 +467,5 @@ impl Queue<'_> {
             valid += 1;
         }
         Ok(Reply::of_size(valid))
-    }
-
-    fn redrive(&mut self, count: u32, after: u64, reason_part: &[u8]) -> Result<Reply> {
-        let (mut found, count) = (Vec::new(), count.min(MESSAGES_MAX));
-        let (mut examined, mut last, mut has_more) = (0, 0, false);
-        let from = dead(after.saturating_add(1));
-        self.elements.visit_prefix(b"D", &from, &mut |element, reason| {
-            has_more = found.len() >= count as usize || examined >= DEAD_EXAMINED_MAX;
-            if has_more {
-                return ControlFlow::Break(());
-            }
-            (examined, last) = (examined + 1, id_of(element));
-            let matches = || reason.windows(reason_part.len()).any(|window| window == reason_part);
-            if reason_part.is_empty() || matches() {
-                found.push((id_of(element), reason.len()));
-            }
-            ControlFlow::Continue(())
-        })?;
-        let redriven = found.len();
-        for (id, reason_bytes) in found {
-            self.elements.remove_existing(dead(id), reason_bytes);
-            self.state.dead = self.state.dead.saturating_sub(1);
-            let Some(old) = load_status(&self.elements, id)? else { continue };
-            let new = Status { forgiven: old.deliveries, ..old };
-            self.set_status(id, Some(old), new);
-            self.make_ready(id, new);
-        }
-        let last = Reply::of_count(if has_more { last } else { 0 });
-        Ok(Reply::Array(vec![Reply::of_size(redriven), last]))
     }
 }

@@ -16,19 +16,13 @@ use bytes::{BufMut, Bytes};
 use crate::codec::{Decoder, Malformed, put_byte_strings, put_bytes, put_varint};
 use crate::collection::Elements;
 use crate::engine::{EngineError, Result};
+use crate::queue::inspection::MessageState;
 use crate::queue::operation::{MESSAGES_MAX, Message, PRIORITY_MAX, Receipt};
 use crate::queue::state::QueueState;
 use crate::reply::Reply;
 
-/// The state of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(super) enum MessageState {
-    Ready = 0,
-    Delayed = 1,
-    Leased = 2,
-    Dead = 3,
-}
+/// The most dead messages that one operation examines.
+pub(super) const DEAD_EXAMINED_MAX: u32 = 10_000;
 
 /// Everything about a message that changes while it is in a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,14 +56,7 @@ impl Status {
 
     fn take(mut input: Decoder) -> std::result::Result<Self, Malformed> {
         let priority = input.byte()?;
-        let error = input.expected("state of a message");
-        let state = match input.byte()? {
-            0 => MessageState::Ready,
-            1 => MessageState::Delayed,
-            2 => MessageState::Leased,
-            3 => MessageState::Dead,
-            _ => return Err(error),
-        };
+        let state = MessageState::take(&mut input)?;
         let (deliveries, forgiven) = (input.small()?, input.small()?);
         let (until, expires, bytes) = (input.varint()?, input.varint()?, input.varint()?);
         Ok(Status { priority, state, deliveries, forgiven, until, expires, bytes })
@@ -178,6 +165,17 @@ fn decode_body(bytes: Bytes) -> std::result::Result<(Vec<Bytes>, Bytes), Malform
     Ok(body)
 }
 
+/// The headers and the payload of a message.
+pub(super) fn load_body(queue: &dyn Elements, id: u64) -> Result<(Vec<Bytes>, Bytes)> {
+    let body = queue.get(&body(id))?.unwrap_or_default();
+    decode_body(body).map_err(|error| EngineError::new("read a message", error))
+}
+
+/// Whether `part` is in the reason of a dead message. Every reason contains the empty text.
+pub(super) fn reason_contains(reason: &[u8], part: &[u8]) -> bool {
+    part.is_empty() || reason.windows(part.len()).any(|window| window == part)
+}
+
 /// The status of a message; `None` if there is no such message.
 pub(super) fn load_status(queue: &dyn Elements, id: u64) -> Result<Option<Status>> {
     queue.get(&status(id))?.map(Status::decode).transpose()
@@ -226,9 +224,7 @@ pub(super) fn message_reply(
     status: Status,
     note: Option<Bytes>,
 ) -> Result<Reply> {
-    let body = queue.get(&body(id))?.unwrap_or_default();
-    let body = decode_body(body).map_err(|error| EngineError::new("read a message", error))?;
-    let (headers, payload) = body;
+    let (headers, payload) = load_body(queue, id)?;
     Ok(Reply::Array(vec![
         Reply::Int(id as i64),
         Reply::of_value(note),

@@ -1,7 +1,9 @@
 //! Queues: messages that are leased, acknowledged or returned.
 
 pub(crate) mod apply;
+pub(crate) mod inspection;
 mod layout;
 pub(crate) mod operation;
 pub(crate) mod read;
+pub(crate) mod settings;
 pub(crate) mod state;

@@ -10,16 +10,12 @@ use std::str::FromStr;
 use bytes::Bytes;
 
 use crate::codec::{Decoder, Malformed, put_byte_strings, put_bytes, put_optional, put_varint};
+use crate::queue::inspection::Inspection;
+use crate::queue::settings::{QUEUE_MS_MAX, QueueSetting};
 use crate::refusal::{Refusal, check_key, check_name, check_value};
 
 /// The highest priority; 0 is the lowest and the default.
 pub const PRIORITY_MAX: u8 = 9;
-
-/// The longest time that a message can be delayed, leased or kept, in milliseconds: ten years.
-pub const QUEUE_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1000;
-
-/// The most shards of a queue. A consumer that waits for a message has to ask all of them.
-pub const QUEUE_SHARDS_MAX: u32 = 32;
 
 /// The most messages that one operation leases, returns or redrives, whatever count it has.
 pub const MESSAGES_MAX: u32 = 1_000;
@@ -43,33 +39,6 @@ pub struct Receipt {
     /// How often the message had been delivered then, this time included.
     pub delivery: u32,
 }
-
-/// A setting of a queue. The numbers are persisted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-pub enum QueueSetting {
-    /// The number of deliveries after which an unacknowledged message is dead; 0: any number.
-    MaxDeliveries = 0,
-    /// The default duration of a lease, in milliseconds.
-    VisibilityMs = 1,
-    /// The default time to live of a message, in milliseconds; 0: no expiry.
-    RetentionMs = 2,
-    /// The most messages, without the dead ones; 0: any number.
-    MaxLength = 3,
-    /// What happens when a message is pushed to a full queue: 0: it is refused; 1: the oldest one of the lowest priority is removed.
-    DropOldest = 4,
-    /// How long deduplication ids are remembered, in milliseconds.
-    DeduplicationMs = 5,
-    /// The number of shards, each in a partition of its own. It can only grow, because the messages in removed shards would be lost.
-    Shards = 6,
-}
-
-/// The number of settings in the first builds.
-const SETTINGS_MIN: usize = 6;
-
-/// The settings of a queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueueSettings([u64; QueueSetting::ALL.len()]);
 
 /// A write of a queue, which is created with its first message, and removed with its last unless it has settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,6 +95,16 @@ pub enum QueueWrite {
         /// Only messages whose reason contains this.
         reason: Bytes,
     },
+    /// As [`QueueWrite::Redrive`] for one message. Returns `Int`: 1, or 0 if it is not dead.
+    RedriveOne {
+        /// The message.
+        id: u64,
+    },
+    /// Removes a dead message. Returns `Int`: 1, or 0 if it is not dead.
+    RemoveDead {
+        /// The message.
+        id: u64,
+    },
     /// Removes every message, but not the settings. Returns `Int`: how many.
     Purge,
     /// Removes the queue with its messages and settings. Returns `Int`: 1, or 0 if there was none.
@@ -155,6 +134,8 @@ pub enum QueueRead {
     Lengths,
     /// Returns an `Array` of `Int`: the value of each [`QueueSetting`], in their order.
     Settings,
+    /// A read for people, which defines the reply.
+    Inspect(Inspection),
 }
 
 impl fmt::Display for Receipt {
@@ -171,85 +152,6 @@ impl FromStr for Receipt {
         let (id, delivery) = (id.parse(), delivery.parse());
         let (Ok(id), Ok(delivery)) = (id, delivery) else { return Err(Refusal::MalformedReceipt) };
         Ok(Receipt { id, delivery })
-    }
-}
-
-impl QueueSetting {
-    /// Every setting, by number.
-    pub const ALL: [QueueSetting; 7] = [
-        QueueSetting::MaxDeliveries,
-        QueueSetting::VisibilityMs,
-        QueueSetting::RetentionMs,
-        QueueSetting::MaxLength,
-        QueueSetting::DropOldest,
-        QueueSetting::DeduplicationMs,
-        QueueSetting::Shards,
-    ];
-
-    /// Its name in commands.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            QueueSetting::MaxDeliveries => "max-deliveries",
-            QueueSetting::VisibilityMs => "visibility-ms",
-            QueueSetting::RetentionMs => "retention-ms",
-            QueueSetting::MaxLength => "max-length",
-            QueueSetting::DropOldest => "drop-oldest",
-            QueueSetting::DeduplicationMs => "deduplication-ms",
-            QueueSetting::Shards => "shards",
-        }
-    }
-
-    /// Whether this value is allowed.
-    fn allows(self, value: u64) -> bool {
-        match self {
-            QueueSetting::MaxDeliveries => value <= u64::from(u32::MAX),
-            QueueSetting::MaxLength => true,
-            QueueSetting::DropOldest => value <= 1,
-            QueueSetting::Shards => (1..=u64::from(QUEUE_SHARDS_MAX)).contains(&value),
-            QueueSetting::VisibilityMs => (1..=QUEUE_MS_MAX).contains(&value),
-            QueueSetting::RetentionMs | QueueSetting::DeduplicationMs => value <= QUEUE_MS_MAX,
-        }
-    }
-}
-
-impl Default for QueueSettings {
-    fn default() -> Self {
-        QueueSettings([16, 30_000, 0, 0, 0, 300_000, 1])
-    }
-}
-
-impl QueueSettings {
-    /// The value of a setting.
-    pub fn get(&self, setting: QueueSetting) -> u64 {
-        self.0[setting as usize]
-    }
-
-    pub(crate) fn set(&mut self, setting: QueueSetting, value: u64) {
-        self.0[setting as usize] = value;
-    }
-
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        let (first, later) = self.0.split_at(SETTINGS_MIN);
-        first.iter().for_each(|value| put_varint(out, *value));
-        put_varint(out, later.len() as u64);
-        later.iter().for_each(|value| put_varint(out, *value));
-    }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let mut settings = QueueSettings::default();
-        let (first, later) = settings.0.split_at_mut(SETTINGS_MIN);
-        for value in first {
-            *value = input.varint()?;
-        }
-        // The first builds wrote only these settings.
-        if !input.is_at_end() {
-            let error = input.expected("number of settings");
-            let count = usize::try_from(input.varint()?).ok().filter(|count| *count <= later.len());
-            for value in &mut later[..count.ok_or(error)?] {
-                *value = input.varint()?;
-            }
-        }
-        Ok(settings)
     }
 }
 
@@ -321,7 +223,11 @@ impl QueueWrite {
                 if allowed { Ok(()) } else { Err(Refusal::QueueSettingOutOfRange) }
             }
             QueueWrite::Redrive { reason, .. } => check_name(reason),
-            QueueWrite::Acknowledge { .. } | QueueWrite::Purge | QueueWrite::Delete => Ok(()),
+            QueueWrite::Acknowledge { .. }
+            | QueueWrite::RedriveOne { .. }
+            | QueueWrite::RemoveDead { .. }
+            | QueueWrite::Purge
+            | QueueWrite::Delete => Ok(()),
         }
     }
 
@@ -360,6 +266,14 @@ impl QueueWrite {
                 put_varint(out, u64::from(*count));
                 put_varint(out, *after);
                 put_bytes(out, reason);
+            }
+            QueueWrite::RedriveOne { id } => {
+                out.push(11);
+                put_varint(out, *id);
+            }
+            QueueWrite::RemoveDead { id } => {
+                out.push(12);
+                put_varint(out, *id);
             }
             QueueWrite::Purge => out.push(7),
             QueueWrite::Delete => out.push(10),
@@ -404,6 +318,8 @@ impl QueueWrite {
                 let (count, after) = (input.small()?, input.varint()?);
                 QueueWrite::Redrive { count, after, reason: input.bytes()? }
             }
+            11 => QueueWrite::RedriveOne { id: input.varint()? },
+            12 => QueueWrite::RemoveDead { id: input.varint()? },
             7 => QueueWrite::Purge,
             10 => QueueWrite::Delete,
             8 => QueueWrite::Configure {
@@ -428,7 +344,11 @@ impl QueueWrite {
             }
             QueueWrite::Configure { settings } => settings.len() * SETTING_BYTES,
             QueueWrite::Redrive { reason, .. } => reason.len(),
-            QueueWrite::Lease { .. } | QueueWrite::Purge | QueueWrite::Delete => 0,
+            QueueWrite::Lease { .. }
+            | QueueWrite::RedriveOne { .. }
+            | QueueWrite::RemoveDead { .. }
+            | QueueWrite::Purge
+            | QueueWrite::Delete => 0,
         }
     }
 }
@@ -446,6 +366,10 @@ impl QueueRead {
             }
             QueueRead::Lengths => out.push(3),
             QueueRead::Settings => out.push(4),
+            QueueRead::Inspect(inspection) => {
+                out.push(5);
+                inspection.put(out);
+            }
         }
     }
 
@@ -456,6 +380,7 @@ impl QueueRead {
             2 => QueueRead::Dead { count: input.small()? },
             3 => QueueRead::Lengths,
             4 => QueueRead::Settings,
+            5 => QueueRead::Inspect(Inspection::take(input)?),
             _ => return Err(error),
         })
     }

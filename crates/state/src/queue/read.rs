@@ -1,5 +1,7 @@
 //! Reads of queues.
 
+mod inspect;
+
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -8,10 +10,12 @@ use crate::collection::Elements;
 use crate::engine::Result;
 use crate::keys::Kind;
 use crate::limits::RUN_REPLY_BYTES;
+use crate::queue::inspection::MessageState;
 use crate::queue::layout::{
-    MessageState, Timer, id_of, load_status, message_reply, next_ready, parse_timer, timer,
+    Timer, id_of, load_status, message_reply, next_ready, parse_timer, timer,
 };
-use crate::queue::operation::{MESSAGES_MAX, QueueRead, QueueSetting};
+use crate::queue::operation::{MESSAGES_MAX, QueueRead};
+use crate::queue::settings::QueueSetting;
 use crate::queue::state::QueueState;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::reply::Reply;
@@ -29,6 +33,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
         }
         QueueRead::Dead { count } => messages(&queue, dead_messages(&queue, *count)?)?,
         QueueRead::Lengths => lengths(&queue, &state, view.now.0)?,
+        QueueRead::Inspect(inspection) => inspect::read(&queue, &state, inspection)?,
         QueueRead::Settings => {
             let value = |setting| Reply::of_count(state.settings.get(setting));
             Reply::Array(QueueSetting::ALL.map(value).to_vec())

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use crate::codec::{Decoder, Malformed, put_varint};
 use crate::engine::{EngineError, Result};
 use crate::keys::{Extent, Kind, Record};
-use crate::queue::operation::{PRIORITY_MAX, QueueSetting, QueueSettings};
+use crate::queue::operation::PRIORITY_MAX;
+use crate::queue::settings::{QueueSetting, QueueSettings};
 
 /// One rank for each priority; that of the highest priority is 0.
 pub(super) const RANKS: usize = PRIORITY_MAX as usize + 1;

@@ -1,5 +1,8 @@
 //! Reads of many keys: in hash order, in key order, and counting.
 
+mod browse;
+mod catalog;
+
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -63,6 +66,8 @@ pub(super) fn read(view: &PartitionView<'_>, read: &DatabaseRead) -> ReadResult<
             }
             Reply::Array(numbers)
         }
+        DatabaseRead::Browse(request) => browse::page(view, request)?,
+        DatabaseRead::Catalog { from } => catalog::page(view, from)?,
         DatabaseRead::Size(key) => view.record(key)?.map_or(Reply::Nil, |record| {
             Reply::of_count(
                 (key.len() + record.size_bytes()) as u64 + element_bytes(&record.encode()),

@@ -13,7 +13,7 @@ use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::entries::{
-    EntryCollector, ReadLimit, batches, end_of_batches, entries, first_entry, first_ids,
+    EntryCollector, IdRange, ReadLimit, batches, end_of_batches, entries, first_entry, first_ids,
 };
 use crate::stream::layout::{
     Consumer, Entry, GROUPS, Group, Pending, StreamState, consumers, entry, entry_reply, group,
@@ -65,6 +65,11 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
         StreamRead::Behind { id } => {
             Reply::of_count(state.added - stream.added_until(&state, *id)?)
         }
+        StreamRead::Lag { id } => {
+            let next = stream.ids_after(&state, *id)?;
+            let lag = next.map_or([0, 0], |ids| [state.added - (ids.number - 1), ids.first.ms]);
+            Reply::Array(lag.map(Reply::of_count).to_vec())
+        }
         StreamRead::Summary => match stream.state {
             None => Reply::Nil,
             Some(state) => {
@@ -100,6 +105,12 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             Reply::Array(replies.collect())
         }
     })
+}
+
+/// The numbers of entries, bytes and groups of the stream at `key`.
+pub(crate) fn counts(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<[u64; 3]> {
+    let state = Stream::open(view, key)?.state.unwrap_or_default();
+    Ok([state.entries, state.bytes, state.groups])
 }
 
 /// Whether the stream at `key` has an entry after `id`.
@@ -196,11 +207,12 @@ impl Stream<'_> {
 
     /// How many entries were ever added up to `id`, including those that are deleted by now.
     fn added_until(&self, state: &StreamState, id: EntryId) -> Result<u64> {
-        let next = match id.next() {
-            Some(from) => first_ids(&self.elements, from.max(state.first))?,
-            None => None,
-        };
-        Ok(next.map_or(state.added, |ids| ids.number - 1))
+        Ok(self.ids_after(state, id)?.map_or(state.added, |ids| ids.number - 1))
+    }
+
+    /// The first ids after `id`.
+    fn ids_after(&self, state: &StreamState, id: EntryId) -> Result<Option<IdRange>> {
+        id.next().map_or(Ok(None), |from| first_ids(&self.elements, from.max(state.first)))
     }
 
     fn groups(&self, state: StreamState) -> Result<Reply> {

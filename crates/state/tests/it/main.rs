@@ -3,6 +3,7 @@
 mod codec;
 mod field_expiry;
 mod golden;
+mod inspection;
 mod kept;
 mod limits;
 mod model;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use flin_state::operation::{
-    Message, QueueRead, QueueSetting, QueueSettings, QueueWrite, Read, Receipt, Refusal, Reply,
-    WaitFor, Write,
+    Inspection, Message, MessagePosition, MessageState, QueueRead, QueueSetting, QueueSettings,
+    QueueWrite, Read, Receipt, Refusal, Reply, WaitFor, Write,
 };
 use proptest::prelude::*;
 
@@ -46,6 +46,9 @@ enum Step {
     Acknowledge(Vec<usize>),
     Return(Vec<usize>, u64),
     Extend(Vec<usize>, u64),
+    /// Of a message that was leased before, whatever its state is now.
+    RedriveOne(usize),
+    RemoveDead(usize),
 }
 
 impl Model {
@@ -185,6 +188,17 @@ impl Model {
                 }
                 let last = if has_more { last as i64 } else { 0 };
                 Reply::Array(vec![Reply::Int(dead.len() as i64), Reply::Int(last)])
+            }
+            QueueWrite::RedriveOne { id } | QueueWrite::RemoveDead { id } => {
+                let is_it = |held: &Held| held.id == *id && matches!(held.place, Place::Dead(_));
+                let Some(at) = self.messages.iter().position(is_it) else { return Reply::Int(0) };
+                if let QueueWrite::RedriveOne { .. } = write {
+                    self.messages[at].forgiven = self.messages[at].deliveries;
+                    self.make_ready(at);
+                } else {
+                    self.messages.remove(at);
+                }
+                Reply::Int(1)
             }
             QueueWrite::Purge => {
                 self.known.clear();
@@ -334,6 +348,8 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         20 => plain.prop_map(Step::Plain),
         1 => prop::sample::select(vec![QueueWrite::Purge, QueueWrite::Delete]).prop_map(Step::Plain),
+        2 => (0..8_usize).prop_map(Step::RedriveOne),
+        2 => (0..8_usize).prop_map(Step::RemoveDead),
         6 => receipts().prop_map(Step::Acknowledge),
         4 => (receipts(), prop_oneof![Just(0), 1..20_u64]).prop_map(|(r, ms)| Step::Return(r, ms)),
         2 => (receipts(), 0..20_u64).prop_map(|(receipts, ms)| Step::Extend(receipts, ms)),
@@ -360,6 +376,41 @@ fn ids(reply: &Reply) -> Vec<u64> {
     ids.iter().map(id).collect()
 }
 
+/// The ids of all messages in a state, from pages of three.
+fn list(partition: &mut Partition, now: u64, state: MessageState) -> Vec<u64> {
+    let number = |reply: &Reply| reply.to_integer().expect("a number").unsigned_abs();
+    let (mut ids, mut from) = (Vec::new(), MessagePosition::default());
+    loop {
+        let list = Inspection::List { state, from, count: 3, reason: Bytes::new() };
+        let read = Read::Queue { key: "jobs".into(), read: QueueRead::Inspect(list) };
+        let [next, page] = partition.read(now, &read).into_parts().expect("a page");
+        for message in page.into_array().expect("messages") {
+            let message = message.into_array().expect("a description");
+            assert_eq!(number(&message[1]), state as u64);
+            ids.push(number(&message[0]));
+        }
+        let Ok([order, id]) = next.into_parts() else { return ids };
+        from = MessagePosition { order: number(&order), id: number(&id) };
+    }
+}
+
+impl Model {
+    /// The ids of all messages in a state, in the order in which they are listed.
+    fn listed(&self, state: MessageState) -> Vec<u64> {
+        let order = |held: &Held| match (held.place, state) {
+            (Place::Ready, MessageState::Ready) => Some(u64::from(9 - held.priority)),
+            (Place::Delayed(until), MessageState::Delayed)
+            | (Place::Leased(until), MessageState::Leased) => Some(until),
+            (Place::Dead(_), MessageState::Dead) => Some(0),
+            _ => None,
+        };
+        let mut found: Vec<_> =
+            self.messages.iter().filter_map(|held| Some((order(held)?, held.id))).collect();
+        found.sort_unstable();
+        found.into_iter().map(|(_, id)| id).collect()
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
@@ -375,8 +426,11 @@ proptest! {
             let pick = |chosen: Vec<usize>| -> Vec<Receipt> {
                 chosen.into_iter().rev().filter_map(|back| given.iter().rev().nth(back)).copied().collect()
             };
+            let leased_id = |back| pick(vec![back]).first().map_or(0, |receipt| receipt.id);
             let write = match step {
                 Step::Plain(write) => write,
+                Step::RedriveOne(back) => QueueWrite::RedriveOne { id: leased_id(back) },
+                Step::RemoveDead(back) => QueueWrite::RemoveDead { id: leased_id(back) },
                 Step::Acknowledge(chosen) => QueueWrite::Acknowledge { receipts: pick(chosen) },
                 Step::Return(chosen, delay_ms) => {
                     QueueWrite::Return { receipts: pick(chosen), delay_ms, reason: "no".into() }
@@ -407,6 +461,9 @@ proptest! {
                 _ => None,
             });
             prop_assert_eq!(partition.read(now, &dead), Reply::Array(letters.collect()));
+            for state in MessageState::ALL {
+                prop_assert_eq!(list(&mut partition, now, state), model.listed(state), "{:?}", state);
+            }
 
             let wait = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
             let waits = model.messages.iter().filter_map(|held| match held.place {

@@ -220,6 +220,8 @@ fn queue_write() -> impl Strategy<Value = QueueWrite> {
             .prop_map(|(receipts, visible_ms)| QueueWrite::Extend { receipts, visible_ms }),
         (any::<u32>(), any::<u64>(), value())
             .prop_map(|(count, after, reason)| QueueWrite::Redrive { count, after, reason }),
+        any::<u64>().prop_map(|id| QueueWrite::RedriveOne { id }),
+        any::<u64>().prop_map(|id| QueueWrite::RemoveDead { id }),
         Just(QueueWrite::Purge),
         Just(QueueWrite::Delete),
         (prop::sample::select(QueueSetting::ALL.to_vec()), any::<u64>())

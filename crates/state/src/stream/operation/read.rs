@@ -45,6 +45,11 @@ pub enum StreamRead {
         /// The id.
         id: EntryId,
     },
+    /// Returns an `Array` of `Int`: the number of entries after an id, and the time in the id of the first of them, or 0.
+    Lag {
+        /// The id.
+        id: EntryId,
+    },
     /// Returns an `Array` of the fields in [`StreamRead::SUMMARY`] and the [limits](super::STREAM_LIMITS); `Nil` if there is no stream.
     Summary,
     /// Returns an `Array` of the fields in [`StreamRead::INFO`].
@@ -155,6 +160,10 @@ impl StreamRead {
                 id.put(out);
                 put_varint(out, u64::from(*count));
             }
+            StreamRead::Lag { id } => {
+                out.push(13);
+                id.put(out);
+            }
             StreamRead::Summary => out.push(10),
             StreamRead::Behind { id } => {
                 out.push(11);
@@ -187,6 +196,7 @@ impl StreamRead {
             10 => StreamRead::Summary,
             11 => StreamRead::Behind { id: EntryId::take(input)? },
             12 => StreamRead::Batches { id: EntryId::take(input)?, count: input.small()? },
+            13 => StreamRead::Lag { id: EntryId::take(input)? },
             _ => return Err(error),
         })
     }

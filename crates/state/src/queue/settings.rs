@@ -1,0 +1,115 @@
+//! The settings of a queue, and their limits.
+
+use crate::codec::{Decoder, Malformed, put_varint};
+
+/// The longest time that a message can be delayed, leased or kept, in milliseconds: ten years.
+pub const QUEUE_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1000;
+
+/// The most shards of a queue. A consumer that waits for a message has to ask all of them.
+pub const QUEUE_SHARDS_MAX: u32 = 32;
+
+/// A setting of a queue. The numbers are persisted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum QueueSetting {
+    /// The number of deliveries after which an unacknowledged message is dead; 0: any number.
+    MaxDeliveries = 0,
+    /// The default duration of a lease, in milliseconds.
+    VisibilityMs = 1,
+    /// The default time to live of a message, in milliseconds; 0: no expiry.
+    RetentionMs = 2,
+    /// The most messages, without the dead ones; 0: any number.
+    MaxLength = 3,
+    /// What happens when a message is pushed to a full queue: 0: it is refused; 1: the oldest one of the lowest priority is removed.
+    DropOldest = 4,
+    /// How long deduplication ids are remembered, in milliseconds.
+    DeduplicationMs = 5,
+    /// The number of shards, each in a partition of its own. It can only grow, because the messages in removed shards would be lost.
+    Shards = 6,
+}
+
+/// The number of settings in the first builds.
+const SETTINGS_MIN: usize = 6;
+
+/// The settings of a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueSettings([u64; QueueSetting::ALL.len()]);
+
+impl QueueSetting {
+    /// Every setting, by number.
+    pub const ALL: [QueueSetting; 7] = [
+        QueueSetting::MaxDeliveries,
+        QueueSetting::VisibilityMs,
+        QueueSetting::RetentionMs,
+        QueueSetting::MaxLength,
+        QueueSetting::DropOldest,
+        QueueSetting::DeduplicationMs,
+        QueueSetting::Shards,
+    ];
+
+    /// Its name in commands.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            QueueSetting::MaxDeliveries => "max-deliveries",
+            QueueSetting::VisibilityMs => "visibility-ms",
+            QueueSetting::RetentionMs => "retention-ms",
+            QueueSetting::MaxLength => "max-length",
+            QueueSetting::DropOldest => "drop-oldest",
+            QueueSetting::DeduplicationMs => "deduplication-ms",
+            QueueSetting::Shards => "shards",
+        }
+    }
+
+    /// Whether this value is allowed.
+    pub(super) fn allows(self, value: u64) -> bool {
+        match self {
+            QueueSetting::MaxDeliveries => value <= u64::from(u32::MAX),
+            QueueSetting::MaxLength => true,
+            QueueSetting::DropOldest => value <= 1,
+            QueueSetting::Shards => (1..=u64::from(QUEUE_SHARDS_MAX)).contains(&value),
+            QueueSetting::VisibilityMs => (1..=QUEUE_MS_MAX).contains(&value),
+            QueueSetting::RetentionMs | QueueSetting::DeduplicationMs => value <= QUEUE_MS_MAX,
+        }
+    }
+}
+
+impl Default for QueueSettings {
+    fn default() -> Self {
+        QueueSettings([16, 30_000, 0, 0, 0, 300_000, 1])
+    }
+}
+
+impl QueueSettings {
+    /// The value of a setting.
+    pub fn get(&self, setting: QueueSetting) -> u64 {
+        self.0[setting as usize]
+    }
+
+    pub(crate) fn set(&mut self, setting: QueueSetting, value: u64) {
+        self.0[setting as usize] = value;
+    }
+
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        let (first, later) = self.0.split_at(SETTINGS_MIN);
+        first.iter().for_each(|value| put_varint(out, *value));
+        put_varint(out, later.len() as u64);
+        later.iter().for_each(|value| put_varint(out, *value));
+    }
+
+    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let mut settings = QueueSettings::default();
+        let (first, later) = settings.0.split_at_mut(SETTINGS_MIN);
+        for value in first {
+            *value = input.varint()?;
+        }
+        // The first builds wrote only these settings.
+        if !input.is_at_end() {
+            let error = input.expected("number of settings");
+            let count = usize::try_from(input.varint()?).ok().filter(|count| *count <= later.len());
+            for value in &mut later[..count.ok_or(error)?] {
+                *value = input.varint()?;
+            }
+        }
+        Ok(settings)
+    }
+}
