@@ -5,14 +5,27 @@ use std::{env, error, fs};
 
 use prost::Message;
 
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "keys.proto",
     "queues.proto",
     "streams.proto",
     "admin.proto",
+    "catalog.proto",
     "users.proto",
     "backup.proto",
     "peer.proto",
+];
+
+/// The messages of `flin.admin.v1` that the console sends as JSON.
+const JSON_MESSAGES: [&str; 8] = [
+    "Cluster",
+    "Member",
+    "Rebalance",
+    "RebalanceSettings",
+    "Partition",
+    "Backlog",
+    "QueueBacklog",
+    "GroupBacklog",
 ];
 
 fn main() -> Result<(), Box<dyn error::Error>> {
@@ -20,6 +33,11 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     let descriptors = protox::compile(FILES, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
-    tonic_prost_build::configure().bytes(".").compile_fds(descriptors)?;
+    let mut builder = tonic_prost_build::configure().bytes(".");
+    for message in JSON_MESSAGES {
+        let attributes = "#[derive(serde::Serialize)] #[serde(rename_all = \"camelCase\")]";
+        builder = builder.message_attribute(format!(".flin.admin.v1.{message}"), attributes);
+    }
+    builder.compile_fds(descriptors)?;
     Ok(())
 }

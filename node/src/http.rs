@@ -1,4 +1,4 @@
-//! The HTTP port: `/healthz`, `/readyz` and `/metrics`.
+//! The HTTP port: `/healthz`, `/readyz` and `/metrics`. The console adds its own routes.
 
 use std::io;
 use std::sync::Arc;

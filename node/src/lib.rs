@@ -15,6 +15,7 @@ pub mod client_memory;
 pub mod clock;
 pub(crate) mod cluster;
 pub mod command;
+pub(crate) mod console;
 pub mod dev;
 pub mod grpc;
 pub mod http;

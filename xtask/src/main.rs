@@ -6,6 +6,7 @@ mod chart;
 mod clients;
 mod cluster;
 mod command;
+mod console;
 mod distribution;
 mod docker;
 mod flincluster;
@@ -63,6 +64,8 @@ enum Command {
     Clients(command::clients::Options),
     /// Run frameworks such as Celery and Sidekiq against Flin and a Redis
     Frameworks(command::frameworks::Options),
+    /// Build the web console, and test it in a browser
+    Console(command::console::Options),
     /// Run a program while a new server runs
     #[command(hide = true)]
     WithServer(command::with_server::Options),
@@ -74,7 +77,7 @@ enum Command {
     Sim(command::sim::Options),
     /// Check the rules that no compiler checks
     Tidy(command::tidy::Options),
-    /// Write the files that are generated: the resource definition, the chart's snapshots
+    /// Write the files that are generated: the console's bundle, the resource definition, the chart's snapshots
     Generate,
     /// Build the container images
     Images,
@@ -119,6 +122,7 @@ fn act(command: Command) -> Result<ExitCode> {
                 Command::Frameworks(options) => {
                     command::frameworks::frameworks(&workspace, &options)
                 }
+                Command::Console(options) => command::console::console(&workspace, &options),
                 Command::Sim(options) => command::sim::sim(&workspace, &options),
                 Command::Fuzz(options) => command::fuzz::fuzz(&workspace, &options),
                 Command::Generate => {

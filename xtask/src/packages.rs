@@ -120,16 +120,6 @@ const CLIENTS: &[Requirement] = &[
         purpose: "the client library redis-py",
     },
     Requirement {
-        present: || find("node").is_some(),
-        package: "nodejs",
-        purpose: "the client library ioredis",
-    },
-    Requirement {
-        present: || find("npm").is_some(),
-        package: "npm",
-        purpose: "the client library ioredis",
-    },
-    Requirement {
         present: || find("javac").is_some(),
         package: "default-jdk-headless",
         purpose: "the client library Jedis",
@@ -140,6 +130,19 @@ const CLIENTS: &[Requirement] = &[
         purpose: "the client library Jedis",
     },
 ];
+
+/// What the sources of the console and client libraries for JavaScript need.
+const NODE_JS: &[Requirement] = &[
+    Requirement { present: || find("node").is_some(), package: "nodejs", purpose: "JavaScript" },
+    Requirement { present: || find("npm").is_some(), package: "npm", purpose: "JavaScript" },
+];
+
+/// What the tests of the console also need.
+const BROWSER: &[Requirement] = &[Requirement {
+    present: || find("chromium").is_some(),
+    package: "chromium",
+    purpose: "testing the console",
+}];
 
 /// What frameworks also need.
 const FRAMEWORKS: &[Requirement] = &[
@@ -175,6 +178,10 @@ const FRAMEWORKS: &[Requirement] = &[
 pub(crate) enum Purpose {
     /// Compile and test, nothing else.
     Build,
+    /// Also bundle the console.
+    Generate,
+    /// Also test the console.
+    Console,
     /// Also run the servers of others, to compare with.
     Compare,
     /// Also RabbitMQ and Kafka.
@@ -191,17 +198,20 @@ pub(crate) enum Purpose {
 
 /// Makes sure that everything for `purpose` is there: installs it as root, else says what to install.
 pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
-    if !matches!(purpose, Purpose::Build | Purpose::Compare) {
+    if !matches!(purpose, Purpose::Build | Purpose::Generate | Purpose::Console | Purpose::Compare)
+    {
         ensure_go()?;
     }
     let requirements: &[&[Requirement]] = match purpose {
         Purpose::Build => &[BUILD],
+        Purpose::Generate => &[BUILD, NODE_JS],
+        Purpose::Console => &[BUILD, NODE_JS, BROWSER],
         Purpose::Compare => &[BUILD, PEERS],
         Purpose::CompareMessaging => &[BUILD, PEERS, MESSAGING],
-        Purpose::Clients => &[BUILD, PEERS, CLIENTS],
-        Purpose::Frameworks => &[BUILD, PEERS, CLIENTS, FRAMEWORKS],
+        Purpose::Clients => &[BUILD, PEERS, NODE_JS, CLIENTS],
+        Purpose::Frameworks => &[BUILD, PEERS, NODE_JS, CLIENTS, FRAMEWORKS],
         Purpose::Cluster => &[BUILD, CLUSTER],
-        Purpose::Test => &[BUILD, CLUSTER, PEERS, CLIENTS, FRAMEWORKS, TEST],
+        Purpose::Test => &[BUILD, CLUSTER, PEERS, NODE_JS, CLIENTS, FRAMEWORKS, BROWSER, TEST],
     };
     let requirements = requirements.iter().copied().flatten();
     let missing: Vec<&Requirement> =

@@ -76,7 +76,7 @@ impl Workspace {
     }
 }
 
-/// Every file below `dir`, in a stable order, as absolute paths.
+/// Every file below `dir`, in a stable order, as absolute paths. Packages that npm has installed are left out.
 pub(crate) fn files_below(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![dir.to_owned()];
@@ -86,7 +86,7 @@ pub(crate) fn files_below(dir: &Path) -> Result<Vec<PathBuf>> {
         for entry in entries {
             let entry = entry?;
             let kind = entry.file_type()?;
-            if kind.is_dir() {
+            if kind.is_dir() && entry.file_name() != "node_modules" {
                 folders.push(entry.path());
             } else if kind.is_file() {
                 files.push(entry.path());

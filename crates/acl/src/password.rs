@@ -35,6 +35,12 @@ impl PasswordHash {
     }
 }
 
+impl From<[u8; 32]> for PasswordHash {
+    fn from(hash: [u8; 32]) -> Self {
+        PasswordHash(hash)
+    }
+}
+
 impl PartialEq for PasswordHash {
     fn eq(&self, other: &Self) -> bool {
         self.0.ct_eq(&other.0).into()

@@ -13,7 +13,7 @@ use crate::connection::{Connection, GLOBAL_OPTIONS, Target};
 use crate::failure::{EXIT_CODES, Failure};
 use crate::output::{Format, write};
 use crate::watch::Watch;
-use crate::{backup, bench, manual, migration, shell};
+use crate::{backup, bench, manual, migration, shell, top};
 
 /// Administers Flin clusters, and reads and changes their data.
 #[derive(Debug, Parser)]
@@ -49,6 +49,11 @@ enum Task {
     /// If the standard input is not a terminal it is a script with one command per line. It ends at the first that fails, with
     /// the exit code of that command.
     Shell(shell::Options),
+    /// Show the health, load, queues and consumer groups of a cluster, live
+    ///
+    /// Tab selects a table, the arrow keys scroll it, s sorts it by the next column, / filters all tables, and q quits. If the
+    /// output is not a terminal, or is JSON or YAML, it gets one summary for each interval.
+    Top(top::Options),
     /// Repeat a command until you interrupt it
     Watch(Watch),
     /// Measure throughput and latency of Flin or of any Redis
@@ -93,6 +98,10 @@ fn run() -> Result<(), Failure> {
         Task::Shell(options) => {
             let (runtime, connection) = connect(&target)?;
             shell::run(&runtime, &connection, output, options.redis(&connection, &target)?)
+        }
+        Task::Top(options) => {
+            let (runtime, connection) = connect(&target)?;
+            top::run(&runtime, &connection, output, &options)
         }
         Task::Watch(watch) => {
             let (runtime, connection) = connect(&target)?;

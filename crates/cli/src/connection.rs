@@ -8,9 +8,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use clap::builder::FalseyValueParser;
 use flin_proto::admin::admin_client::AdminClient;
+use flin_proto::admin::catalog_client::CatalogClient;
 use flin_proto::admin::{
-    Cluster, ConfigureRequest, FinalizeUpgradeRequest, FinalizeUpgradeResponse, GetClusterRequest,
-    ListPartitionsRequest, Partition, RecoverRequest, RecoverResponse, SetDrainingRequest,
+    Backlog, Cluster, ConfigureRequest, FinalizeUpgradeRequest, FinalizeUpgradeResponse,
+    GetBacklogRequest, GetClusterRequest, ListPartitionsRequest, Partition, RecoverRequest,
+    RecoverResponse, SetDrainingRequest,
 };
 use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::queues_client::QueuesClient;
@@ -169,6 +171,13 @@ impl Connection {
     pub(crate) async fn partitions(&self) -> Result<Vec<Partition>, Failure> {
         let answer = self.admin().list_partitions(ListPartitionsRequest {}).await;
         Ok(self.answer(answer)?.partitions)
+    }
+
+    /// The `count` queues and consumer groups that need attention most.
+    pub(crate) async fn backlog(&self, count: u32) -> Result<Backlog, Failure> {
+        let mut catalog =
+            CatalogClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX);
+        self.answer(catalog.get_backlog(GetBacklogRequest { count }).await)
     }
 
     /// Drains exactly the nodes of `request`.

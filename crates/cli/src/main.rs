@@ -27,6 +27,7 @@ mod progress;
 mod queue;
 mod redis_url;
 mod shell;
+mod top;
 mod topic;
 mod units;
 mod user;

@@ -26,6 +26,15 @@ pub(crate) fn seconds(count: u64) -> String {
     }
 }
 
+/// A latency: `250 µs`, `4.2 ms`, `1.5 s`.
+pub(crate) fn microseconds(count: u64) -> String {
+    match count {
+        ..1_000 => format!("{count} µs"),
+        1_000..1_000_000 => format!("{:.1} ms", count as f64 / 1e3),
+        _ => format!("{:.1} s", count as f64 / 1e6),
+    }
+}
+
 /// A number of things: `1 replica`, `3 replicas`.
 pub(crate) fn counted(count: u64, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })

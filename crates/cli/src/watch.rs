@@ -26,7 +26,8 @@ pub(crate) struct Watch {
     command: Vec<String>,
 }
 
-fn parse_every(text: &str) -> Result<u64, &'static str> {
+/// Reads the time between two repetitions.
+pub(crate) fn parse_every(text: &str) -> Result<u64, &'static str> {
     parse_ms(text).ok().filter(|ms| *ms >= 100).ok_or("expected a time of at least 100ms")
 }
 

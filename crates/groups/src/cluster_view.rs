@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, RwLock};
 
-use flin_proto::peer::{GroupMember, JobReport, LeaderReport};
+use flin_proto::peer::{GroupMember, JobReport, LeaderReport, NodeLoad};
 use flin_state::cluster::{ClusterState, Position};
 use flin_state::feature_level::FeatureLevel;
 use flin_state::ids::{GroupId, LogIndex, NodeId, Term};
@@ -41,6 +41,10 @@ pub struct Leadership {
     pub job: Option<JobReport>,
     /// The term and applied index of the leader at the time of the report.
     pub as_of: Position,
+    /// The reads that the leader serves.
+    pub reads_per_second: u32,
+    /// The writes that it serves.
+    pub writes_per_second: u32,
 }
 
 /// The space of a node's data volume, in bytes; zeros if it is not known.
@@ -82,6 +86,7 @@ struct Observed {
     /// The estimated live data of groups that have a replica here.
     bytes: BTreeMap<GroupId, u64>,
     builds: BTreeMap<NodeId, Build>,
+    loads: BTreeMap<NodeId, NodeLoad>,
     /// The longest lease that each node allows.
     lease_us: BTreeMap<NodeId, u64>,
 }
@@ -241,6 +246,7 @@ impl ClusterView {
         if observed.builds.get(&node) != Some(&build) {
             observed.builds.insert(node, build);
         }
+        observed.loads.extend(report.load.map(|load| (node, load)));
         if report.lease_us > 0 {
             observed.lease_us.insert(node, report.lease_us);
         }
@@ -267,6 +273,8 @@ impl ClusterView {
                 bytes: led.bytes,
                 job: led.job,
                 as_of,
+                reads_per_second: led.reads_per_second,
+                writes_per_second: led.writes_per_second,
             };
         }
         drop(observed);
@@ -365,6 +373,16 @@ impl ClusterView {
     /// The program of a node, by its last report; `None` if there was none since this node started.
     pub fn build(&self, node: NodeId) -> Option<Build> {
         self.observed.read().expect(POISON).builds.get(&node).cloned()
+    }
+
+    /// What the clients of a node do, by its last report.
+    pub fn load(&self, node: NodeId) -> Option<NodeLoad> {
+        self.observed.read().expect(POISON).loads.get(&node).copied()
+    }
+
+    /// Sets what this node's next report says of its clients.
+    pub fn set_own_load(&self, load: NodeLoad) {
+        self.observed.write().expect(POISON).loads.insert(self.node, load);
     }
 
     /// The space of a node's data volume, by its last report.

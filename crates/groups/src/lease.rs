@@ -41,6 +41,7 @@ use crate::dependencies::Timing;
 use crate::freshness::Freshness;
 use crate::local_reads::LocalReader;
 use crate::requests::RequestError;
+use crate::traffic::Traffic;
 
 /// How long a lease lasts, from when the read index was requested.
 pub(crate) fn length_us(timing: Timing) -> u64 {
@@ -65,6 +66,8 @@ pub(crate) struct Lease {
     is_used: AtomicBool,
     /// How stale the replica is while it follows.
     pub(crate) freshness: Freshness,
+    /// What the replica serves while it leads.
+    pub(crate) traffic: Traffic,
 }
 
 impl Lease {
@@ -169,16 +172,20 @@ impl Leases {
         group: GroupId,
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
-        self.leases.get(usize::from(group.0))?.mark_used();
+        let lease = self.leases.get(usize::from(group.0))?;
+        lease.mark_used();
         self.read_while(group, Lease::is_valid, |reader, state| reader.read(group, state, reads))
+            .inspect(|_| lease.traffic.count_reads(reads))
     }
 
     /// Answers a read of one key if this node has the group's lease and the record in memory. Never blocks.
     pub(crate) fn read_now(&self, group: GroupId, read: &Read) -> Option<Reply> {
-        self.leases.get(usize::from(group.0))?.mark_used();
+        let lease = self.leases.get(usize::from(group.0))?;
+        lease.mark_used();
         self.read_while(group, Lease::is_valid, |reader, state| {
             reader.read_from_memory(group, state?, read)
         })
+        .inspect(|_| lease.traffic.count_reads(std::slice::from_ref(read)))
     }
 
     /// As [`Leases::read`], but from a follower that is not too stale.

@@ -70,6 +70,7 @@ pub mod snapshot;
 mod suspension;
 mod sweep;
 mod ticks;
+mod traffic;
 pub mod transaction;
 mod wait_queue;
 pub mod wire;

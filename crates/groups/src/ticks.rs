@@ -45,6 +45,8 @@ impl Worker {
         }
         if self.tick.is_multiple_of(REPORT_TICKS) {
             self.sync_placement()?;
+            let now_ms = self.deps.clock.monotonic_ms();
+            self.groups.values().for_each(|hosted| hosted.lease.traffic.measure(now_ms));
         }
         let is_short = self.deps.cluster_view.disk(self.deps.cluster_view.node()).is_short;
         self.report_due |= is_short != std::mem::replace(&mut self.reported_short, is_short);
@@ -158,6 +160,7 @@ impl Worker {
             version: self.deps.build.version.clone(),
             feature_level: self.deps.build.feature_level.0,
             lease_us: lease::length_us(self.deps.timing),
+            load: cluster_view.load(cluster_view.node()),
         };
         cluster_view.report(report, self.deps.clock.monotonic_ms());
     }
@@ -174,6 +177,7 @@ impl Worker {
                 && node.is_some_and(|node| live.contains(node))
         });
         let healthy = healthy.count() + usize::from(voters.contains(&hosted.id));
+        let (reads_per_second, writes_per_second) = hosted.lease.traffic.rates();
         LedGroup {
             group: u32::from(group.0),
             term: status.term.0,
@@ -183,6 +187,8 @@ impl Worker {
             job: hosted.job,
             members: hosted.members(&status),
             applied: hosted.applied.0,
+            reads_per_second,
+            writes_per_second,
         }
     }
 

@@ -169,14 +169,20 @@ impl Worker {
             }
             Input::Write { group, writes, answer } => {
                 match self.require_leader_with_space(group, &writes) {
-                    Ok(hosted) => hosted.writes.push((writes, answer)),
+                    Ok(hosted) => {
+                        hosted.lease.traffic.count_writes(writes.len());
+                        hosted.writes.push((writes, answer));
+                    }
                     Err(error) => drop(answer.send(Err(error))),
                 }
             }
             Input::Read { group, reads, answer } => {
                 let since = self.tick;
                 match self.require_leader(group) {
-                    Ok(hosted) => hosted.reads.push(ReadBatch { reads, answer, since }),
+                    Ok(hosted) => {
+                        hosted.lease.traffic.count_reads(&reads);
+                        hosted.reads.push(ReadBatch { reads, answer, since });
+                    }
                     Err(error) => drop(answer.send(Err(error))),
                 }
             }

@@ -1,6 +1,8 @@
 //! The gRPC services of Flin for clients ([`keys`]), administrators ([`admin`]) and other nodes ([`peer`]). Their contracts are
 //! the comments of `proto/*.proto`.
 
+pub mod health;
+
 /// `flin.v1`: keys, queues and streams, for clients.
 pub mod keys {
     tonic::include_proto!("flin.v1");

@@ -138,8 +138,7 @@ settings! {
     /// The file with the password of the user `flin-metrics`, which may only read `/metrics` and run
     /// `INFO`. While the file does not exist, there is no such user.
     metrics_password_file: Option<PathBuf> = Some("/etc/flin/secrets/metrics-password"), Kind::OptionalPath;
-    /// Whether `http_address` asks for the credentials of a user who may run `INFO`, except for
-    /// `/healthz` and `/readyz`.
+    /// Whether `/metrics` asks for the credentials of a user who may run `INFO`.
     http_auth: bool = Some("false"), Kind::Flag;
     /// What the audit log records, as JSON lines on standard output: nothing, refused logins and
     /// requests, or also logins and administration.
@@ -150,7 +149,7 @@ settings! {
     resp_address: SocketAddr = Some("0.0.0.0:6380"), Kind::Address;
     /// The address for gRPC: keys, administration, reflection and health.
     grpc_address: SocketAddr = Some("0.0.0.0:6381"), Kind::Address;
-    /// The address for HTTP: `/healthz`, `/readyz` and `/metrics`.
+    /// The address for HTTP: the console, `/healthz`, `/readyz` and `/metrics`.
     http_address: SocketAddr = Some("0.0.0.0:6382"), Kind::Address;
     /// The address for other nodes. They connect to `advertised_peer_address`.
     peer_address: SocketAddr = Some("0.0.0.0:6383"), Kind::Address;
@@ -233,6 +232,10 @@ settings! {
     /// The longest time in milliseconds that a node takes to stop: it hands its leaderships over
     /// and answers the requests that it accepted.
     shutdown_grace_ms: u64 = Some("20000"), Kind::Number { min: 0, max: 600_000 };
+
+    /// Whether `http_address` serves the web console. It has the same users and rights as the other
+    /// ports.
+    console: bool = Some("true"), Kind::Flag, in_spec;
 }
 
 #[cfg(test)]

@@ -60,12 +60,14 @@ impl Overview<'_> {
         let held = self.state.groups().filter(holds);
         let disk = self.cluster_view.disk(node);
         let build = self.cluster_view.build(node);
+        let alive = self.cluster_view.is_alive(node, self.now_ms);
+        let load = self.cluster_view.load(node).filter(|_| alive).unwrap_or_default();
         Member {
             node_id: node.0,
             name: member.name.clone(),
             peer_address: member.peer_address.clone(),
             client_address: member.client_address.clone(),
-            alive: self.cluster_view.is_alive(node, self.now_ms),
+            alive,
             replicas: count(self.groups().filter(holds)),
             leaders: count(self.groups().filter(leads)),
             state: i32::from(match member.state {
@@ -82,6 +84,9 @@ impl Overview<'_> {
             feature_level: build.as_ref().map_or(0, |build| build.feature_level.0),
             version: build.map(|build| build.version).unwrap_or_default(),
             data_bytes: held.map(|group| self.cluster_view.leadership(group).bytes).sum(),
+            commands_per_second: load.commands_per_second,
+            p99_us: load.p99_us,
+            connections: load.connections,
         }
     }
 
@@ -103,6 +108,8 @@ impl Overview<'_> {
             bytes: known.bytes,
             adding: job.map_or(0, |job| node(job.add)),
             removing: job.map_or(0, |job| node(job.remove)),
+            reads_per_second: if led { known.reads_per_second } else { 0 },
+            writes_per_second: if led { known.writes_per_second } else { 0 },
         }
     }
 

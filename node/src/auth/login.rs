@@ -50,25 +50,26 @@ impl Login {
         password: &[u8],
         client: Client,
     ) -> Result<Self, LoginError> {
-        Login::attempt(auth, str::from_utf8(name).unwrap_or_default(), password, client)
+        // Before the user is looked up, so that the time tells little about which users exist.
+        let password = PasswordHash::of(password);
+        Login::resume(auth, str::from_utf8(name).unwrap_or_default(), password, client)
             .inspect_err(|error| auth.record_refused_login(name, client, &error.to_string()))
     }
 
     /// The default user, if it needs no password.
     pub(crate) fn anonymous(auth: &Arc<Auth>, client: Client) -> Option<Self> {
-        let login = Login::attempt(auth, DEFAULT_USER, b"", client).ok();
+        let login = Login::resume(auth, DEFAULT_USER, PasswordHash::of(b""), client).ok();
         login.filter(|login| !login.account.user.needs_password())
     }
 
-    fn attempt(
+    /// Logs in with the hash of a password that a client has shown. A client must never choose the hash itself.
+    pub(crate) fn resume(
         auth: &Arc<Auth>,
         name: &str,
-        password: &[u8],
+        password: PasswordHash,
         client: Client,
     ) -> Result<Self, LoginError> {
         auth.refresh();
-        // Before the user is looked up, so that the time tells little about which users exist.
-        let password = PasswordHash::of(password);
         let mut accounts = auth.accounts.subscribe();
         let account = find(&accounts.borrow_and_update(), name)?;
         if !account.accepts(password) {

@@ -185,7 +185,13 @@ impl Plan {
             ("peer-address", node.peer_address()),
             ("cluster-resp-address", node.cluster_resp_address()),
         ];
-        let own = own.into_iter().map(|(flag, value)| format!("--{flag}={value}"));
+        // The user's flags take the place of these, such as a peer secret.
+        let is_given = |flag: &str| {
+            let mut given = self.server_flags.iter().filter_map(|word| word.strip_prefix("--"));
+            given.any(|word| word.split('=').next() == Some(flag))
+        };
+        let own = own.into_iter().filter(|(flag, _)| !is_given(flag));
+        let own = own.map(|(flag, value)| format!("--{flag}={value}"));
         ["server".to_owned(), "--end-with-parent".to_owned()]
             .into_iter()
             .chain(own)
@@ -222,6 +228,8 @@ impl Plan {
             "      redis-cli{tls} -c -p {} GET greeting   (as a client of Redis Cluster)\n",
             port + 4
         );
+        let scheme = if self.tls_dir.is_some() { "https" } else { "http" };
+        text += &format!("      {scheme}://{}   (the console)\n", self.nodes[0].http_address());
         text += "Ctrl-C stops the nodes and keeps the data.";
         text
     }

@@ -40,9 +40,8 @@ impl Policy {
             ("/flin.v1.Keys" | "/flin.v1.Queues" | "/flin.v1.Streams", _)
             | ("/grpc.reflection.v1.ServerReflection", _)
             | ("/grpc.reflection.v1alpha.ServerReflection", _) => Policy::User,
-            ("/flin.admin.v1.Admin", "GetCluster" | "GetNode" | "ListPartitions") => {
-                Policy::Observer
-            }
+            ("/flin.admin.v1.Admin", "GetCluster" | "GetNode" | "ListPartitions")
+            | ("/flin.admin.v1.Catalog", _) => Policy::Observer,
             _ => Policy::Administrator,
         }
     }

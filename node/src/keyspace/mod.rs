@@ -52,7 +52,8 @@ impl OperationError {
         OperationError::Failed { error: RequestError::Unknown(words), is_write: true }
     }
 
-    fn reason(&self) -> String {
+    /// What went wrong, in words.
+    pub(crate) fn reason(&self) -> String {
         match self {
             OperationError::Refused(refusal) => refusal.to_string(),
             OperationError::Failed { error, .. } => error.to_string(),

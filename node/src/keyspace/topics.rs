@@ -193,7 +193,7 @@ impl<R: Requests> Topics<'_, R> {
         name: &Bytes,
         append: impl Fn(Vec<Bytes>, bool) -> F,
     ) -> Result<T, OperationError> {
-        if is_shard(name) {
+        if split_shard(name).is_some() {
             match append(vec![name.clone()], true).await {
                 // A topic may have a name of this form, too.
                 Err(OperationError::Refused(Refusal::WrongType)) => {}
@@ -363,8 +363,8 @@ impl<R: Requests> Topics<'_, R> {
         Ok(Start::After(id))
     }
 
-    /// All groups of a topic, or the one called `name`.
-    pub(crate) async fn groups(
+    /// As [`Topics::groups`] without the lags, for which every shard has to be asked.
+    pub(crate) async fn positions(
         &self,
         topic: &Bytes,
         name: Option<Bytes>,
@@ -373,7 +373,16 @@ impl<R: Requests> Topics<'_, R> {
         let read = name.map_or(TopicRead::Groups, |name| TopicRead::Group { name });
         let reply = self.keyspace.read(topic, Read::Topic { key, read }).await?;
         let groups = if is_one { vec![reply] } else { array(reply)? };
-        let mut groups = groups.into_iter().map(group).collect::<Result<Vec<_>, _>>()?;
+        groups.into_iter().map(group).collect()
+    }
+
+    /// All groups of a topic, or the one called `name`.
+    pub(crate) async fn groups(
+        &self,
+        topic: &Bytes,
+        name: Option<Bytes>,
+    ) -> Result<Vec<Group>, OperationError> {
+        let mut groups = self.positions(topic, name).await?;
         let shards = groups.first().map_or(0, |group| group.shards.len());
         let lags = (0..shards).map(|shard| {
             let key = shard_key(topic, u32::try_from(shard).unwrap_or(u32::MAX));
@@ -411,13 +420,11 @@ impl<R: Requests> Topics<'_, R> {
     }
 }
 
-/// Whether a stream has the name of a topic's shard.
-fn is_shard(stream: &Bytes) -> bool {
-    let name = std::str::from_utf8(stream).ok().and_then(|name| name.strip_suffix(']'));
-    let parts = name.and_then(|name| name.rsplit_once('['));
-    parts.is_some_and(|(topic, shard)| {
-        shard.parse().is_ok_and(|shard| shard_key(topic.as_bytes(), shard) == *stream)
-    })
+/// The inverse of [`shard_key`]; `None` for a key that has not the name of a shard.
+pub(crate) fn split_shard(key: &Bytes) -> Option<(Bytes, u32)> {
+    let open = key.iter().rposition(|byte| *byte == b'[')?;
+    let shard = str::from_utf8(key[open + 1..].strip_suffix(b"]")?).ok()?.parse().ok()?;
+    (shard_key(&key[..open], shard) == *key).then(|| (key.slice(..open), shard))
 }
 
 fn group(reply: Reply) -> Result<Group, OperationError> {

@@ -97,7 +97,8 @@ impl Port {
 pub(crate) struct Origin {
     /// The address of the client.
     pub(crate) address: SocketAddr,
-    is_plain: bool,
+    /// Whether the connection has no TLS.
+    pub(crate) is_plain: bool,
     port: Arc<Port>,
 }
 

@@ -3,6 +3,7 @@
 //! Replication has its metrics in [`RaftMetrics`], the balancer in [`RebalanceMetrics`]. The RESP ports have counters of their
 //! own, which [`resp`] reads for each scrape, as [`process`] reads those of the operating system.
 
+pub(crate) mod load;
 mod process;
 mod resp;
 mod running;

@@ -23,6 +23,7 @@ mod pending;
 mod pipeline;
 mod reply;
 mod session;
+mod single_key;
 mod stale_reads;
 mod stats;
 mod subscriber;
@@ -46,6 +47,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+pub(crate) use diagnostics::report::diagnose;
+pub(crate) use single_key::SingleKeyRequest;
 pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
 use crate::auth::Auth;
@@ -100,7 +103,7 @@ pub struct RespOptions {
 struct Port<R> {
     requests: R,
     options: RespOptions,
-    connections: Connections,
+    connections: Arc<Connections>,
     address: SocketAddr,
     /// Cancelled when the node stops.
     shutdown: CancellationToken,
@@ -146,7 +149,7 @@ pub async fn serve<R: Requests>(
 ) -> io::Result<()> {
     let listener = listener.into();
     let address = listener.local_addr()?;
-    let connections = Connections::default();
+    let connections = options.stats.add_port();
     let services = Arc::new(Services {
         options: options.clone(),
         executor: Executor::start(requests.clone(), options.clock.clone()),

@@ -1,10 +1,12 @@
 //! What the RESP ports count, for metrics and INFO. Counters only grow, except for open connections.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use flin_resp::commands;
 
+use super::clients::{ConnectionInfo, Connections};
 use super::diagnostics::hot_keys::HotKeys;
 use super::diagnostics::slow_log::SlowLog;
 use super::transaction_metrics::TransactionMetrics;
@@ -32,6 +34,8 @@ pub struct Stats {
     pub(crate) transactions: TransactionMetrics,
     pub(crate) slow_log: SlowLog,
     pub(super) hot_keys: HotKeys,
+    /// The clients of each port.
+    ports: Mutex<Vec<Weak<Connections>>>,
 }
 
 #[derive(Debug, Default)]
@@ -114,6 +118,7 @@ impl Default for Stats {
             transactions: TransactionMetrics::default(),
             slow_log: SlowLog::default(),
             hot_keys: HotKeys::default(),
+            ports: Mutex::default(),
         }
     }
 }
@@ -175,6 +180,22 @@ impl Stats {
     /// How long pipelines took from decoded to answered, encoding included.
     pub fn latency(&self) -> LatencyCounts {
         self.latency.counts()
+    }
+
+    /// An empty list of clients for a new port.
+    pub(super) fn add_port(&self) -> Arc<Connections> {
+        let connections = Arc::default();
+        self.ports
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(Arc::downgrade(&connections));
+        connections
+    }
+
+    /// The clients of all ports.
+    pub(super) fn clients(&self) -> Vec<Arc<ConnectionInfo>> {
+        let ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        ports.iter().filter_map(Weak::upgrade).flat_map(|port| port.cards()).collect()
     }
 
     /// Counts an accepted connection and answers its id, never used before.

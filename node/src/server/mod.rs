@@ -130,7 +130,7 @@ async fn run_within(
     let mut signals = Signals::listen().map_err(ServerError::Start)?;
     let has_identity = reload::start(&settings, &context.metrics, &context.tasks, &context.stop);
     context.tasks.spawn(context.auth.clone().write_audit_log(context.stop.clone()));
-    ports::open_health(&settings, context).await?;
+    let console_slot = ports::open_http(&settings, context).await?;
     let (data_dir, id) = tokio::select! {
         settled = identity::determine_identity(data_dir, &settings, &bootstrap, &context.readiness) => settled?,
         signal = signals.received() => {
@@ -142,7 +142,7 @@ async fn run_within(
     let data = run_blocking(move || data_dir.open(id, &known, &told)).await?;
     has_identity.send_replace(true);
     let mut node = Node::start(context, settings, bootstrap, id, data)?;
-    let mut ports = ports::open(&node).await?;
+    let mut ports = ports::open(&node, console_slot).await?;
     let ended = node.serve(&mut ports, &mut signals).await;
     let orderly = matches!(
         ended,

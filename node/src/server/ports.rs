@@ -19,10 +19,11 @@ use super::{Node, NodeContext, ServerError};
 use crate::administration::AdminHandler;
 use crate::auth::{self, UserStore};
 use crate::backup::{BackupService, LocalReplicas};
+use crate::console::{self, Console, ConsoleSlot};
 use crate::grpc::{self, GrpcOptions};
 use crate::http;
 use crate::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind};
-use crate::metrics::Metrics;
+use crate::metrics::{self, Metrics};
 use crate::resp::{self, Mode, RespOptions};
 use crate::settings::Settings;
 use crate::transport::server::PeerService;
@@ -57,22 +58,24 @@ impl Ports {
     }
 }
 
-/// Opens the port for health and metrics; it answers until the process ends.
-pub(super) async fn open_health(
+/// Opens the HTTP port; it answers until the process ends. The console has data once [`open`] has filled its slot.
+pub(super) async fn open_http(
     settings: &Settings,
     context: &NodeContext,
-) -> Result<(), ServerError> {
+) -> Result<ConsoleSlot, ServerError> {
     let listener = listen(PortKind::Http, settings, &context.metrics).await?;
     let routes = http::routes(context.readiness.clone(), context.metrics.registry.clone());
     let routes =
         if settings.http_auth { auth::guard(routes, context.auth.clone()) } else { routes };
+    let slot = ConsoleSlot::default();
+    let routes = if settings.console { console::add_routes(routes, slot.clone()) } else { routes };
     let routes = http::with_tls_status(routes, settings.tls.clone(), &context.metrics.tls);
     context.tasks.spawn(run("HTTP", http::serve(listener, routes, context.stop.clone())));
-    Ok(())
+    Ok(slot)
 }
 
 /// Opens every other port of `node`. Peers are served until the process ends, clients until `stop_clients`.
-pub(super) async fn open(node: &Node) -> Result<Ports, ServerError> {
+pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, ServerError> {
     let settings = &node.settings;
     let peer = listen(PortKind::Peer, settings, &node.metrics).await?;
     let rpc = listen(PortKind::Grpc, settings, &node.metrics).await?;
@@ -106,8 +109,11 @@ pub(super) async fn open(node: &Node) -> Result<Ports, ServerError> {
         upgrade: node.upgrade.clone(),
         health: node.readiness.clone(),
     });
+    let console = start_console(node, admin_handler.clone());
+    console_slot.get_or_init(|| console.clone());
+    let routes = BackupService::routes(replicas, node.peers.clone(), node.clock.clone());
     let options = GrpcOptions {
-        routes: BackupService::routes(replicas, node.peers.clone(), node.clock.clone()),
+        routes: routes.add_service(console.catalog_service()),
         auth: node.auth.clone(),
         request_bytes_max: settings.max_request_bytes,
         connections_max: settings.max_connections,
@@ -119,6 +125,22 @@ pub(super) async fn open(node: &Node) -> Result<Ports, ServerError> {
         grpc::serve(rpc, node.router.clone(), admin_handler, health, options, stop_clients.clone());
     servers.spawn(run("gRPC", serving));
     Ok(Ports { servers })
+}
+
+/// It runs also where the web console is off, for `flin top`.
+fn start_console(node: &Node, admin: Arc<AdminHandler>) -> Arc<Console> {
+    let load = metrics::load::measure(node.metrics.resp.clone(), node.cluster_view.clone());
+    node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(load));
+    Console::start(console::Dependencies {
+        admin,
+        auth: node.auth.clone(),
+        peers: node.peers.clone(),
+        metrics: node.metrics.clone(),
+        cluster_id: node.bootstrap.genesis.cluster_id,
+        peer_secret: node.settings.secrets.peer_secret.clone(),
+        tasks: node.tasks.clone(),
+        stop: node.stop_clients.clone(),
+    })
 }
 
 fn follow_users(node: &Node) {
@@ -208,6 +230,7 @@ fn serve_peers(
         credentials: node.peers.credentials.clone(),
         groups: node.groups.clone(),
         broker: node.peers.broker.clone(),
+        stats: node.metrics.resp.clone(),
         unread: InFlightBytes::new(node.metrics.client_memory.bytes_max() / 2),
         cluster_view: node.cluster_view.clone(),
         router: node.router.clone(),

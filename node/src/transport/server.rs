@@ -11,10 +11,11 @@ use flin_groups::wire::unwire;
 use flin_groups::{Groups, Input, forward};
 use flin_proto::peer::peer_server::Peer;
 use flin_proto::peer::{
-    BrokerBatch, BrokerResponses, ClusterState as WireState, ForceRecoverRequest,
-    ForceRecoverResponse, ForwardBatch, ForwardRequest, ForwardResult, ForwardResults, JoinRequest,
-    JoinResponse, PrepareFeatureLevelRequest, PrepareFeatureLevelResponse, RaftBatch, RaftEnd,
-    SnapshotFrame, SurveyRequest, SurveyResponse, WatchClusterRequest,
+    BrokerBatch, BrokerResponses, ClusterState as WireState, DiagnoseRequest, Diagnostics,
+    ForceRecoverRequest, ForceRecoverResponse, ForwardBatch, ForwardRequest, ForwardResult,
+    ForwardResults, JoinRequest, JoinResponse, PrepareFeatureLevelRequest,
+    PrepareFeatureLevelResponse, RaftBatch, RaftEnd, SnapshotFrame, SurveyRequest, SurveyResponse,
+    WatchClusterRequest,
 };
 use flin_replica::Message;
 use flin_state::feature_level::FeatureLevel;
@@ -34,6 +35,7 @@ use super::snapshot::{self, SnapshotReceiver};
 use crate::cluster::UpgradeCoordinator;
 use crate::pubsub::Broker;
 use crate::recovery::RecoveryCoordinator;
+use crate::resp::{self, Stats};
 
 /// The most requests of one peer in progress; the stream is not read meanwhile.
 const FORWARDED_MAX: usize = 16_384;
@@ -52,6 +54,7 @@ pub(crate) struct PeerService {
     pub(crate) unread: InFlightBytes,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) broker: Arc<Broker>,
+    pub(crate) stats: Arc<Stats>,
     pub(crate) router: Router,
     pub(crate) snapshots: Arc<SnapshotReceiver>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -108,6 +111,14 @@ impl Peer for PeerService {
         let responses =
             request.get_ref().requests.iter().map(|request| self.broker.execute(request));
         Ok(Response::new(BrokerResponses { responses: responses.collect() }))
+    }
+
+    async fn diagnose(
+        &self,
+        request: Request<DiagnoseRequest>,
+    ) -> Result<Response<Diagnostics>, Status> {
+        self.credentials.check(request.metadata())?;
+        Ok(Response::new(resp::diagnose(&self.stats, request.get_ref(), self.clock.monotonic_ms())))
     }
 
     async fn install_snapshot(

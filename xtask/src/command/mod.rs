@@ -2,6 +2,7 @@
 
 pub(crate) mod bench;
 pub(crate) mod clients;
+pub(crate) mod console;
 pub(crate) mod dev;
 pub(crate) mod down;
 pub(crate) mod frameworks;

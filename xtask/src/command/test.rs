@@ -9,6 +9,7 @@ use super::{bench, clients, frameworks, fuzz, sim, up};
 use crate::cargo::{build_all, cargo, cargo_without_rocksdb};
 use crate::chart;
 use crate::cluster;
+use crate::console;
 use crate::generated;
 use crate::gotools;
 use crate::images::{self, NODE, OPERATOR};
@@ -135,6 +136,8 @@ fn all(workspace: &Workspace, stages: &mut Stages<'_>, progress: &Progress, long
     if long {
         stages.tests("framework suites", |step| frameworks::suites_stage(workspace, step, &every));
     }
+    stages.check("console sources", |step| console::check(workspace, step));
+    stages.tests("console", |step| console::test(workspace, step, &ServerOptions::default(), None));
     stages.tests("mutants", |step| sim::mutants(workspace, step));
     stages.tests("fuzz", |step| fuzz::stage(workspace, step, long, seconds));
     stages.check("generated files", |step| generated::compare(workspace, step));

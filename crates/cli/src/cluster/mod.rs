@@ -111,13 +111,13 @@ fn known_node(node_id: u64) -> Option<u64> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use flin_proto::admin::{Rebalance, RebalanceSettings};
 
     use super::*;
 
     /// A healthy cluster of three nodes, 64 partitions and 1 GiB.
-    pub(super) fn healthy() -> Cluster {
+    pub(crate) fn healthy() -> Cluster {
         let member = |node_id: u64| Member {
             node_id,
             name: format!("demo-nodes-{}", node_id - 1),

@@ -126,8 +126,7 @@ mod tests {
             nodes: vec![1, 2, 3],
             healthy: 3,
             bytes: 16 << 20,
-            adding: 0,
-            removing: 0,
+            ..Partition::default()
         }
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use flin_proto::admin::Cluster;
 use flin_proto::admin::member::State;
-use flin_proto::admin::{Cluster, Member};
 use serde::Serialize;
 
 use super::rebalance::RebalanceStatus;
@@ -11,7 +11,6 @@ use super::{known_node, node_label};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, NONE, Printable, facts, known, print};
-use crate::units::counted;
 
 /// The cluster in a few lines.
 #[derive(Debug, Serialize)]
@@ -143,32 +142,8 @@ fn versions(cluster: &Cluster) -> BTreeMap<String, Vec<String>> {
     versions
 }
 
-/// Everything that needs attention. Moving replicas does not.
 fn problems(cluster: &Cluster) -> Vec<String> {
-    let mut problems = Vec::new();
-    let partitions = counted(cluster.partitions.into(), "partition");
-    if !cluster.formed {
-        problems.push("it is still forming and serves no clients".to_owned());
-    }
-    if !cluster.meta_led {
-        problems.push("the meta group has no leader".to_owned());
-    }
-    if cluster.leaderless > 0 {
-        problems.push(format!("{} of {partitions} without a leader", cluster.leaderless));
-    }
-    if cluster.under_replicated > 0 {
-        let short = cluster.under_replicated;
-        let factor = counted(cluster.replication_factor.into(), "live replica");
-        problems.push(format!("{short} of {partitions} with fewer than {factor}"));
-    }
-    // A member that was replaced is not meant to come back.
-    let missed = |member: &&Member| !member.alive && member.state() != State::Replaced;
-    let silent: Vec<_> =
-        cluster.members.iter().filter(missed).map(|member| member.name.as_str()).collect();
-    if !silent.is_empty() {
-        problems.push(format!("not heard of: {}", silent.join(", ")));
-    }
-    problems
+    cluster.problems().into_iter().map(|problem| problem.what).collect()
 }
 
 #[cfg(test)]

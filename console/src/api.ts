@@ -1,0 +1,119 @@
+// Calls of the node's API (node/src/console), and what they return.
+
+/** The beginning of a value. A byte that is not UTF-8 is the character U+F700 plus that byte. */
+export type Excerpt = { text: string; bytes: number; isCut: boolean };
+/** A key, queue or topic. */
+export type Target = { database: number; name: string };
+/** Sentences about what could not be read. */
+export type Gaps = { gaps: string[] };
+export type Page<Row> = Gaps & { rows: Row[]; next: string | null };
+export type Listing<Row> = Gaps & { rows: Row[]; total: number };
+
+export type Session = { user: string; isAnonymous: boolean; node: string; version: string };
+export type QueueBacklog = Target & Record<MessageState, number>;
+export type MessageState = "ready" | "leased" | "delayed" | "dead";
+export type GroupBacklog = {
+  database: number;
+  topic: string;
+  name: string;
+  members: number;
+  lag: number;
+  lagMs: number;
+};
+
+/** `Member`, `Partition` and `Cluster` are the messages of admin.proto. */
+export type Member = {
+  nodeId: number;
+  name: string;
+  alive: boolean;
+  state: number;
+  zone: string;
+  version: string;
+  replicas: number;
+  leaders: number;
+  dataBytes: number;
+  diskTotalBytes: number;
+  diskFreeBytes: number;
+  diskIsShort: boolean;
+  commandsPerSecond: number;
+  p99Us: number;
+  connections: number;
+};
+export type Partition = {
+  partition: number;
+  leader: number;
+  nodes: number[];
+  healthy: number;
+  bytes: number;
+  adding: number;
+  removing: number;
+  readsPerSecond: number;
+  writesPerSecond: number;
+};
+export type Cluster = {
+  partitions: number;
+  replicationFactor: number;
+  members: Member[];
+  rebalance: { moving: number; replicasLeft: number; secondsLeft: number | null; blocked: string };
+};
+export type Overview = { cluster: Cluster; problems: { what: string; advice: string }[] };
+
+export type Step = { timeMs: number; reads: number; writes: number; p99Us: number; rows: number[] };
+export type History = {
+  stepSeconds: number;
+  stepsMax: number;
+  partitions: number;
+  partitionsPerRow: number;
+  steps: Step[];
+};
+
+/** The event that is sent when the node asks for a login. */
+export const LOGGED_OUT = "flin-logged-out";
+
+/** A node gives up on a write after 15 seconds. */
+const TIMEOUT_MS = 30_000;
+
+/** A failed call. The status is 0 if the node has not responded. */
+export class ApiError extends Error {
+  constructor(
+    message: string,
+    readonly status: number,
+  ) {
+    super(message);
+  }
+}
+
+async function post(name: string, request: object): Promise<Response> {
+  const response = await fetch(`api/${name}`, {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify(request),
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  }).catch(() => {
+    throw new ApiError("The node does not respond. A change may or may not have been made.", 0);
+  });
+  if (response.ok) {
+    return response;
+  }
+  if (response.status === 401 && name !== "login" && name !== "session") {
+    dispatchEvent(new Event(LOGGED_OUT));
+  }
+  const body: { error?: string } = await response.json().catch(() => ({}));
+  throw new ApiError(body.error ?? `The request failed with status ${response.status}.`, response.status);
+}
+
+/** Makes a call once. It is never repeated, because it may be a write. */
+export async function call<Reply>(name: string, request: object = {}): Promise<Reply> {
+  const response = await post(name, request);
+  return response.status === 204 ? (null as Reply) : response.json();
+}
+
+/** Makes a call that returns bytes. */
+export async function download(name: string, request: object): Promise<Blob> {
+  return (await post(name, request)).blob();
+}
+
+/** The request that runs a Redis command on the key `target`. */
+export function command({ database, name }: Target, verb: string, ...rest: (string | number)[]) {
+  return { database, words: [verb, name, ...rest.map(String)] };
+}

@@ -1,0 +1,113 @@
+// The frame of all pages: login, navigation, and the page that the URL names.
+
+import type { ComponentType, JSX } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { call, LOGGED_OUT, type Session } from "./api";
+import { useAction } from "./components/forms";
+import { Heading } from "./components/layout";
+import { Loaded } from "./components/notices";
+import { Name } from "./components/text";
+import { ClientsPage } from "./pages/clients";
+import { KeyPage } from "./pages/key";
+import { KeysPage } from "./pages/keys";
+import { LoginPage } from "./pages/login";
+import { MessagePage } from "./pages/message";
+import { NodesPage } from "./pages/nodes";
+import { OverviewPage } from "./pages/overview";
+import { QueuePage } from "./pages/queue";
+import { QueuesPage } from "./pages/queues";
+import { SlowLogPage } from "./pages/slow-log";
+import { TopicPage } from "./pages/topic";
+import { TopicsPage } from "./pages/topics";
+import { UsersPage } from "./pages/users";
+import { Paused, usePolled } from "./polling";
+import { href, type Route, useRoute } from "./route";
+
+/** The entries of the navigation, each with its pages. The first is the one that it leads to. */
+const SECTIONS: [string, Record<string, ComponentType<{ route: Route }>>][] = [
+  ["Overview", { "": OverviewPage }],
+  ["Nodes", { nodes: NodesPage }],
+  ["Keys", { keys: KeysPage, key: KeyPage }],
+  ["Queues", { queues: QueuesPage, queue: QueuePage, message: MessagePage }],
+  ["Topics", { topics: TopicsPage, topic: TopicPage }],
+  ["Slow log", { slowlog: SlowLogPage }],
+  ["Clients", { clients: ClientsPage }],
+  ["Users", { users: UsersPage }],
+];
+
+export function App(): JSX.Element {
+  const session = usePolled<Session>("session");
+  useEffect(() => {
+    addEventListener(LOGGED_OUT, session.reload);
+    return () => removeEventListener(LOGGED_OUT, session.reload);
+  }, [session.reload]);
+  if (session.data) {
+    return <Frame key={session.data.user} session={session.data} onLogout={session.reload} />;
+  }
+  return (
+    <main class="alone">
+      {session.error?.status === 401 ? (
+        <LoginPage onLogin={session.reload} />
+      ) : (
+        <Loaded from={session}>{() => null}</Loaded>
+      )}
+    </main>
+  );
+}
+
+function Frame({ session, onLogout }: { session: Session; onLogout: () => void }): JSX.Element {
+  const route = useRoute();
+  const [isPaused, setPaused] = useState(false);
+  const logout = useAction(() => call("logout").then(onLogout));
+  const main = useRef<HTMLElement>(null);
+  const current = SECTIONS.find(([, pages]) => Object.hasOwn(pages, route.page));
+  const Page = current?.[1][route.page] ?? NotFound;
+  const view = JSON.stringify([route.page, route.target]);
+  // As after a page load, the keyboard and screen readers go on at the new content.
+  useEffect(() => {
+    void view;
+    main.current?.focus({ preventScroll: true });
+    scrollTo(0, 0);
+  }, [view]);
+  return (
+    <Paused.Provider value={isPaused}>
+      <header>
+        <a class="brand" href={href("")}>
+          <img src="icon.svg" alt="" width={24} height={24} /> Flin
+        </a>
+        <nav aria-label="Pages">
+          {SECTIONS.map(([label, pages]) => (
+            <a
+              key={label}
+              href={href(Object.keys(pages)[0] ?? "")}
+              aria-current={label === current?.[0] ? "page" : undefined}
+            >
+              {label}
+            </a>
+          ))}
+        </nav>
+        <div class="session">
+          <button type="button" class="link" onClick={() => setPaused(!isPaused)}>
+            {isPaused ? "Resume updates" : "Pause updates"}
+          </button>
+          {!session.isAnonymous && (
+            <button type="button" class="link" onClick={() => logout.run()}>
+              Log out
+            </button>
+          )}
+          <span class="muted">
+            <Name text={session.user} /> on {session.node}
+          </span>
+        </div>
+      </header>
+      <main ref={main} tabIndex={-1}>
+        {logout.notice}
+        <Page key={view} route={route} />
+      </main>
+    </Paused.Provider>
+  );
+}
+
+function NotFound(): JSX.Element {
+  return <Heading title="No such page" detail="Choose one from the navigation." />;
+}

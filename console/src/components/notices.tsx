@@ -1,0 +1,37 @@
+// What a page says about its data: that it is on its way, lacks something, or could not be had.
+
+import type { ComponentChildren, JSX } from "preact";
+import { sentence } from "../format";
+import type { Polled } from "../polling";
+import { Name } from "./text";
+
+export function Notice(props: {
+  kind: "good" | "warning" | "bad";
+  children: ComponentChildren;
+}): JSX.Element {
+  return (
+    <div class={`notice ${props.kind}`} role={props.kind === "bad" ? "alert" : "status"}>
+      {props.children}
+    </div>
+  );
+}
+
+/** The data of a call below its error and its gaps, so that a page never looks complete when it is not. */
+export function Loaded<Reply>(props: {
+  from: Polled<Reply>;
+  children: (data: Reply) => ComponentChildren;
+}): JSX.Element {
+  const { data, error } = props.from;
+  const gaps = (data as { gaps?: string[] } | undefined)?.gaps ?? [];
+  return (
+    <>
+      {error && (
+        <Notice kind={error.status === 403 || error.status === 404 ? "warning" : "bad"}>
+          <Name text={sentence(error.message)} /> {data !== undefined && "What you see may be out of date."}
+        </Notice>
+      )}
+      {gaps.length > 0 && <Notice kind="warning">{gaps.join(" ")}</Notice>}
+      {data !== undefined ? props.children(data) : !error && <p class="muted loading">Loading…</p>}
+    </>
+  );
+}

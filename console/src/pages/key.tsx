@@ -1,0 +1,147 @@
+// One key: its value by type, its expiry, and changes of both. All of it is Redis commands.
+
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { call, command, download, type Excerpt, type Target } from "../api";
+import { Dialog, DialogButton, Field, useAction, type Values } from "../components/forms";
+import { Heading } from "../components/layout";
+import { Loaded, Notice } from "../components/notices";
+import { decode, isEditable, Name, Value } from "../components/text";
+import { bytes, duration } from "../format";
+import { usePolled } from "../polling";
+import { go, href, hrefOf, type Route } from "../route";
+import { AddElement, COLLECTIONS, Elements } from "./collection";
+
+/** The node takes requests of 1 MiB, and a change sends the old value too. */
+const EDITED_BYTES_MAX = 256 << 10;
+/** A little more than an excerpt, so that the node can end it between two characters. */
+const PREVIEW_END = 4_099;
+
+export function KeyPage({ route }: { route: Route }): JSX.Element {
+  const { target } = route;
+  const [changes, setChanges] = useState(0);
+  const version = String(changes);
+  const type = usePolled<string>("key/command", command(target, "TYPE"), { version });
+  const ttlMs = usePolled<number>("key/command", command(target, "PTTL"), { version }).data ?? -1;
+  const onChange = () => setChanges(changes + 1);
+  const ownPage = type.data === undefined ? undefined : hrefOf(type.data, target);
+  const isElsewhere = ownPage !== undefined && ownPage !== hrefOf("key", target);
+  useEffect(() => {
+    if (isElsewhere) location.replace(ownPage);
+  }, [isElsewhere, ownPage]);
+
+  const exists = type.data !== undefined && type.data !== "none";
+  const expiry = ttlMs < 0 ? "no expiry" : `expires in ${duration(ttlMs)}`;
+  const expire = ({ seconds }: Values) =>
+    call("key/command", seconds ? command(target, "EXPIRE", seconds) : command(target, "PERSIST")).then(
+      onChange,
+    );
+  const remove = () =>
+    call("key/command", command(target, "DEL")).then(() => go(href("keys", { database: target.database })));
+  return (
+    <>
+      <Heading
+        title={target.name}
+        detail={exists && `${type.data} in database ${target.database}, ${expiry}`}
+      >
+        <button type="button" onClick={onChange}>
+          Refresh
+        </button>
+        {exists && (
+          <>
+            <DialogButton label="Set expiry" title="Set the expiry" action="Save" onSubmit={expire}>
+              <Field label="Seconds from now; empty for no expiry" name="seconds" type="number" min={1} />
+            </DialogButton>
+            <DialogButton
+              label="Delete"
+              title="Delete this key?"
+              action="Delete key"
+              isDestructive
+              onSubmit={remove}
+            >
+              <p>
+                <Name text={target.name} /> and its value are removed for good.
+              </p>
+            </DialogButton>
+          </>
+        )}
+      </Heading>
+      <Loaded from={type}>
+        {(type) => {
+          const collection = COLLECTIONS[type];
+          if (collection) return <Elements {...{ route, collection, version, onChange }} />;
+          if (type === "string") return <StringValue {...{ target, version, onChange }} />;
+          return type === "none" && <Create target={target} onChange={onChange} />;
+        }}
+      </Loaded>
+    </>
+  );
+}
+
+function StringValue(props: { target: Target; version: string; onChange: () => void }): JSX.Element {
+  const { target, version, onChange } = props;
+  const start = usePolled<Excerpt>("key/command", command(target, "GETRANGE", 0, PREVIEW_END), { version });
+  const length = usePolled<number>("key/command", command(target, "STRLEN"), { version }).data;
+  const [old, setOld] = useState<string>();
+  const load = () => download("key/download", command(target, "GET"));
+  const edit = useAction(async () => {
+    const text = (length ?? 0) <= EDITED_BYTES_MAX ? await load().then(decode) : undefined;
+    if (text === undefined || !isEditable(text)) {
+      throw new Error(
+        `only text without carriage returns, up to ${bytes(EDITED_BYTES_MAX)}, can be edited here`,
+      );
+    }
+    setOld(text);
+  });
+  const save = async ({ value = "" }: Values) => {
+    if ((await call("key/command", command(target, "SET", value, "IFEQ", old ?? "", "KEEPTTL"))) === null) {
+      throw new Error("somebody has changed the value meanwhile, so yours was not saved");
+    }
+    onChange();
+  };
+  return (
+    <Loaded from={start}>
+      {(value) => (
+        <>
+          <p class="row">
+            <button type="button" onClick={() => edit.run()}>
+              Edit value
+            </button>
+            {length !== undefined && <span class="muted">{bytes(length)}</span>}
+          </p>
+          {edit.notice}
+          <div class="card">
+            <Value value={{ ...value, bytes: length ?? value.bytes }} load={load} />
+          </div>
+          {old !== undefined && (
+            <Dialog title="Edit the value" action="Save" onSubmit={save} onClose={() => setOld(undefined)}>
+              <Field label="Value" name="value" initial={old} multiline />
+            </Dialog>
+          )}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function Create({ target, onChange }: { target: Target; onChange: () => void }): JSX.Element {
+  const create = async ({ value = "" }: Values) => {
+    if ((await call("key/command", command(target, "SET", value, "NX"))) === null) {
+      throw new Error("somebody has created the key meanwhile");
+    }
+    onChange();
+  };
+  return (
+    <>
+      <Notice kind="warning">This key does not exist.</Notice>
+      <div class="row">
+        <DialogButton label="Create string" title="Create a string" action="Create" onSubmit={create}>
+          <Field label="Value" name="value" multiline />
+        </DialogButton>
+        {Object.entries(COLLECTIONS).map(([type, collection]) => (
+          <AddElement key={type} label={`Create ${type}`} {...{ target, collection, onChange }} />
+        ))}
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,89 @@
+// What is under this prefix? Keys as a tree, one level at a time.
+
+import type { JSX } from "preact";
+import type { Page } from "../api";
+import { DialogButton, Field, type Values, withValues } from "../components/forms";
+import { Badge, Heading } from "../components/layout";
+import { Loaded } from "../components/notices";
+import { CursorPager, Table } from "../components/table";
+import { Name } from "../components/text";
+import { bytes, duration } from "../format";
+import { usePolled } from "../polling";
+import { go, href, hrefOf, type Route } from "../route";
+
+type Row = { name: string; type: string; ttlMs: number | null; bytes: number };
+
+export function KeysPage({ route }: { route: Route }): JSX.Element {
+  const database = route.number("database");
+  const [prefix, delimiter] = [route.get("prefix") ?? "", route.get("delimiter") ?? ":"];
+  const page = usePolled<Page<Row>>("keys", { database, prefix, delimiter, from: route.get("from") });
+  const folders = delimiter ? prefix.split(delimiter).slice(0, -1) : [];
+  const parent = folders.map((folder) => folder + delimiter).join("");
+  const below = (prefix: string) => route.with({ prefix, from: null });
+  const link = ({ name, type }: Row) => (
+    <a href={type === "folder" ? below(name) : hrefOf(type, { database, name })}>
+      <Name text={name.slice(parent.length) || name} />
+    </a>
+  );
+  const show = (values: Values) => {
+    go(href("keys", values));
+    page.reload();
+  };
+  return (
+    <>
+      <Heading title="Keys">
+        <DialogButton
+          label="Open or create a key"
+          title="Open or create a key"
+          action="Open"
+          onSubmit={async ({ name = "" }) => go(hrefOf("key", { database, name }))}
+        >
+          <Field label="Name" name="name" initial={prefix} />
+        </DialogButton>
+      </Heading>
+      <form key={route.with({})} class="row" onSubmit={withValues(show)}>
+        <Field label="Names begin with" name="prefix" type="search" initial={prefix} />
+        <Field label="Delimiter" name="delimiter" initial={delimiter} maxLength={1} size={2} />
+        <Field label="Database" name="database" type="number" initial={database} min={0} max={15} />
+        <button type="submit">Show</button>
+      </form>
+      <nav class="row path" aria-label="Folders">
+        <a href={below("")}>All keys</a>
+        {folders.map((folder, at) => {
+          const path = folders.slice(0, at + 1).join(delimiter) + delimiter;
+          return (
+            <a key={path} href={below(path)}>
+              <Name text={folder + delimiter} />
+            </a>
+          );
+        })}
+      </nav>
+      <Loaded from={page}>
+        {({ rows, next, gaps }) => (
+          <>
+            <Table
+              label="Keys"
+              rows={rows}
+              id={(row) => row.name}
+              empty={next !== null || gaps.length ? "No keys found so far." : "No keys."}
+              columns={[
+                { title: "Name", kind: "wide", cell: link },
+                {
+                  title: "Type",
+                  cell: (row) => (row.type === "folder" ? "folder" : <Badge>{row.type}</Badge>),
+                },
+                { title: "Size", kind: "number", cell: (row) => row.type !== "folder" && bytes(row.bytes) },
+                {
+                  title: "Expires in",
+                  kind: "number",
+                  cell: (row) => row.ttlMs !== null && duration(row.ttlMs),
+                },
+              ]}
+            />
+            <CursorPager route={route} next={next} />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}

@@ -1,0 +1,21 @@
+// Asks for a user and a password.
+
+import type { JSX } from "preact";
+import { call } from "../api";
+import { Field, useAction, type Values, withValues } from "../components/forms";
+import { Heading } from "../components/layout";
+
+export function LoginPage({ onLogin }: { onLogin: () => void }): JSX.Element {
+  const login = useAction((credentials: Values) => call("login", credentials).then(onLogin));
+  return (
+    <form class="card" onSubmit={withValues(login.run)}>
+      <Heading title="Log in to Flin" detail="Use the same user and password as a Redis client." />
+      <Field label="User" name="user" initial="default" autocomplete="username" />
+      <Field label="Password" name="password" type="password" autocomplete="current-password" />
+      {login.notice}
+      <button type="submit" class="primary">
+        Log in
+      </button>
+    </form>
+  );
+}

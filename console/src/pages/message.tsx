@@ -1,0 +1,122 @@
+// One message of a queue, and what can be done if it is dead.
+
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { call, download, type Excerpt, type MessageState } from "../api";
+import { DialogButton, useAction } from "../components/forms";
+import { Badge, Facts, Heading, TargetLink } from "../components/layout";
+import { Loaded, Notice } from "../components/notices";
+import { Table } from "../components/table";
+import { pairs, Value } from "../components/text";
+import { bytes, duration, NONE } from "../format";
+import { usePolled } from "../polling";
+import { hrefOf, type Route } from "../route";
+import type { Queue } from "./queue";
+
+export type Message = {
+  id: string;
+  shard: number;
+  state: MessageState;
+  priority: number;
+  deliveries: number;
+  waitMs: number | null;
+  ttlMs: number | null;
+  bytes: number;
+  reason: Excerpt | null;
+  payload: Excerpt | null;
+  headers: Excerpt[];
+};
+
+export function MessagePage({ route }: { route: Route }): JSX.Element {
+  const { target } = route;
+  const request = { ...target, shard: route.number("shard"), id: route.get("id") ?? "" };
+  const message = usePolled<Message>("message", request);
+  const queue = usePolled<Queue>("queue", target).data;
+  const [outcome, setOutcome] = useState<{ id: string; text: string }>();
+  const change = (name: string, text: string) =>
+    call(name, request).then(() => setOutcome({ id: request.id, text }));
+  const redrive = useAction(() => change("message/redrive", "The message is ready again."));
+  const isChanged = outcome?.id === request.id;
+  const isDead = message.data?.state === "dead" && !isChanged;
+  const back = hrefOf("queue", target, { state: message.data?.state });
+  return (
+    <>
+      <Heading
+        title={`Message ${request.id}`}
+        detail={
+          <>
+            In the queue <TargetLink target={target} href={back} />
+          </>
+        }
+      >
+        {isDead && queue?.mayRedrive && (
+          <button type="button" class="primary" onClick={() => redrive.run()}>
+            Run again
+          </button>
+        )}
+        {isDead && queue?.mayPurge && (
+          <DialogButton
+            label="Remove"
+            title="Remove this message?"
+            action="Remove message"
+            isDestructive
+            onSubmit={() => change("message/remove", "The message is removed.")}
+          >
+            <p>No worker gets it again, and it cannot be brought back.</p>
+          </DialogButton>
+        )}
+      </Heading>
+      {redrive.notice}
+      {isChanged ? (
+        <Notice kind="good">
+          {outcome.text} <a href={back}>Back to the queue</a>
+        </Notice>
+      ) : (
+        <Loaded from={message}>
+          {(data) => <Content message={data} load={() => download("message/download", request)} />}
+        </Loaded>
+      )}
+    </>
+  );
+}
+
+function Content({ message, load }: { message: Message; load: () => Promise<Blob> }): JSX.Element {
+  const time = (ms: number | null) => (ms === null ? NONE : duration(ms));
+  return (
+    <>
+      {message.reason && (
+        <Notice kind="warning">
+          <strong>Why it is dead:</strong> <Value value={message.reason} />
+        </Notice>
+      )}
+      <Facts
+        facts={[
+          [
+            "State",
+            <Badge key="state" kind={message.state === "dead" ? "bad" : undefined}>
+              {message.state}
+            </Badge>,
+          ],
+          ["Deliveries", message.deliveries],
+          ["Priority", message.priority],
+          ["Size", bytes(message.bytes)],
+          [message.state === "leased" ? "Lease ends in" : "Ready in", time(message.waitMs)],
+          ["Expires in", time(message.ttlMs)],
+        ]}
+      />
+      <h2>Payload</h2>
+      <div class="card">{message.payload && <Value value={message.payload} load={load} />}</div>
+      <h2>Headers</h2>
+      <Table
+        label="Headers"
+        rows={pairs(message.headers)}
+        id={(_, at) => at}
+        empty="No headers."
+        columns={[
+          { title: "Name", kind: "wide", cell: ([name]) => <Value value={name} /> },
+          { title: "Value", kind: "wide", cell: ([, value]) => <Value value={value} /> },
+        ]}
+      />
+    </>
+  );
+}

@@ -1,0 +1,130 @@
+// What is hot, and since when? Nodes, the heat map, and partitions with their leaders and moves.
+
+import type { JSX } from "preact";
+import type { Cluster, History, Member, Overview, Partition } from "../api";
+import { HeatMap, WindowTabs, windowOf } from "../components/charts";
+import { Badge, Heading } from "../components/layout";
+import { Loaded, Notice } from "../components/notices";
+import { OffsetPager, PAGE_ROWS, Table } from "../components/table";
+import { bytes, count, counted, duration, latency, NONE, sentence } from "../format";
+import { usePolled } from "../polling";
+import type { Route } from "../route";
+
+/** By the numbers of `Member.State` in admin.proto. */
+const STATES = ["serving", "draining", "lost", "replaced"];
+
+export function isReplaced(member: Member): boolean {
+  return STATES[member.state] === "replaced";
+}
+
+export function NodesPage({ route }: { route: Route }): JSX.Element {
+  const overview = usePolled<Overview>("overview", {}, { everyMs: 2_000 });
+  const history = usePolled<History>("history", { window: windowOf(route), rows: true }, { everyMs: 4_000 });
+  const partitions = usePolled<Partition[]>("partitions", {}, { everyMs: 2_000 });
+  return (
+    <>
+      <Heading title="Nodes and partitions">
+        <WindowTabs route={route} />
+      </Heading>
+      <Loaded from={overview}>
+        {({ cluster }) => (
+          <>
+            <Moves cluster={cluster} />
+            <NodeTable members={cluster.members} />
+            {history.data && <HeatMap history={history.data} />}
+            <h2>Partitions: those that need attention, then the busiest</h2>
+            {partitions.data && (
+              <PartitionTable route={route} cluster={cluster} partitions={partitions.data} />
+            )}
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+export function Moves({ cluster: { rebalance } }: { cluster: Cluster }): JSX.Element | null {
+  if (rebalance.replicasLeft === 0) return null;
+  return (
+    <Notice kind="warning">
+      {counted(rebalance.replicasLeft, "replica")} left to move, {count(rebalance.moving)} moving now.{" "}
+      {rebalance.secondsLeft !== null && `About ${duration(rebalance.secondsLeft * 1_000)} to go.`}{" "}
+      {rebalance.blocked && sentence(rebalance.blocked)}
+    </Notice>
+  );
+}
+
+function NodeTable({ members }: { members: Member[] }): JSX.Element {
+  const state = (member: Member) =>
+    member.alive || member.state > 1 ? (
+      <Badge kind={member.state === 0 ? "good" : "warning"}>{STATES[member.state]}</Badge>
+    ) : (
+      <Badge kind="bad">down</Badge>
+    );
+  const disk = ({ diskFreeBytes: free, diskIsShort, diskTotalBytes }: Member) =>
+    diskIsShort ? <Badge kind="bad">only {bytes(free)}</Badge> : diskTotalBytes ? bytes(free) : NONE;
+  return (
+    <Table
+      label="Nodes"
+      rows={members}
+      id={(member) => member.nodeId}
+      columns={[
+        { title: "Node", cell: (member) => member.name },
+        { title: "State", cell: state },
+        { title: "Zone", cell: (member) => member.zone || NONE },
+        { title: "Version", cell: (member) => member.version || NONE },
+        { title: "Leaders", kind: "number", cell: (member) => member.leaders },
+        { title: "Replicas", kind: "number", cell: (member) => member.replicas },
+        { title: "Commands/s", kind: "number", cell: (member) => count(member.commandsPerSecond) },
+        { title: "p99", kind: "number", cell: (member) => latency(member.p99Us) },
+        { title: "Clients", kind: "number", cell: (member) => count(member.connections) },
+        { title: "Data", kind: "number", cell: (member) => bytes(member.dataBytes) },
+        { title: "Disk free", kind: "number", cell: disk },
+      ]}
+    />
+  );
+}
+
+function PartitionTable(props: { route: Route; cluster: Cluster; partitions: Partition[] }): JSX.Element {
+  const { route, cluster, partitions } = props;
+  const names = new Map(cluster.members.map((member) => [member.nodeId, member.name]));
+  const name = (node: number) => names.get(node) ?? NONE;
+  const missing = (row: Partition) => Math.max(0, cluster.replicationFactor - row.healthy);
+  const moves = (row: Partition) => [
+    ...(row.adding ? [`to ${name(row.adding)}`] : []),
+    ...(row.removing ? [`from ${name(row.removing)}`] : []),
+  ];
+  const load = (row: Partition) => row.readsPerSecond + row.writesPerSecond;
+  const sorted = partitions.toSorted(
+    (a, b) => missing(b) - missing(a) || moves(b).length - moves(a).length || load(b) - load(a),
+  );
+  const state = (row: Partition) => {
+    if (!row.leader) return <Badge kind="bad">no leader</Badge>;
+    if (moves(row).length) return <Badge kind="warning">moving {moves(row).join(" ")}</Badge>;
+    return missing(row) ? (
+      <Badge kind="warning">{counted(missing(row), "replica")} missing</Badge>
+    ) : (
+      "healthy"
+    );
+  };
+  const offset = route.number("offset");
+  return (
+    <>
+      <Table
+        label="Partitions"
+        rows={sorted.slice(offset, offset + PAGE_ROWS)}
+        id={(row) => row.partition}
+        columns={[
+          { title: "Partition", cell: (row) => row.partition },
+          { title: "State", cell: state },
+          { title: "Leader", cell: (row) => name(row.leader) },
+          { title: "Replicas", cell: (row) => row.nodes.map(name).join(", ") },
+          { title: "Reads/s", kind: "number", cell: (row) => count(row.readsPerSecond) },
+          { title: "Writes/s", kind: "number", cell: (row) => count(row.writesPerSecond) },
+          { title: "Data", kind: "number", cell: (row) => bytes(row.bytes) },
+        ]}
+      />
+      <OffsetPager route={route} total={partitions.length} />
+    </>
+  );
+}

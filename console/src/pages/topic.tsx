@@ -1,0 +1,198 @@
+// One topic or stream: its groups with their lag, and its entries, live or from a time on.
+
+import type { JSX } from "preact";
+import { command, download, type Excerpt, type Gaps, type Page, type Target } from "../api";
+import { Field, type Values, withValues } from "../components/forms";
+import { Badge, Facts, Heading, Tabs } from "../components/layout";
+import { Loaded } from "../components/notices";
+import { CursorPager, Table } from "../components/table";
+import { Name, pairs, Value } from "../components/text";
+import { bytes, count, counted, dateTime, duration, NONE } from "../format";
+import { usePolled } from "../polling";
+import { go, type Route } from "../route";
+
+type Position = { owner: string | null; position: string; lag: number | null; lagMs: number | null };
+type Group = {
+  name: string;
+  members: number;
+  pending: number | null;
+  lag: number;
+  lagMs: number;
+  shards: Position[];
+};
+type Topic = Gaps & {
+  type: "topic" | "stream";
+  limits: [string, number][];
+  /** `null` for a shard that could not be read. */
+  shards: ({ entries: number; bytes: number; lastId: string } | null)[];
+  /** `null` if the user may not see them. */
+  groups: Group[] | null;
+};
+type Entry = { id: string; shard: number; fields: Excerpt[]; fieldsLeftOut: number };
+
+export function TopicPage({ route }: { route: Route }): JSX.Element {
+  const { target } = route;
+  const topic = usePolled<Topic>("topic", target, { everyMs: 1_000 });
+  const type = topic.data?.type === "stream" ? "Stream" : "Topic";
+  return (
+    <>
+      <Heading title={target.name} detail={topic.data && `${type} in database ${target.database}`} />
+      <Loaded from={topic}>
+        {(data) => {
+          const sum = (field: "entries" | "bytes") =>
+            data.shards.reduce((sum, it) => sum + (it?.[field] ?? 0), 0);
+          const limits = data.limits.filter(([, value]) => value > 0);
+          return (
+            <>
+              <Facts
+                facts={[
+                  ["Entries", count(sum("entries"))],
+                  ["Size", bytes(sum("bytes"))],
+                  ["Shards", data.shards.length],
+                  ...limits.map(([name, value]): [string, string] => [name, count(value)]),
+                ]}
+              />
+              {data.groups && <Groups route={route} groups={data.groups} isStream={data.type === "stream"} />}
+              <Entries route={route} topic={data} />
+            </>
+          );
+        }}
+      </Loaded>
+    </>
+  );
+}
+
+function Groups({
+  route,
+  groups,
+  isStream,
+}: {
+  route: Route;
+  groups: Group[];
+  isStream: boolean;
+}): JSX.Element {
+  const chosen = groups.find((group) => group.name === route.get("group"));
+  const name = (group: Group) => (
+    <a href={route.with({ group: group === chosen ? null : group.name })}>
+      <Name text={group.name} />
+    </a>
+  );
+  const members = (group: Group) =>
+    group.members === 0 && group.lag > 0 ? <Badge kind="warning">none</Badge> : group.members;
+  return (
+    <>
+      <h2>Consumer groups</h2>
+      <Table
+        label="Consumer groups"
+        rows={groups}
+        id={(group) => group.name}
+        empty="No consumer groups."
+        columns={[
+          { title: "Group", kind: "wide", cell: name },
+          { title: "Members", kind: "number", cell: members },
+          isStream && {
+            title: "Not acknowledged",
+            kind: "number",
+            cell: (group) => count(group.pending ?? 0),
+          },
+          { title: "Unread", kind: "number", cell: (group) => count(group.lag) },
+          { title: "Behind", kind: "number", cell: (group) => duration(group.lagMs) },
+        ]}
+      />
+      {chosen && (
+        <Table
+          label="Shards of the group"
+          rows={chosen.shards}
+          id={(_, shard) => shard}
+          columns={[
+            { title: "Shard", cell: (_, shard) => shard },
+            {
+              title: "Read by",
+              kind: "wide",
+              cell: (row) => (row.owner === null ? NONE : <Name text={row.owner} />),
+            },
+            { title: "Position", cell: (row) => row.position },
+            { title: "Unread", kind: "number", cell: (row) => (row.lag === null ? NONE : count(row.lag)) },
+            {
+              title: "Behind",
+              kind: "number",
+              cell: (row) => (row.lagMs === null ? NONE : duration(row.lagMs)),
+            },
+          ]}
+        />
+      )}
+    </>
+  );
+}
+
+function Entries({ route, topic }: { route: Route; topic: Topic }): JSX.Element {
+  const [target, from, oldestFirst] = [route.target, route.get("from"), route.get("order") === "oldest"];
+  // The live tail is the newest page, which is read again whenever a shard has grown, gone or come back.
+  const isLive = from === undefined && !oldestFirst;
+  const version = topic.shards.map((shard) => (isLive ? shard?.lastId : shard !== null)).join();
+  const page = usePolled<Page<Entry>>("topic/entries", { ...target, from, oldestFirst }, { version });
+  const tab = (label: string, order: string | null, isCurrent: boolean) => ({
+    label,
+    href: route.with({ order, from: null }),
+    isCurrent,
+  });
+  const jump = ({ time = "" }: Values) => go(route.with({ order: "oldest", from: new Date(time).getTime() }));
+  const stream = ({ shard }: Entry) =>
+    topic.type === "stream" ? target : { ...target, name: `${target.name}[${shard}]` };
+  return (
+    <>
+      <h2>Entries</h2>
+      <div class="row">
+        <Tabs
+          label="Order"
+          tabs={[tab("Live, newest first", null, isLive), tab("Oldest first", "oldest", oldestFirst)]}
+        />
+        <form class="row" onSubmit={withValues(jump)}>
+          <Field label="From this time on" name="time" type="datetime-local" step={1} required />
+          <button type="submit">Jump</button>
+        </form>
+      </div>
+      <Loaded from={page}>
+        {({ rows, next, gaps }) => (
+          <>
+            <Table
+              label="Entries"
+              rows={rows}
+              id={(entry) => `${entry.shard} ${entry.id}`}
+              empty={gaps.length ? "No entries in the shards that could be read." : "No entries here."}
+              columns={[
+                { title: "Time", cell: (entry) => dateTime(Number.parseInt(entry.id, 10)) },
+                { title: "Id", cell: (entry) => entry.id },
+                topic.type === "topic" && { title: "Shard", kind: "number", cell: (entry) => entry.shard },
+                {
+                  title: "Fields",
+                  kind: "wide",
+                  cell: (entry) => <Fields entry={entry} stream={stream(entry)} />,
+                },
+              ]}
+            />
+            <CursorPager route={route} next={next} />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function Fields({ entry, stream }: { entry: Entry; stream: Target }): JSX.Element {
+  const load = (at: number) => () =>
+    download("key/download", { ...command(stream, "XRANGE", entry.id, entry.id), path: [0, 1, at] });
+  return (
+    <div class="fields">
+      {pairs(entry.fields).map(([name, value], at) => (
+        <span key={at}>
+          <span class="muted">
+            <Name text={name.text} />
+          </span>{" "}
+          <Value value={value} load={load(2 * at + 1)} />
+        </span>
+      ))}
+      {entry.fieldsLeftOut > 0 && <span class="muted">and {counted(entry.fieldsLeftOut, "more field")}</span>}
+    </div>
+  );
+}

@@ -1,0 +1,98 @@
+// Keeps the reply to a call up to date. Each poll stands alone, so any node can serve the next one.
+
+import { createContext } from "preact";
+import { useContext, useEffect, useRef, useState } from "preact/hooks";
+import { ApiError, call } from "./api";
+
+/** Whether the user has stopped live updates. */
+export const Paused = createContext(false);
+
+/** The last reply, which stays when a later poll fails. */
+export type Polled<Reply> = { data?: Reply; error?: ApiError; reload: () => void };
+
+type Options = {
+  /** Without it the call is made once. */
+  everyMs?: number;
+  /** The call is made again when this changes. */
+  version?: string;
+};
+
+const RETRY_MS = 2_000;
+/** A slow node is asked less often: a pause is at least so many times as long as the last reply took. */
+const BACKOFF = 4;
+const BACKOFF_MS_MAX = 10_000;
+
+const NO_RESPONSE = new ApiError("The node does not respond. Trying again.", 0);
+
+/** Makes a read-only call, and repeats it while the tab is visible. At most one is in progress. */
+export function usePolled<Reply>(name: string, request: object = {}, options: Options = {}): Polled<Reply> {
+  const key = JSON.stringify([name, request]);
+  const everyMs = useContext(Paused) ? undefined : options.everyMs;
+  const [state, setState] = useState<{ key: string; data?: Reply; error?: ApiError }>({ key });
+  const loop = useRef<Loop>(null);
+  const version = useRef(options.version);
+
+  useEffect(() => {
+    const [name, request]: [string, object] = JSON.parse(key);
+    const own = new Loop(async () => {
+      try {
+        const data = await call<Reply>(name, request);
+        if (!own.hasEnded) setState({ key, data });
+        return everyMs;
+      } catch (cause) {
+        const error = cause instanceof ApiError && cause.status > 0 ? cause : NO_RESPONSE;
+        const isTransient = error.status === 0 || error.status >= 500;
+        const keep = (last: typeof state) => (isTransient && last.key === key ? last.data : undefined);
+        if (!own.hasEnded) setState((last) => ({ key, data: keep(last), error }));
+        return isTransient ? RETRY_MS : error.status === 404 ? everyMs : undefined;
+      }
+    });
+    loop.current = own;
+    return () => own.end();
+  }, [key, everyMs]);
+
+  useEffect(() => {
+    if (version.current !== options.version) loop.current?.hurry();
+    version.current = options.version;
+  }, [options.version]);
+
+  const current = state.key === key ? state : undefined;
+  return { data: current?.data, error: current?.error, reload: () => loop.current?.hurry() };
+}
+
+/** Calls `poll`, and again after the pause that it returns or when it is hurried. */
+class Loop {
+  hasEnded = false;
+  private wake = () => {};
+
+  constructor(poll: () => Promise<number | undefined>) {
+    void this.run(poll);
+  }
+
+  hurry(): void {
+    this.wake();
+  }
+
+  end(): void {
+    this.hasEnded = true;
+    this.wake();
+  }
+
+  private async run(poll: () => Promise<number | undefined>): Promise<void> {
+    const sleep = (ms: number) => new Promise((wake) => setTimeout(wake, ms));
+    while (!this.hasEnded) {
+      const hurried = new Promise<void>((wake) => {
+        this.wake = wake;
+      });
+      const began = performance.now();
+      const pauseMs = await poll();
+      const backoff = sleep(Math.min(BACKOFF * (performance.now() - began), BACKOFF_MS_MAX));
+      // The jitter keeps the tabs of a team from asking a restarted node at the same moment.
+      const due = pauseMs === undefined ? [] : [sleep(pauseMs * (0.9 + Math.random() / 5))];
+      await Promise.all([backoff, Promise.race([hurried, ...due])]);
+      while (document.hidden && !this.hasEnded) {
+        await new Promise((wake) => document.addEventListener("visibilitychange", wake, { once: true }));
+      }
+    }
+  }
+}

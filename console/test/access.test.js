@@ -1,0 +1,158 @@
+// Who may see and do what, on a cluster with TLS and passwords.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { request } from "node:https";
+import { after, before, test } from "node:test";
+import { assertAccessible, column, follow, launch, openTab, press, sees } from "./browser.js";
+import { addDead, Cluster, lengths, until } from "./cluster.js";
+
+let cluster;
+let browser;
+let redis;
+
+before(async () => {
+  [cluster, browser] = await Promise.all([
+    Cluster.start({ tls: true, flags: ["--http-auth=true"] }),
+    launch(),
+  ]);
+  await addDead(cluster.redis, "shop:jobs", "timeout", ["a secret payload"]);
+  await addDead(cluster.redis, "hr:jobs", "timeout", ["salaries"]);
+  await cluster.redis.mset("shop:open", "yes", "hr:open", "no");
+  const setUser = (name, rules) =>
+    cluster.redis.acl("SETUSER", name, "on", `>${name}-password`, ...rules.split(" "));
+  await until(() => setUser("admin", "role:admin ~*"), "users can be stored");
+  await setUser("reader", "role:read ~shop:*");
+  await setUser("counter", "+cluster|nodes +q.len ~*");
+  redis = cluster.connect(0, { username: "admin", password: "admin-password" });
+});
+
+after(() => Promise.all([browser?.close(), cluster?.stop()]));
+
+/** Calls the API as a program does. */
+function post(name, body, headers = {}) {
+  const ca = readFileSync(`${cluster.folder}/tls/ca.crt`);
+  const options = {
+    method: "POST",
+    ca,
+    servername: "localhost",
+    headers: { "content-type": "application/json", ...headers },
+  };
+  return new Promise((resolve, reject) => {
+    const respond = async (response) =>
+      resolve(`${response.statusCode} ${Buffer.concat(await response.toArray())}`);
+    const text = typeof body === "string" ? body : JSON.stringify(body);
+    request(`${cluster.url()}api/${name}`, options, respond).on("error", reject).end(text);
+  });
+}
+
+const as = (user) => ({ authorization: `Basic ${btoa(`${user}:${user}-password`)}` });
+
+async function logIn(page, user, password = `${user}-password`) {
+  await page.getByLabel("User", { exact: true }).fill(user);
+  await page.getByLabel("Password").fill(password);
+  await press(page, "Log in");
+}
+
+test("without a password the console answers only to local names", async () => {
+  assert.match(await post("session", {}), /^200 .*"isAnonymous":true/);
+  assert.match(await post("session", {}, { host: "example.com" }), /^403 .*has no password/);
+  assert.match(await post("login", { user: "", password: "" }, { host: "example.com" }), /^403/);
+  assert.match(await post("session", {}, { host: "example.com", ...as("admin") }), /^200/);
+  await redis.acl("SETUSER", "default", ">default-password");
+  assert.match(await post("session", {}), /^401/);
+});
+
+test("a login is valid on every node until its password is removed", async (t) => {
+  const page = await openTab(t, browser, `${cluster.url(0)}#/queues`);
+  await logIn(page, "reader", "wrong");
+  await sees(page, "Wrong password");
+  await assertAccessible(page);
+  await logIn(page, "reader");
+  await sees(page, "shop:jobs");
+  const [{ httpOnly, secure, sameSite }] = await page.context().cookies();
+  assert.deepEqual([httpOnly, secure, sameSite], [true, true, "Strict"]);
+  await page.goto(`${cluster.url(2)}#/queues`);
+  await sees(page, "shop:jobs");
+  await redis.acl("SETUSER", "reader", "<reader-password", ">another");
+  await sees(page, "Log in to Flin");
+  await redis.acl("SETUSER", "reader", ">reader-password");
+});
+
+test("a reader sees its own keys and changes nothing", async (t) => {
+  const page = await openTab(t, browser, `${cluster.url(1)}#/queues`);
+  await logIn(page, "reader");
+  await sees(page, "shop:jobs");
+  assert.deepEqual(await column(page, "Queues", 1), ["shop:jobs"]);
+  await follow(page, "1 dead");
+  await sees(page, "a secret payload");
+  assert.equal(await page.getByRole("button", { name: /again|Purge/ }).count(), 0);
+  await follow(page, "Users");
+  await sees(page, "has no permissions");
+  await press(page, "Log out");
+  await sees(page, "Log in to Flin");
+});
+
+test("every call needs the rights of its command", async () => {
+  const [[id]] = await redis.call("Q.DEAD", "shop:jobs");
+  const message = {
+    name: "shop:jobs",
+    shard: 0,
+    id: String(id),
+    confirmation: "shop:jobs",
+    state: "dead",
+    rate: 1,
+    limit: 1,
+  };
+  const writes = ["message/redrive", "message/remove", "queue/purge", "redrive/start", "redrive/cancel"];
+  const payloads = ["message", "message/download", "queue/messages", "queue/reasons", "redrive"];
+  for (const name of [...writes, ...payloads, "topic", "topic/entries", "slowlog", "clients", "users"]) {
+    assert.match(await post(name, message, as("counter")), /^403/, name);
+  }
+  for (const name of writes) {
+    assert.match(await post(name, message, as("reader")), /^403/, name);
+  }
+  assert.match(await post("queue", message, as("counter")), /^200 .*"dead":1/);
+  assert.match(await post("keys", { prefix: "", delimiter: "" }, as("counter")), /^403/);
+  assert.doesNotMatch(await post("keys", { prefix: "", delimiter: "" }, as("reader")), /hr:/);
+  for (const name of ["key/command", "key/download"]) {
+    assert.match(await post(name, { words: ["GET", "shop:open"] }, as("reader")), /^200 .*yes/);
+    assert.match(await post(name, { words: ["GET", "hr:open"] }, as("reader")), /^403/);
+    assert.match(await post(name, { words: ["SET", "shop:open", "no"] }, as("reader")), /^403/);
+  }
+  assert.deepEqual(await lengths(redis, "shop:jobs"), [0, 0, 0, 1]);
+  assert.doesNotMatch(await post("users", {}, as("admin")), /[0-9a-f]{64}|password"/);
+});
+
+test("bad requests and those of other sites are refused with the reason", async () => {
+  const hidden = String.fromCharCode(
+    ...Buffer.from("ffdb9ce187f4a6b3c892eefe", "hex")
+      .toJSON()
+      .data.map((it) => 0xf700 + it),
+  );
+  for (const [name, body, headers, expected] of [
+    ["overview", {}, { "sec-fetch-site": "cross-site" }, /^403 .*another site/],
+    ["overview", {}, { "content-type": "text/plain" }, /^400 .*application.json/],
+    ["nothing", {}, {}, /^404 .*reload/],
+    ["queue", "{", {}, /^400 .*invalid request/],
+    ["queue", { name: "shop:open" }, {}, /^400 .*kind of value/],
+    ["queue", { name: "q", database: 16 }, {}, /^400 .*0 to 15/],
+    ["queue", { name: `${hidden}q` }, {}, /^400/],
+    ["queue/messages", { name: "q", state: "dead", from: "x" }, {}, /^400 .*next/],
+    ["message", { name: "shop:jobs", shard: 3, id: "1" }, {}, /^404 .*no such shard/],
+    ["redrive/start", { name: "q", rate: 0, limit: 1 }, {}, /^400 .*1 to 10000/],
+    ["key/command", { words: [] }, {}, /^400 .*one key/],
+    ["key/command", { words: ["FLUSHALL"] }, {}, /^400 .*one key/],
+    ["key/command", { words: ["DEL", "shop:open", "hr:open"] }, {}, /^400 .*one key/],
+    ["key/command", { words: ["BLPOP", "list", "0"] }, {}, /^400 .*one key/],
+    ["key/command", { words: ["EXPIRE", "shop:open", "soon"] }, {}, /^400 .*not an integer/],
+    ["key/command", { words: ["GET", `${hidden}scripts`] }, {}, /^400/],
+    ["topic/entries", { name: "t", from: "yesterday" }, {}, /^400 .*milliseconds/],
+  ]) {
+    assert.match(
+      await post(name, body, { ...as("admin"), ...headers }),
+      expected,
+      JSON.stringify([name, body]),
+    );
+  }
+});

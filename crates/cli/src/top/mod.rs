@@ -1,0 +1,111 @@
+//! `flin top`: the overview of the console in a terminal.
+
+mod sample;
+mod screen;
+mod tables;
+
+use std::io::{self, IsTerminal as _};
+use std::time::Duration;
+
+use clap::Args;
+use ratatui::DefaultTerminal;
+use ratatui::crossterm::event::{self, Event};
+use tokio::runtime::Runtime;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval};
+
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::{Format, print_item};
+use crate::watch::parse_every;
+use sample::Sample;
+use screen::Screen;
+
+/// How long the screen waits for a key before it looks for a new sample.
+const KEY_WAIT: Duration = Duration::from_millis(100);
+
+/// How often to ask, and for how long.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// How often, as in 2s
+    #[arg(long = "every", value_name = "TIME", default_value = "1s", value_parser = parse_every)]
+    every_ms: u64,
+    /// Print so many summaries and end, also in a terminal
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+}
+
+type Samples = mpsc::Receiver<Result<Sample, Failure>>;
+
+/// Shows the cluster until the user quits. When it stops to respond, that is shown and it goes on.
+///
+/// # Errors
+/// Those of the first request, and of the terminal.
+pub(crate) fn run(
+    runtime: &Runtime,
+    connection: &Connection,
+    format: Format,
+    options: &Options,
+) -> Result<(), Failure> {
+    let first = runtime.block_on(Sample::take(connection));
+    let first = first.map_err(|failure| runtime.block_on(connection.explain(failure)))?;
+    let (sender, mut samples) = mpsc::channel(1);
+    let mut sampler = JoinSet::new();
+    let every = Duration::from_millis(options.every_ms);
+    sampler.spawn_on(take_samples(connection.clone(), every, sender), runtime.handle());
+    if !io::stdout().is_terminal() || format != Format::Table || options.count.is_some() {
+        print_item(&first.summary(), format)?;
+        return print_summaries(&mut samples, format, options.count.unwrap_or(u64::MAX) - 1);
+    }
+    let mut terminal = ratatui::try_init()?;
+    let shown = show(&mut terminal, Screen::new(connection.address(), first), &mut samples);
+    ratatui::restore();
+    Ok(shown?)
+}
+
+async fn take_samples(
+    connection: Connection,
+    every: Duration,
+    samples: mpsc::Sender<Result<Sample, Failure>>,
+) {
+    let mut ticks = interval(every);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks.reset();
+    while !samples.is_closed() {
+        ticks.tick().await;
+        let _ = samples.send(Sample::take(&connection).await).await;
+    }
+}
+
+fn print_summaries(samples: &mut Samples, format: Format, count: u64) -> Result<(), Failure> {
+    for _ in 0..count {
+        match samples.blocking_recv() {
+            Some(Err(failure)) if failure.is_transient() => failure.report(),
+            Some(sample) => print_item(&sample?.summary(), format)?,
+            None => break,
+        }
+    }
+    Ok(())
+}
+
+fn show(
+    terminal: &mut DefaultTerminal,
+    mut screen: Screen,
+    samples: &mut Samples,
+) -> io::Result<()> {
+    loop {
+        terminal.draw(|frame| screen.draw(frame))?;
+        loop {
+            if let Ok(sample) = samples.try_recv() {
+                break screen.update(sample.map_err(|failure| failure.to_string()));
+            }
+            if event::poll(KEY_WAIT)? {
+                match event::read()? {
+                    Event::Key(key) if screen.press(key).is_break() => return Ok(()),
+                    _ => break,
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The cluster at one moment, and its summary in one line.
+
+use flin_proto::admin::{Backlog, Cluster, Partition};
+use serde::Serialize;
+
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::Printable;
+use crate::units::{microseconds, seconds};
+
+/// The most queues, and the most groups.
+const BACKLOG_ROWS: u32 = 200;
+
+/// What a node has said.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sample {
+    pub(super) cluster: Cluster,
+    pub(super) partitions: Vec<Partition>,
+    pub(super) backlog: Backlog,
+}
+
+/// The sums of a [`Sample`].
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Summary {
+    time: String,
+    pub(super) problems: Vec<String>,
+    pub(super) reads_per_second: u64,
+    pub(super) writes_per_second: u64,
+    /// That of the slowest node.
+    pub(super) p99_us: u64,
+    pub(super) connections: u64,
+    ready_messages: u64,
+    dead_messages: u64,
+    /// That of the group that is furthest behind.
+    lag_ms: u64,
+}
+
+impl Sample {
+    /// A backlog that cannot be had, as from a node of version 0.1.0, is a gap.
+    pub(super) async fn take(connection: &Connection) -> Result<Sample, Failure> {
+        let (cluster, partitions, backlog) = tokio::join!(
+            connection.cluster(),
+            connection.partitions(),
+            connection.backlog(BACKLOG_ROWS)
+        );
+        let gap = |failure| Backlog {
+            gaps: vec![format!("No queues and groups: {failure}")],
+            ..Backlog::default()
+        };
+        Ok(Sample {
+            cluster: cluster?,
+            partitions: partitions?,
+            backlog: backlog.unwrap_or_else(gap),
+        })
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let (members, partitions) = (|| self.cluster.members.iter(), || self.partitions.iter());
+        Summary {
+            time: jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
+            problems: self.cluster.problems().into_iter().map(|problem| problem.what).collect(),
+            reads_per_second: partitions().map(|it| u64::from(it.reads_per_second)).sum(),
+            writes_per_second: partitions().map(|it| u64::from(it.writes_per_second)).sum(),
+            p99_us: members().map(|it| it.p99_us).max().unwrap_or(0),
+            connections: members().map(|it| it.connections).sum(),
+            ready_messages: self.backlog.queues.iter().map(|it| it.ready).sum(),
+            dead_messages: self.backlog.queues.iter().map(|it| it.dead).sum(),
+            lag_ms: self.backlog.groups.iter().map(|it| it.lag_ms).max().unwrap_or(0),
+        }
+    }
+}
+
+impl Summary {
+    pub(super) fn health(&self) -> String {
+        if self.problems.is_empty() { "healthy".to_owned() } else { self.problems.join("; ") }
+    }
+
+    pub(super) fn load(&self) -> String {
+        let Summary { reads_per_second: reads, writes_per_second: writes, connections, .. } = self;
+        format!(
+            "reads/s {reads}  writes/s {writes}  p99 {}  clients {connections}",
+            microseconds(self.p99_us)
+        )
+    }
+}
+
+impl Printable for Summary {
+    fn table(&self) -> String {
+        let Summary { time, ready_messages: ready, dead_messages: dead, .. } = self;
+        let (load, lag, health) = (self.load(), seconds(self.lag_ms / 1_000), self.health());
+        format!("{time}  {load}  ready {ready}  dead {dead}  lag {lag}  {health}\n")
+    }
+}

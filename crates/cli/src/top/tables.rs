@@ -1,0 +1,138 @@
+//! The four tables of `flin top`.
+
+use flin_proto::admin::member::State;
+use flin_proto::admin::{Backlog, GroupBacklog, Member, Partition, QueueBacklog};
+
+use super::sample::Sample;
+use crate::output::NONE;
+use crate::units::{bytes, microseconds, seconds};
+
+/// Rows of cells, with a title.
+pub(super) struct Table {
+    pub(super) title: &'static str,
+    pub(super) columns: &'static [&'static str],
+    /// The column that it is sorted by at first.
+    pub(super) first_sort: usize,
+    pub(super) rows: Vec<Vec<Cell>>,
+}
+
+/// Cells are ordered by their numbers, the highest first, and then by their texts.
+pub(super) struct Cell {
+    pub(super) text: String,
+    pub(super) number: Option<i64>,
+    pub(super) needs_attention: bool,
+}
+
+impl Cell {
+    /// Control characters, which a terminal would obey, are escaped.
+    fn text(text: &str) -> Cell {
+        let escape =
+            |it: char| if it.is_control() { it.escape_default().to_string() } else { it.into() };
+        Cell { text: text.chars().map(escape).collect(), number: None, needs_attention: false }
+    }
+
+    fn amount(number: u64, show: impl Fn(u64) -> String) -> Cell {
+        Cell { number: Some(number.cast_signed()), ..Cell::text(&show(number)) }
+    }
+
+    fn count(number: impl Into<u64>) -> Cell {
+        Cell::amount(number.into(), |number| number.to_string())
+    }
+
+    fn alert_if(self, needs_attention: bool) -> Cell {
+        Cell { needs_attention, ..self }
+    }
+}
+
+/// Nodes, partitions, queues and groups. `before` is an earlier backlog, for the growth of queues.
+pub(super) fn tables(sample: &Sample, before: &Backlog) -> [Table; 4] {
+    let Sample { cluster, partitions, backlog } = sample;
+    let elapsed_ms = backlog.time_ms.saturating_sub(before.time_ms);
+    [
+        Table {
+            title: "Nodes",
+            columns: &["NODE", "STATE", "CMD/S", "P99", "CLIENTS", "LEADS", "DISK FREE"],
+            first_sort: 0,
+            rows: cluster
+                .members
+                .iter()
+                .filter(|it| it.state() != State::Replaced)
+                .map(node)
+                .collect(),
+        },
+        Table {
+            title: "Partitions",
+            columns: &["PARTITION", "LEADER", "OPS/S", "WRITES/S", "DATA"],
+            first_sort: 2,
+            rows: partitions.iter().map(|it| partition(it, &cluster.members)).collect(),
+        },
+        Table {
+            title: "Queues",
+            columns: &["QUEUE", "GROWTH/S", "READY", "LEASED", "DELAYED", "DEAD"],
+            first_sort: 1,
+            rows: backlog.queues.iter().map(|it| queue(it, before, elapsed_ms)).collect(),
+        },
+        Table {
+            title: "Groups",
+            columns: &["TOPIC", "GROUP", "BEHIND", "LAG", "MEMBERS"],
+            first_sort: 2,
+            rows: backlog.groups.iter().map(group).collect(),
+        },
+    ]
+}
+
+fn node(member: &Member) -> Vec<Cell> {
+    let state =
+        if member.alive { member.state().as_str_name().to_lowercase() } else { "down".to_owned() };
+    vec![
+        Cell::text(&member.name),
+        Cell::text(&state).alert_if(!member.alive),
+        Cell::count(member.commands_per_second),
+        Cell::amount(member.p99_us, microseconds),
+        Cell::count(member.connections),
+        Cell::count(member.leaders),
+        Cell::amount(member.disk_free_bytes, bytes).alert_if(member.disk_is_short),
+    ]
+}
+
+fn partition(partition: &Partition, members: &[Member]) -> Vec<Cell> {
+    let leader = members.iter().find(|member| member.node_id == partition.leader);
+    vec![
+        // The lowest first.
+        Cell { number: Some(-i64::from(partition.partition)), ..Cell::count(partition.partition) },
+        Cell::text(leader.map_or(NONE, |member| &member.name)).alert_if(leader.is_none()),
+        Cell::count(u64::from(partition.reads_per_second) + u64::from(partition.writes_per_second)),
+        Cell::count(partition.writes_per_second),
+        Cell::amount(partition.bytes, bytes),
+    ]
+}
+
+fn queue(queue: &QueueBacklog, before: &Backlog, elapsed_ms: u64) -> Vec<Cell> {
+    let earlier =
+        before.queues.iter().find(|it| (it.database, &it.name) == (queue.database, &queue.name));
+    let growth = earlier.filter(|_| elapsed_ms > 0).map_or(0, |earlier| {
+        (queue.ready.cast_signed() - earlier.ready.cast_signed()) * 1_000 / elapsed_ms.cast_signed()
+    });
+    vec![
+        name(queue.database, &queue.name),
+        Cell { number: Some(growth), ..Cell::text(&format!("{growth:+}")) },
+        Cell::count(queue.ready),
+        Cell::count(queue.leased),
+        Cell::count(queue.delayed),
+        Cell::count(queue.dead).alert_if(queue.dead > 0),
+    ]
+}
+
+fn group(group: &GroupBacklog) -> Vec<Cell> {
+    vec![
+        name(group.database, &group.topic),
+        Cell::text(&group.name),
+        Cell::amount(group.lag_ms / 1_000, seconds),
+        Cell::count(group.lag),
+        Cell::count(group.members).alert_if(group.members == 0 && group.lag > 0),
+    ]
+}
+
+fn name(database: u32, name: &str) -> Cell {
+    if database == 0 { Cell::text(name) } else { Cell::text(&format!("{name} (db {database})")) }
+}

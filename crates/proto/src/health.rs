@@ -1,0 +1,56 @@
+//! What is wrong with a cluster, in the same words for `flin cluster status`, `flin top` and the console.
+
+use crate::admin::member::State;
+use crate::admin::{Cluster, Member};
+
+/// Something that needs attention.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct Problem {
+    /// What is wrong, in lower case.
+    pub what: String,
+    /// What to do, in sentences.
+    pub advice: &'static str,
+}
+
+const NO_MAJORITY: &str =
+    "Bring the missing nodes back. If their disks are lost for good, run `flin cluster recover`.";
+
+impl Cluster {
+    /// Everything that needs attention. Moving replicas does not.
+    pub fn problems(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        let mut add = |what, advice| problems.push(Problem { what, advice });
+        let partitions = counted(self.partitions, "partition");
+        if !self.formed {
+            let advice = "Wait until all of its first nodes run.";
+            add("it is still forming and serves no clients".to_owned(), advice);
+        }
+        if !self.meta_led {
+            add("the meta group has no leader".to_owned(), NO_MAJORITY);
+        }
+        if self.leaderless > 0 {
+            add(format!("{} of {partitions} without a leader", self.leaderless), NO_MAJORITY);
+        }
+        if self.under_replicated > 0 {
+            let factor = counted(self.replication_factor, "live replica");
+            let advice = "Stop no other node until they have all their replicas again.";
+            add(
+                format!("{} of {partitions} with fewer than {factor}", self.under_replicated),
+                advice,
+            );
+        }
+        // A member that was replaced is not meant to come back.
+        let is_missed = |member: &&Member| !member.alive && member.state() != State::Replaced;
+        let silent: Vec<_> =
+            self.members.iter().filter(is_missed).map(|member| member.name.as_str()).collect();
+        if !silent.is_empty() {
+            let advice = "Check that they run and can be reached, and read their logs.";
+            add(format!("not heard of: {}", silent.join(", ")), advice);
+        }
+        problems
+    }
+}
+
+fn counted(count: u32, thing: &str) -> String {
+    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
+}

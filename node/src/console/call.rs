@@ -1,0 +1,100 @@
+//! A call of a user, and the checks of its rights.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_state::database::Database;
+use serde::Deserialize;
+
+use super::Console;
+use super::error::{ApiError, ApiResult};
+use super::text::{Text, text};
+use crate::auth::{Login, RequestContext};
+
+/// Who calls which console.
+#[derive(Clone)]
+pub(super) struct Call {
+    pub(super) console: Arc<Console>,
+    pub(super) login: Login,
+    /// Whether the user has shown no credentials, because none are needed.
+    pub(super) is_anonymous: bool,
+}
+
+/// The key, queue or topic that a call is about.
+#[derive(Clone, Deserialize)]
+pub(super) struct Target {
+    #[serde(default)]
+    pub(super) database: i64,
+    pub(super) name: Text,
+}
+
+/// Which page of a list.
+#[derive(Deserialize)]
+pub(super) struct Listing {
+    /// Only names that contain this.
+    #[serde(default)]
+    filter: Text,
+    #[serde(default)]
+    offset: usize,
+}
+
+impl Call {
+    /// Checks that the user may send the command with these words.
+    pub(super) fn check(&self, words: &[&[u8]]) -> ApiResult<()> {
+        let (action, request) = (String::from_utf8_lossy(words[0]), request(words));
+        Ok(self.login.authorize_action(&action, &request, RequestContext::TopLevel)?)
+    }
+
+    /// As [`Call::check`], but a refusal is not recorded.
+    pub(super) fn allows(&self, words: &[&[u8]]) -> bool {
+        self.login.allows(&request(words))
+    }
+
+    /// The stored key of `target`, if the user may run `command` on it.
+    pub(super) fn key_for(&self, command: &str, target: &Target) -> ApiResult<Bytes> {
+        self.check(&[command.as_bytes(), &target.name.0])?;
+        target.key()
+    }
+
+    /// Writes a change to the audit log.
+    pub(super) fn audit(&self, action: &str, name: &[u8]) {
+        self.login.record_administration(action, &flin_acl::shown(name));
+    }
+}
+
+impl Target {
+    /// The key as its database stores it.
+    pub(super) fn key(&self) -> ApiResult<Bytes> {
+        let database = database(self.database)?;
+        let key = database.key(&self.name.0);
+        database.check(&key)?;
+        Ok(key)
+    }
+}
+
+impl Listing {
+    const ROWS: usize = 50;
+
+    /// The rows of the page, and how many match in all.
+    pub(super) fn page<T>(
+        &self,
+        rows: impl Iterator<Item = T>,
+        name: impl Fn(&T) -> &Bytes,
+    ) -> (Vec<T>, usize) {
+        let filter = text(&self.filter.0).to_lowercase();
+        let matches =
+            |row: &T| filter.is_empty() || text(name(row)).to_lowercase().contains(&filter);
+        let rows: Vec<T> = rows.filter(matches).collect();
+        let total = rows.len();
+        (rows.into_iter().skip(self.offset).take(Self::ROWS).collect(), total)
+    }
+}
+
+pub(super) fn database(number: i64) -> ApiResult<Database> {
+    let last = Database::COUNT - 1;
+    Database::new(number).ok_or_else(|| ApiError::invalid(format!("databases are 0 to {last}")))
+}
+
+fn request(words: &[&[u8]]) -> Vec<Bytes> {
+    words.iter().copied().map(Bytes::copy_from_slice).collect()
+}

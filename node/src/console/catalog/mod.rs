@@ -1,0 +1,78 @@
+//! The queues, topics and streams of the cluster, for all viewers of a node.
+//!
+//! Keys have no index by type, so a [`scan`] walks over all of them. It runs only while somebody asks, and rests in proportion to
+//! what it has examined. Between two scans the counts of the busiest queues and the lags of groups are read again.
+
+mod scan;
+mod snapshot;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use flin_proto::admin::catalog_server::Catalog as CatalogRpc;
+use flin_proto::admin::{Backlog, GetBacklogRequest};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Request, Response, Status};
+
+pub(super) use snapshot::Snapshot;
+
+use super::reader::Reader;
+use crate::auth::{HeaderError, Login};
+use scan::Inventory;
+
+/// The pause between two snapshots.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// A viewer waits this long for a new snapshot if the last one is older than [`AGE_MAX`].
+const WAIT_TIME: Duration = Duration::from_secs(2);
+const AGE_MAX: Duration = Duration::from_secs(10);
+/// The most rows of a list over gRPC.
+const BACKLOG_ROWS_MAX: u32 = 1_000;
+
+/// The last snapshot, and the demand for the next.
+#[derive(Default)]
+pub(super) struct Catalog {
+    latest: watch::Sender<Arc<Snapshot>>,
+    demand: Notify,
+}
+
+impl Catalog {
+    /// The last snapshot. It causes a new one.
+    pub(super) async fn snapshot(&self) -> Arc<Snapshot> {
+        self.demand.notify_one();
+        let is_recent = |it: &Arc<Snapshot>| it.taken.is_some_and(|at| at.elapsed() < AGE_MAX);
+        let _ = timeout(WAIT_TIME, self.latest.subscribe().wait_for(is_recent)).await;
+        self.latest.borrow().clone()
+    }
+
+    /// Takes snapshots while there is demand, for ever.
+    pub(super) async fn refresh(self: Arc<Self>, reader: Reader) {
+        let (mut inventory, mut next_scan) = (Inventory::default(), Instant::now());
+        loop {
+            self.demand.notified().await;
+            if Instant::now() >= next_scan {
+                inventory = Inventory::scan(&reader).await;
+                next_scan = Instant::now() + inventory.rest();
+            } else {
+                inventory.recount(&reader).await;
+            }
+            self.latest.send_replace(Arc::new(Snapshot::take(&reader, &inventory).await));
+            sleep(REFRESH_INTERVAL).await;
+        }
+    }
+}
+
+/// `flin.admin.v1.Catalog`.
+pub(crate) struct CatalogService(pub(super) Arc<Catalog>);
+
+#[tonic::async_trait]
+impl CatalogRpc for CatalogService {
+    async fn get_backlog(
+        &self,
+        request: Request<GetBacklogRequest>,
+    ) -> Result<Response<Backlog>, Status> {
+        let login = request.extensions().get::<Login>().ok_or(HeaderError::Missing)?;
+        let count = request.get_ref().count.min(BACKLOG_ROWS_MAX) as usize;
+        Ok(Response::new(self.0.snapshot().await.backlog(login, count)))
+    }
+}

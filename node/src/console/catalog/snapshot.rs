@@ -1,0 +1,191 @@
+//! The catalog at one moment: queues and topics with the sums of their shards.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
+use flin_state::database::Database;
+use flin_state::operation::Kind;
+use tokio::time::Instant;
+
+use super::scan::{Found, Inventory};
+use crate::auth::Login;
+use crate::console::groups::{self, Group};
+use crate::console::reader::Reader;
+use crate::console::text::text;
+use crate::keyspace::topics::split_shard;
+
+/// The most shards whose lags are read for one snapshot.
+const LAG_READS_MAX: u32 = 256;
+
+/// What viewers get to see.
+pub(in crate::console) struct Snapshot {
+    /// Those with the most dead messages first, then those with the most ready ones.
+    queues: Vec<Row>,
+    /// Topics and streams, by name.
+    topics: Vec<Row>,
+    /// Why something may be missing, in sentences.
+    pub(in crate::console) gaps: Vec<String>,
+    pub(in crate::console) time_ms: u64,
+    /// `None` until the first scan has ended.
+    pub(super) taken: Option<Instant>,
+}
+
+/// A queue, topic or stream.
+pub(in crate::console) struct Row {
+    key: Bytes,
+    pub(in crate::console) database: u8,
+    pub(in crate::console) name: Bytes,
+    pub(in crate::console) kind: Kind,
+    pub(in crate::console) shards: u32,
+    /// Ready, leased, delayed and dead messages; or entries, bytes and the groups of a stream.
+    pub(in crate::console) counts: [u64; 4],
+    /// `None` if they were not read.
+    groups: Option<Vec<Group>>,
+}
+
+impl Default for Snapshot {
+    fn default() -> Self {
+        let gaps = vec!["The node is still looking through all keys.".to_owned()];
+        Snapshot { queues: Vec::new(), topics: Vec::new(), gaps, time_ms: 0, taken: None }
+    }
+}
+
+impl Snapshot {
+    pub(super) async fn take(reader: &Reader, inventory: &Inventory) -> Snapshot {
+        let (mut queues, mut topics): (Vec<_>, Vec<_>) =
+            fold_shards(&inventory.keys).partition(|row| row.kind == Kind::Queue);
+        queues.sort_by_key(|row| Reverse((row.counts[3], row.counts[0])));
+        let (mut gaps, mut reads) = (inventory.gaps.clone(), 0);
+        for row in &mut topics {
+            let is_topic = row.kind == Kind::Topic;
+            if !is_topic && row.counts[2] == 0 {
+                row.groups = Some(Vec::new());
+                continue;
+            }
+            if reads < LAG_READS_MAX {
+                let groups = groups::read(reader, &row.key, is_topic, &mut gaps).await;
+                row.groups = gaps.note(groups);
+            }
+            reads += row.shards + 1;
+        }
+        let mut gaps = gaps.sentences();
+        if inventory.is_truncated {
+            gaps.push(
+                "There are too many queues and topics to list all. Find others under Keys.".into(),
+            );
+        }
+        if reads >= LAG_READS_MAX && topics.iter().any(|row| row.groups.is_none()) {
+            gaps.push(
+                "There are too many topics to list all lags. Open a topic to see its own.".into(),
+            );
+        }
+        Snapshot { queues, topics, gaps, time_ms: reader.now_ms(), taken: Some(Instant::now()) }
+    }
+
+    /// The queues that `login` may count.
+    pub(in crate::console) fn queues<'s>(
+        &'s self,
+        login: &'s Login,
+    ) -> impl Iterator<Item = &'s Row> {
+        self.queues.iter().filter(|row| login.allows(&["q.len".into(), row.name.clone()]))
+    }
+
+    /// The topics and streams that `login` may count.
+    pub(in crate::console) fn topics<'s>(
+        &'s self,
+        login: &'s Login,
+    ) -> impl Iterator<Item = &'s Row> {
+        self.topics.iter().filter(|row| login.allows(&["t.info".into(), row.name.clone()]))
+    }
+
+    /// The `count` queues and groups that need attention most.
+    pub(in crate::console) fn backlog(&self, login: &Login, count: usize) -> Backlog {
+        let queues = self.queues(login).take(count).map(Row::queue_backlog).collect();
+        let rows = self.topics(login);
+        let mut groups: Vec<_> =
+            rows.filter_map(|row| row.group_backlogs(login)).flatten().collect();
+        groups.sort_by_key(|group| Reverse((group.lag_ms, group.lag)));
+        groups.truncate(count);
+        Backlog { queues, groups, gaps: self.gaps.clone(), time_ms: self.time_ms }
+    }
+}
+
+impl Row {
+    pub(in crate::console) fn queue_backlog(&self) -> QueueBacklog {
+        let ([ready, leased, delayed, dead], name) = (self.counts, text(&self.name));
+        QueueBacklog { database: self.database.into(), name, ready, leased, delayed, dead }
+    }
+
+    /// `None` if the groups were not read, or `login` may not see them.
+    pub(in crate::console) fn group_backlogs(&self, login: &Login) -> Option<Vec<GroupBacklog>> {
+        let needed = groups::needed_request(&self.name, self.kind == Kind::Topic);
+        let backlog = |group: &Group| GroupBacklog {
+            database: self.database.into(),
+            topic: text(&self.name),
+            name: text(&group.name),
+            members: group.members,
+            lag: group.lag().entries,
+            lag_ms: group.lag().ms,
+        };
+        Some(self.groups.as_ref().filter(|_| login.allows(&needed))?.iter().map(backlog).collect())
+    }
+}
+
+/// Adds the counts of shards to those of their queue or topic. The first shard of a queue is the queue itself.
+fn fold_shards(keys: &BTreeMap<Bytes, Found>) -> impl Iterator<Item = Row> {
+    let mut rows = BTreeMap::new();
+    for (key, found) in keys {
+        let whole = split_shard(key).and_then(|(whole, shard)| {
+            let kind = keys.get(&whole)?.kind;
+            let is_shard = (kind, found.kind) == (Kind::Topic, Kind::Stream)
+                || ((kind, found.kind) == (Kind::Queue, Kind::Queue) && shard > 0);
+            is_shard.then_some((whole, kind))
+        });
+        let (key, kind) = whole.unwrap_or_else(|| (key.clone(), found.kind));
+        let row = rows.entry(key.clone()).or_insert_with(|| {
+            let (database, name) = Database::split(&key);
+            Row {
+                key,
+                database: database.number(),
+                name,
+                kind,
+                shards: 0,
+                counts: [0; 4],
+                groups: None,
+            }
+        });
+        row.shards += u32::from(found.kind != Kind::Topic);
+        row.counts.iter_mut().zip(found.counts).for_each(|(sum, count)| *sum += count);
+    }
+    rows.into_values()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shards_count_for_their_queue_or_topic() {
+        let keys = [
+            ("jobs", Kind::Queue, 1),
+            ("jobs[0]", Kind::Queue, 2),
+            ("jobs[1]", Kind::Queue, 4),
+            ("jobs[2]", Kind::Stream, 8),
+            ("orders", Kind::Topic, 0),
+            ("orders[0]", Kind::Stream, 16),
+            ("orders[1]", Kind::Stream, 32),
+            ("other[1]", Kind::Queue, 64),
+        ];
+        let keys =
+            keys.map(|(key, kind, count)| (key.into(), Found { kind, counts: [count, 0, 0, 0] }));
+        let rows: Vec<_> = fold_shards(&keys.into())
+            .map(|row| format!("{} {} {}", text(&row.name), row.shards, row.counts[0]))
+            .collect();
+        assert_eq!(
+            rows,
+            ["jobs 2 5", "jobs[0] 1 2", "jobs[2] 1 8", "orders 2 48", "other[1] 1 64"]
+        );
+    }
+}

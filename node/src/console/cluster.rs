@@ -1,0 +1,55 @@
+//! Calls about the whole cluster. All but the backlog are answered from what this node knows, also without a quorum.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::call::Call;
+use super::error::ApiResult;
+use super::history::Window;
+use crate::grpc::admin::Administration as _;
+
+/// What `flin cluster status` needs, too.
+const OBSERVE: &[&[u8]] = &[b"cluster", b"nodes"];
+/// The rows of each list on the overview.
+const BACKLOG_ROWS: usize = 5;
+
+#[derive(Deserialize)]
+pub(super) struct HistoryRequest {
+    #[serde(default)]
+    window: Window,
+    /// Whether to add the rows of the heat map.
+    #[serde(default)]
+    rows: bool,
+}
+
+pub(super) fn session(call: &Call) -> Value {
+    json!({
+        "user": call.login.name(),
+        "isAnonymous": call.is_anonymous,
+        "node": call.console.node.admin.name,
+        "version": env!("CARGO_PKG_VERSION"),
+    })
+}
+
+pub(super) async fn overview(call: &Call) -> ApiResult {
+    call.check(OBSERVE)?;
+    let cluster = call.console.node.admin.get_cluster().await?;
+    Ok(json!({ "problems": cluster.problems(), "cluster": cluster }))
+}
+
+pub(super) async fn partitions(call: &Call) -> ApiResult {
+    call.check(OBSERVE)?;
+    Ok(json!(call.console.node.admin.list_partitions().await?.partitions))
+}
+
+pub(super) async fn backlog(call: &Call) -> ApiResult {
+    call.check(OBSERVE)?;
+    Ok(json!(call.console.catalog.snapshot().await.backlog(&call.login, BACKLOG_ROWS)))
+}
+
+pub(super) fn history(call: &Call, request: HistoryRequest) -> ApiResult {
+    call.check(OBSERVE)?;
+    let topology = call.console.node.admin.cluster_view.topology();
+    let partitions = topology.cluster.as_ref().map_or(0, |cluster| cluster.partitions);
+    Ok(call.console.history.to_json(request.window, partitions, request.rows))
+}

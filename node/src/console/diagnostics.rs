@@ -1,0 +1,144 @@
+//! Calls about slow requests, clients and users. Each node knows only its own clients, so all nodes are asked.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use flin_proto::peer::{DiagnoseRequest, Diagnostics};
+use flin_state::cluster::MemberState;
+use flin_state::ids::NodeId;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::Dependencies;
+use super::call::Call;
+use super::error::ApiResult;
+use super::reader::few_at_a_time;
+use super::text::text;
+use crate::resp;
+
+/// How long another node may take.
+const PEER_TIME: Duration = Duration::from_secs(2);
+/// The most rows of each list.
+const SLOW_REQUESTS_MAX: usize = 200;
+const HOT_KEYS_MAX: usize = 20;
+const CLIENTS_MAX: usize = 600;
+const REFUSALS_MAX: usize = 50;
+
+#[derive(Deserialize)]
+pub(super) struct ClientsRequest {
+    /// Only clients whose line of `CLIENT LIST` contains this.
+    #[serde(default)]
+    filter: String,
+}
+
+pub(super) async fn slow_log(call: &Call) -> ApiResult {
+    call.check(&[b"slowlog", b"get"])?;
+    let (nodes, gaps) = ask_all(call, |_| DiagnoseRequest::default()).await;
+    let (mut slow, mut hot) = (Vec::new(), BTreeMap::<_, u64>::new());
+    for (node, diagnostics) in &nodes {
+        slow.extend(diagnostics.slow_log.iter().map(|request| (node, request)));
+        for key in &diagnostics.hot_keys {
+            *hot.entry((key.database, &key.key)).or_default() += key.requests;
+        }
+    }
+    slow.sort_by_key(|(_, request)| Reverse(request.unix_seconds));
+    let slow = slow.into_iter().take(SLOW_REQUESTS_MAX).map(|(node, request)| {
+        json!({
+            "node": node,
+            "timeMs": request.unix_seconds * 1_000,
+            "durationUs": request.duration_us,
+            "words": Vec::from_iter(request.words.iter().map(|word| text(word))),
+            "address": request.address,
+            "clientName": request.client_name,
+        })
+    });
+    let mut hot = Vec::from_iter(hot.into_iter().filter(|_| call.allows(&[b"flin.hotkeys"])));
+    hot.sort_by_key(|(_, requests)| Reverse(*requests));
+    let hot = hot.into_iter().take(HOT_KEYS_MAX).map(|((database, key), requests)| {
+        json!({ "database": database, "name": text(key), "requests": requests })
+    });
+    Ok(json!({ "slow": Vec::from_iter(slow), "hotKeys": Vec::from_iter(hot), "gaps": gaps }))
+}
+
+pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
+    call.check(&[b"client", b"list"])?;
+    let share = |nodes: usize| DiagnoseRequest {
+        clients_max: CLIENTS_MAX.div_ceil(nodes) as u32,
+        client_filter: request.filter.clone(),
+    };
+    let (nodes, gaps) = ask_all(call, share).await;
+    let total: u64 = nodes.iter().map(|(_, it)| it.clients_matching).sum();
+    let rows = nodes.iter().flat_map(|(node, it)| {
+        it.clients.iter().map(move |line| json!({ "node": node, "line": line }))
+    });
+    Ok(json!({ "rows": Vec::from_iter(rows), "total": total, "gaps": gaps }))
+}
+
+/// The users without the hashes of their passwords, and what this node has refused lately.
+pub(super) fn users(call: &Call) -> ApiResult {
+    call.check(&[b"acl", b"list"])?;
+    let auth = &call.console.node.auth;
+    let users = auth.list().into_iter().map(|account| {
+        json!({
+            "name": account.name,
+            "isEnabled": account.user.is_enabled(),
+            "passwords": account.user.needs_password().then(|| account.user.passwords().len()),
+            "rights": account.user.rights().join(" "),
+            "managedBy": account.managed_by(),
+        })
+    });
+    let count = if call.allows(&[b"acl", b"log"]) { REFUSALS_MAX } else { 0 };
+    let refusals = auth.refusals.latest(count).into_iter().map(|logged| {
+        json!({
+            "timeMs": logged.last_ms,
+            "count": logged.count,
+            "user": logged.refusal.user,
+            "reason": logged.refusal.reason,
+            "object": logged.refusal.object,
+            "address": logged.client.address.to_string(),
+        })
+    });
+    Ok(json!({ "users": Vec::from_iter(users), "refusals": Vec::from_iter(refusals) }))
+}
+
+/// The diagnostics of all members by name, and a sentence about those that have sent none. `request` gets their number.
+async fn ask_all(
+    call: &Call,
+    request: impl FnOnce(usize) -> DiagnoseRequest,
+) -> (Vec<(String, Diagnostics)>, Vec<String>) {
+    let node = &call.console.node;
+    let topology = node.admin.cluster_view.topology();
+    let members = topology.cluster.iter().flat_map(|cluster| &cluster.members);
+    let members: Vec<_> = members.filter(|(_, it)| it.state != MemberState::Replaced).collect();
+    let request = request(members.len().max(1));
+    let _turn = call.console.scans.acquire().await;
+    let replies =
+        few_at_a_time(members.iter().map(|(id, _)| ask(node, **id, &request)).collect()).await;
+    let (mut answered, mut silent) = (Vec::new(), Vec::new());
+    for ((_, member), reply) in members.into_iter().zip(replies) {
+        match reply {
+            Some(diagnostics) => answered.push((member.name.clone(), diagnostics)),
+            None => silent.push(member.name.as_str()),
+        }
+    }
+    let gap = (!silent.is_empty()).then(|| format!("No response from {}.", silent.join(", ")));
+    (answered, Vec::from_iter(gap))
+}
+
+async fn ask(own: &Dependencies, node: NodeId, request: &DiagnoseRequest) -> Option<Diagnostics> {
+    let (view, now_ms) = (&own.admin.cluster_view, own.admin.clock.monotonic_ms());
+    if node == view.node() {
+        return Some(resp::diagnose(&own.metrics.resp, request, now_ms));
+    }
+    if !view.is_alive(node, now_ms) {
+        return None;
+    }
+    let call = async {
+        let request = own.peers.credentials.request(node, request.clone());
+        Ok::<_, Status>(own.peers.client(node).await?.diagnose(request).await?.into_inner())
+    };
+    timeout(PEER_TIME, call).await.ok()?.ok()
+}

@@ -1,0 +1,168 @@
+//! Calls about keys: the tree of their names, and Redis commands on one of them.
+
+use bytes::Bytes;
+use flin_resp::Value as Resp;
+use flin_resp::commands::Flag;
+use flin_state::ids::PartitionId;
+use flin_state::operation::{Browse, DatabaseRead, Kind, Read, Reply};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::call::{Call, database};
+use super::error::{ApiError, ApiResult};
+use super::merge::{Page, merge};
+use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
+use super::text::{Text, excerpt, text};
+use crate::auth::RequestContext;
+use crate::keyspace::reply::{array, number, parts, unexpected};
+use crate::resp::SingleKeyRequest;
+
+/// The most keys and folders of a page.
+const PAGE_ROWS: usize = 200;
+/// About how many are examined for it in all partitions together.
+const EXAMINED: u32 = 1_024;
+/// The most strings of a reply.
+const STRINGS_MAX: usize = 2_000;
+
+#[derive(Deserialize)]
+pub(super) struct BrowseRequest {
+    #[serde(default)]
+    database: i64,
+    prefix: Text,
+    /// One byte, or none for a flat list.
+    delimiter: Text,
+    from: Option<Text>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct CommandRequest {
+    #[serde(default)]
+    database: i64,
+    /// The name of a command and its arguments.
+    words: Vec<Text>,
+    /// For a download: the indexes that lead to a string in the reply.
+    #[serde(default)]
+    path: Vec<usize>,
+}
+
+/// A key or a folder.
+struct Row {
+    kind: Option<Kind>,
+    expires_ms: u64,
+    bytes: u64,
+}
+
+pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
+    call.check(&[b"scan", b"0"])?;
+    let delimiter = match request.delimiter.0[..] {
+        [] => None,
+        [byte] => Some(byte),
+        _ => return Err(ApiError::invalid("the delimiter is one ASCII character, or empty")),
+    };
+    let reader = &call.console.reader;
+    let partitions = reader.keyspace()?.partitions;
+    let browse = Browse {
+        database: database(request.database)?,
+        prefix: request.prefix.0,
+        delimiter,
+        from: request.from.unwrap_or_default().0,
+        count: (EXAMINED / u32::from(partitions)).clamp(8, PAGE_ROWS as u32),
+    };
+    let _turn = call.console.scans.acquire().await;
+    let pages = (0..partitions).map(|number| read_page(reader, PartitionId(number), &browse));
+    let (pages, mut gaps) = (few_at_a_time(pages.collect()).await, Gaps::default());
+    let page = merge(pages.into_iter().filter_map(|page| gaps.note(page)).collect(), PAGE_ROWS);
+    let is_visible =
+        |(name, row): &&(Bytes, Row)| row.kind.is_none() || call.allows(&[b"type", name]);
+    let rows = page.items.iter().filter(is_visible).map(|(name, row)| {
+        json!({
+            "name": text(name),
+            "type": row.kind.map_or("folder", Kind::as_str),
+            "ttlMs": (row.expires_ms > 0).then(|| row.expires_ms.saturating_sub(reader.now_ms())),
+            "bytes": row.bytes,
+        })
+    });
+    let (rows, next) = (rows.collect::<Vec<_>>(), page.next.as_deref().map(text));
+    Ok(json!({ "rows": rows, "next": next, "gaps": gaps.sentences() }))
+}
+
+async fn read_page(
+    reader: &Reader,
+    partition: PartitionId,
+    browse: &Browse,
+) -> ReadResult<Page<Bytes, Row>> {
+    let read = Read::Database(DatabaseRead::Browse(Box::new(browse.clone())));
+    let [next, rows] = parts(reader.scan(partition, read).await?)?;
+    let row = |row| {
+        let [Reply::Bytes(name), Reply::Type(kind), expires, bytes] = parts(row)? else {
+            return Err(unexpected());
+        };
+        Ok((name, Row { kind, expires_ms: number(&expires)?, bytes: number(&bytes)? }))
+    };
+    let next = if let Reply::Bytes(next) = next { Some(next) } else { None };
+    Ok(Page { items: array(rows)?.into_iter().map(row).collect::<ReadResult<_>>()?, next })
+}
+
+/// Runs a command. Its reply has the form of RESP2, with an excerpt for each string.
+pub(super) async fn command(call: &Call, request: CommandRequest) -> ApiResult {
+    let (reply, mut strings_left) = (run(call, &request).await?, STRINGS_MAX);
+    to_json(reply, &mut strings_left)
+}
+
+/// Runs a command, and returns one string of its reply.
+pub(super) async fn download(call: &Call, request: CommandRequest) -> ApiResult<Bytes> {
+    let reply = run(call, &request).await?;
+    let found =
+        request.path.iter().try_fold(reply, |reply, at| elements(reply).ok()?.into_iter().nth(*at));
+    match found {
+        Some(Resp::Bulk(bytes)) => Ok(bytes),
+        _ => Err(ApiError::not_found("the value is not there any more")),
+    }
+}
+
+async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
+    let words: Vec<_> = request.words.iter().map(|word| word.0.clone()).collect();
+    let single = SingleKeyRequest::new(database(request.database)?, &words).ok_or_else(|| {
+        ApiError::invalid("the console runs only simple commands on one key; use a Redis client")
+    })?;
+    call.login.authorize(single.command, &words, RequestContext::TopLevel)?;
+    let (reader, key) = (&call.console.reader, single.key.clone());
+    let keyspace = reader.keyspace()?;
+    let reply = if single.command.has(Flag::Write) {
+        single.command.keys(&words).for_each(|name| call.audit(single.command.name, name));
+        single.run(&keyspace).await?
+    } else {
+        reader.limited(&key, single.run(&keyspace)).await?
+    };
+    if let Resp::Error(words) = reply { Err(ApiError::invalid(words)) } else { Ok(reply) }
+}
+
+/// The elements of an aggregate, pairs one after the other; or the value if it is none.
+fn elements(value: Resp) -> Result<Vec<Resp>, Resp> {
+    match value {
+        Resp::Array(values) | Resp::Set(values) | Resp::Push(values) => Ok(values),
+        Resp::Map(pairs) | Resp::Pairs(pairs) | Resp::Named(pairs) => {
+            Ok(pairs.into_iter().flat_map(<[Resp; 2]>::from).collect())
+        }
+        value => Err(value),
+    }
+}
+
+fn to_json(value: Resp, strings_left: &mut usize) -> ApiResult {
+    Ok(match elements(value) {
+        Ok(values) => {
+            let values = values.into_iter().map(|value| to_json(value, strings_left));
+            Value::Array(values.collect::<ApiResult<_>>()?)
+        }
+        Err(Resp::Bulk(bytes) | Resp::Verbatim(bytes)) => {
+            let too_long = || ApiError::invalid("the reply is too long; ask for a part of it");
+            *strings_left = strings_left.checked_sub(1).ok_or_else(too_long)?;
+            excerpt(&bytes)
+        }
+        Err(Resp::Simple(words) | Resp::Error(words)) => json!(words),
+        Err(Resp::Double(number)) => excerpt(number.to_string().as_bytes()),
+        Err(Resp::Integer(number)) => json!(number),
+        Err(Resp::Boolean(flag)) => json!(u8::from(flag)),
+        Err(_) => Value::Null,
+    })
+}

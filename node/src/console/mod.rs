@@ -1,0 +1,216 @@
+//! The web console (ADR 48): its files, and the API behind them.
+//!
+//! Every call is a `POST` of JSON to `/api/<name>` and needs the rights of the Redis command that does the same. What would cost
+//! the cluster something for each viewer is done once for all of them: [`history`] and [`catalog`]. The pages are in the folder
+//! `console` of the repository.
+
+mod assets;
+mod call;
+mod catalog;
+mod cluster;
+mod diagnostics;
+mod error;
+mod groups;
+mod history;
+mod keys;
+mod merge;
+mod origin;
+mod queues;
+mod reader;
+mod redrive;
+mod session;
+mod text;
+mod topics;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::{ConnectInfo, Path, State};
+use axum::http::{HeaderMap, header};
+use axum::middleware::map_response;
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use bytes::Bytes;
+use flin_proto::admin::catalog_server::CatalogServer;
+use flin_state::ids::ClusterId;
+use serde::de::DeserializeOwned;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::administration::AdminHandler;
+use crate::auth::Auth;
+use crate::client_memory::MemoryReservation;
+use crate::listener::Origin;
+use crate::metrics::Metrics;
+use crate::settings::Secret;
+use crate::transport::peers::Peers;
+use call::Call;
+use catalog::{Catalog, CatalogService};
+use error::{ApiError, ApiResult};
+use history::History;
+use reader::Reader;
+use session::Sessions;
+
+/// The most calls in progress; others wait for [`ADMISSION_TIME`].
+const CALLS_MAX: usize = 16;
+const ADMISSION_TIME: Duration = Duration::from_secs(5);
+/// The largest request of a user, and of somebody who has not logged in.
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+const LOGIN_BYTES_MAX: usize = 16 << 10;
+/// How long a client may take to send a request.
+const RECEIVE_TIME: Duration = Duration::from_secs(10);
+
+/// Where the HTTP port finds the console. It is empty until the node has opened its data.
+pub(crate) type ConsoleSlot = Arc<OnceLock<Arc<Console>>>;
+
+/// What the console needs of its node.
+pub(crate) struct Dependencies {
+    pub(crate) admin: Arc<AdminHandler>,
+    pub(crate) auth: Arc<Auth>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) peer_secret: Option<Secret>,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) stop: CancellationToken,
+}
+
+/// What all viewers of a node share.
+pub(crate) struct Console {
+    node: Dependencies,
+    reader: Reader,
+    sessions: Sessions,
+    history: Arc<History>,
+    catalog: Arc<Catalog>,
+    calls: Semaphore,
+    /// One call at a time may ask all partitions or all nodes.
+    scans: Semaphore,
+    redrives: Arc<Semaphore>,
+}
+
+impl Console {
+    /// Starts the tasks of the console.
+    pub(crate) fn start(node: Dependencies) -> Arc<Console> {
+        let reader = Reader::new(&node.admin);
+        let console = Arc::new(Console {
+            sessions: Sessions::new(node.cluster_id, node.peer_secret.clone()),
+            history: Arc::default(),
+            catalog: Arc::default(),
+            calls: Semaphore::new(CALLS_MAX),
+            scans: Semaphore::new(1),
+            redrives: Arc::new(Semaphore::new(redrive::JOBS_MAX)),
+            reader,
+            node,
+        });
+        console.spawn(console.history.clone().record(console.node.admin.clone()));
+        console.spawn(console.catalog.clone().refresh(console.reader.clone()));
+        console
+    }
+
+    /// The catalog over gRPC.
+    pub(crate) fn catalog_service(&self) -> CatalogServer<CatalogService> {
+        CatalogServer::new(CatalogService(self.catalog.clone()))
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.node.tasks.spawn(self.node.stop.clone().run_until_cancelled_owned(task));
+    }
+
+    /// A response whose body counts as memory for clients until it is sent.
+    fn respond(&self, content_type: &'static str, body: Bytes) -> ApiResult<Response> {
+        struct Counted(Bytes, #[expect(dead_code, reason = "it is only kept")] MemoryReservation);
+        impl AsRef<[u8]> for Counted {
+            fn as_ref(&self) -> &[u8] {
+                &self.0
+            }
+        }
+        // Small replies are free, so that an overloaded node can be looked at and a write gets its reply.
+        let reservation = self.node.metrics.client_memory.reservation_above(256 << 10);
+        reservation.try_resize(body.len() as u64).map_err(ApiError::unavailable)?;
+        let headers = [(header::CONTENT_TYPE, content_type), (header::CACHE_CONTROL, "no-store")];
+        Ok((headers, Bytes::from_owner(Counted(body, reservation))).into_response())
+    }
+}
+
+/// Adds the console to the routes of the HTTP port.
+pub(crate) fn add_routes(routes: Router, slot: ConsoleSlot) -> Router {
+    let console = assets::routes().route("/api/{*name}", post(serve).with_state(slot));
+    routes.merge(console.route_layer(map_response(assets::add_security_headers)))
+}
+
+async fn serve(
+    State(slot): State<ConsoleSlot>,
+    ConnectInfo(origin): ConnectInfo<Origin>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> ApiResult<Response> {
+    origin::check_same_origin(&headers)?;
+    let console = slot.get().ok_or_else(|| ApiError::unavailable("the node is starting"))?;
+    let (sessions, auth) = (&console.sessions, &console.node.auth);
+    match name.as_str() {
+        "login" => {
+            let credentials = parse(&receive(body, LOGIN_BYTES_MAX).await?)?;
+            return sessions.log_in(auth, &origin, &headers, credentials, console.reader.now_ms());
+        }
+        "logout" => return Ok(sessions.log_out()),
+        _ => {}
+    }
+    let (login, is_anonymous) =
+        sessions.authenticate(auth, &origin, &headers, console.reader.now_ms())?;
+    let admitted = timeout(ADMISSION_TIME, console.calls.acquire()).await;
+    let _permit = admitted.map_err(|_| ApiError::unavailable("the console is busy"))?;
+    let body = receive(body, REQUEST_BYTES_MAX).await?;
+    dispatch(&Call { console: console.clone(), login, is_anonymous }, &name, &body).await
+}
+
+async fn dispatch(call: &Call, name: &str, body: &[u8]) -> ApiResult<Response> {
+    let download = |bytes| call.console.respond("application/octet-stream", bytes);
+    let reply = match name {
+        "session" => cluster::session(call),
+        "overview" => cluster::overview(call).await?,
+        "backlog" => cluster::backlog(call).await?,
+        "partitions" => cluster::partitions(call).await?,
+        "history" => cluster::history(call, parse(body)?)?,
+        "keys" => keys::browse(call, parse(body)?).await?,
+        "key/command" => keys::command(call, parse(body)?).await?,
+        "key/download" => return download(keys::download(call, parse(body)?).await?),
+        "queues" => queues::list(call, parse(body)?).await,
+        "queue" => queues::describe(call, parse(body)?).await?,
+        "queue/messages" => queues::messages(call, parse(body)?).await?,
+        "queue/reasons" => queues::reasons(call, parse(body)?).await?,
+        "queue/purge" => queues::purge(call, parse(body)?).await?,
+        "message" => queues::message(call, parse(body)?).await?,
+        "message/download" => return download(queues::download(call, parse(body)?).await?),
+        "message/redrive" => queues::redrive_one(call, parse(body)?).await?,
+        "message/remove" => queues::remove_one(call, parse(body)?).await?,
+        "redrive" => redrive::status(call, parse(body)?).await?,
+        "redrive/start" => redrive::start(call, parse(body)?).await?,
+        "redrive/cancel" => redrive::cancel(call, parse(body)?).await?,
+        "topics" => topics::list(call, parse(body)?).await,
+        "topic" => topics::describe(call, parse(body)?).await?,
+        "topic/entries" => topics::entries(call, parse(body)?).await?,
+        "slowlog" => diagnostics::slow_log(call).await?,
+        "clients" => diagnostics::clients(call, parse(body)?).await?,
+        "users" => diagnostics::users(call)?,
+        _ => return Err(ApiError::not_found("this node does not have that call; reload the page")),
+    };
+    call.console.respond("application/json", reply.to_string().into())
+}
+
+async fn receive(body: Body, bytes_max: usize) -> ApiResult<Bytes> {
+    let received = timeout(RECEIVE_TIME, to_bytes(body, bytes_max)).await.ok().and_then(Result::ok);
+    received.ok_or_else(|| {
+        let seconds = RECEIVE_TIME.as_secs();
+        ApiError::invalid(format!("send at most {bytes_max} bytes, within {seconds} seconds"))
+    })
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> ApiResult<T> {
+    serde_json::from_slice(body)
+        .map_err(|error| ApiError::invalid(format!("invalid request: {error}")))
+}

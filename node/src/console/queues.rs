@@ -1,0 +1,312 @@
+//! Calls about queues and their messages.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use flin_state::operation::{
+    Inspection, Kind, MessagePosition, MessageState, QUEUE_SHARDS_MAX, QueueRead, QueueSetting,
+    QueueWrite, Read, Reply, Write,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::call::{Call, Listing, Target};
+use super::error::{ApiError, ApiResult};
+use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
+use super::text::{Text, excerpt, text};
+use crate::keyspace::queues::{Queues, key_of};
+use crate::keyspace::reply::{array, number, numbers, parts, unexpected};
+use crate::keyspace::shard_counts::ShardCounts;
+
+/// The most messages of a page, the most reads for it, and the most reasons that are listed.
+const PAGE_MESSAGES: usize = 50;
+const PAGE_READS_MAX: u32 = QUEUE_SHARDS_MAX + 8;
+const REASONS_MAX: usize = 10;
+/// The most names and values of headers that are shown.
+const HEADERS_MAX: usize = 200;
+
+#[derive(Deserialize)]
+pub(super) struct MessagesRequest {
+    #[serde(flatten)]
+    queue: Target,
+    state: String,
+    #[serde(default)]
+    reason: Text,
+    /// The `next` of the page before.
+    from: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct ReasonsRequest {
+    #[serde(flatten)]
+    queue: Target,
+    #[serde(default)]
+    reason: Text,
+}
+
+/// A message. Ids are text, because JavaScript's numbers are too small for them.
+#[derive(Deserialize)]
+pub(super) struct MessageRequest {
+    #[serde(flatten)]
+    queue: Target,
+    shard: u32,
+    id: String,
+}
+
+#[derive(Deserialize)]
+pub(super) struct PurgeRequest {
+    #[serde(flatten)]
+    queue: Target,
+    /// The name again, as the user has typed it.
+    confirmation: Text,
+}
+
+pub(super) async fn list(call: &Call, listing: Listing) -> Value {
+    let snapshot = call.console.catalog.snapshot().await;
+    let (rows, total) = listing.page(snapshot.queues(&call.login), |row| &row.name);
+    let rows: Vec<_> = rows.into_iter().map(|row| row.queue_backlog()).collect();
+    json!({ "rows": rows, "total": total, "gaps": snapshot.gaps })
+}
+
+pub(super) async fn describe(call: &Call, queue: Target) -> ApiResult {
+    let (reader, key) = (&call.console.reader, call.key_for("q.len", &queue)?);
+    let settings = settings(reader, &key).await?;
+    let shards = 0..settings[QueueSetting::Shards as usize] as u32;
+    let lengths = shards.map(|shard| read(reader, &key, shard, QueueRead::Lengths));
+    let (mut sums, mut gaps) = ([0; 4], Gaps::default());
+    for lengths in few_at_a_time(lengths.collect()).await {
+        let lengths: [u64; 4] = gaps.note(lengths.and_then(numbers)).unwrap_or_default();
+        sums.iter_mut().zip(lengths).for_each(|(sum, length)| *sum += length);
+    }
+    let exists = sums != [0; 4]
+        || reader.read(&key, Read::Type { key: key.clone() }).await?
+            == Reply::Type(Some(Kind::Queue));
+    let [ready, leased, delayed, dead] = sums;
+    let settings = QueueSetting::ALL.map(QueueSetting::as_str).into_iter().zip(settings);
+    let may = |command: &str| call.allows(&[command.as_bytes(), &queue.name.0]);
+    Ok(json!({
+        "exists": exists,
+        "counts": { "ready": ready, "leased": leased, "delayed": delayed, "dead": dead },
+        "settings": settings.collect::<Vec<_>>(),
+        "mayRedrive": may("q.redrive"),
+        "mayPurge": may("q.purge"),
+        "gaps": gaps.sentences(),
+    }))
+}
+
+/// A page of the messages in one state, shard after shard.
+pub(super) async fn messages(call: &Call, request: MessagesRequest) -> ApiResult {
+    let state = MessageState::ALL.into_iter().find(|state| state.as_str() == request.state);
+    let state =
+        state.ok_or_else(|| ApiError::invalid("states are ready, leased, delayed and dead"))?;
+    let (reader, key) =
+        (&call.console.reader, call.key_for(command_to_see(state), &request.queue)?);
+    let invalid = || ApiError::invalid("`from` is not the `next` of a page");
+    let cursor = request.from.as_deref().map(|text| parse_cursor(text).ok_or_else(invalid));
+    let (mut shard, mut from) = cursor.transpose()?.unwrap_or_default();
+    let shards = shards(reader, &key).await?;
+    let (mut rows, mut gaps) = (Vec::new(), Gaps::default());
+    for _ in 0..PAGE_READS_MAX {
+        if shard >= shards || rows.len() >= PAGE_MESSAGES {
+            break;
+        }
+        let (count, reason) = ((PAGE_MESSAGES - rows.len()) as u32, request.reason.0.clone());
+        let page = inspect(reader, &key, shard, Inspection::List { state, from, count, reason });
+        let [next, found] = match page.await {
+            Err(error) if shards == 1 => return Err(error.into()),
+            page => {
+                gaps.note(page.and_then(parts)).unwrap_or([Reply::Nil, Reply::Array(Vec::new())])
+            }
+        };
+        for message in array(found)? {
+            rows.push(Description::parse(message)?.to_json(shard, reader.now_ms()));
+        }
+        (shard, from) = match next {
+            Reply::Nil => (shard + 1, MessagePosition::default()),
+            next => numbers(next).map(|[order, id]| (shard, MessagePosition { order, id }))?,
+        };
+    }
+    let next = (shard < shards).then(|| format!("{shard}.{}.{}", from.order, from.id));
+    Ok(json!({ "rows": rows, "next": next, "gaps": gaps.sentences() }))
+}
+
+/// How many dead messages have a text in their reason, and the most frequent of those reasons.
+pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
+    let (reader, key) = (&call.console.reader, call.key_for("q.dead", &request.queue)?);
+    let inspection = Inspection::Reasons { containing: request.reason.0 };
+    let shards = 0..shards(reader, &key).await?;
+    let replies = shards.map(|shard| inspect(reader, &key, shard, inspection.clone()));
+    let (mut matching, mut is_complete, mut counts) = (0, true, BTreeMap::<_, u64>::new());
+    for reply in few_at_a_time(replies.collect()).await {
+        let Ok([complete, count, reasons]) = reply.and_then(parts) else {
+            is_complete = false;
+            continue;
+        };
+        is_complete &= complete == Reply::Int(1);
+        matching += number(&count)?;
+        for reason in array(reasons)? {
+            let [Reply::Bytes(reason), count] = parts(reason)? else {
+                return Err(unexpected().into());
+            };
+            *counts.entry(text(&reason)).or_default() += number(&count)?;
+        }
+    }
+    let mut reasons = Vec::from_iter(counts);
+    reasons.sort_by_key(|(_, count)| Reverse(*count));
+    reasons.truncate(REASONS_MAX);
+    Ok(json!({ "matching": matching, "isComplete": is_complete, "reasons": reasons }))
+}
+
+pub(super) async fn message(call: &Call, request: MessageRequest) -> ApiResult {
+    Ok(load(call, &request).await?.to_json(request.shard, call.console.reader.now_ms()))
+}
+
+pub(super) async fn download(call: &Call, request: MessageRequest) -> ApiResult<Bytes> {
+    Ok(load(call, &request).await?.payload.unwrap_or_default())
+}
+
+pub(super) async fn redrive_one(call: &Call, request: MessageRequest) -> ApiResult {
+    change_dead(call, "q.redrive", &request, QueueWrite::RedriveOne { id: request.id()? }).await
+}
+
+pub(super) async fn remove_one(call: &Call, request: MessageRequest) -> ApiResult {
+    change_dead(call, "q.purge", &request, QueueWrite::RemoveDead { id: request.id()? }).await
+}
+
+pub(super) async fn purge(call: &Call, request: PurgeRequest) -> ApiResult {
+    let key = call.key_for("q.purge", &request.queue)?;
+    if request.confirmation.0 != request.queue.name.0 {
+        return Err(ApiError::invalid("that is not the name of the queue; nothing was removed"));
+    }
+    call.audit("q.purge", &request.queue.name.0);
+    let (keyspace, shard_counts) = (call.console.reader.keyspace()?, &ShardCounts::default());
+    let removed = Queues { keyspace, shard_counts }.write(&key, QueueWrite::Purge).await?;
+    Ok(json!({ "removed": number(&removed)? }))
+}
+
+async fn change_dead(
+    call: &Call,
+    command: &str,
+    request: &MessageRequest,
+    write: QueueWrite,
+) -> ApiResult {
+    let key = key_of(&request.queue_key(call, command).await?, request.shard);
+    call.audit(command, &request.queue.name.0);
+    let keyspace = call.console.reader.keyspace()?;
+    match keyspace.write(&key, Write::Queue { key: key.clone(), write }).await? {
+        Reply::Int(1) => Ok(json!({})),
+        _ => Err(ApiError::not_found("the message is not dead any more")),
+    }
+}
+
+async fn load(call: &Call, request: &MessageRequest) -> ApiResult<Description> {
+    let (key, id) = (request.queue_key(call, "q.len").await?, request.id()?);
+    let message =
+        match inspect(&call.console.reader, &key, request.shard, Inspection::Message { id }).await?
+        {
+            Reply::Nil => {
+                return Err(ApiError::not_found("the message is not in the queue any more"));
+            }
+            message => Description::parse(message)?,
+        };
+    call.key_for(command_to_see(message.state), &request.queue)?;
+    Ok(message)
+}
+
+impl MessageRequest {
+    fn id(&self) -> ApiResult<u64> {
+        self.id.parse().map_err(|_| ApiError::invalid("the id of a message is a number"))
+    }
+
+    /// The key of the queue, if the user may run `command` on it and it has the shard.
+    async fn queue_key(&self, call: &Call, command: &str) -> ApiResult<Bytes> {
+        let key = call.key_for(command, &self.queue)?;
+        match self.shard == 0 || self.shard < shards(&call.console.reader, &key).await? {
+            true => Ok(key),
+            false => Err(ApiError::not_found("the queue has no such shard")),
+        }
+    }
+}
+
+/// A message as an [`Inspection`] describes it.
+struct Description {
+    id: u64,
+    state: MessageState,
+    priority: u64,
+    deliveries: u64,
+    until_ms: u64,
+    expires_ms: u64,
+    bytes: u64,
+    reason: Option<Bytes>,
+    payload: Option<Bytes>,
+    headers: Vec<Bytes>,
+}
+
+impl Description {
+    fn parse(reply: Reply) -> ReadResult<Description> {
+        let [id, state, priority, deliveries, until, expires, bytes, reason, payload, headers] =
+            parts(reply)?;
+        let optional = |reply| if let Reply::Bytes(bytes) = reply { Some(bytes) } else { None };
+        Ok(Description {
+            id: number(&id)?,
+            state: *MessageState::ALL.get(number(&state)? as usize).ok_or_else(unexpected)?,
+            priority: number(&priority)?,
+            deliveries: number(&deliveries)?,
+            until_ms: number(&until)?,
+            expires_ms: number(&expires)?,
+            bytes: number(&bytes)?,
+            reason: optional(reason),
+            payload: optional(payload),
+            headers: array(headers)?.into_iter().filter_map(optional).collect(),
+        })
+    }
+
+    /// Times are relative to `now_ms`, because the clock of a browser may be wrong.
+    fn to_json(&self, shard: u32, now_ms: u64) -> Value {
+        let left = |at_ms: u64| at_ms.saturating_sub(now_ms);
+        let waits = matches!(self.state, MessageState::Delayed | MessageState::Leased);
+        json!({
+            "id": self.id.to_string(),
+            "shard": shard,
+            "state": self.state.as_str(),
+            "priority": self.priority,
+            "deliveries": self.deliveries,
+            "waitMs": waits.then(|| left(self.until_ms)),
+            "ttlMs": (self.expires_ms > 0).then(|| left(self.expires_ms)),
+            "bytes": self.bytes,
+            "reason": self.reason.as_deref().map(excerpt),
+            "payload": self.payload.as_deref().map(excerpt),
+            "headers": Vec::from_iter(self.headers.iter().take(HEADERS_MAX).map(|it| excerpt(it))),
+        })
+    }
+}
+
+fn command_to_see(state: MessageState) -> &'static str {
+    if state == MessageState::Dead { "q.dead" } else { "q.peek" }
+}
+
+fn parse_cursor(text: &str) -> Option<(u32, MessagePosition)> {
+    let [shard, order, id] = text.split('.').collect::<Vec<_>>()[..] else { return None };
+    Some((
+        shard.parse().ok()?,
+        MessagePosition { order: order.parse().ok()?, id: id.parse().ok()? },
+    ))
+}
+
+async fn settings(reader: &Reader, queue: &Bytes) -> ReadResult<[u64; QueueSetting::ALL.len()]> {
+    numbers(read(reader, queue, 0, QueueRead::Settings).await?)
+}
+
+async fn shards(reader: &Reader, queue: &Bytes) -> ReadResult<u32> {
+    Ok(settings(reader, queue).await?[QueueSetting::Shards as usize] as u32)
+}
+
+async fn inspect(reader: &Reader, queue: &Bytes, shard: u32, inspection: Inspection) -> ReadResult {
+    read(reader, queue, shard, QueueRead::Inspect(inspection)).await
+}
+
+async fn read(reader: &Reader, queue: &Bytes, shard: u32, read: QueueRead) -> ReadResult {
+    let key = key_of(queue, shard);
+    reader.read(&key, Read::Queue { key: key.clone(), read }).await
+}

@@ -1,0 +1,129 @@
+//! Reads for people, who would rather see a gap than wait for a partition without a leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_groups::clock::Clock;
+use flin_groups::cluster_view::ClusterView;
+use flin_groups::requests::{RequestError, Requests};
+use flin_groups::router::Router;
+use flin_state::ids::PartitionId;
+use flin_state::operation::{Read, Reply};
+use flin_state::slot::partition_of_key;
+use futures::{StreamExt as _, stream};
+use tokio::time::timeout;
+
+use crate::administration::AdminHandler;
+use crate::cluster::has_leader;
+use crate::keyspace::reply::unexpected;
+use crate::keyspace::{Keyspace, OperationError, checked};
+
+/// How long a partition with a leader may take. An election takes less.
+const READ_TIME: Duration = Duration::from_secs(3);
+/// How many partitions one call asks at a time.
+const CONCURRENCY: usize = 4;
+
+pub(super) type ReadResult<T = Reply> = Result<T, OperationError>;
+
+/// The way to the partitions. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Reader {
+    router: Router,
+    cluster_view: Arc<ClusterView>,
+    clock: Arc<dyn Clock>,
+}
+
+impl Reader {
+    pub(super) fn new(admin: &AdminHandler) -> Reader {
+        let (cluster_view, clock) = (admin.cluster_view.clone(), admin.clock.clone());
+        Reader { router: admin.router.clone(), cluster_view, clock }
+    }
+
+    /// Milliseconds since the Unix epoch.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.clock.now().0
+    }
+
+    /// The keyspace, without the time limit of this reader.
+    pub(super) fn keyspace(&self) -> ReadResult<Keyspace<'_, Router>> {
+        let topology = self.router.topology();
+        topology.serving.clone().map_err(try_later)?;
+        let partitions = topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
+        Ok(Keyspace::new(&self.router, partitions))
+    }
+
+    /// Reads a key.
+    pub(super) async fn read(&self, key: &Bytes, read: Read) -> ReadResult {
+        self.limited(key, self.keyspace()?.read(key, read)).await
+    }
+
+    /// Reads a whole partition.
+    pub(super) async fn scan(&self, partition: PartitionId, read: Read) -> ReadResult {
+        let reads = async { checked(self.router.read(partition, vec![read]).await, 1, false) };
+        Ok(self.limited_to(partition, reads).await?.pop().ok_or_else(unexpected)?.accepted()?)
+    }
+
+    /// Runs reads of `key`, unless its partition has no leader or takes long.
+    pub(super) async fn limited<T>(
+        &self,
+        key: &[u8],
+        reads: impl Future<Output = ReadResult<T>>,
+    ) -> ReadResult<T> {
+        self.limited_to(partition_of_key(key, self.keyspace()?.partitions), reads).await
+    }
+
+    async fn limited_to<T>(
+        &self,
+        partition: PartitionId,
+        reads: impl Future<Output = ReadResult<T>>,
+    ) -> ReadResult<T> {
+        let known = self.cluster_view.leadership(partition.group());
+        if !has_leader(&known, self.clock.monotonic_ms()) {
+            return Err(try_later(format!("partition {partition} has no leader")));
+        }
+        let late = |_| Err(try_later(format!("partition {partition} does not respond")));
+        timeout(READ_TIME, reads).await.unwrap_or_else(late)
+    }
+}
+
+/// Runs reads of several partitions, a few at a time, and returns their results in order.
+pub(super) async fn few_at_a_time<F: Future>(reads: Vec<F>) -> Vec<F::Output> {
+    stream::iter(reads).buffered(CONCURRENCY).collect().await
+}
+
+/// What a page lacks, because partitions could not be read.
+#[derive(Clone, Default)]
+pub(super) struct Gaps {
+    failed: usize,
+    first_reason: String,
+}
+
+impl Gaps {
+    /// The value of `result`; an error becomes a gap.
+    pub(super) fn note<T>(&mut self, result: ReadResult<T>) -> Option<T> {
+        let error = match result {
+            Ok(value) => return Some(value),
+            Err(error) => error,
+        };
+        if self.failed == 0 {
+            self.first_reason = error.reason();
+        }
+        self.failed += 1;
+        None
+    }
+
+    /// No sentence, or one that names the first gap and counts the others.
+    pub(super) fn sentences(&self) -> Vec<String> {
+        let reason = &self.first_reason;
+        match self.failed {
+            0 => Vec::new(),
+            1 => vec![format!("A part is missing: {reason}.")],
+            parts => vec![format!("{parts} parts are missing. The first: {reason}.")],
+        }
+    }
+}
+
+fn try_later(words: String) -> OperationError {
+    OperationError::Failed { error: RequestError::TryLater(words), is_write: false }
+}

@@ -1,0 +1,241 @@
+//! Makes dead messages ready again at a set speed, as a job of the node that was asked.
+//!
+//! The job's record is a key of the system database, so every node can show and cancel it. If its node stops, the job ends, and
+//! what it has not reached stays dead.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use flin_state::database::Database;
+use flin_state::operation::{
+    ExpireCondition, ExpireTime, MESSAGES_MAX, NAME_BYTES_MAX, Read, Reply, Write,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::info;
+
+use super::call::{Call, Target};
+use super::error::{ApiError, ApiResult};
+use super::reader::{ReadResult, Reader};
+use super::text::{Text, text};
+use crate::keyspace::queues::{DeadMessageCursor, Queues};
+use crate::keyspace::reply::parts;
+use crate::keyspace::shard_counts::ShardCounts;
+
+/// The most jobs of a node at a time.
+pub(super) const JOBS_MAX: usize = 16;
+/// The highest speed, in messages per second.
+const RATE_MAX: u64 = 10_000;
+const STEPS_PER_SECOND: u64 = 10;
+/// A job that has not written its record for this long has lost its node.
+const SILENCE_MS: u64 = 15_000;
+/// How long the record stays after its last change.
+const RECORD_TTL_MS: i64 = 600_000;
+/// The pause after a step that has failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+#[derive(Deserialize)]
+pub(super) struct StartRequest {
+    #[serde(flatten)]
+    queue: Target,
+    /// Only messages whose reason contains this.
+    #[serde(default)]
+    reason: Text,
+    /// Messages per second.
+    rate: u64,
+    /// The most messages: those of the preview, so that the job does not chase what dies meanwhile.
+    limit: u64,
+}
+
+/// The record of a job. Persisted for minutes: add only fields with a default.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Job {
+    id: u32,
+    user: String,
+    reason: String,
+    rate: u64,
+    limit: u64,
+    done: u64,
+    state: State,
+    /// Why it has failed.
+    error: Option<String>,
+    updated_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+enum State {
+    Running,
+    Finished,
+    Cancelled,
+    Failed,
+}
+
+/// Where the last job of a queue is stored.
+struct Record {
+    reader: Reader,
+    key: Bytes,
+}
+
+pub(super) async fn status(call: &Call, queue: Target) -> ApiResult {
+    let record = Record::of(call, &call.key_for("q.dead", &queue)?);
+    Ok(json!(record.load().await?.1))
+}
+
+pub(super) async fn cancel(call: &Call, queue: Target) -> ApiResult {
+    let record = Record::of(call, &call.key_for("q.redrive", &queue)?);
+    let cancel = |job: Option<Job>| {
+        Some(Job { state: State::Cancelled, ..job.filter(|job| job.state == State::Running)? })
+    };
+    Ok(json!(record.update(cancel).await?))
+}
+
+pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
+    let StartRequest { queue, reason, rate, limit } = request;
+    let key = call.key_for("q.redrive", &queue)?;
+    if !(1..=RATE_MAX).contains(&rate) || reason.0.len() > NAME_BYTES_MAX {
+        return Err(ApiError::invalid(format!(
+            "the speed is 1 to {RATE_MAX} messages a second, and the text at most {NAME_BYTES_MAX} bytes"
+        )));
+    }
+    let busy = |_| ApiError::unavailable(format!("this node runs {JOBS_MAX} such jobs already"));
+    let permit = call.console.redrives.clone().try_acquire_owned().map_err(busy)?;
+    let job = Job {
+        id: rand::random(),
+        user: call.login.name().to_owned(),
+        reason: text(&reason.0),
+        rate,
+        limit,
+        done: 0,
+        state: State::Running,
+        error: None,
+        updated_ms: 0,
+    };
+    let record = Record::of(call, &key);
+    let is_free = |last: Option<Job>| last.is_none_or(|last| last.state != State::Running);
+    let job = record.update(|last| is_free(last).then(|| job.clone())).await?.ok_or_else(|| {
+        ApiError::new(StatusCode::CONFLICT, "another job runs for this queue; cancel it first")
+    })?;
+    call.audit("q.redrive", &queue.name.0);
+    let reply = json!(job);
+    let runner = Runner { call: call.clone(), queue, reason: reason.0, record, job };
+    call.console.spawn(async move {
+        runner.run().await;
+        drop(permit);
+    });
+    Ok(reply)
+}
+
+struct Runner {
+    call: Call,
+    queue: Target,
+    reason: Bytes,
+    record: Record,
+    job: Job,
+}
+
+impl Runner {
+    async fn run(mut self) {
+        let error = self.redrive().await.err().map(|error| error.to_string());
+        let Job { id, done, .. } = self.job;
+        let end = |job: Option<Job>| {
+            let job = job.filter(|job| job.id == id)?;
+            let state = match job.state {
+                State::Cancelled => State::Cancelled,
+                _ if error.is_some() => State::Failed,
+                _ => State::Finished,
+            };
+            Some(Job { done, state, error: error.clone(), ..job })
+        };
+        if let Err(error) = self.record.update(end).await {
+            info!(error = error.reason(), done, "cannot record the end of a redrive");
+        }
+    }
+
+    /// Returns when the job is finished or cancelled. Steps that fail are repeated for as long as the job counts as running: they
+    /// change only messages that are dead.
+    async fn redrive(&mut self) -> ApiResult<()> {
+        let (shard_counts, mut last_success) = (ShardCounts::default(), Instant::now());
+        let mut cursor = Some(DeadMessageCursor::default());
+        while let Some(from) = cursor.filter(|_| self.job.done < self.job.limit) {
+            self.call.login.renew()?;
+            let key = self.call.key_for("q.redrive", &self.queue)?;
+            let (began, done_before) = (Instant::now(), self.job.done);
+            match self.step(&key, &shard_counts, from).await {
+                Ok(next) => (cursor, last_success) = (next, Instant::now()),
+                Err(error) if last_success.elapsed() >= Duration::from_millis(SILENCE_MS) => {
+                    return Err(error.into());
+                }
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+            let ms = (self.job.done - done_before) * 1_000 / self.job.rate;
+            sleep_until(began + Duration::from_millis(ms.max(1_000 / STEPS_PER_SECOND))).await;
+        }
+        Ok(())
+    }
+
+    /// Records the progress and, unless the job was cancelled, redrives some messages. Returns where to go on.
+    async fn step(
+        &mut self,
+        key: &Bytes,
+        shard_counts: &ShardCounts,
+        from: DeadMessageCursor,
+    ) -> ReadResult<Option<DeadMessageCursor>> {
+        let Job { id, done, rate, limit, .. } = self.job;
+        let progress = |job: Option<Job>| {
+            let job = job.filter(|job| job.id == id && job.state != State::Cancelled)?;
+            Some(Job { done, state: State::Running, error: None, ..job })
+        };
+        if self.record.update(progress).await?.is_none() {
+            return Ok(None);
+        }
+        let count = rate.div_ceil(STEPS_PER_SECOND).min(limit - done).min(MESSAGES_MAX.into());
+        let queues = Queues { keyspace: self.record.reader.keyspace()?, shard_counts };
+        let (redriven, next) = queues.redrive(key, count as u32, self.reason.clone(), from).await?;
+        self.job.done += redriven;
+        Ok(next)
+    }
+}
+
+impl Record {
+    fn of(call: &Call, queue: &Bytes) -> Record {
+        let name = [b"redrive:", &queue[..]].concat().into();
+        Record { reader: call.console.reader.clone(), key: Database::SYSTEM.key(&name) }
+    }
+
+    /// The stored bytes, and the job in them. One whose node is silent has failed.
+    async fn load(&self) -> ReadResult<(Option<Bytes>, Option<Job>)> {
+        let reply = self.reader.read(&self.key, Read::Get { key: self.key.clone() }).await?;
+        let Reply::Bytes(stored) = reply else { return Ok((None, None)) };
+        let mut job = serde_json::from_slice::<Job>(&stored).ok();
+        if let Some(job) = job.as_mut().filter(|job| job.state == State::Running)
+            && job.updated_ms + SILENCE_MS < self.reader.now_ms()
+        {
+            (job.state, job.error) = (State::Failed, Some("its node has stopped".to_owned()));
+        }
+        Ok((Some(stored), job))
+    }
+
+    /// Stores what `change` makes of the job, unless that is `None`, and returns it.
+    async fn update(&self, change: impl Fn(Option<Job>) -> Option<Job>) -> ReadResult<Option<Job>> {
+        loop {
+            let (expected, job) = self.load().await?;
+            let Some(job) = change(job) else { return Ok(None) };
+            let job = Job { updated_ms: self.reader.now_ms(), ..job };
+            let (key, value) = (self.key.clone(), Some(json!(job).to_string().into()));
+            let (at, condition) = (ExpireTime::In(RECORD_TTL_MS), ExpireCondition::Always);
+            let writes = vec![
+                Write::CompareAndSet { key: key.clone(), expected, value },
+                Write::Expire { key, at, condition },
+            ];
+            let replies = self.reader.keyspace()?.write(&self.key, Write::Atomic(writes)).await?;
+            let [stored, _] = parts(replies)?;
+            if stored.accepted()? == Reply::Ok {
+                return Ok(Some(job));
+            }
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Who is at the console.
+//!
+//! A session is a cookie with the user's name, the hash of the password and an expiry, encrypted with a key that all nodes derive
+//! from their peer secret. So it is valid on every node, also without a quorum, and ends as a connection does: when the user is
+//! turned off or loses that password.
+
+use std::sync::Arc;
+
+use axum::http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use flin_acl::PasswordHash;
+use flin_state::ids::ClusterId;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+use serde::Deserialize;
+
+use super::error::{ApiError, ApiResult};
+use super::origin::{check_host, header};
+use crate::auth::{Auth, Client, DEFAULT_USER, Login, LoginError};
+use crate::listener::Origin;
+use crate::settings::Secret;
+
+const LIFETIME_SECONDS: u64 = 8 * 3_600;
+
+#[derive(Deserialize)]
+pub(super) struct Credentials {
+    user: String,
+    password: String,
+}
+
+/// Issues and checks the cookies of one cluster.
+pub(super) struct Sessions {
+    /// Browsers send a cookie to all ports of a host, so each cluster has a name of its own.
+    cookie_name: String,
+    /// Without a peer secret it is random, and a session is valid only on one node.
+    secret: Secret,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Session {
+    expires_ms: u64,
+    password: PasswordHash,
+    user: String,
+}
+
+impl Sessions {
+    pub(super) fn new(cluster_id: ClusterId, peer_secret: Option<Secret>) -> Sessions {
+        let random = || Secret::new(hex::encode(rand::random::<[u8; 32]>()));
+        Sessions {
+            cookie_name: format!("flin-{cluster_id}"),
+            secret: peer_secret.unwrap_or_else(random),
+        }
+    }
+
+    /// Checks a password, and responds with the cookie.
+    pub(super) fn log_in(
+        &self,
+        auth: &Arc<Auth>,
+        origin: &Origin,
+        headers: &HeaderMap,
+        Credentials { user, password }: Credentials,
+        now_ms: u64,
+    ) -> ApiResult<Response> {
+        let user = if user.is_empty() { DEFAULT_USER.to_owned() } else { user };
+        let login = Login::new(auth, user.as_bytes(), password.as_bytes(), client(origin))?;
+        check_unprotected(auth, &login, headers)?;
+        login.record_login();
+        let password = PasswordHash::of(password.as_bytes());
+        let token =
+            self.seal(&Session { expires_ms: now_ms + LIFETIME_SECONDS * 1_000, password, user });
+        let is_secure = !origin.is_plain || header(headers, "x-forwarded-proto") == Some("https");
+        Ok(self.set_cookie(&token, LIFETIME_SECONDS, is_secure))
+    }
+
+    /// Responds with the order to delete the cookie.
+    pub(super) fn log_out(&self) -> Response {
+        self.set_cookie("", 0, false)
+    }
+
+    /// The user of a request, and whether it has shown no credentials.
+    pub(super) fn authenticate(
+        &self,
+        auth: &Arc<Auth>,
+        origin: &Origin,
+        headers: &HeaderMap,
+        now_ms: u64,
+    ) -> ApiResult<(Login, bool)> {
+        let client = client(origin);
+        let session = self.token(headers).and_then(|token| self.open(token, now_ms));
+        let resumed = session.map(|it| Login::resume(auth, &it.user, it.password, client));
+        let (login, is_anonymous) = match resumed {
+            Some(Ok(login)) => (login, false),
+            Some(Err(stale @ LoginError::Stale)) => return Err(stale.into()),
+            _ if headers.contains_key(AUTHORIZATION) => {
+                let login = Login::from_headers(auth, headers, client)?;
+                login.record_login();
+                (login, false)
+            }
+            _ => {
+                let missing = || ApiError::new(StatusCode::UNAUTHORIZED, "log in first");
+                (Login::anonymous(auth, client).ok_or_else(missing)?, true)
+            }
+        };
+        check_unprotected(auth, &login, headers)?;
+        Ok((login, is_anonymous))
+    }
+
+    fn set_cookie(&self, token: &str, seconds: u64, is_secure: bool) -> Response {
+        let (name, secure) = (&self.cookie_name, if is_secure { "; Secure" } else { "" });
+        let cookie =
+            format!("{name}={token}; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
+        (StatusCode::NO_CONTENT, [(SET_COOKIE, cookie)]).into_response()
+    }
+
+    fn token<'h>(&self, headers: &'h HeaderMap) -> Option<&'h str> {
+        let lines = headers.get_all(COOKIE).into_iter().filter_map(|line| line.to_str().ok());
+        let mut cookies = lines.flat_map(|line| line.split(';'));
+        cookies.find_map(|cookie| cookie.trim().strip_prefix(&self.cookie_name)?.strip_prefix('='))
+    }
+
+    /// One key for each valid value of the secret, the current one first.
+    fn keys(&self) -> impl Iterator<Item = LessSafeKey> {
+        self.secret.digests().into_iter().map(|digest| {
+            let key = hmac::Key::new(hmac::HMAC_SHA256, &digest);
+            let key = hmac::sign(&key, self.cookie_name.as_bytes());
+            LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).expect("32 bytes"))
+        })
+    }
+
+    fn seal(&self, session: &Session) -> String {
+        let Session { expires_ms, password, user } = session;
+        let mut content =
+            [&expires_ms.to_be_bytes(), password.as_bytes(), user.as_bytes()].concat();
+        let (key, nonce) = (self.keys().next().expect("the secret has a value"), rand::random());
+        key.seal_in_place_append_tag(
+            Nonce::assume_unique_for_key(nonce),
+            Aad::empty(),
+            &mut content,
+        )
+        .expect("the content is short");
+        BASE64_URL_SAFE_NO_PAD.encode([&nonce[..], &content].concat())
+    }
+
+    /// `None` unless this cluster has sealed `token` and it has not expired.
+    fn open(&self, token: &str, now_ms: u64) -> Option<Session> {
+        let token = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
+        let (nonce, sealed) = token.split_first_chunk::<NONCE_LEN>()?;
+        let content = self.keys().find_map(|key| {
+            let (nonce, mut sealed) = (Nonce::assume_unique_for_key(*nonce), sealed.to_vec());
+            key.open_in_place(nonce, Aad::empty(), &mut sealed).ok().map(|content| content.to_vec())
+        })?;
+        let (expires_ms, rest) = content.split_first_chunk()?;
+        let (password, user) = rest.split_first_chunk::<32>()?;
+        let (expires_ms, user) =
+            (u64::from_be_bytes(*expires_ms), str::from_utf8(user).ok()?.to_owned());
+        (now_ms < expires_ms).then_some(Session { expires_ms, password: (*password).into(), user })
+    }
+}
+
+fn client(origin: &Origin) -> Client {
+    Client { protocol: "console", address: origin.address }
+}
+
+/// A user without a password is protected only by the name of the host.
+fn check_unprotected(auth: &Auth, login: &Login, headers: &HeaderMap) -> ApiResult<()> {
+    match auth.account(login.name().as_bytes()) {
+        Some(account) if account.user.needs_password() => Ok(()),
+        _ => check_host(headers),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sessions(cluster: u128, secret: Option<&str>) -> Sessions {
+        Sessions::new(ClusterId(cluster), secret.map(|text| Secret::new(text.to_owned())))
+    }
+
+    #[test]
+    fn session_is_valid_on_the_nodes_of_its_cluster_until_it_expires() {
+        let session =
+            Session { expires_ms: 10, password: PasswordHash::of(b"pw"), user: "ada".into() };
+        let token = sessions(1, Some("secret")).seal(&session);
+        let other_node = sessions(1, Some("secret"));
+        assert_eq!(other_node.open(&token, 9).as_ref(), Some(&session));
+        assert_eq!(other_node.open(&token, 10), None);
+        assert_eq!(other_node.open(&token[..token.len() - 4], 9), None);
+        assert_eq!(other_node.open("", 9), None);
+        assert_eq!(sessions(2, Some("secret")).open(&token, 9), None);
+        assert_eq!(sessions(1, Some("another")).open(&token, 9), None);
+        assert_eq!(sessions(1, None).open(&sessions(1, None).seal(&session), 9), None);
+    }
+}

@@ -1,0 +1,231 @@
+//! Calls about topics and streams. A stream is shown as a topic with one shard.
+
+use bytes::Bytes;
+use flin_state::operation::{EntryId, Kind, Read, Refusal, Reply, STREAM_LIMITS, StreamRead};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::call::{Call, Listing, Target};
+use super::error::{ApiError, ApiResult};
+use super::groups::{self, Group};
+use super::merge::{Page, merge};
+use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
+use super::text::{excerpt, text};
+use crate::keyspace::OperationError;
+use crate::keyspace::reply::{array, number, parts, unexpected};
+use crate::keyspace::topics::Topics;
+
+/// The most entries of a page, and about how many are read for it from all shards together.
+const PAGE_ENTRIES: usize = 50;
+const READ_ENTRIES: u64 = 200;
+/// About the most bytes that are read from one shard.
+const READ_BYTES: u64 = 256 << 10;
+/// The most names and values of an entry that are shown.
+const FIELDS_MAX: usize = 40;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct EntriesRequest {
+    #[serde(flatten)]
+    topic: Target,
+    /// Where to begin: the `next` of a page, an id, or milliseconds since the Unix epoch. Without it: at the end that comes first.
+    from: Option<String>,
+    #[serde(default)]
+    oldest_first: bool,
+}
+
+/// A place in a topic: entries are ordered by id, then by shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Position(EntryId, u32);
+
+/// The size of a shard.
+#[derive(Default)]
+struct Summary {
+    entries: u64,
+    bytes: u64,
+    last_id: String,
+    limits: Vec<u64>,
+}
+
+pub(super) async fn list(call: &Call, listing: Listing) -> Value {
+    let snapshot = call.console.catalog.snapshot().await;
+    let (rows, total) = listing.page(snapshot.topics(&call.login), |row| &row.name);
+    let rows = rows.into_iter().map(|row| {
+        json!({
+            "database": row.database,
+            "name": text(&row.name),
+            "type": row.kind.as_str(),
+            "shards": row.shards,
+            "entries": row.counts[0],
+            "bytes": row.counts[1],
+            "groups": row.group_backlogs(&call.login),
+        })
+    });
+    json!({ "rows": rows.collect::<Vec<_>>(), "total": total, "gaps": snapshot.gaps })
+}
+
+pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
+    let (reader, key) = (&call.console.reader, call.key_for("t.info", &topic)?);
+    let (streams, is_topic) = streams(reader, &key).await?;
+    let summaries = few_at_a_time(streams.iter().map(|it| summary(reader, it)).collect()).await;
+    match &summaries[..] {
+        [Ok(None)] if !is_topic => {
+            return Err(ApiError::not_found("there is no such topic or stream"));
+        }
+        [Err(error)] if !is_topic => return Err(error.clone().into()),
+        _ => {}
+    }
+    let mut gaps = Gaps::default();
+    let summaries: Vec<_> =
+        summaries.into_iter().map(|it| gaps.note(it).map(Option::unwrap_or_default)).collect();
+    let groups = match call.login.allows(&groups::needed_request(&topic.name.0, is_topic)) {
+        // Its gaps are the same shards.
+        true => Some(groups::read(reader, &key, is_topic, &mut Gaps::default()).await?),
+        false => None,
+    };
+    let limits =
+        summaries.iter().flatten().take(1).flat_map(|it| STREAM_LIMITS.iter().zip(&it.limits));
+    let shard =
+        |it: &Summary| json!({ "entries": it.entries, "bytes": it.bytes, "lastId": it.last_id });
+    Ok(json!({
+        "type": (if is_topic { Kind::Topic } else { Kind::Stream }).as_str(),
+        "limits": limits.collect::<Vec<_>>(),
+        "shards": Vec::from_iter(summaries.iter().map(|it| it.as_ref().map(shard))),
+        "groups": groups.map(|groups| Vec::from_iter(groups.iter().map(group_json))),
+        "gaps": gaps.sentences(),
+    }))
+}
+
+/// A page of the entries of all shards in the order of their ids. It needs no state, so any node can continue.
+pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
+    call.check(&[b"t.read", b"streams", &request.topic.name.0, b"0"])?;
+    let (reader, key) = (&call.console.reader, request.topic.key()?);
+    let oldest_first = request.oldest_first;
+    let from = match &request.from {
+        Some(text) => Position::parse(text, oldest_first)?,
+        None => Position::START.ordered(oldest_first),
+    };
+    let (streams, _) = streams(reader, &key).await?;
+    let count = (READ_ENTRIES / streams.len() as u64).clamp(2, PAGE_ENTRIES as u64);
+    let pages = streams.iter().zip(0..).map(|(stream, shard)| {
+        read_shard(reader, stream, shard, from.ordered(oldest_first), oldest_first, count)
+    });
+    let (pages, mut gaps) = (few_at_a_time(pages.collect()).await, Gaps::default());
+    let page = merge(pages.into_iter().filter_map(|page| gaps.note(page)).collect(), PAGE_ENTRIES);
+    let next = page.next.map(|next| next.ordered(oldest_first));
+    Ok(json!({
+        "rows": Vec::from_iter(page.items.into_iter().map(|(_, entry)| entry)),
+        "next": next.map(|Position(id, shard)| format!("{id}.{shard}")),
+        "gaps": gaps.sentences(),
+    }))
+}
+
+/// The entries of a shard from `from` on. Positions are [ordered](Position::ordered).
+async fn read_shard(
+    reader: &Reader,
+    stream: &Bytes,
+    shard: u32,
+    from: Position,
+    oldest_first: bool,
+    count: u64,
+) -> ReadResult<Page<Position, Value>> {
+    let at = |id| Position(id, shard).ordered(oldest_first);
+    let Position(_, own) = at(EntryId::default());
+    let first = if own < from.1 { from.0.next() } else { Some(from.0) };
+    let (Some(first), Some(summary)) = (first, summary(reader, stream).await?) else {
+        return Ok(Page { items: Vec::new(), next: None });
+    };
+    let Position(first, _) = Position(first, own).ordered(oldest_first);
+    let (from, to) = if oldest_first { (first, EntryId::MAX) } else { (EntryId::default(), first) };
+    let range = |count: u64| {
+        let read =
+            StreamRead::Range { from, to, count: Some(count as u32), reversed: !oldest_first };
+        reader.read(stream, Read::Stream { key: stream.clone(), read })
+    };
+    let count = (READ_BYTES * summary.entries / summary.bytes.max(1)).clamp(1, count);
+    let (entries, count) = match range(count).await {
+        Err(OperationError::Refused(Refusal::ReplyTooLarge)) => (range(1).await?, 1),
+        entries => (entries?, count),
+    };
+    let mut items = Vec::new();
+    for entry in array(entries)? {
+        let [Reply::Bytes(id), Reply::Array(fields)] = parts(entry)? else {
+            return Err(unexpected());
+        };
+        let shown = fields.iter().take(FIELDS_MAX).map(|field| match field {
+            Reply::Bytes(bytes) => excerpt(bytes),
+            _ => Value::Null,
+        });
+        let entry = json!({
+            "id": text(&id),
+            "shard": shard,
+            "fields": shown.collect::<Vec<_>>(),
+            "fieldsLeftOut": fields.len().saturating_sub(FIELDS_MAX) / 2,
+        });
+        items.push((at(EntryId::parse(&id, 0)?), entry));
+    }
+    let last = items.get(count as usize - 1).map(|(position, _)| *position);
+    Ok(Page { items, next: last.and_then(|Position(id, own)| Some(Position(id.next()?, own))) })
+}
+
+impl Position {
+    const START: Position = Position(EntryId { ms: 0, sequence: 0 }, 0);
+
+    /// What is missing of it is the first in the direction of reading.
+    fn parse(text: &str, oldest_first: bool) -> ApiResult<Position> {
+        let Position(EntryId { sequence, .. }, shard) = Position::START.ordered(oldest_first);
+        let (id, shard) = match text.split_once('.') {
+            Some((id, shard)) => (id, shard.parse().ok()),
+            None => (text, Some(shard)),
+        };
+        let position = EntryId::parse(id.as_bytes(), sequence).ok().zip(shard);
+        let invalid = || ApiError::invalid("begin at an id, or at milliseconds since 1970");
+        position.map(|(id, shard)| Position(id, shard)).ok_or_else(invalid)
+    }
+
+    /// A value that ascends in the direction of reading. Applied to that value, it returns the position.
+    fn ordered(self, oldest_first: bool) -> Position {
+        let Position(EntryId { ms, sequence }, shard) = self;
+        if oldest_first { self } else { Position(EntryId { ms: !ms, sequence: !sequence }, !shard) }
+    }
+}
+
+/// The streams that `key` stands for, and whether they are the shards of a topic.
+async fn streams(reader: &Reader, key: &Bytes) -> ReadResult<(Vec<Bytes>, bool)> {
+    reader.limited(key, Topics { keyspace: reader.keyspace()? }.streams(key)).await
+}
+
+/// `None` if there is no such stream.
+async fn summary(reader: &Reader, stream: &Bytes) -> ReadResult<Option<Summary>> {
+    let read = Read::Stream { key: stream.clone(), read: StreamRead::Summary };
+    let Reply::Array(summary) = reader.read(stream, read).await? else { return Ok(None) };
+    let [entries, bytes, Reply::Bytes(last_id), limits @ ..] = &summary[..] else {
+        return Err(unexpected());
+    };
+    let limits = limits.iter().map(number).collect::<ReadResult<_>>()?;
+    Ok(Some(Summary {
+        entries: number(entries)?,
+        bytes: number(bytes)?,
+        last_id: text(last_id),
+        limits,
+    }))
+}
+
+fn group_json(group: &Group) -> Value {
+    let shards = group.shards.iter().map(|shard| {
+        json!({
+            "owner": shard.owner.as_deref().map(text),
+            "position": shard.position.to_string(),
+            "lag": shard.lag.map(|lag| lag.entries),
+            "lagMs": shard.lag.map(|lag| lag.ms),
+        })
+    });
+    json!({
+        "name": text(&group.name),
+        "members": group.members,
+        "pending": group.pending,
+        "lag": group.lag().entries,
+        "lagMs": group.lag().ms,
+        "shards": shards.collect::<Vec<_>>(),
+    })
+}

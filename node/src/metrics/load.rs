@@ -1,0 +1,82 @@
+//! What the Redis clients of this node did in the last second. It is a part of the node's reports to all others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use flin_groups::cluster_view::ClusterView;
+use flin_proto::peer::NodeLoad;
+use flin_resp::commands::{self, Flag};
+use tokio::time::{Instant, sleep};
+
+use crate::resp::{LATENCY_BOUNDS_US, Stats};
+
+type Buckets = [u64; LATENCY_BOUNDS_US.len() + 1];
+
+/// The counters of all commands at one moment.
+#[derive(Default)]
+struct Totals {
+    calls: u64,
+    /// Without commands that can block, whose time is mostly that of waiting for data.
+    latency: Buckets,
+}
+
+/// Measures for ever.
+pub(crate) async fn measure(stats: Arc<Stats>, cluster_view: Arc<ClusterView>) {
+    let (mut before, mut since) = (Totals::of(&stats), Instant::now());
+    loop {
+        sleep(Duration::from_secs(1)).await;
+        let totals = Totals::of(&stats);
+        let seconds = std::mem::replace(&mut since, Instant::now()).elapsed().as_secs_f64();
+        cluster_view.set_own_load(NodeLoad {
+            commands_per_second: ((totals.calls - before.calls) as f64 / seconds).round() as u64,
+            p99_us: p99_us(std::array::from_fn(|at| totals.latency[at] - before.latency[at])),
+            connections: stats.connections(),
+        });
+        before = totals;
+    }
+}
+
+impl Totals {
+    fn of(stats: &Stats) -> Totals {
+        let mut totals = Totals::default();
+        for (command, counts) in commands::all().iter().zip(stats.commands()) {
+            totals.calls += counts.calls;
+            if !command.has(Flag::Blocking) {
+                let sums = totals.latency.iter_mut().zip(counts.latency.buckets);
+                sums.for_each(|(sum, count)| *sum += count);
+            }
+        }
+        totals
+    }
+}
+
+/// Interpolates within a bucket, as `histogram_quantile` of Prometheus does; 0 without calls.
+fn p99_us(buckets: Buckets) -> u64 {
+    let mut rank = (buckets.iter().sum::<u64>() * 99).div_ceil(100);
+    let mut lower = 0;
+    for (count, upper) in buckets.into_iter().zip(LATENCY_BOUNDS_US) {
+        if rank <= count {
+            return lower + (upper - lower) * rank / count.max(1);
+        }
+        (rank, lower) = (rank - count, upper);
+    }
+    lower
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentile_lies_in_its_bucket() {
+        let p99 = |counts: &[(usize, u64)]| {
+            let mut buckets = Buckets::default();
+            counts.iter().for_each(|(at, count)| buckets[*at] = *count);
+            p99_us(buckets)
+        };
+        assert_eq!(p99(&[]), 0);
+        assert_eq!(p99(&[(0, 99), (9, 1)]), 100);
+        assert_eq!(p99(&[(0, 98), (4, 2)]), 1_750);
+        assert_eq!(p99(&[(LATENCY_BOUNDS_US.len(), 1)]), 5_000_000);
+    }
+}

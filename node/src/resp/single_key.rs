@@ -1,0 +1,59 @@
+//! Redis commands on one key without a connection, for the console.
+
+use bytes::Bytes;
+use flin_groups::requests::Requests;
+use flin_resp::Value;
+use flin_resp::commands::{self, Command, Flag, Group};
+use flin_state::database::Database;
+
+use super::exec::{Exec, Step, StepReply};
+use super::operation::Operation;
+use crate::keyspace::{Keyspace, OperationError};
+
+/// A request that is one operation on one key, and never waits.
+pub(crate) struct SingleKeyRequest {
+    pub(crate) command: &'static Command,
+    /// The key as its database stores it.
+    pub(crate) key: Bytes,
+    operation: Option<Operation>,
+    replies: Vec<StepReply>,
+}
+
+impl SingleKeyRequest {
+    /// `None` if `arguments`, which begin with the name of a command, are no such request.
+    pub(crate) fn new(database: Database, arguments: &[Bytes]) -> Option<Self> {
+        let command = commands::find(arguments.first()?).filter(|command| {
+            // Queues and topics may have several shards.
+            !matches!(command.group, Group::Queue | Group::Topic | Group::Scripting | Group::PubSub)
+                && !command.has(Flag::Blocking)
+                && command.subcommands.is_empty()
+                && command.accepts(arguments.len())
+        })?;
+        let [name] = command.keys(arguments).collect::<Vec<_>>()[..] else { return None };
+        let step = Step::Request { command, database, arguments: arguments.to_vec() };
+        let (mut operations, replies) =
+            Exec { steps: vec![step], watched: Vec::new() }.operations()?;
+        Some(SingleKeyRequest {
+            command,
+            key: database.key(name),
+            operation: operations.pop(),
+            replies,
+        })
+    }
+
+    /// Returns the reply of the command, which is an error if its arguments are invalid.
+    pub(crate) async fn run<R: Requests>(
+        self,
+        keyspace: &Keyspace<'_, R>,
+    ) -> Result<Value, OperationError> {
+        let replies = match self.operation {
+            Some(Operation::Read(read)) => vec![keyspace.read(&self.key, read).await?],
+            Some(Operation::Write(write)) => vec![keyspace.write(&self.key, write).await?],
+            None => Vec::new(),
+        };
+        Ok(match StepReply::collect(self.replies, replies) {
+            Value::Array(mut values) => values.pop().unwrap_or(Value::Null),
+            value => value,
+        })
+    }
+}

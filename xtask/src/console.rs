@@ -1,0 +1,117 @@
+//! The web console in `console/`: builds its bundle, checks its sources, and tests it in a browser.
+//!
+//! The bundle is committed, so that a build of the node needs no Node.js.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cargo;
+use crate::libtest::{self, Tests};
+use crate::progress::Step;
+use crate::server::{Kind, ServerOptions};
+use crate::shell::{Run, find, run};
+use crate::workspace::{Key, Workspace, fill_once};
+
+/// The files of `console/dist`.
+const BUNDLE: [&str; 2] = ["main.js", "main.css"];
+
+/// Writes the bundle.
+pub(crate) fn build(workspace: &Workspace, step: &Step) -> Result<()> {
+    script(workspace, step, "build")?.logged(step.log())
+}
+
+/// Runs the type checker, the linter and the formatter, and fails if the committed bundle is not that of the sources.
+pub(crate) fn check(workspace: &Workspace, step: &Step) -> Result<()> {
+    script(workspace, step, "check")?.logged(step.log())?;
+    let built = workspace.cache.join("console-bundle");
+    script(workspace, step, "build")?.env("OUTDIR", &built).logged(step.log())?;
+    let read =
+        |path: PathBuf| std::fs::read(&path).with_context(|| format!("read {}", path.display()));
+    for name in BUNDLE {
+        ensure!(
+            read(built.join(name))? == read(folder(workspace).join("dist").join(name))?,
+            "console/dist/{name} is out of date: run `cargo xtask generate` and commit it"
+        );
+    }
+    Ok(())
+}
+
+/// Runs the tests in Chromium. They save pictures in `screenshots`.
+pub(crate) fn test(
+    workspace: &Workspace,
+    step: &Step,
+    servers: &ServerOptions,
+    screenshots: Option<&Path>,
+) -> Result<Tests> {
+    let chromium = find("chromium").context("chromium was there a moment ago")?;
+    let tests = with_cluster(workspace, step, servers, "test")?.env("CHROMIUM", chromium);
+    let tests = tests.env("SCREENSHOTS", screenshots.unwrap_or(Path::new("")));
+    libtest::run_to_end(tests, step, read_tap)
+}
+
+/// What measures how much open consoles delay writes.
+pub(crate) fn benchmark(
+    workspace: &Workspace,
+    step: &Step,
+    servers: &ServerOptions,
+) -> Result<Run> {
+    let benchmark = with_cluster(workspace, step, servers, "bench")?;
+    cargo::build(workspace, step, &["flin"])?;
+    Ok(benchmark.env("FLIN", workspace.binary("flin")))
+}
+
+fn with_cluster(
+    workspace: &Workspace,
+    step: &Step,
+    servers: &ServerOptions,
+    name: &str,
+) -> Result<Run> {
+    servers.build(workspace, step, Kind::Flin)?;
+    let ports: Vec<_> = (0..3).flat_map(|node| 10 * node..10 * node + 5).collect();
+    let script = script(workspace, step, name)?.env("FLIN_NODE", servers.node(workspace));
+    Ok(script.env("FIRST_PORT", servers.free_ports(&ports)?.to_string()))
+}
+
+/// A script of `package.json`, once the locked packages are installed.
+fn script(workspace: &Workspace, step: &Step, name: &str) -> Result<Run> {
+    let folder = folder(workspace);
+    let lock = std::fs::read(folder.join("package-lock.json")).context("read package-lock.json")?;
+    // `npm ci` empties `node_modules`, so a mark of other packages does not stay.
+    let mark = folder.join("node_modules").join(format!(".{}", Key::default().add(lock).short()));
+    fill_once(&mark, || {
+        let install = ["ci", "--no-audit", "--no-fund", "--ignore-scripts"];
+        run("npm").dir(&folder).args(install).logged(step.log())?;
+        std::fs::create_dir_all(&mark).with_context(|| format!("make {}", mark.display()))
+    })?;
+    Ok(run("npm").dir(&folder).args(["run", "--silent", name]))
+}
+
+fn folder(workspace: &Workspace) -> PathBuf {
+    workspace.root.join("console")
+}
+
+/// Counts the results in the Test Anything Protocol.
+fn read_tap(log: &str) -> Tests {
+    let failed = log.lines().filter_map(|line| line.strip_prefix("not ok ")?.split_once(" - "));
+    let failures: Vec<_> = failed.map(|(_, name)| format!("console: {name}")).collect();
+    Tests {
+        passed: log.lines().filter(|line| line.starts_with("ok ")).count(),
+        failed: failures.len(),
+        ignored: 0,
+        failures,
+        programs: log.lines().filter(|line| line.starts_with("# tests ")).count(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_are_counted_and_failures_named() {
+        let tests = read_tap("ok 1 - a\n  ---\nnot ok 2 - b - c\nok 3 - d\n1..3\n# tests 3\n");
+        assert_eq!((tests.passed, tests.failed, tests.programs), (2, 1, 1));
+        assert_eq!(tests.failures, ["console: b - c"]);
+    }
+}
