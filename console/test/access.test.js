@@ -124,6 +124,21 @@ test("every call needs the rights of its command", async () => {
   assert.doesNotMatch(await post("users", {}, as("admin")), /[0-9a-f]{64}|password"/);
 });
 
+test("other databases need the right to select them", async () => {
+  await redis.acl("SETUSER", "tenant", "on", ">tenant-password", "~*", "+@all", "-select", "+select|1");
+  for (const database of [1, 2]) {
+    await cluster
+      .connect(0, { username: "admin", password: "admin-password", db: database })
+      .call("Q.PUSH", `in-${database}`, "x");
+    const request = { database, name: "q", words: ["TYPE", "q"], prefix: "", delimiter: "" };
+    for (const name of ["key/command", "keys", "queue", "topic/entries"]) {
+      assert.match(await post(name, request, as("tenant")), database === 1 ? /^200/ : /^403/, name);
+    }
+  }
+  await until(async () => (await post("queues", {}, as("admin"))).includes("in-2"), "the queues are found");
+  assert.deepEqual((await post("queues", {}, as("tenant"))).match(/in-\d/g), ["in-1"]);
+});
+
 test("bad requests and those of other sites are refused with the reason", async () => {
   const hidden = String.fromCharCode(
     ...Buffer.from("ffdb9ce187f4a6b3c892eefe", "hex")

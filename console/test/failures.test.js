@@ -72,14 +72,8 @@ test("partitions without a leader leave gaps that the pages name", async (t) => 
   await until(async () => (await column(page, "Partitions", 2)).includes("no leader"), "the dead partitions");
   await follow(page, "Keys");
   await hasPart("Keys", 40 + 8 * 17);
-  const left = await Promise.any(
-    topics.map((topic) =>
-      cluster
-        .connect()
-        .type(topic)
-        .then(() => topic),
-    ),
-  );
+  const types = await Promise.allSettled(topics.map((topic) => cluster.connect().type(topic)));
+  const left = topics[types.findIndex(({ status }) => status === "fulfilled")];
   await page.goto(`${cluster.url(0)}#/topic?name=${left}`);
   await page.getByRole("heading", { name: "Entries" }).waitFor();
   await hasPart("Entries", 16);

@@ -1,6 +1,7 @@
 // Every page, in front of three nodes with the data of a shop.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 import {
@@ -112,7 +113,7 @@ test("the busiest partition is on top, and the overview has the load and the lag
   const hot = String(Math.floor((await redis.cluster("KEYSLOT", "visits")) / 1_024));
   const page = await open(t, "nodes");
   await until(async () => (await column(page, "Partitions", 1))[0] === hot, "the hot partition is first");
-  assert.notEqual((await column(page, "Partitions", 6))[0], "0");
+  await until(async () => (await column(page, "Partitions", 6))[0] !== "0", "it has writes");
   const opacity = (row) => {
     const canvas = document.querySelector("canvas");
     return canvas.getContext("2d").getImageData(canvas.width - 1, row, 1, 1).data[3];
@@ -125,10 +126,24 @@ test("the busiest partition is on top, and the overview has the load and the lag
     "accounting is 9 minutes behind",
   );
   assert.deepEqual(await column(page, "Groups", 3), ["9", "120"]);
-  assert.match(await page.getByText("Commands/s").locator("+ dd").innerText(), /^[1-9]/);
+  await page
+    .getByText("Commands/s")
+    .locator("+ dd", { hasText: /^[1-9]/ })
+    .waitFor();
   await screenshot(page, "overview");
   isBusy = false;
   await loaded;
+});
+
+test("flin top has the same figures", async () => {
+  const top = ["top", "--count", "1", "--output", "json", "--address", `127.0.0.1:${cluster.port(2) + 1}`];
+  const complete = () => {
+    const summary = JSON.parse(execFileSync(process.env.FLIN, top));
+    return summary.gaps.length + summary.problems.length === 0 && summary;
+  };
+  const { readyMessages, deadMessages, lagMs } = await until(complete, "the node has found the queues");
+  assert.deepEqual([readyMessages, deadMessages], [82, 8]);
+  assert.ok(lagMs >= 9 * 60_000);
 });
 
 test("with the keyboard alone, three steps lead from the overview to a dead message that runs again", async (t) => {
@@ -172,7 +187,7 @@ test("a redrive takes what its preview counted, from all shards", async (t) => {
   await until(async () => (await column(page, "Messages", 2)).length === 10, "the rest");
   await press(page, "Run 60 messages again");
   await submit(page, { "Messages a second": "1000" }, "Start");
-  await sees(page, "Finished: 60 messages are ready again");
+  await sees(page, "Finished: 60 messages redriven");
   assert.deepEqual(await lengths(redis, "spread"), [60, 0, 0, 60]);
   assert.ok(
     (await redis.call("Q.DEAD", "spread", "COUNT", 100)).every(([, reason]) => reason === "bad input"),
@@ -190,7 +205,7 @@ test("a redrive goes on without its page, and another node cancels it", async (t
   await press(page, "Cancel job");
   await until(async () => {
     const [ready] = await lengths(redis, "slow");
-    return page.getByText(`Cancelled: ${ready} messages are ready again`).isVisible();
+    return page.getByText(`Cancelled: ${ready} messages redriven`).isVisible();
   }, "the job has ended with its count");
   await sees(page, "no worker seems to take them");
   const [ready, , , dead] = await lengths(redis, "slow");
@@ -294,8 +309,20 @@ test("the pages of a hash and a sorted set have every element once", async (t) =
   const names = times(130, (at) => `m${1_000 + at}`);
   await redis.hset("many:hash", ...names.flatMap((name) => [name, "v"]));
   await redis.zadd("many:zset", ...names.flatMap((name, at) => [at, name]));
-  assert.deepEqual((await allPages(await open(t, "key?name=many:hash"), "Elements", 1)).sort(), names);
-  assert.deepEqual(await allPages(await open(t, "key?name=many:zset"), "Elements", 1), names);
+  const [hash, zset] = [await open(t, "key?name=many:hash"), await open(t, "key?name=many:zset")];
+  await sees(zset, "130 members");
+  assert.deepEqual((await allPages(hash, "Elements", 1)).sort(), names);
+  assert.deepEqual(await allPages(zset, "Elements", 1), names);
+});
+
+test("an edit does not overwrite the element that has taken its place", async (t) => {
+  await redis.rpush("shifting", "first", "second");
+  const page = await open(t, "key?name=shifting");
+  await press(page, "Edit");
+  await redis.lpop("shifting");
+  await submit(page, { Value: "edited" }, "Save");
+  await sees(page, "Somebody has changed the value meanwhile");
+  assert.deepEqual(await redis.lrange("shifting", 0, -1), ["second"]);
 });
 
 test("a topic is read in both directions over all shards, from a time, and live", async (t) => {

@@ -56,9 +56,7 @@ pub(crate) fn benchmark(
     step: &Step,
     servers: &ServerOptions,
 ) -> Result<Run> {
-    let benchmark = with_cluster(workspace, step, servers, "bench")?;
-    cargo::build(workspace, step, &["flin"])?;
-    Ok(benchmark.env("FLIN", workspace.binary("flin")))
+    with_cluster(workspace, step, servers, "bench")
 }
 
 fn with_cluster(
@@ -68,8 +66,10 @@ fn with_cluster(
     name: &str,
 ) -> Result<Run> {
     servers.build(workspace, step, Kind::Flin)?;
+    cargo::build(workspace, step, &["flin"])?;
     let ports: Vec<_> = (0..3).flat_map(|node| 10 * node..10 * node + 5).collect();
     let script = script(workspace, step, name)?.env("FLIN_NODE", servers.node(workspace));
+    let script = script.env("FLIN", workspace.binary("flin"));
     Ok(script.env("FIRST_PORT", servers.free_ports(&ports)?.to_string()))
 }
 

@@ -28,7 +28,9 @@ type Collection = {
   page: (from: number) => Words;
   /** Its reply is 0 if the element is there already. */
   add: (name: string, value: string) => Words;
+  /** A change is made only while `get` returns the value that the page shows. */
   change?: (name: string, value: string) => Words;
+  get?: string;
   remove: (name: string, value: string) => Words;
 };
 
@@ -41,6 +43,7 @@ export const COLLECTIONS: Record<string, Collection> = {
     page: (from) => ["HSCAN", from, "COUNT", PAGE_ROWS],
     add: (name, value) => ["HSETNX", name, value],
     change: (name, value) => ["HSET", name, value],
+    get: "HGET",
     remove: (name) => ["HDEL", name],
   },
   list: {
@@ -51,6 +54,7 @@ export const COLLECTIONS: Record<string, Collection> = {
     page: (from) => ["LRANGE", from, from + PAGE_ROWS - 1],
     add: (_, value) => ["RPUSH", value],
     change: (index, value) => ["LSET", index, value],
+    get: "LINDEX",
     remove: (_, value) => ["LREM", 1, value],
   },
   set: {
@@ -169,14 +173,13 @@ function ValueField({
 
 /** What is cut cannot be named in a command, or be saved again. */
 function Actions({ target, collection, onChange, element }: Props & { element: Element }): JSX.Element {
-  const { noun, change, isIndexed } = collection;
+  const { noun, change, get, isIndexed } = collection;
   const [name, old] = [element.name.text, element.value?.text ?? ""];
   const isNamed = !(isIndexed ? element.value : element.name)?.isCut;
   const edit = async ({ value = "" }: Values) => {
-    if (isIndexed && (await run<Excerpt | null>(target, ["LINDEX", name]))?.text !== old) {
-      throw new Error("the list has changed meanwhile; refresh the page");
-    }
-    if (change) await run(target, change(name, value)).then(onChange);
+    const expected = get && { words: command(target, get, name).words, value: old };
+    if (change) await call("key/command", { ...command(target, ...change(name, value)), expected });
+    onChange();
   };
   const remove = () => run(target, collection.remove(name, old)).then(onChange);
   return (

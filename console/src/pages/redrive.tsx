@@ -54,7 +54,8 @@ export function DeadMessages(props: { route: Route; dead: number; mayRedrive: bo
                   : those whose reason contains “<Name text={request.reason} />”
                 </>
               )}
-              . It goes on when you leave this page.
+              . Those whose time to live is over are removed instead. The job goes on when you leave this
+              page.
             </p>
             <Field
               label="Messages a second"
@@ -84,7 +85,7 @@ export function DeadMessages(props: { route: Route; dead: number; mayRedrive: bo
 }
 
 function Progress({ job, onCancel }: { job: Job; onCancel?: () => void }): JSX.Element {
-  const done = `${counted(job.done, "message")} ${job.done === 1 ? "is" : "are"} ready again.`;
+  const done = `${counted(job.done, "message")} redriven.`;
   if (job.state === "finished") return <Notice kind="good">Finished: {done}</Notice>;
   if (job.state === "cancelled") return <Notice kind="warning">Cancelled: {done}</Notice>;
   if (job.state === "failed") {
@@ -96,7 +97,7 @@ function Progress({ job, onCancel }: { job: Job; onCancel?: () => void }): JSX.E
   }
   return (
     <div class="card row">
-      <progress aria-label="Messages that are ready again" value={job.done} max={job.limit} />
+      <progress aria-label="Redriven messages" value={job.done} max={job.limit} />
       <span>
         {count(job.done)} of {count(job.limit)}, at {count(job.rate)} a second. Started by{" "}
         <Name text={job.user} />.

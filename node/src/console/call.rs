@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_state::database::Database;
+use flin_state::feature_level::FeatureLevel;
 use serde::Deserialize;
 
 use super::Console;
@@ -53,22 +54,41 @@ impl Call {
     /// The stored key of `target`, if the user may run `command` on it.
     pub(super) fn key_for(&self, command: &str, target: &Target) -> ApiResult<Bytes> {
         self.check(&[command.as_bytes(), &target.name.0])?;
-        target.key()
+        self.stored_key(target)
+    }
+
+    /// The key as its database stores it, if the user may use that database.
+    pub(super) fn stored_key(&self, target: &Target) -> ApiResult<Bytes> {
+        let database = self.select(target.database)?;
+        let key = database.key(&target.name.0);
+        database.check(&key)?;
+        Ok(key)
+    }
+
+    /// The database with this number, under the conditions of `SELECT`.
+    pub(super) fn select(&self, number: i64) -> ApiResult<Database> {
+        let unknown = || ApiError::invalid(format!("databases are 0 to {}", Database::COUNT - 1));
+        let database = Database::new(number).ok_or_else(unknown)?;
+        if database != Database::DEFAULT {
+            self.check(&[b"select", number.to_string().as_bytes()])?;
+            self.require_databases()?;
+        }
+        Ok(database)
+    }
+
+    /// Nodes of version 0.1.0 would store the keys of other databases differently.
+    pub(super) fn require_databases(&self) -> ApiResult<()> {
+        let topology = self.console.node.admin.cluster_view.topology();
+        match topology.cluster.as_ref().is_some_and(|cluster| cluster.allows(FeatureLevel::SECOND))
+        {
+            true => Ok(()),
+            false => Err(ApiError::invalid("upgrade all nodes and finalize the upgrade first")),
+        }
     }
 
     /// Writes a change to the audit log.
     pub(super) fn audit(&self, action: &str, name: &[u8]) {
         self.login.record_administration(action, &flin_acl::shown(name));
-    }
-}
-
-impl Target {
-    /// The key as its database stores it.
-    pub(super) fn key(&self) -> ApiResult<Bytes> {
-        let database = database(self.database)?;
-        let key = database.key(&self.name.0);
-        database.check(&key)?;
-        Ok(key)
     }
 }
 
@@ -88,11 +108,6 @@ impl Listing {
         let total = rows.len();
         (rows.into_iter().skip(self.offset).take(Self::ROWS).collect(), total)
     }
-}
-
-pub(super) fn database(number: i64) -> ApiResult<Database> {
-    let last = Database::COUNT - 1;
-    Database::new(number).ok_or_else(|| ApiError::invalid(format!("databases are 0 to {last}")))
 }
 
 fn request(words: &[&[u8]]) -> Vec<Bytes> {

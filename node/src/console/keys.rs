@@ -1,14 +1,16 @@
 //! Calls about keys: the tree of their names, and Redis commands on one of them.
 
+use axum::http::StatusCode;
 use bytes::Bytes;
 use flin_resp::Value as Resp;
 use flin_resp::commands::Flag;
+use flin_state::database::Database;
 use flin_state::ids::PartitionId;
 use flin_state::operation::{Browse, DatabaseRead, Kind, Read, Reply};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::{Call, database};
+use super::call::Call;
 use super::error::{ApiError, ApiResult};
 use super::merge::{Page, merge};
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
@@ -43,6 +45,15 @@ pub(super) struct CommandRequest {
     /// For a download: the indexes that lead to a string in the reply.
     #[serde(default)]
     path: Vec<usize>,
+    /// For an edit: it is made only while the user's view of the key is current.
+    expected: Option<Expected>,
+}
+
+/// A read of the key, and the string that it has to return.
+#[derive(Deserialize)]
+struct Expected {
+    words: Vec<Text>,
+    value: Text,
 }
 
 /// A key or a folder.
@@ -62,7 +73,7 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
     let reader = &call.console.reader;
     let partitions = reader.keyspace()?.partitions;
     let browse = Browse {
-        database: database(request.database)?,
+        database: call.select(request.database)?,
         prefix: request.prefix.0,
         delimiter,
         from: request.from.unwrap_or_default().0,
@@ -121,20 +132,49 @@ pub(super) async fn download(call: &Call, request: CommandRequest) -> ApiResult<
 }
 
 async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
-    let words: Vec<_> = request.words.iter().map(|word| word.0.clone()).collect();
-    let single = SingleKeyRequest::new(database(request.database)?, &words).ok_or_else(|| {
+    let single = authorized(call, request.database, &request.words)?;
+    let (reader, key) = (&call.console.reader, single.key.clone());
+    let keyspace = reader.keyspace()?;
+    let changed = || {
+        ApiError::new(
+            StatusCode::CONFLICT,
+            "somebody has changed the value meanwhile, so yours was not saved",
+        )
+    };
+    let mut mark = None;
+    if let Some(Expected { words, value }) = &request.expected {
+        let check = authorized(call, request.database, words)?;
+        if check.key != key || check.command.has(Flag::Write) {
+            return Err(ApiError::invalid("what is expected must be a read of the same key"));
+        }
+        let version = reader.read(&key, Read::Mark { key: key.clone() }).await?;
+        mark = Some(version.to_integer().map_err(|_| unexpected())?.cast_unsigned());
+        if reader.limited(&key, check.run(&keyspace, None)).await?
+            != Some(Resp::Bulk(value.0.clone()))
+        {
+            return Err(changed());
+        }
+    }
+    let reply = if single.command.has(Flag::Write) {
+        call.audit(single.command.name, &Database::split(&key).1);
+        single.run(&keyspace, mark).await?
+    } else {
+        reader.limited(&key, single.run(&keyspace, None)).await?
+    };
+    match reply.ok_or_else(changed)? {
+        Resp::Error(words) => Err(ApiError::invalid(words)),
+        reply => Ok(reply),
+    }
+}
+
+/// The request of these words, if the user may send it.
+fn authorized(call: &Call, database: i64, words: &[Text]) -> ApiResult<SingleKeyRequest> {
+    let words: Vec<_> = words.iter().map(|word| word.0.clone()).collect();
+    let single = SingleKeyRequest::new(call.select(database)?, &words).ok_or_else(|| {
         ApiError::invalid("the console runs only simple commands on one key; use a Redis client")
     })?;
     call.login.authorize(single.command, &words, RequestContext::TopLevel)?;
-    let (reader, key) = (&call.console.reader, single.key.clone());
-    let keyspace = reader.keyspace()?;
-    let reply = if single.command.has(Flag::Write) {
-        single.command.keys(&words).for_each(|name| call.audit(single.command.name, name));
-        single.run(&keyspace).await?
-    } else {
-        reader.limited(&key, single.run(&keyspace)).await?
-    };
-    if let Resp::Error(words) = reply { Err(ApiError::invalid(words)) } else { Ok(reply) }
+    Ok(single)
 }
 
 /// The elements of an aggregate, pairs one after the other; or the value if it is none.

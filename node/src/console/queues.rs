@@ -196,6 +196,9 @@ async fn change_dead(
     let keyspace = call.console.reader.keyspace()?;
     match keyspace.write(&key, Write::Queue { key: key.clone(), write }).await? {
         Reply::Int(1) => Ok(json!({})),
+        Reply::Int(-1) => {
+            Err(ApiError::invalid("its time to live is over, so it cannot run again"))
+        }
         _ => Err(ApiError::not_found("the message is not dead any more")),
     }
 }

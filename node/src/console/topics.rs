@@ -99,7 +99,7 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
 /// A page of the entries of all shards in the order of their ids. It needs no state, so any node can continue.
 pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
     call.check(&[b"t.read", b"streams", &request.topic.name.0, b"0"])?;
-    let (reader, key) = (&call.console.reader, request.topic.key()?);
+    let (reader, key) = (&call.console.reader, call.stored_key(&request.topic)?);
     let oldest_first = request.oldest_first;
     let from = match &request.from {
         Some(text) => Position::parse(text, oldest_first)?,

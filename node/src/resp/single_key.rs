@@ -5,6 +5,7 @@ use flin_groups::requests::Requests;
 use flin_resp::Value;
 use flin_resp::commands::{self, Command, Flag, Group};
 use flin_state::database::Database;
+use flin_state::operation::{Reply, Write};
 
 use super::exec::{Exec, Step, StepReply};
 use super::operation::Operation;
@@ -41,19 +42,28 @@ impl SingleKeyRequest {
         })
     }
 
-    /// Returns the reply of the command, which is an error if its arguments are invalid.
+    /// Returns the reply of the command, which is an error if its arguments are invalid. With a `mark`, a write is made only if the
+    /// key still has that version, as after `WATCH`; otherwise there is no reply.
     pub(crate) async fn run<R: Requests>(
         self,
         keyspace: &Keyspace<'_, R>,
-    ) -> Result<Value, OperationError> {
-        let replies = match self.operation {
-            Some(Operation::Read(read)) => vec![keyspace.read(&self.key, read).await?],
-            Some(Operation::Write(write)) => vec![keyspace.write(&self.key, write).await?],
-            None => Vec::new(),
+        mark: Option<u64>,
+    ) -> Result<Option<Value>, OperationError> {
+        let replies = match (self.operation, mark) {
+            (None, _) => Vec::new(),
+            (Some(Operation::Read(read)), _) => vec![keyspace.read(&self.key, read).await?],
+            (Some(Operation::Write(write)), None) => vec![keyspace.write(&self.key, write).await?],
+            (Some(Operation::Write(write)), Some(mark)) => {
+                let (marks, writes) = (vec![(self.key.clone(), mark)], vec![write]);
+                match keyspace.write(&self.key, Write::IfUnchanged { marks, writes }).await? {
+                    Reply::Array(replies) => replies,
+                    _ => return Ok(None),
+                }
+            }
         };
         Ok(match StepReply::collect(self.replies, replies) {
-            Value::Array(mut values) => values.pop().unwrap_or(Value::Null),
-            value => value,
+            Value::Array(mut values) => values.pop(),
+            value => Some(value),
         })
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct Summary {
     dead_messages: u64,
     /// That of the group that is furthest behind.
     lag_ms: u64,
+    /// Why messages and lag may be too low.
+    gaps: Vec<String>,
 }
 
 impl Sample {
@@ -57,7 +59,12 @@ impl Sample {
 
     pub(super) fn summary(&self) -> Summary {
         let (members, partitions) = (|| self.cluster.members.iter(), || self.partitions.iter());
+        let mut gaps = self.backlog.gaps.clone();
+        if self.backlog.queues.len() >= BACKLOG_ROWS as usize {
+            gaps.push(format!("Only the first {BACKLOG_ROWS} queues are counted."));
+        }
         Summary {
+            gaps,
             time: jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
             problems: self.cluster.problems().into_iter().map(|problem| problem.what).collect(),
             reads_per_second: partitions().map(|it| u64::from(it.reads_per_second)).sum(),
@@ -89,6 +96,7 @@ impl Printable for Summary {
     fn table(&self) -> String {
         let Summary { time, ready_messages: ready, dead_messages: dead, .. } = self;
         let (load, lag, health) = (self.load(), seconds(self.lag_ms / 1_000), self.health());
-        format!("{time}  {load}  ready {ready}  dead {dead}  lag {lag}  {health}\n")
+        let line = format!("{time}  {load}  ready {ready}  dead {dead}  lag {lag}  {health}");
+        format!("{}\n", [line, self.gaps.join(" ").replace('\n', "; ")].join("  ").trim_end())
     }
 }

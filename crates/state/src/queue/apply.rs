@@ -287,7 +287,7 @@ impl Queue<'_> {
                 })?
             }
             QueueWrite::Redrive { count, after, reason } => self.redrive(count, after, &reason)?,
-            QueueWrite::RedriveOne { id } => Reply::Int(self.redrive_one(id)?.into()),
+            QueueWrite::RedriveOne { id } => self.redrive_one(id)?,
             QueueWrite::RemoveDead { id } => Reply::Int(self.remove_dead(id)?.into()),
             QueueWrite::Purge => {
                 let removed = self.state.live_count() + self.state.dead;

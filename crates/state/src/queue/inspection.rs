@@ -31,7 +31,7 @@ pub struct MessagePosition {
     pub id: u64,
 }
 
-/// A read of a queue for people.
+/// A read of a queue for people. A message whose delay or lease has ended counts as ready, and is listed after the others.
 ///
 /// A *description* is an `Array` of a message's id, state, priority, deliveries, the end of its delay or lease, its expiry and
 /// its size (all `Int`), its reason (`Bytes`, or `Nil` unless it is dead), its payload (`Bytes` or `Nil`) and its headers (`Array`).

@@ -95,7 +95,8 @@ pub enum QueueWrite {
         /// Only messages whose reason contains this.
         reason: Bytes,
     },
-    /// As [`QueueWrite::Redrive`] for one message. Returns `Int`: 1, or 0 if it is not dead.
+    /// As [`QueueWrite::Redrive`] for one message. Returns `Int`: 1; 0 if it is not dead; -1 if it stays dead, because its time to
+    /// live is over and it would be removed.
     RedriveOne {
         /// The message.
         id: u64,

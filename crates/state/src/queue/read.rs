@@ -33,7 +33,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
         }
         QueueRead::Dead { count } => messages(&queue, dead_messages(&queue, *count)?)?,
         QueueRead::Lengths => lengths(&queue, &state, view.now.0)?,
-        QueueRead::Inspect(inspection) => inspect::read(&queue, &state, inspection)?,
+        QueueRead::Inspect(inspection) => inspect::read(&queue, &state, view.now.0, inspection)?,
         QueueRead::Settings => {
             let value = |setting| Reply::of_count(state.settings.get(setting));
             Reply::Array(QueueSetting::ALL.map(value).to_vec())

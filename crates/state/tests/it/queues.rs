@@ -193,6 +193,9 @@ impl Model {
                 let is_it = |held: &Held| held.id == *id && matches!(held.place, Place::Dead(_));
                 let Some(at) = self.messages.iter().position(is_it) else { return Reply::Int(0) };
                 if let QueueWrite::RedriveOne { .. } = write {
+                    if self.messages[at].expires.is_some_and(|expires| expires <= self.now) {
+                        return Reply::Int(-1);
+                    }
                     self.messages[at].forgiven = self.messages[at].deliveries;
                     self.make_ready(at);
                 } else {
@@ -396,11 +399,14 @@ fn list(partition: &mut Partition, now: u64, state: MessageState) -> Vec<u64> {
 
 impl Model {
     /// The ids of all messages in a state, in the order in which they are listed.
-    fn listed(&self, state: MessageState) -> Vec<u64> {
+    fn listed(&self, state: MessageState, now: u64) -> Vec<u64> {
         let order = |held: &Held| match (held.place, state) {
             (Place::Ready, MessageState::Ready) => Some(u64::from(9 - held.priority)),
+            (Place::Delayed(until) | Place::Leased(until), MessageState::Ready) => {
+                (until <= now).then_some(until)
+            }
             (Place::Delayed(until), MessageState::Delayed)
-            | (Place::Leased(until), MessageState::Leased) => Some(until),
+            | (Place::Leased(until), MessageState::Leased) => (until > now).then_some(until),
             (Place::Dead(_), MessageState::Dead) => Some(0),
             _ => None,
         };
@@ -462,7 +468,7 @@ proptest! {
             });
             prop_assert_eq!(partition.read(now, &dead), Reply::Array(letters.collect()));
             for state in MessageState::ALL {
-                prop_assert_eq!(list(&mut partition, now, state), model.listed(state), "{:?}", state);
+                prop_assert_eq!(list(&mut partition, now + look, state), model.listed(state, now + look), "{:?}", state);
             }
 
             let wait = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };

@@ -23,8 +23,9 @@ use scan::Inventory;
 
 /// The pause between two snapshots.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// A viewer waits this long for a new snapshot if the last one is older than [`AGE_MAX`].
+/// How long a viewer waits for the first snapshot.
 const WAIT_TIME: Duration = Duration::from_secs(2);
+/// A snapshot is dropped after this long without demand, so that the next viewer does not take it for current.
 const AGE_MAX: Duration = Duration::from_secs(10);
 /// The most rows of a list over gRPC.
 const BACKLOG_ROWS_MAX: u32 = 1_000;
@@ -37,11 +38,10 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    /// The last snapshot. It causes a new one.
+    /// The last snapshot, or an empty one that says so. It causes a new one.
     pub(super) async fn snapshot(&self) -> Arc<Snapshot> {
         self.demand.notify_one();
-        let is_recent = |it: &Arc<Snapshot>| it.taken.is_some_and(|at| at.elapsed() < AGE_MAX);
-        let _ = timeout(WAIT_TIME, self.latest.subscribe().wait_for(is_recent)).await;
+        let _ = timeout(WAIT_TIME, self.latest.subscribe().wait_for(|it| it.is_ready)).await;
         self.latest.borrow().clone()
     }
 
@@ -49,7 +49,10 @@ impl Catalog {
     pub(super) async fn refresh(self: Arc<Self>, reader: Reader) {
         let (mut inventory, mut next_scan) = (Inventory::default(), Instant::now());
         loop {
-            self.demand.notified().await;
+            if timeout(AGE_MAX, self.demand.notified()).await.is_err() {
+                self.latest.send_replace(Arc::default());
+                self.demand.notified().await;
+            }
             if Instant::now() >= next_scan {
                 inventory = Inventory::scan(&reader).await;
                 next_scan = Instant::now() + inventory.rest();

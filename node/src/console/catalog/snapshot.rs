@@ -7,7 +7,6 @@ use bytes::Bytes;
 use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
 use flin_state::database::Database;
 use flin_state::operation::Kind;
-use tokio::time::Instant;
 
 use super::scan::{Found, Inventory};
 use crate::auth::Login;
@@ -28,8 +27,8 @@ pub(in crate::console) struct Snapshot {
     /// Why something may be missing, in sentences.
     pub(in crate::console) gaps: Vec<String>,
     pub(in crate::console) time_ms: u64,
-    /// `None` until the first scan has ended.
-    pub(super) taken: Option<Instant>,
+    /// False for the empty one that stands in during the first scan.
+    pub(super) is_ready: bool,
 }
 
 /// A queue, topic or stream.
@@ -48,7 +47,7 @@ pub(in crate::console) struct Row {
 impl Default for Snapshot {
     fn default() -> Self {
         let gaps = vec!["The node is still looking through all keys.".to_owned()];
-        Snapshot { queues: Vec::new(), topics: Vec::new(), gaps, time_ms: 0, taken: None }
+        Snapshot { queues: Vec::new(), topics: Vec::new(), gaps, time_ms: 0, is_ready: false }
     }
 }
 
@@ -81,7 +80,7 @@ impl Snapshot {
                 "There are too many topics to list all lags. Open a topic to see its own.".into(),
             );
         }
-        Snapshot { queues, topics, gaps, time_ms: reader.now_ms(), taken: Some(Instant::now()) }
+        Snapshot { queues, topics, gaps, time_ms: reader.now_ms(), is_ready: true }
     }
 
     /// The queues that `login` may count.
@@ -89,7 +88,7 @@ impl Snapshot {
         &'s self,
         login: &'s Login,
     ) -> impl Iterator<Item = &'s Row> {
-        self.queues.iter().filter(|row| login.allows(&["q.len".into(), row.name.clone()]))
+        self.queues.iter().filter(|row| row.allows(login, "q.len"))
     }
 
     /// The topics and streams that `login` may count.
@@ -97,7 +96,7 @@ impl Snapshot {
         &'s self,
         login: &'s Login,
     ) -> impl Iterator<Item = &'s Row> {
-        self.topics.iter().filter(|row| login.allows(&["t.info".into(), row.name.clone()]))
+        self.topics.iter().filter(|row| row.allows(login, "t.info"))
     }
 
     /// The `count` queues and groups that need attention most.
@@ -113,6 +112,12 @@ impl Snapshot {
 }
 
 impl Row {
+    /// Whether `login` may select its database and run `command` on it.
+    fn allows(&self, login: &Login, command: &'static str) -> bool {
+        (self.database == 0 || login.allows(&["select".into(), self.database.to_string().into()]))
+            && login.allows(&[command.into(), self.name.clone()])
+    }
+
     pub(in crate::console) fn queue_backlog(&self) -> QueueBacklog {
         let ([ready, leased, delayed, dead], name) = (self.counts, text(&self.name));
         QueueBacklog { database: self.database.into(), name, ready, leased, delayed, dead }

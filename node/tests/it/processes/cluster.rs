@@ -396,8 +396,16 @@ impl Cluster {
 
     /// What a node answers on its HTTP port.
     pub async fn http(&self, node: usize, path: &str) -> String {
+        self.send_http(
+            node,
+            format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n"),
+        )
+        .await
+    }
+
+    /// The same for any request.
+    pub async fn send_http(&self, node: usize, request: String) -> String {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
-        let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
         let exchange = async {
             let [_, _, address, _, _] = self.nodes[node].addresses();
             let mut stream = tokio::net::TcpStream::connect(address).await?;

@@ -3,6 +3,7 @@
 mod administration;
 mod backup;
 pub mod cluster;
+mod console;
 mod followers;
 mod forwarding;
 mod groups;

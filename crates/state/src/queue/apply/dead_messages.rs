@@ -33,10 +33,12 @@ impl Queue<'_> {
         Ok(Reply::Array(vec![Reply::of_size(redriven), last]))
     }
 
-    /// Returns whether the message was dead.
-    pub(super) fn redrive_one(&mut self, id: u64) -> Result<bool> {
-        let Some(reason) = self.elements.get(&dead(id))? else { return Ok(false) };
-        self.revive(id, reason.len()).map(|()| true)
+    pub(super) fn redrive_one(&mut self, id: u64) -> Result<Reply> {
+        let Some(reason) = self.elements.get(&dead(id))? else { return Ok(Reply::Int(0)) };
+        if load_status(&self.elements, id)?.is_some_and(|status| status.has_expired(self.now)) {
+            return Ok(Reply::Int(-1));
+        }
+        self.revive(id, reason.len()).map(|()| Reply::Int(1))
     }
 
     /// Returns whether the message was dead.

@@ -13,7 +13,7 @@ use crate::queue::layout::{
     DEAD_EXAMINED_MAX, Status, Timer, dead, id_of, load_body, load_status, parse_timer, ready,
     reason_contains, timer,
 };
-use crate::queue::state::QueueState;
+use crate::queue::state::{QueueState, RANKS};
 use crate::reply::Reply;
 
 /// The most messages of a page.
@@ -28,13 +28,17 @@ const REASONS_MAX: usize = 100;
 pub(super) fn read(
     queue: &dyn Elements,
     state: &QueueState,
+    now: u64,
     inspection: &Inspection,
 ) -> Result<Reply> {
     match inspection {
         Inspection::List { state: wanted, from, count, reason } => {
-            let mut page = Page::new(*count);
+            let mut page = Page::new(*count, now);
             match wanted {
-                MessageState::Ready => page.add_ready(queue, state, *from)?,
+                MessageState::Ready => {
+                    page.add_ready(queue, state, *from)?;
+                    page.add_waiting(queue, state, MessageState::Ready, *from)?;
+                }
                 MessageState::Dead => page.add_dead(queue, *from, reason)?,
                 waiting => page.add_waiting(queue, state, *waiting, *from)?,
             }
@@ -44,7 +48,7 @@ pub(super) fn read(
             None => Ok(Reply::Nil),
             Some(status) => {
                 let (headers, payload) = load_body(queue, *id)?;
-                Ok(describe(*id, status, queue.get(&dead(*id))?, Some(payload), headers))
+                Ok(describe(*id, status, now, queue.get(&dead(*id))?, Some(payload), headers))
             }
         },
         Inspection::Reasons { containing } => reasons(queue, containing),
@@ -70,15 +74,16 @@ impl Budget {
 /// The messages of a page, with the reasons of dead ones.
 struct Page {
     count: usize,
+    now: u64,
     budget: Budget,
     found: Vec<(u64, Option<Bytes>)>,
     next: Option<MessagePosition>,
 }
 
 impl Page {
-    fn new(count: u32) -> Self {
+    fn new(count: u32, now: u64) -> Self {
         let count = count.clamp(1, PAGE_MESSAGES_MAX) as usize;
-        Page { count, budget: Budget::default(), found: Vec::new(), next: None }
+        Page { count, now, budget: Budget::default(), found: Vec::new(), next: None }
     }
 
     /// Ends the page before `position` if it is full, or has examined enough.
@@ -115,6 +120,7 @@ impl Page {
         Ok(())
     }
 
+    /// Adds the messages that have a timer. Those that are ready follow all ranks, because times are greater than ranks.
     fn add_waiting(
         &mut self,
         queue: &dyn Elements,
@@ -122,12 +128,20 @@ impl Page {
         wanted: MessageState,
         from: MessagePosition,
     ) -> Result<()> {
-        if (if wanted == MessageState::Leased { state.leased } else { state.delayed }) == 0 {
+        let is_ready = wanted == MessageState::Ready;
+        let (count, start) = match wanted {
+            MessageState::Leased => (state.leased, self.now + 1),
+            MessageState::Delayed => (state.delayed, self.now + 1),
+            _ => (state.leased + state.delayed, state.timers_done_until.max(RANKS as u64)),
+        };
+        let from = from.max(MessagePosition { order: start, id: 0 });
+        let first = timer(from.order, &Timer::EndWait(from.id));
+        let end = is_ready.then(|| timer(self.now + 1, &Timer::EndWait(0)));
+        let end = end.unwrap_or(Bytes::from_static(b"U"));
+        if count == 0 || first >= end {
             return Ok(());
         }
-        let from = from.max(MessagePosition { order: state.timers_done_until, id: 0 });
-        let first = timer(from.order, &Timer::EndWait(from.id));
-        queue.visit_prefix(b"T", &first, &mut |element, message_state| {
+        queue.visit_range(&first, Some(&end), &mut |element, message_state| {
             let Some((order, timer)) = parse_timer(element) else { return ControlFlow::Break(()) };
             let Timer::EndWait(id) = timer else {
                 // The other timers of a millisecond follow those that end waits.
@@ -135,7 +149,7 @@ impl Page {
                 return self.examine(next, element.len());
             };
             self.examine(MessagePosition { order, id }, 0)?;
-            if message_state.first() == Some(&(wanted as u8)) {
+            if is_ready || message_state.first() == Some(&(wanted as u8)) {
                 self.found.push((id, None));
             }
             ControlFlow::Continue(())
@@ -159,7 +173,7 @@ impl Page {
             let Some(status) = load_status(queue, id)? else { continue };
             let body = (status.bytes <= PREVIEWED_BYTES_MAX).then(|| load_body(queue, id));
             let payload = body.transpose()?.map(|(_, payload)| preview(&payload));
-            messages.push(describe(id, status, reason, payload, Vec::new()));
+            messages.push(describe(id, status, self.now, reason, payload, Vec::new()));
         }
         let next = self.next.map(|next| [next.order, next.id].map(Reply::of_count).to_vec());
         Ok(Reply::Array(vec![next.map_or(Reply::Nil, Reply::Array), Reply::Array(messages)]))
@@ -195,11 +209,14 @@ fn preview(bytes: &[u8]) -> Bytes {
 fn describe(
     id: u64,
     status: Status,
+    now: u64,
     reason: Option<Bytes>,
     payload: Option<Bytes>,
     headers: Vec<Bytes>,
 ) -> Reply {
     let Status { priority, state, deliveries, until, expires, bytes, .. } = status;
+    let waits = matches!(state, MessageState::Delayed | MessageState::Leased);
+    let state = if waits && until <= now { MessageState::Ready } else { state };
     let numbers = [id, state as u64, priority.into(), deliveries.into(), until, expires, bytes];
     let headers = Reply::Array(headers.into_iter().map(Reply::Bytes).collect());
     let content = [Reply::of_value(reason), Reply::of_value(payload), headers];

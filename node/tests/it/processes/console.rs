@@ -1,0 +1,71 @@
+//! What the tests in a browser (`console/test`) cannot set up: an upgrade, no console, and the catalog over gRPC.
+
+use std::time::{Duration, Instant};
+
+use flin_proto::admin::GetBacklogRequest;
+use flin_proto::admin::catalog_client::CatalogClient;
+
+use super::cluster::{Cluster, TIMEOUT};
+use super::place::Place;
+use super::version::Version;
+
+async fn call(cluster: &Cluster, name: &str, body: &str) -> String {
+    let head = "HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Type: application/json";
+    cluster
+        .send_http(
+            0,
+            format!("POST /api/{name} {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
+        )
+        .await
+}
+
+#[tokio::test]
+async fn nothing_is_stored_that_the_last_release_would_store_differently() {
+    let mut cluster =
+        Cluster::start_version(Version::Released, vec![Place::default()], 2, &[]).await;
+    cluster.terminate(0).await;
+    cluster.set_version(0, Version::Current);
+    cluster.launch(0);
+    cluster.redis(0).await;
+    cluster.ready().await;
+    for (name, body) in [
+        ("key/command", r#"{"database":3,"words":["SET","k","v"]}"#),
+        ("redrive/start", r#"{"name":"q","rate":1,"limit":1}"#),
+        ("message/remove", r#"{"name":"q","shard":0,"id":"1"}"#),
+    ] {
+        let response = call(&cluster, name, body).await;
+        assert!(
+            response.starts_with("HTTP/1.1 400") && response.contains("finalize"),
+            "{response}"
+        );
+    }
+    let response = call(&cluster, "key/command", r#"{"words":["SET","k","v"]}"#).await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+}
+
+#[tokio::test]
+async fn node_without_a_console_still_has_the_backlog_for_flin_top() {
+    let cluster = Cluster::start(1, 2, &[("console", "false")]).await;
+    assert!(cluster.http(0, "/").await.starts_with("HTTP/1.1 404"));
+    assert!(call(&cluster, "overview", "{}").await.starts_with("HTTP/1.1 404"));
+    redis::cmd("Q.PUSH")
+        .arg("jobs")
+        .arg("a")
+        .exec_async(&mut cluster.redis(0).await)
+        .await
+        .unwrap();
+    let mut catalog =
+        CatalogClient::connect(format!("http://{}", cluster.addresses(0)[1])).await.unwrap();
+    let deadline = Instant::now() + TIMEOUT;
+    let backlog = loop {
+        let backlog =
+            catalog.get_backlog(GetBacklogRequest { count: 5 }).await.unwrap().into_inner();
+        if backlog.gaps.is_empty() || Instant::now() > deadline {
+            break backlog;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    };
+    let queues: Vec<_> =
+        backlog.queues.iter().map(|queue| (queue.name.as_str(), queue.ready)).collect();
+    assert_eq!(queues, [("jobs", 1)]);
+}
