@@ -227,6 +227,10 @@ spec:
                     minimum: 1048576.0
                     nullable: true
                     type: integer
+                  console:
+                    description: Whether `http_address` serves the web console. It has the same users and rights as the other ports.
+                    nullable: true
+                    type: boolean
                   evictAboveBytes:
                     description: 'For caches: the size of the live data of the whole cluster, keys and values counted once, above which keys are evicted. Only keys with a time to live are evicted, those that expire soonest first; a key that was read lately is spared once. If it is not set, nothing is evicted. It must be the same on all nodes. In bytes.'
                     format: int64
