@@ -40,6 +40,15 @@ fn stored_authority_issues_what_it_is_asked_for() {
 }
 
 #[test]
+fn keys_are_on_the_curve_with_cheap_handshakes() {
+    let authority = Authority::generate("test", valid_for(DAY)).unwrap();
+    for key in [authority.key_pem(), issue(valid_for(DAY)).key] {
+        let key = rcgen::KeyPair::from_pem(&key).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
+}
+
+#[test]
 fn unusable_file_is_reported_and_changes_nothing() {
     let (good, other) = (issue(valid_for(DAY)), issue(valid_for(DAY)));
     let utf16 = format!("\u{feff}{}", good.ca).encode_utf16().flat_map(u16::to_le_bytes).collect();
