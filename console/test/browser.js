@@ -74,12 +74,10 @@ export async function submit(page, fields, action) {
   await press(dialog, action);
 }
 
-/** The texts in a column of a table. */
+/** The texts in a column of a table, all of one moment. */
 export function column(page, table, number) {
-  return page
-    .getByRole("region", { name: table, exact: true })
-    .locator(`td:nth-child(${number})`)
-    .allInnerTexts();
+  const read = (cells) => Array.from(document.querySelectorAll(cells), (cell) => cell.innerText);
+  return page.evaluate(read, `section[aria-label="${table}"] td:nth-child(${number})`);
 }
 
 /** Fails if axe reports anything, or if the page is wider than its window. */

@@ -14,9 +14,9 @@ const FIRST_PORT = Number(process.env.FIRST_PORT ?? 21_000);
 export const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 60_000);
 
 export class Cluster {
-  static async start({ nodes = 3, partitions = 16, tls = false, flags = [] } = {}) {
+  static async start({ nodes = 3, partitions = 16, tls = false, flags = [], parent = tmpdir() } = {}) {
     const cluster = new Cluster();
-    const folder = mkdtempSync(join(tmpdir(), "flin-console-"));
+    const folder = mkdtempSync(join(parent, "flin-console-"));
     writeFileSync(join(folder, "peer-secret"), "the-secret-of-this-test");
     const options = [
       "--nodes",

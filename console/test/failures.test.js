@@ -64,8 +64,8 @@ test("partitions without a leader leave gaps that the pages name", async (t) => 
 
   const hasPart = async (table, whole) => {
     await sees(page, /parts are missing. The first: partition \d+/);
-    const rows = await until(async () => (await column(page, table, 1)).length, `rows of ${table}`);
-    assert.ok(rows < whole, `${rows} rows`);
+    const isPart = ({ length }) => length > 0 && length < whole;
+    await until(async () => isPart(await column(page, table, 1)), `a part of the ${table}`);
   };
   await hasPart("Queues", 40);
   await follow(page, "Nodes");

@@ -1,15 +1,16 @@
 // Measures the latency of writes with ten open consoles and with none, in alternating rounds.
 //
 // A browser would take the processors that the nodes need. So the tabs are played back: this sends the calls that their
-// pages send, as often.
+// pages send, as often. The data are in memory, because the noise of a disk would hide the difference.
 
 import { execFile } from "node:child_process";
+import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Cluster, times } from "./cluster.js";
 import { fillShop } from "./shop.js";
 
-const PAIRS = Number(process.env.PAIRS ?? 9);
+const PAIRS = Number(process.env.PAIRS ?? 11);
 const RATE = process.env.RATE ?? "2000";
 
 const OVERVIEW = [
@@ -52,8 +53,21 @@ async function poll(url, [name, request, seconds], signal) {
 
 async function writes(cluster, tabs) {
   const closed = new AbortController();
+  setMaxListeners(0, closed.signal);
   const polls = tabs.flatMap((tab, at) => tab.map((call) => poll(cluster.url(at % 3), call, closed.signal)));
-  const load = ["--cluster", "--reads", "0", "--rate", RATE, "--seconds", "6", "--output", "json"];
+  const load = [
+    "--cluster",
+    "--reads",
+    "0",
+    "--rate",
+    RATE,
+    "--seconds",
+    "5",
+    "--warm-up",
+    "1",
+    "--output",
+    "json",
+  ];
   const { stdout } = await promisify(execFile)(process.env.FLIN, [
     "bench",
     `127.0.0.1:${cluster.port(0) + 4}`,
@@ -64,7 +78,7 @@ async function writes(cluster, tabs) {
   return JSON.parse(stdout).writes;
 }
 
-const cluster = await Cluster.start({ partitions: 64 });
+const cluster = await Cluster.start({ partitions: 64, parent: "/dev/shm" });
 try {
   await fillShop(cluster.redis);
   await writes(cluster, []);

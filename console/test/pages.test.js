@@ -333,7 +333,10 @@ test("a topic is read in both directions over all shards, from a time, and live"
     times(120, (at) => 1_000 + at),
   );
   await follow(page, "Oldest first");
-  await sees(page, /^1000$/);
+  await until(
+    async () => (await column(page, "Entries", 4))[0] === newestFirst.at(-1),
+    "the oldest is first",
+  );
   assert.deepEqual(await allPages(page, "Entries", 4), newestFirst.toReversed());
   await follow(page, "Live, newest first");
   await sees(page, /^1119$/);

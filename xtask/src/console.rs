@@ -16,25 +16,36 @@ use crate::workspace::{Key, Workspace, fill_once};
 /// The files of `console/dist`.
 const BUNDLE: [&str; 2] = ["main.js", "main.css"];
 
-/// Writes the bundle.
+/// Writes the files of the bundle that have changed. Touching the others would make cargo compile the node again.
 pub(crate) fn build(workspace: &Workspace, step: &Step) -> Result<()> {
-    script(workspace, step, "build")?.logged(step.log())
+    for (path, content) in outdated(workspace, step)? {
+        std::fs::write(&path, content).with_context(|| format!("write {}", path.display()))?;
+    }
+    Ok(())
 }
 
 /// Runs the type checker, the linter and the formatter, and fails if the committed bundle is not that of the sources.
 pub(crate) fn check(workspace: &Workspace, step: &Step) -> Result<()> {
     script(workspace, step, "check")?.logged(step.log())?;
+    let is_current = outdated(workspace, step)?.is_empty();
+    ensure!(is_current, "console/dist is out of date: run `cargo xtask generate` and commit it");
+    Ok(())
+}
+
+/// The files of the bundle that differ from what the sources give, each with its new content.
+fn outdated(workspace: &Workspace, step: &Step) -> Result<Vec<(PathBuf, Vec<u8>)>> {
     let built = workspace.cache.join("console-bundle");
     script(workspace, step, "build")?.env("OUTDIR", &built).logged(step.log())?;
-    let read =
-        |path: PathBuf| std::fs::read(&path).with_context(|| format!("read {}", path.display()));
+    let mut outdated = Vec::new();
     for name in BUNDLE {
-        ensure!(
-            read(built.join(name))? == read(folder(workspace).join("dist").join(name))?,
-            "console/dist/{name} is out of date: run `cargo xtask generate` and commit it"
-        );
+        let content =
+            std::fs::read(built.join(name)).with_context(|| format!("read the new {name}"))?;
+        let path = folder(workspace).join("dist").join(name);
+        if std::fs::read(&path).ok().as_ref() != Some(&content) {
+            outdated.push((path, content));
+        }
     }
-    Ok(())
+    Ok(outdated)
 }
 
 /// Runs the tests in Chromium. They save pictures in `screenshots`.

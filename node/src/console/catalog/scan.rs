@@ -17,9 +17,9 @@ const KEYS_MAX: usize = 16_384;
 const BYTES_MAX: usize = 8 << 20;
 /// The pause between two pages of a partition, in which its node applies writes.
 const PAGE_PAUSE: Duration = Duration::from_millis(2);
-/// The rest after a scan: for each key that was examined, for each that was found, and for each page. It is about fifty times what
+/// The rest after a scan: for each key that was examined, for each that was found, and for each page. It is about a hundred times what
 /// they cost.
-const REST_PER_KEY: Duration = Duration::from_micros(40);
+const REST_PER_KEY: Duration = Duration::from_micros(100);
 const REST_PER_FIND: Duration = Duration::from_millis(1);
 const REST_PER_PAGE: Duration = Duration::from_millis(10);
 /// How many queues are counted again between two scans.
