@@ -76,7 +76,7 @@ export async function submit(page, fields, action) {
 
 /** The texts in a column of a table, all of one moment. */
 export function column(page, table, number) {
-  const read = (cells) => Array.from(document.querySelectorAll(cells), (cell) => cell.innerText);
+  const read = (cells) => Array.from(document.querySelectorAll(cells), (cell) => cell.textContent);
   return page.evaluate(read, `section[aria-label="${table}"] td:nth-child(${number})`);
 }
 
