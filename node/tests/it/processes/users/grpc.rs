@@ -64,7 +64,7 @@ async fn every_method_checks_its_caller() {
     // Empty messages of these name no key.
     assert_eq!(
         allowed_methods(&channel).await,
-        "Admin/GetCluster Admin/GetNode Admin/ListPartitions Keys/Batch Keys/Delete Keys/Scan Keys/Transaction"
+        "Admin/GetCluster Admin/GetNode Admin/ListPartitions Catalog/GetBacklog Keys/Batch Keys/Delete Keys/Scan Keys/Transaction"
     );
     set_user(&mut admin, "ada role:read allkeys -cluster -scan").await;
     assert_eq!(
