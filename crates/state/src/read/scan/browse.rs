@@ -37,12 +37,9 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> Result<Reply> 
             match RecordHeader::parse(record) {
                 None => is_unreadable = true,
                 Some((header, _)) if header.expires.is_some_and(|at| at <= view.now) => {}
-                Some((header, start)) if header.kind.is_collection() => {
+                Some((header, start)) => {
                     let size = (record.len() - start) as u64 + element_bytes(record);
                     found.push(row(name, Some(header), size));
-                }
-                Some((header, start)) => {
-                    found.push(row(name, Some(header), (record.len() - start) as u64));
                 }
             }
             if left > 0 && bytes < PAGE_BYTES_MAX {
