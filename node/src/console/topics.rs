@@ -12,8 +12,8 @@ use super::merge::{Page, merge};
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 use super::text::{excerpt, text};
 use crate::keyspace::OperationError;
-use crate::keyspace::reply::{array, number, parts, unexpected};
-use crate::keyspace::topics::Topics;
+use crate::keyspace::reply::{array, parts, unexpected};
+use crate::keyspace::topics::{Summary, Topics};
 
 /// The most entries of a page, and about how many are read for it from all shards together.
 const PAGE_ENTRIES: usize = 50;
@@ -37,15 +37,6 @@ pub(super) struct EntriesRequest {
 /// A place in a topic: entries are ordered by id, then by shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Position(EntryId, u32);
-
-/// The size of a shard.
-#[derive(Default)]
-struct Summary {
-    entries: u64,
-    bytes: u64,
-    last_id: String,
-    limits: Vec<u64>,
-}
 
 pub(super) async fn list(call: &Call, listing: Listing) -> Value {
     let snapshot = call.console.catalog.snapshot().await;
@@ -85,8 +76,7 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
     };
     let limits =
         summaries.iter().flatten().take(1).flat_map(|it| STREAM_LIMITS.iter().zip(&it.limits));
-    let shard =
-        |it: &Summary| json!({ "entries": it.entries, "bytes": it.bytes, "lastId": it.last_id });
+    let shard = |it: &Summary| json!({ "entries": it.entries, "bytes": it.bytes, "lastId": text(&it.last_id) });
     Ok(json!({
         "type": (if is_topic { Kind::Topic } else { Kind::Stream }).as_str(),
         "limits": limits.collect::<Vec<_>>(),
@@ -198,17 +188,7 @@ async fn streams(reader: &Reader, key: &Bytes) -> ReadResult<(Vec<Bytes>, bool)>
 /// `None` if there is no such stream.
 async fn summary(reader: &Reader, stream: &Bytes) -> ReadResult<Option<Summary>> {
     let read = Read::Stream { key: stream.clone(), read: StreamRead::Summary };
-    let Reply::Array(summary) = reader.read(stream, read).await? else { return Ok(None) };
-    let [entries, bytes, Reply::Bytes(last_id), limits @ ..] = &summary[..] else {
-        return Err(unexpected());
-    };
-    let limits = limits.iter().map(number).collect::<ReadResult<_>>()?;
-    Ok(Some(Summary {
-        entries: number(entries)?,
-        bytes: number(bytes)?,
-        last_id: text(last_id),
-        limits,
-    }))
+    Summary::parse(reader.read(stream, read).await?)
 }
 
 fn group_json(group: &Group) -> Value {

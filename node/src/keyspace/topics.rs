@@ -143,14 +143,10 @@ impl<R: Requests> Topics<'_, R> {
         for (stream, summary) in streams.into_iter().zip(summaries) {
             let last_id = Bytes::from_static(b"0-0");
             let mut shard = Shard { stream, last_id, ..Shard::default() };
-            if let Reply::Array(summary) = summary {
-                let [length, bytes, Reply::Bytes(last_id), limits @ ..] = &summary[..] else {
-                    return Err(unexpected());
-                };
-                (shard.length, shard.bytes) = (number(length)?, number(bytes)?);
-                shard.last_id = last_id.clone();
+            if let Some(Summary { entries, bytes, last_id, limits }) = Summary::parse(summary)? {
+                (shard.length, shard.bytes, shard.last_id) = (entries, bytes, last_id);
                 for (limit, there) in topic.limits.iter_mut().zip(limits) {
-                    *limit = number(there)?;
+                    *limit = there;
                 }
             }
             topic.shards.push(shard);
@@ -417,6 +413,31 @@ impl<R: Requests> Topics<'_, R> {
     async fn exists(&self, key: &Bytes) -> Result<bool, OperationError> {
         Ok(self.keyspace.read(key, Read::Exists { keys: vec![key.clone()] }).await?
             == Reply::Int(1))
+    }
+}
+
+/// The size and the limits of a stream.
+#[derive(Default)]
+pub(crate) struct Summary {
+    pub(crate) entries: u64,
+    pub(crate) bytes: u64,
+    pub(crate) last_id: Bytes,
+    pub(crate) limits: Vec<u64>,
+}
+
+impl Summary {
+    /// Reads the reply to [`StreamRead::Summary`]; `None` if there is no such stream.
+    pub(crate) fn parse(reply: Reply) -> Result<Option<Summary>, OperationError> {
+        let Reply::Array(summary) = reply else { return Ok(None) };
+        let [entries, bytes, Reply::Bytes(last_id), limits @ ..] = &summary[..] else {
+            return Err(unexpected());
+        };
+        Ok(Some(Summary {
+            entries: number(entries)?,
+            bytes: number(bytes)?,
+            last_id: last_id.clone(),
+            limits: limits.iter().map(number).collect::<Result<_, _>>()?,
+        }))
     }
 }
 
