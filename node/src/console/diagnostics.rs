@@ -55,7 +55,7 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
             "clientName": request.client_name,
         })
     });
-    let mut hot = Vec::from_iter(hot.into_iter().filter(|_| call.allows(&[b"flin.hotkeys"])));
+    let mut hot = if call.allows(&[b"flin.hotkeys"]) { Vec::from_iter(hot) } else { Vec::new() };
     hot.sort_by_key(|(_, requests)| Reverse(*requests));
     let hot = hot.into_iter().take(HOT_KEYS_MAX).map(|((database, key), requests)| {
         json!({ "database": database, "name": text(key), "requests": requests })
