@@ -47,6 +47,13 @@ pub struct Topology {
     pub space_is_short: bool,
 }
 
+impl Topology {
+    /// Whether the cluster is known to have reached this feature level.
+    pub fn allows(&self, level: FeatureLevel) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.allows(level))
+    }
+}
+
 /// Operations of one kind on one partition, executed together; there is one reply for each.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operations {

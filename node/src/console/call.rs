@@ -79,8 +79,7 @@ impl Call {
     /// Nodes of version 0.1.0 would store the keys of other databases differently.
     pub(super) fn require_databases(&self) -> ApiResult<()> {
         let topology = self.console.node.admin.cluster_view.topology();
-        match topology.cluster.as_ref().is_some_and(|cluster| cluster.allows(FeatureLevel::SECOND))
-        {
+        match topology.allows(FeatureLevel::SECOND) {
             true => Ok(()),
             false => Err(ApiError::invalid("upgrade all nodes and finalize the upgrade first")),
         }

@@ -309,7 +309,7 @@ impl<R: Requests> Queues<'_, R> {
     /// Whether leaders answer a lease from an empty queue without a log entry. Those of version 0.1.0 do not.
     fn leaders_look_first(&self) -> bool {
         let topology = self.keyspace.requests.topology();
-        topology.cluster.as_ref().is_some_and(|cluster| cluster.allows(FeatureLevel(2)))
+        topology.allows(FeatureLevel(2))
     }
 
     /// The first of some shards that has a message within `time`. A shard that does not reply within `time_limit` counts as

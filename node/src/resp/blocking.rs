@@ -184,7 +184,7 @@ impl BlockingCommand {
 
 /// Whether all nodes know transactions and wait queues.
 fn is_upgraded(topology: &Topology) -> bool {
-    topology.cluster.as_ref().is_some_and(|cluster| cluster.allows(FeatureLevel::SECOND))
+    topology.allows(FeatureLevel::SECOND)
 }
 
 /// An error with the key of the operation that failed.

@@ -344,7 +344,7 @@ impl Pipeline {
 
     /// Whether the upgrade to a version with transactions over partitions is finalized.
     fn allows_transactions(&self) -> bool {
-        self.topology.cluster.as_ref().is_some_and(|cluster| cluster.allows(FeatureLevel::SECOND))
+        self.topology.allows(FeatureLevel::SECOND)
     }
 
     /// The slot of the first key; on port 6384 all keys must share it.

@@ -117,12 +117,7 @@ async fn run_query<R: Requests>(query: SubscriptionQuery, context: &Context<'_, 
 }
 
 async fn set_event_filter<R: Requests>(filter: EventFilter, context: &Context<'_, R>) -> Value {
-    if !context
-        .topology
-        .cluster
-        .as_ref()
-        .is_some_and(|cluster| cluster.allows(FeatureLevel::SECOND))
-    {
+    if !context.topology.allows(FeatureLevel::SECOND) {
         return errors::constant(
             "ERR keyspace events need feature level 2: finalize the upgrade first",
         );

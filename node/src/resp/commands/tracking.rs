@@ -49,7 +49,7 @@ fn switch<R>(
     };
     match arguments[0].to_ascii_lowercase().as_slice() {
         b"off" => session.tracking = None,
-        b"on" if !topology.cluster.as_ref().is_some_and(|it| it.allows(FeatureLevel::SECOND)) => {
+        b"on" if !topology.allows(FeatureLevel::SECOND) => {
             return Err(errors::constant(
                 "ERR this needs feature level 2: upgrade all nodes, then finalize the upgrade",
             ));
