@@ -19,6 +19,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use tracing::{debug, warn};
 
+use crate::concurrency;
 use crate::error_chain::error_chain;
 use crate::reconcile::{self, Context, error_policy, reconcile};
 
@@ -39,10 +40,6 @@ pub struct ControllerOptions {
 }
 
 impl ControllerOptions {
-    pub(crate) fn controller_config(&self) -> Config {
-        Config::default().concurrency(self.concurrency).debounce(DEBOUNCE)
-    }
-
     /// Watches the resources of a kind that this operator manages. The stream updates the store.
     pub(crate) fn watch<K>(
         &self,
@@ -66,14 +63,20 @@ impl ControllerOptions {
     }
 }
 
+/// The configuration of every controller. [`concurrency::limit`] limits its passes.
+pub(crate) fn controller_config() -> Config {
+    Config::default().debounce(DEBOUNCE)
+}
+
 /// Runs the controller until the future is dropped.
 pub async fn run(context: Arc<Context>, options: ControllerOptions) {
     let client = context.client.clone();
     let namespace = options.namespace.as_deref();
     let (reader, clusters) = options.watch::<FlinCluster>(&client);
     context.metrics.report_clusters(options.namespace.clone(), reader.clone());
+    let reconcile = concurrency::limit(options.concurrency, reader.clone(), reconcile);
     let controller = Controller::for_stream(clusters, reader)
-        .with_config(options.controller_config())
+        .with_config(controller_config())
         .owns_stream(watch_managed::<StatefulSet>(&client, namespace))
         .owns_stream(watch_managed::<Service>(&client, namespace))
         .owns_stream(watch_managed::<ConfigMap>(&client, namespace))

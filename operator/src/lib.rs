@@ -27,6 +27,7 @@
 pub mod apply;
 pub mod backup;
 pub mod collection;
+mod concurrency;
 pub mod controller;
 pub mod desired;
 mod error_chain;

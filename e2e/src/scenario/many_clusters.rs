@@ -13,6 +13,7 @@ use crate::harness::{
 const CLUSTERS: u64 = 1_000;
 const MEMORY_MIB_MAX: u64 = 100;
 const TIMEOUT: Duration = Duration::from_secs(600);
+const SETTLE_TIME: Duration = Duration::from_secs(60);
 const ALL_PASSES: &str = "flin_operator_reconcile_duration_seconds_count";
 const QUICK_PASSES: &str = r#"flin_operator_reconcile_duration_seconds_bucket{le="0.05"}"#;
 
@@ -47,12 +48,18 @@ async fn create_clusters(namespace: &TestNamespace) -> Result<()> {
     .await
 }
 
-/// Lets two passes for each cluster settle them, and measures two more.
+/// Lets the passes that follow the creation end, and measures as many as there are clusters.
 async fn measure(release: &Release<'_>) -> Result<String> {
-    let after_two_rounds =
-        |metrics: &str| release.await_passes(Release::passes(metrics) + 2 * CLUSTERS, TIMEOUT);
-    let before = after_two_rounds(&release.metrics().await?).await?;
-    let after = after_two_rounds(&before).await?;
+    let mut before = release.metrics().await?;
+    loop {
+        let earlier = writes(&before);
+        tokio::time::sleep(SETTLE_TIME).await;
+        before = release.metrics().await?;
+        if writes(&before) == earlier {
+            break;
+        }
+    }
+    let after = release.await_passes(Release::passes(&before) + CLUSTERS, TIMEOUT).await?;
     let memory_mib = memory_bytes(release).await? >> 20;
     let increase = |name| metric_value(&after, name)?.checked_sub(metric_value(&before, name)?);
     let (all, quick) =

@@ -11,7 +11,8 @@ use kube::runtime::controller::{Action, Controller};
 use super::context::Context;
 use super::{schedule, single};
 use crate::apply::Namespaced;
-use crate::controller::{ControllerOptions, deleted_object, watch_managed};
+use crate::concurrency;
+use crate::controller::{ControllerOptions, controller_config, deleted_object, watch_managed};
 use crate::reconcile::{self, Error, requeue_after_error, run_with_deadline};
 
 /// Runs the controller of FlinBackups until the future is dropped.
@@ -20,7 +21,7 @@ pub async fn run_backups(operator: &Arc<reconcile::Context>, options: Controller
     operator.metrics.backups.backups.insert(options.namespace.clone(), store.clone());
     let jobs = watch_managed::<Job>(&operator.client, options.namespace.as_deref());
     let controller = Controller::for_stream(backups, store).owns_stream(jobs);
-    run(controller.with_config(options.controller_config()), operator, single::reconcile).await;
+    run(controller, &options, operator, single::reconcile).await;
 }
 
 /// Runs the controller of FlinBackupSchedules until the future is dropped.
@@ -29,11 +30,12 @@ pub async fn run_schedules(operator: &Arc<reconcile::Context>, options: Controll
     operator.metrics.backups.schedules.insert(options.namespace.clone(), store.clone());
     let backups = watch_managed::<FlinBackup>(&operator.client, options.namespace.as_deref());
     let controller = Controller::for_stream(schedules, store).owns_stream(backups);
-    run(controller.with_config(options.controller_config()), operator, schedule::reconcile).await;
+    run(controller, &options, operator, schedule::reconcile).await;
 }
 
 async fn run<K, F>(
     controller: Controller<K>,
+    options: &ControllerOptions,
     operator: &Arc<reconcile::Context>,
     pass: fn(Arc<K>, Arc<Context>, Timestamp) -> F,
 ) where
@@ -48,7 +50,9 @@ async fn run<K, F>(
         let pass = pass(Arc::clone(&object), Arc::clone(&context), Timestamp::now());
         run_with_deadline(&*object, &context.operator.metrics, &context.failures, pass).await
     };
+    let reconcile = concurrency::limit(options.concurrency, controller.store(), reconcile);
     controller
+        .with_config(controller_config())
         .run(
             reconcile,
             |object, error, context| requeue_after_error(&*object, error, &context.failures),

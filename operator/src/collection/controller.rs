@@ -8,7 +8,8 @@ use kube::runtime::controller::{Action, Controller};
 use kube::runtime::{WatchStreamExt, predicates, watcher};
 
 use super::{Collection, Collections, Context, reconcile};
-use crate::controller::{ControllerOptions, deleted_object};
+use crate::concurrency;
+use crate::controller::{ControllerOptions, controller_config, deleted_object};
 use crate::nodes::RemoteNodes;
 use crate::reconcile::{Context as OperatorContext, Error, Failures, requeue_after_error};
 
@@ -27,9 +28,10 @@ where
         metrics: Arc::clone(&operator.metrics),
         failures: Failures::default(),
     });
+    let reconcile = concurrency::limit(options.concurrency, all.clone(), reconcile::<K>);
     Controller::for_stream(spec_changes(resources), all)
-        .with_config(options.controller_config())
-        .run(reconcile::<K>, error_policy::<K>, Arc::clone(&context))
+        .with_config(controller_config())
+        .run(reconcile, error_policy::<K>, Arc::clone(&context))
         .for_each(|result| {
             if let Some(resource) = result.err().and_then(deleted_object) {
                 context.failures.forget(&resource);

@@ -45,6 +45,8 @@ const PLANS_MAX: usize = 8;
 const REQUEUE_CHANGING: Duration = Duration::from_secs(1);
 const REQUEUE_UNHEALTHY: Duration = Duration::from_secs(5);
 const REQUEUE_HEALTHY: Duration = Duration::from_secs(10);
+/// Without pods there are no nodes to ask, and the watch reports the first pod.
+const REQUEUE_WITHOUT_PODS: Duration = Duration::from_secs(120);
 
 /// What all passes over FlinClusters share.
 pub struct Context {
@@ -281,8 +283,13 @@ async fn apply_state(
     tls.report(&mut status, status_input(cluster));
     monitoring::reconcile(context, validated, &state, &status).await;
     let is_changing = writes > 0 || (tls.is_loading() && observed.ready() > 0);
-    let (delay, recorded_step) =
-        (requeue_delay(&status, is_changing), actions::recorded_step(&validated.recorded, &status));
+    let waits_for_pods = observed.statefulset.is_some()
+        && observed.pods.is_empty()
+        && state.passwords_problem.is_none()
+        && !is_changing;
+    let delay =
+        if waits_for_pods { REQUEUE_WITHOUT_PODS } else { requeue_delay(&status, is_changing) };
+    let recorded_step = actions::recorded_step(&validated.recorded, &status);
     status_writer::update(context, cluster, status).await?;
     if let Some(failpoint) = recorded_step {
         context.failpoints.reach(failpoint);

@@ -8,7 +8,8 @@ use futures::StreamExt;
 use kube::runtime::controller::{Action, Controller};
 
 use super::reconcile::{Context, reconcile};
-use crate::controller::{ControllerOptions, deleted_object};
+use crate::concurrency;
+use crate::controller::{ControllerOptions, controller_config, deleted_object};
 use crate::nodes::RemoteNodes;
 use crate::reconcile::{Context as OperatorContext, Error, Failures, requeue_after_error};
 
@@ -21,8 +22,9 @@ pub async fn run(operator: &OperatorContext, options: ControllerOptions) {
         metrics: Arc::clone(&operator.metrics),
         failures: Failures::default(),
     });
+    let reconcile = concurrency::limit(options.concurrency, all.clone(), reconcile);
     Controller::for_stream(users, all)
-        .with_config(options.controller_config())
+        .with_config(controller_config())
         .run(reconcile, error_policy, Arc::clone(&context))
         .for_each(|result| {
             if let Some(user) = result.err().and_then(deleted_object) {

@@ -32,9 +32,11 @@ async fn bootstrap_is_recorded_before_objects_are_created() {
 }
 
 #[tokio::test]
-async fn forming_cluster_is_reconciled_every_second() {
+async fn forming_cluster_is_reconciled_every_second_once_it_has_a_pod() {
     let test = TestCluster::new();
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(1));
+    assert_eq!(test.pass().await.expect("nothing fails here"), requeued(120));
+    test.put_pod(0, json!({"ready": false}));
     assert_eq!(test.pass().await.expect("nothing fails here"), requeued(1));
     assert_eq!(test.status().phase, Some(Phase::Forming));
     assert_eq!(test.condition_summary("Available"), "False Forming");
