@@ -19,6 +19,7 @@ use crate::workload::client::{Activity, Client};
 use crate::workload::commit_faults::CommitCoverage;
 use crate::workload::keys::{FIRST_REPLICA_READER, KeyClient, KeyHistory, Keyspace};
 use crate::workload::queue::{QueueHistory, QueueWorker};
+use crate::workload::sorted_set::{SortedSetClient, SortedSetHistory};
 use crate::workload::stream::{StreamHistory, StreamReader};
 use crate::workload::topic::{TopicHistory, TopicMember};
 use crate::workload::transactions::{TransactionClient, TransactionHistory};
@@ -57,8 +58,8 @@ pub struct Outcome {
     pub commit_coverage: CommitCoverage,
     /// The history of the key workload.
     pub history: Vec<Operation>,
-    /// The numbers of delivered messages, stream entries and topic entries.
-    pub deliveries: [u64; 3],
+    /// The numbers of delivered messages, stream entries, topic entries and members of the sorted set.
+    pub deliveries: [u64; 4],
     /// The virtual duration, in microseconds.
     pub duration_us: u64,
     /// The trace.
@@ -92,6 +93,7 @@ struct Run<'a> {
     queue_history: QueueHistory,
     stream_history: StreamHistory,
     topic_history: TopicHistory,
+    sorted_set_history: SortedSetHistory,
     transaction_history: TransactionHistory,
     activity: Activity,
     initial_elections: u64,
@@ -131,6 +133,7 @@ impl<'a> Run<'a> {
             queue_history: QueueHistory::default(),
             stream_history: StreamHistory::default(),
             topic_history: TopicHistory::default(),
+            sorted_set_history: SortedSetHistory::default(),
             transaction_history: TransactionHistory::default(),
             activity: Activity::default(),
             initial_elections: 0,
@@ -184,6 +187,11 @@ impl<'a> Run<'a> {
         self.plan.workers > 0 && self.keyspace.clock_error_us.is_some()
     }
 
+    /// Whether the run has a sorted set, which older versions do not know.
+    fn has_sorted_set(&self) -> bool {
+        self.has_queues() && !self.plan.mixes_versions
+    }
+
     /// Runs the workloads while faults are injected.
     fn run_workloads(&mut self) {
         let clients = u32::from(self.plan.clients);
@@ -205,6 +213,9 @@ impl<'a> Run<'a> {
             spawner.spawn(Owner::External, worker.run());
             spawner.spawn(Owner::External, reader.run());
             spawner.spawn(Owner::External, member.run());
+            if self.has_sorted_set() {
+                spawner.spawn(Owner::External, self.sorted_set_client().run());
+            }
         }
         spawner.spawn(Owner::External, self.transaction_client().run());
         self.simulator.schedule_faults(&self.plan.faults);
@@ -260,6 +271,9 @@ impl<'a> Run<'a> {
             self.run_to_end("drain the queues", |run| run.worker().drain());
             self.run_to_end("drain the topic", |run| run.member(0).drain());
         }
+        if self.has_sorted_set() {
+            self.run_to_end("read the sorted set", |run| run.sorted_set_client().drain());
+        }
     }
 
     /// Runs a task of a client in a healthy cluster.
@@ -304,6 +318,10 @@ impl<'a> Run<'a> {
         TopicMember { client: self.client(), history: self.topic_history.clone(), number }
     }
 
+    fn sorted_set_client(&mut self) -> SortedSetClient {
+        SortedSetClient { client: self.client(), history: self.sorted_set_history.clone() }
+    }
+
     fn transaction_client(&mut self) -> TransactionClient {
         let history = self.transaction_history.clone();
         TransactionClient::new(self.client(), history, self.plan.stalls_coordinators)
@@ -336,6 +354,7 @@ impl<'a> Run<'a> {
             self.key_history.unexpected_replies(),
             self.stream_history.anomalies(),
             self.topic_history.anomalies(),
+            self.sorted_set_history.anomalies(),
         ];
         // The history of the queues is only complete once they are drained.
         let is_drained = !self.simulator.invariants.is_violated() && self.has_queues();
@@ -364,6 +383,7 @@ impl<'a> Run<'a> {
                 self.queue_history.deliveries(),
                 self.stream_history.deliveries() as u64,
                 self.topic_history.deliveries() as u64,
+                self.sorted_set_history.deliveries() as u64,
             ],
             duration_us: now_us,
             trace: self.simulator.trace,

@@ -1,4 +1,4 @@
-//! The client that the queue, stream, topic and transaction workloads use, and the signal that stops all workloads.
+//! The client that all workloads but that of keys use, and the signal that stops all workloads.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -5,6 +5,7 @@ pub mod commit_faults;
 mod connection;
 pub mod keys;
 pub mod queue;
+pub mod sorted_set;
 pub mod stream;
 pub mod topic;
 pub(crate) mod transactions;

@@ -63,9 +63,9 @@ fn transactions_stay_serializable_with_every_fault_at_every_step() {
     assert!(is_covered, "{:?}", coverage.keys());
 }
 
-/// Runs the queue, stream and topic workloads in this many seeds. Leases need clocks with a bounded error.
-fn run_queues_under_faults(seeds: usize, size: PlanSize) {
-    let mut deliveries = [0; 3];
+/// Runs the queue, stream, topic and sorted set workloads in this many seeds. Leases need clocks with a bounded error.
+fn run_collections_under_faults(seeds: usize, size: PlanSize) {
+    let mut deliveries = [0; 4];
     let plans = (1..).map(|seed| Plan { workers: 3, ..Plan::from_seed(seed, size) });
     for plan in plans.filter(|plan| plan.clock_error_ms > 0).take(seeds) {
         let outcome = run(&plan, false);
@@ -76,14 +76,14 @@ fn run_queues_under_faults(seeds: usize, size: PlanSize) {
 }
 
 #[test]
-fn queues_streams_and_topics_have_no_anomalies_under_faults() {
-    run_queues_under_faults(10, SMALL);
+fn collections_have_no_anomalies_under_faults() {
+    run_collections_under_faults(10, SMALL);
 }
 
 #[test]
 #[ignore = "long: 500 seeds with every fault"]
-fn queues_streams_and_topics_have_no_anomalies_in_many_seeds() {
-    run_queues_under_faults(500, PlanSize::default());
+fn collections_have_no_anomalies_in_many_seeds() {
+    run_collections_under_faults(500, PlanSize::default());
 }
 
 #[test]
