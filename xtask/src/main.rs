@@ -31,6 +31,7 @@ mod server;
 mod shell;
 mod stages;
 mod suites;
+mod test_servers;
 mod tidy;
 mod versions;
 mod workspace;

@@ -23,6 +23,7 @@ use crate::rocksdb;
 use crate::server::ServerOptions;
 use crate::shell::{Run, run};
 use crate::stages::Stages;
+use crate::test_servers;
 use crate::tidy;
 use crate::workspace::Workspace;
 
@@ -90,10 +91,7 @@ fn test_package(
     progress.step("packages", |step| packages::ensure(step, Purpose::Build))?;
     progress.step("compile RocksDB", |step| rocksdb::ensure(workspace, step))?;
     // Whoever needs the release says so if it is not built: that takes longer than a change of one package should.
-    let tests = cargo(workspace)?
-        .env(released::NODE_VARIABLE, released::last_node(workspace))
-        .args(["test", "--package", package])
-        .args(arguments);
+    let tests = cargo_test(workspace)?.args(["--package", package]).args(arguments);
     // Cargo and the tests have printed what is wrong.
     Ok(if tests.shown().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -119,6 +117,7 @@ fn all(workspace: &Workspace, stages: &mut Stages<'_>, progress: &Progress, long
         stages.skip("everything else", "the machine is not ready");
         return;
     }
+    stages.check("test servers", |step| test_servers::ensure(workspace, step));
     stages.tests("workspace tests", |step| libtest::run(workspace_tests(workspace)?, &[], step));
     stages.tests("xtask tests", |step| own_tests(workspace, step));
     if long {
@@ -204,13 +203,17 @@ fn clippy(workspace: &Workspace, step: &Step) -> Result<()> {
 }
 
 fn workspace_tests(workspace: &Workspace) -> Result<Run> {
-    Ok(cargo(workspace)?.env(released::NODE_VARIABLE, released::last_node(workspace)).args([
-        "test",
-        "--release",
-        "--workspace",
-        "--exclude",
-        "xtask",
-    ]))
+    Ok(cargo_test(workspace)?.args(["--release", "--workspace", "--exclude", "xtask"]))
+}
+
+/// `cargo test`, with the variables by which tests find other programs.
+fn cargo_test(workspace: &Workspace) -> Result<Run> {
+    let tests =
+        cargo(workspace)?.env(released::NODE_VARIABLE, released::last_node(workspace)).arg("test");
+    Ok(match test_servers::programs(workspace) {
+        Some(programs) => tests.env(test_servers::VARIABLE, programs),
+        None => tests,
+    })
 }
 
 /// Brings an image of each released version into the cluster, for scenarios that upgrade.

@@ -6,5 +6,7 @@ mod archive;
 mod cluster;
 mod damage;
 mod restore;
+#[cfg(feature = "remote")]
+mod s3;
 mod store;
 mod transactions;

@@ -1,0 +1,112 @@
+//! Backups in a real S3 server, which checks signatures: `rclone serve s3` on loopback.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use flin_backup::{Archiver, Error, Passphrase, Repository, S3, Store, Until};
+use flin_state::operation::Write;
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+use crate::cluster::Cluster;
+
+const SECRET: &str = "a-secret-for-tests";
+
+struct Server {
+    process: Child,
+    endpoint: String,
+    runtime: Runtime,
+    _directory: TempDir,
+}
+
+impl Server {
+    /// A server with the bucket `backups`; `None` if it is not installed.
+    fn start() -> Option<Self> {
+        let Some(programs) = std::env::var_os("TEST_SERVERS") else {
+            println!("NOT TESTED: TEST_SERVERS names no folder with rclone");
+            return None;
+        };
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir(directory.path().join("backups")).unwrap();
+        let mut process = Command::new(Path::new(&programs).join("rclone"))
+            .args(["serve", "s3", "--config", "", "--addr", "127.0.0.1:0", "--auth-key"])
+            .arg(format!("tester,{SECRET}"))
+            .arg(directory.path())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut log = BufReader::new(process.stderr.take().unwrap()).lines().map(Result::unwrap);
+        let port = log.find_map(|line| {
+            line.split_once("http://127.0.0.1:")?.1.split('/').next()?.parse::<u16>().ok()
+        });
+        std::thread::spawn(move || log.for_each(drop));
+        let endpoint = format!("http://127.0.0.1:{}", port.expect("rclone logs its address"));
+        Some(Server { process, endpoint, runtime: Runtime::new().unwrap(), _directory: directory })
+    }
+
+    fn store(&self, location: &str, secret: &str) -> S3 {
+        let variables = [
+            ("AWS_ENDPOINT_URL", &*self.endpoint),
+            ("AWS_ACCESS_KEY_ID", "tester"),
+            ("AWS_SECRET_ACCESS_KEY", secret),
+        ];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        S3::new(location, variables, false, self.runtime.handle().clone()).unwrap()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[test]
+fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
+    let Some(server) = Server::start() else { return };
+    let passphrase = Passphrase::new("a passphrase for tests").unwrap().without_stretching();
+    let repository = Repository {
+        passphrase: Some(passphrase),
+        ..Repository::new(server.store("backups/team a/demo", SECRET))
+    };
+    let source = Cluster::new(1);
+    source.at(10).write(Write::set("a", "1"));
+    repository.create(source.at(15), None).unwrap();
+    source.at(20).write(Write::set("b", "1"));
+    source.at(30).write(Write::set("c", "1"));
+    Archiver::new(&repository, &source).round(|gap| panic!("{gap}")).unwrap();
+    let target = Cluster::new(2);
+    target.restore_from(&repository, Until::Time(25)).unwrap();
+    assert_eq!(target.existing("abc"), "ab");
+}
+
+#[test]
+fn deleted_folder_leaves_folders_with_a_longer_name() {
+    let Some(server) = Server::start() else { return };
+    let store = server.store("backups/demo", SECRET);
+    for name in ["full/1/a", "full/1/b/c", "full/10/a"] {
+        store.put(name, name.into()).unwrap();
+    }
+    store.delete_folder("full/1").unwrap();
+    store.delete("full/absent").unwrap();
+    assert_eq!(store.get("full/1/b/c").unwrap(), None);
+    assert_eq!(store.get("full/10/a").unwrap().unwrap(), "full/10/a");
+    assert_eq!(store.list("full/10").unwrap(), ["a"]);
+    assert_eq!(store.list("").unwrap(), ["full"]);
+}
+
+#[test]
+fn wrong_secret_and_missing_bucket_are_named() {
+    let Some(server) = Server::start() else { return };
+    for (location, secret, cause) in
+        [("backups", "hunter2", "SignatureDoesNotMatch"), ("absent", SECRET, "NoSuchBucket")]
+    {
+        let repository = Repository::new(server.store(location, secret));
+        let error = repository.create(&Cluster::new(1), None).unwrap_err();
+        let text = error.to_string();
+        assert!(matches!(error, Error::Storage { .. }), "{text}");
+        assert!(text.contains(cause) && !text.contains(secret), "{text}");
+    }
+}
