@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Api;
-use kube::api::{DeleteParams, ListParams};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use serde_json::json;
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -16,6 +17,7 @@ use super::kubernetes::Kubernetes;
 
 /// The label of a machine that Kubernetes itself runs on.
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 /// How long the Docker daemon may take.
 const SWITCHING: Duration = Duration::from_secs(90);
 /// How long a machine may take to be ready, or what ran there to run elsewhere.
@@ -142,6 +144,19 @@ impl Machine {
     pub(crate) async fn uncordon(&self) -> Result<()> {
         let done = self.nodes().uncordon(&self.name).await;
         done.map(drop).with_context(|| format!("uncordon {}", self.name))
+    }
+
+    /// Sets or removes the taint by which an administrator says that the machine is switched off.
+    ///
+    /// # Errors
+    /// When the API server refuses.
+    pub(crate) async fn set_out_of_service(&self, is_off: bool) -> Result<()> {
+        let taint = json!({"key": OUT_OF_SERVICE, "value": "nodeshutdown", "effect": "NoExecute"});
+        // Kubernetes adds its own taints again.
+        let patch = json!({"spec": {"taints": Vec::from_iter(is_off.then_some(taint))}});
+        let done =
+            self.nodes().patch(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await;
+        done.map(drop).with_context(|| format!("change the taints of {}", self.name))
     }
 
     fn nodes(&self) -> Api<Node> {

@@ -281,6 +281,18 @@ const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| operations::evictions::run_drain(kubernetes).boxed_local(),
     },
     Scenario {
+        name: "unhealthy-evicted",
+        tier: Tier::Long,
+        about: "a pod that cannot start does not hold up the drain of its machine",
+        run: |kubernetes| operations::evictions::run_unhealthy(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "out-of-service",
+        tier: Tier::Long,
+        about: "the taint frees the pod of a stopped machine; with its volume it returns as the same node",
+        run: |kubernetes| worker_stopped::run_out_of_service(kubernetes).boxed_local(),
+    },
+    Scenario {
         name: "worker-stopped",
         tier: Tier::Long,
         about: "a machine is stopped for good: its replicas, then its node, are replaced on other machines",

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt;
 use kube::api::DeleteParams;
 use serde_json::json;
 
 use crate::harness::{
-    FlinCluster, Kubernetes, Machine, Observation, small_spec_with, with_namespace,
+    FlinCluster, Kubernetes, Machine, Observation, Poll, await_condition, small_spec_with,
+    with_namespace,
 };
 use crate::traffic::recorder::unix_us;
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
@@ -46,6 +48,56 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         Ok(format!("{result}; {}", summarize(&settled)))
     })
     .await
+}
+
+/// The other remedy of docs/OPERATOR.md, which keeps the volume. Those of kind cannot move, so the pod waits for its machine.
+pub(super) async fn run_out_of_service(kubernetes: &Kubernetes) -> Result<String> {
+    with_namespace(kubernetes, "e2e-out-of-service", async |namespace| {
+        let spec = small_spec_with(json!({"replicas": 3, "partitions": PARTITIONS}));
+        let cluster = FlinCluster::create_available(namespace, "tainted", spec).await?;
+        let (victim, other) = choose(&cluster).await?;
+        victim.clear().await.context("move everything else away")?;
+        let options =
+            LoadOptions { machine: Some(other.name), ..LoadOptions::modest(KEYS, PARTITIONS) };
+        let bring_back = async || {
+            victim.set_out_of_service(false).await?;
+            victim.start().await
+        };
+        let tried = with_load(&cluster, &options, async |loaded| {
+            let before = loaded.settled(3, TIMEOUT).await?;
+            let name = free_pod(&cluster, &victim).await?;
+            bring_back().await?;
+            let after = loaded.settled(3, TIMEOUT).await?;
+            ensure!(node_id(&after, &name) == node_id(&before, &name), "{name} was replaced");
+            Ok(name)
+        });
+        let tried = tried.await;
+        if tried.is_err() {
+            bring_back().await.ok();
+        }
+        let (name, settled) = tried?;
+        Ok(format!("{name} got a new pod and kept its data; {}", summarize(&settled)))
+    })
+    .await
+}
+
+/// Stops and taints a machine, and waits until its pod has a successor. Returns its name.
+async fn free_pod(cluster: &FlinCluster, victim: &Machine) -> Result<String> {
+    let pods = cluster.pods().await?;
+    let pod = pods.iter().find(|pod| victim.hosts(pod)).context("the machine has a node")?;
+    let name = pod.name_any();
+    victim.stop().await?;
+    // As an administrator would, who learns of the machine from its status.
+    cluster
+        .await_status("a node is missing", TIMEOUT, |object| object["status"]["readyReplicas"] == 2)
+        .await?;
+    victim.set_out_of_service(true).await?;
+    await_condition(&format!("{name} has a new pod"), TIMEOUT, async || {
+        let is_new = cluster.pod(&name).await?.uid() != pod.uid();
+        Ok(Poll::when(is_new, "Kubernetes waits for the machine"))
+    })
+    .await?;
+    Ok(name)
 }
 
 /// A machine with one node of the cluster, and one with two: with three of four nodes left, every partition keeps

@@ -58,6 +58,21 @@ pub(crate) async fn run_maintenance(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
+/// The rollout of a sidecar without an image leaves one pod broken, and the budget at zero.
+pub(crate) async fn run_unhealthy(kubernetes: &Kubernetes) -> Result<String> {
+    with_namespace(kubernetes, "e2e-unhealthy-evicted", async |namespace| {
+        let spec = small_spec_with(json!({"replicas": 3}));
+        let cluster = FlinCluster::create_available(namespace, "broken", spec).await?;
+        let sidecar = json!({"name": "agent", "image": "missing", "imagePullPolicy": "Never"});
+        cluster.change(json!({"podTemplate": {"spec": {"containers": [sidecar]}}})).await?;
+        cluster.await_reason("Ready", "False", "RolloutBlocked").await?;
+        ensure!(!evict(&cluster, "broken-0").await?, "a healthy node was evicted");
+        ensure!(evict(&cluster, "broken-2").await?, "the broken pod holds up a drain");
+        Ok("the broken pod was evicted, a healthy one was not".to_owned())
+    })
+    .await
+}
+
 async fn without_errors(
     kubernetes: &Kubernetes,
     namespace: &str,
