@@ -45,7 +45,8 @@ const PLANS_MAX: usize = 8;
 const REQUEUE_CHANGING: Duration = Duration::from_secs(1);
 const REQUEUE_UNHEALTHY: Duration = Duration::from_secs(5);
 const REQUEUE_HEALTHY: Duration = Duration::from_secs(10);
-/// Without pods there are no nodes to ask, and the watch reports the first pod.
+/// Without pods there are no nodes to ask, and the watch reports the first pod. Changes of Secrets
+/// and volume claims can wait.
 const REQUEUE_WITHOUT_PODS: Duration = Duration::from_secs(120);
 
 /// What all passes over FlinClusters share.
@@ -286,6 +287,7 @@ async fn apply_state(
     let waits_for_pods = observed.statefulset.is_some()
         && observed.pods.is_empty()
         && state.passwords_problem.is_none()
+        && !cluster.is_restoring()
         && !is_changing;
     let delay =
         if waits_for_pods { REQUEUE_WITHOUT_PODS } else { requeue_delay(&status, is_changing) };
