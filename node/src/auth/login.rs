@@ -118,6 +118,12 @@ impl Login {
         self.account.user.check(request).is_ok()
     }
 
+    /// Whether it may read every key that begins with `prefix`.
+    pub(crate) fn reads_all_under(&self, prefix: &[u8]) -> bool {
+        // Rules have no control characters, so only a wildcard matches such a key.
+        self.allows(&["get".into(), [prefix, &[0; 256]].concat().into()])
+    }
+
     /// Checks a request of `command`, and records it if it is refused or administers something.
     #[inline]
     pub(crate) fn authorize(

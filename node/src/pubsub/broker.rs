@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use bytes::Bytes;
 use flin_proto::peer::{BrokerRequest, BrokerResponse, Publication};
 use futures::future::join_all;
 use prometheus_client::metrics::counter::Counter;
@@ -9,6 +10,7 @@ use tokio::sync::mpsc;
 
 use super::event_filter::{EventFilter, EventSetting};
 use super::link::{Link, QueuedRequest};
+use super::monitors::Monitors;
 use super::subscriptions::Subscriptions;
 
 /// Publish and subscribe on one node; its ports share it.
@@ -16,6 +18,7 @@ use super::subscriptions::Subscriptions;
 pub struct Broker {
     subscriptions: Mutex<Subscriptions>,
     links: Mutex<Vec<Arc<Link>>>,
+    pub(crate) monitors: Monitors,
     pub(crate) event_setting: EventSetting,
     /// Messages that were published on this node, and that were queued for its subscribers.
     pub(crate) published: Counter,
@@ -41,6 +44,10 @@ impl Broker {
         if let Some(bits) = request.event_filter {
             self.event_setting.set(EventFilter(bits));
         }
+        if request.renews_monitor {
+            self.monitors.renew();
+        }
+        request.monitor_line.iter().for_each(|line| self.monitors.deliver(line));
         let subscriptions = self.subscriptions();
         if let Some(query) = &request.query {
             return subscriptions.query(query);
@@ -71,12 +78,40 @@ impl Broker {
     /// Publishes on all nodes without waiting for them.
     pub(crate) fn publish(&self, publications: Vec<Publication>) {
         self.published.inc_by(publications.len() as u64);
-        let request = BrokerRequest { publications, ..BrokerRequest::default() };
-        self.execute(&request);
-        for link in self.links.lock().expect(POISON).iter() {
+        self.send(&BrokerRequest { publications, ..BrokerRequest::default() });
+    }
+
+    /// Gives a line to the monitors of all nodes, unless it would take the room of messages.
+    pub(crate) fn feed_monitors(&self, line: Bytes) {
+        self.monitors.deliver(&line);
+        let request = BrokerRequest { monitor_line: Some(line), ..BrokerRequest::default() };
+        for link in self.links.lock().expect(POISON).iter().filter(|link| !link.is_busy()) {
             link.send(&request);
+        }
+    }
+
+    /// Executes a request on all nodes without waiting for them.
+    pub(crate) fn send(&self, request: &BrokerRequest) {
+        self.execute(request);
+        for link in self.links.lock().expect(POISON).iter() {
+            link.send(request);
         }
     }
 }
 
 const POISON: &str = "no thread panics while it holds a part of the broker";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_for_monitors_leave_room_for_messages() {
+        let broker = Broker::default();
+        let (_link, mut queue) = broker.add_link();
+        (0..100_000).for_each(|_| broker.feed_monitors(Bytes::from_static(b"line\r\n")));
+        broker.publish(vec![Publication::default()]);
+        let last = std::iter::from_fn(|| queue.try_recv().ok()).last().unwrap();
+        assert_eq!(last.request.publications.len(), 1);
+    }
+}

@@ -1,4 +1,4 @@
-//! The messages that wait for one subscriber.
+//! The messages that wait for one subscriber or monitor.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -39,6 +39,15 @@ impl Inbox {
 
     /// Adds an encoded message without its first byte, the only one in which the protocols differ.
     pub(super) fn push(&self, message: &[u8]) {
+        self.append(if self.is_resp3.load(Relaxed) { b'>' } else { b'*' }, message);
+    }
+
+    /// Adds a line that ends with CRLF as a simple string.
+    pub(super) fn push_line(&self, line: &[u8]) {
+        self.append(b'+', line);
+    }
+
+    fn append(&self, marker: u8, message: &[u8]) {
         let mut guard = self.buffer();
         let Some(buffer) = guard.as_mut() else { return };
         if buffer.is_empty() {
@@ -48,7 +57,7 @@ impl Inbox {
         let has_memory =
             bytes <= self.reservation.bytes() || self.reservation.try_resize(bytes).is_ok();
         if has_memory && buffer.len() < BYTES_MAX {
-            buffer.put_u8(if self.is_resp3.load(Relaxed) { b'>' } else { b'*' });
+            buffer.put_u8(marker);
             buffer.put_slice(message);
         } else {
             *guard = None;

@@ -40,6 +40,12 @@ impl Link {
         self.queue.is_closed()
     }
 
+    /// Whether more than a quarter of the queue is in use.
+    pub(super) fn is_busy(&self) -> bool {
+        self.queue.capacity() < QUEUE_REQUESTS_MAX / 4 * 3
+            || self.room.available_permits() < QUEUE_BYTES_MAX / 4 * 3
+    }
+
     /// Sets whether clients wait for the node's responses.
     pub(crate) fn set_responsive(&self, is_responsive: bool) {
         self.is_responsive.store(is_responsive, Relaxed);

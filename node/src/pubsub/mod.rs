@@ -7,6 +7,7 @@ pub(crate) mod event_filter;
 pub(crate) mod events;
 pub(crate) mod inbox;
 pub(crate) mod link;
+pub(crate) mod monitors;
 mod subscriptions;
 
 pub use broker::Broker;

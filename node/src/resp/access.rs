@@ -12,12 +12,13 @@ use futures::StreamExt as _;
 
 use super::Port;
 use super::errors::NOAUTH;
+use super::monitor::Monitor;
 use super::session::Session;
 use super::transaction::QueuedRequests;
 use crate::auth::{Auth, Denied, RequestContext};
 
 impl Session {
-    /// Takes the latest rights; returns false if the connection has lost its login or one of its channels or tracked prefixes, and must be closed.
+    /// Takes the latest rights; returns false if the connection has lost its login or the right to what it listens to, and must be closed.
     pub(super) fn renew(&mut self, auth: &Auth, topology: &Topology) -> bool {
         auth.observe(topology.cluster.as_deref());
         let Some(login) = &mut self.login else { return true };
@@ -27,6 +28,7 @@ impl Session {
             {
                 false
             }
+            (Ok(true), _) if self.monitor.is_some() && !Monitor::is_allowed(login) => false,
             (Ok(true), Some(subscriber)) => subscriber.requests().all(|it| login.allows(&it)),
             (renewed, _) => renewed.is_ok(),
         }

@@ -12,13 +12,16 @@ use flin_state::operation::{Read, Refusal, Reply, Write};
 use flin_state::transaction::{Abort, Transaction};
 
 use super::operation::Operation;
-use super::{Services, errors};
+use super::{Services, errors, monitor};
 use crate::auth::Login;
 use crate::keyspace::executor::{Interrupt, Scheduling};
 use crate::pubsub::events;
 
 /// What a command does in a transaction. It may run several times, so all other effects belong in [`Atomic::after_commit`].
 pub(super) type Body = Box<dyn Fn(&mut Atomic<'_, '_>) -> Result<Value, Stop> + Send>;
+
+/// The most bytes of lines for monitors that wait for the commit of one pipeline.
+const MONITORED_BYTES_MAX: usize = 256 << 10;
 
 type Effect = Box<dyn FnOnce() + Send>;
 
@@ -34,6 +37,7 @@ pub(super) struct Atomic<'a, 't> {
     /// Whether the running commands are steps of another one, which gives their keyspace events other names.
     pub(super) renames_events: bool,
     effects: Vec<Effect>,
+    monitored_bytes: usize,
 }
 
 /// Why a [`Body`] ends early.
@@ -114,6 +118,18 @@ impl Atomic<'_, '_> {
         result
     }
 
+    /// Shows a call of a script to the monitors if this run commits.
+    pub(super) fn feed_monitors(&mut self, command: &Command, request: &[Bytes]) {
+        let broker = &self.services.options.broker;
+        if self.monitored_bytes < MONITORED_BYTES_MAX
+            && let Some(line) = monitor::report(broker, (self.database, "lua"), command, request)
+        {
+            let broker = broker.clone();
+            self.monitored_bytes += line.len();
+            self.after_commit(move || broker.feed_monitors(line));
+        }
+    }
+
     /// Calls `effect` if this run commits, before the client has its reply.
     pub(super) fn after_commit(&mut self, effect: impl FnOnce() + Send + 'static) {
         self.effects.push(Box::new(effect));
@@ -148,6 +164,7 @@ pub(super) async fn run_all(
             scheduling,
             renames_events: false,
             effects,
+            monitored_bytes: 0,
         };
         let replies = requests
             .iter_mut()

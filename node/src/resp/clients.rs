@@ -58,6 +58,7 @@ pub(super) struct Labels {
     pub(super) library_version: String,
     /// The numbers of its channels, patterns and shard channels.
     pub(super) subscriptions: [usize; 3],
+    pub(super) is_monitor: bool,
     pub(super) database: u8,
     /// How many requests it has queued since MULTI.
     pub(super) queued: Option<usize>,
@@ -149,6 +150,7 @@ impl ConnectionInfo {
         let multi = queued.map_or(-1, |queued| queued as i64);
         let flags = match *self.blocking.borrow() {
             Blocking::Waiting => 'b',
+            _ if labels.is_monitor => 'O',
             _ if queued.is_some() => 'x',
             _ if sub + psub + ssub > 0 => 'P',
             _ => 'N',

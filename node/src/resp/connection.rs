@@ -6,6 +6,8 @@
 //! bounded by [`ClientMemory`](crate::client_memory::ClientMemory): a request that does not fit is answered at once,
 //! and skipped as it comes.
 
+mod dispatch;
+mod monitor;
 mod output;
 mod pubsub;
 mod tracking;
@@ -21,7 +23,6 @@ use bytes::{Bytes, BytesMut};
 use flin_groups::requests::Requests;
 use flin_groups::snapshot::ProgressTimeout;
 use flin_proto::peer::Publication;
-use flin_resp::commands::{self, Command};
 use flin_resp::{RequestDecoder, Value};
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -29,16 +30,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::clients::{Blocking, ConnectionInfo, connection_id};
-use super::commands::databases::DatabaseCommand;
-use super::commands::{Procedure, local, server};
 use super::context::Client;
 use super::diagnostics::sampler::Sampler;
-use super::errors::{self, NOAUTH};
-use super::exec::{Exec, Step};
-use super::pipeline::{Pipeline, Request};
+use super::errors;
+use super::pipeline::Pipeline;
 use super::session::Session;
 use super::stats::Latency;
-use super::transaction::QueuedRequests;
 use super::{INPUT_BYTES_MIN, Port};
 use crate::client_memory::{MemoryReservation, progress_timeout};
 use crate::listener::Socket;
@@ -277,122 +274,6 @@ impl<R: Requests> Connection<'_, R> {
             }
         }
         (pipeline, Flow::Go)
-    }
-
-    /// Takes one request into the pipeline, or answers it on the spot.
-    fn take(&mut self, pipeline: &mut Pipeline, arguments: &[Bytes]) -> Flow {
-        let name = &arguments[0];
-        // A browser made to post to this port would be executing commands from the body.
-        if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
-            tracing::warn!(peer = %self.session.info.peer, "an HTTP request on a RESP port; closed");
-            return Flow::Drop;
-        }
-        let position = commands::position(name);
-        let command = position.map(|at| &commands::all()[at]);
-        let flags = command.map_or(&[][..], |command| command.flags);
-        let is_queued = self.session.transaction.is_open()
-            && command.is_none_or(|command| !command.has(commands::Flag::NoMulti));
-        if flags.contains(&commands::Flag::Blocking) && !is_queued {
-            if !pipeline.is_empty() {
-                return Flow::Alone;
-            }
-            self.may_block = true;
-            self.session.info.blocking.send_replace(Blocking::Waiting);
-        }
-        // What came before runs with the rights of the user that sent it.
-        if !pipeline.is_empty()
-            && command.is_some_and(|it| matches!(it.name, "auth" | "hello" | "reset"))
-        {
-            return Flow::Alone;
-        }
-        self.session.info.requested(position);
-        let protocol = self.session.protocol;
-        let refusal = match command {
-            _ if !self.session.admits(flags) => Some(NOAUTH),
-            None => {
-                self.port.options.stats.unknown_command();
-                self.session.transaction.abort();
-                pipeline.push_reply(None, protocol, errors::unknown_command(arguments));
-                return Flow::Go;
-            }
-            Some(command) if !command.accepts(arguments.len()) => {
-                Some(errors::wrong_arity(command, None))
-            }
-            Some(command) if !command.has(commands::Flag::Loading) => {
-                let serving = &pipeline.topology().serving;
-                serving.as_ref().err().map(|why| Value::error(format!("LOADING {why}")))
-            }
-            Some(_) => None,
-        };
-        if let Some(refusal) = refusal.or_else(|| self.session.authorize(command?, arguments).err())
-        {
-            self.session.transaction.abort();
-            pipeline.push_reply(position, protocol, refusal);
-            return Flow::Go;
-        }
-        let command = command.expect("an unknown command was refused above");
-        self.sampler.request(&self.port.options, self.session.database, command, arguments);
-        if is_queued {
-            let answer = self.session.transaction.queue(arguments);
-            self.session.update_labels();
-            pipeline.push_reply(position, protocol, answer);
-            return Flow::Go;
-        }
-        if let Some(flow) = self.take_pubsub(pipeline, position, command, &arguments[1..]) {
-            return flow;
-        }
-        if command.name == "exec" {
-            match self.session.take_transaction() {
-                Err(error) => pipeline.push_reply(position, protocol, error),
-                Ok(queued) => self.execute(pipeline, position, command, queued),
-            }
-            self.session.update_labels();
-            return Flow::Go;
-        }
-        match local::reply(self.port, &mut self.session, pipeline.topology(), command, arguments) {
-            Some(Value::Verbatim(sections))
-                if command.name == "info" && server::is_wanted("Keyspace", &arguments[1..]) =>
-            {
-                let info = Procedure::Database(DatabaseCommand::Info(sections));
-                pipeline.push_procedure(position, command, protocol, info);
-            }
-            Some(value) => {
-                self.session.update_labels();
-                pipeline.push_reply(position, self.session.protocol, value);
-            }
-            None => {
-                let stale_reads = self.note_request(command, arguments);
-                let request =
-                    Request { command, arguments, database: self.session.database, stale_reads };
-                if !pipeline.push_request(&self.port.requests, position, protocol, request) {
-                    return Flow::Alone;
-                }
-            }
-        }
-        if command.name == "quit" { Flow::Close } else { Flow::Go }
-    }
-
-    /// Appends the requests since MULTI to the pipeline.
-    fn execute(
-        &mut self,
-        pipeline: &mut Pipeline,
-        position: Option<usize>,
-        exec: &'static Command,
-        queued: QueuedRequests,
-    ) {
-        let QueuedRequests { requests, watched } = queued;
-        let mut steps = Vec::with_capacity(requests.len());
-        for arguments in requests {
-            let Some(command) = commands::find(&arguments[0]) else { continue };
-            // A transaction is executed by the leader, but it may write.
-            self.note_request(command, &arguments);
-            let (session, topology) = (&mut self.session, pipeline.topology());
-            steps.push(match local::reply(self.port, session, topology, command, &arguments) {
-                Some(reply) => Step::Known(reply),
-                None => Step::Request { command, database: session.database, arguments },
-            });
-        }
-        pipeline.push_exec(position, exec, self.session.protocol, Exec { steps, watched });
     }
 
     /// Runs a pipeline and encodes its replies. Many are sent at once, the last ones by the caller.

@@ -18,6 +18,7 @@ mod errors;
 mod exec;
 mod execution;
 mod list_move;
+mod monitor;
 mod operation;
 mod pending;
 mod pipeline;

@@ -10,12 +10,14 @@ use flin_state::database::Database;
 
 use super::clients::{ConnectionInfo, Labels};
 use super::errors::{self, WRONGPASS};
+use super::monitor::Monitor;
 use super::stale_reads::StaleReads;
 use super::subscriber::Subscriber;
 use super::tracking::registration::Registration;
 use super::transaction::Transaction;
 use super::{INPUT_BYTES_MIN, Mode, RespOptions};
 use crate::auth::{Client, DEFAULT_USER, Login, LoginError};
+use crate::pubsub::inbox::Inbox;
 
 /// The version of Redis whose replies and commands Flin's follow, for clients that ask which they may use.
 pub(super) const REDIS_VERSION: &str = "7.4.0";
@@ -32,6 +34,8 @@ pub(super) struct Session {
     pub(super) transaction: Transaction,
     /// `None` without subscriptions.
     pub(super) subscriber: Option<Subscriber>,
+    /// `None` without MONITOR.
+    pub(super) monitor: Option<Monitor>,
     /// `None` without CLIENT TRACKING.
     pub(super) tracking: Option<Registration>,
     pub(super) reply_mode: ReplyMode,
@@ -74,6 +78,7 @@ impl Session {
             stale_reads: StaleReads::default(),
             transaction,
             subscriber: None,
+            monitor: None,
             tracking: None,
             reply_mode: ReplyMode::On,
             login: None,
@@ -87,6 +92,19 @@ impl Session {
     pub(super) fn update_labels(&self) {
         let mut labels = self.info.labels();
         (labels.database, labels.queued) = (self.database.number(), self.transaction.queued());
+    }
+
+    /// Where messages and monitored requests wait for this connection.
+    pub(super) fn inboxes(&self) -> [Option<&Inbox>; 2] {
+        [
+            self.subscriber.as_ref().map(|subscriber| &*subscriber.inbox),
+            self.monitor.as_ref().map(|monitor| &*monitor.inbox),
+        ]
+    }
+
+    /// Whether it is sent something without asking, which needs its rights to be checked first.
+    pub(super) fn is_listening(&self) -> bool {
+        self.subscriber.is_some() || self.monitor.is_some() || self.tracking.is_some()
     }
 
     /// The limits of the next request.
@@ -144,6 +162,9 @@ impl Session {
             && !tracking.options.are_allowed(login)
         {
             self.info.close.cancel();
+        }
+        if self.monitor.is_some() && !login.as_ref().is_some_and(Monitor::is_allowed) {
+            (self.monitor, self.info.labels().is_monitor) = (None, false);
         }
         self.info.labels().login.clone_from(&login);
         self.login = login;
@@ -212,6 +233,7 @@ impl Session {
         self.stale_reads.allow(false);
         self.transaction.end();
         self.subscriber = None;
+        self.monitor = None;
         self.tracking = None;
         self.reply_mode = ReplyMode::On;
         self.database = Database::DEFAULT;

@@ -25,7 +25,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// word tells which.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for a quote that is not closed.
+/// [`Failure::Invalid`] for a quote that is not closed, and for commands whose replies never end.
 pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>, Failure> {
     let mut plain = line.split_whitespace();
     let (first, second) = (plain.next().unwrap_or_default(), plain.next().unwrap_or_default());
@@ -35,6 +35,10 @@ pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>, Failure> {
             || command.subcommand(second.as_bytes()).is_none())
     {
         return Ok(None);
+    }
+    if matches!(command.name, "monitor" | "subscribe" | "psubscribe" | "ssubscribe") {
+        let name = command.name.to_uppercase();
+        return Err(Failure::Invalid(format!("{name} streams its replies: use redis-cli for it")));
     }
     let mut input = BytesMut::from(line.trim());
     input.extend_from_slice(b"\r\n");
@@ -272,6 +276,8 @@ mod tests {
         {
             assert_eq!(words(line), None, "{line}");
         }
-        assert!(super::words("set a \"b").is_err());
+        for line in ["set a \"b", "monitor", "SUBSCRIBE news"] {
+            assert!(super::words(line).is_err(), "{line}");
+        }
     }
 }

@@ -58,9 +58,9 @@ const NOT_SUPPORTED: &str = "
 
 | command of Redis 7.4 | reason |
 |---|---|
-| `MONITOR`, `LATENCY` | not there yet: the metrics have the latency of each command |
+| `LATENCY DOCTOR`, `LATENCY GRAPH`, `LATENCY HISTORY`, `LATENCY LATEST`, `LATENCY RESET` | they report stalls of the event loop of Redis: use `SLOWLOG` and the metrics |
 | `MIGRATE` | nodes do not connect to other servers: use `DUMP` and `RESTORE` |
-| `CLIENT PAUSE`, `CLIENT UNPAUSE` | not there yet |
+| `CLIENT PAUSE`, `CLIENT UNPAUSE` | they stop writes for a manual failover, which Raft does without a pause |
 | `SWAPDB` | the database is a part of each stored key |
 | `OBJECT FREQ`, `OBJECT IDLETIME` | reads are not recorded |
 | `BGSAVE`, `BGREWRITEAOF` | every write is on disk, and the log is compacted automatically |

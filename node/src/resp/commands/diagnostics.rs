@@ -1,4 +1,4 @@
-//! SLOWLOG and FLIN.HOTKEYS.
+//! SLOWLOG, LATENCY and FLIN.HOTKEYS.
 
 use bytes::Bytes;
 use flin_resp::Value;
@@ -7,6 +7,7 @@ use super::arguments::{integer, named_natural};
 use crate::resp::RespOptions;
 use crate::resp::diagnostics::slow_log::Entry;
 use crate::resp::errors::{self, SYNTAX};
+use crate::resp::stats::{CommandCounts, LATENCY_BOUNDS_US};
 
 /// How many entries are returned unless the request says otherwise.
 const COUNT_DEFAULT: usize = 10;
@@ -38,6 +39,31 @@ fn slow_entry((id, entry): (u64, Entry)) -> Value {
         Value::Array(entry.words.into_iter().map(Value::Bulk).collect()),
         Value::bulk(entry.peer.to_string()),
         Value::bulk(entry.client_name),
+    ])
+}
+
+/// `LATENCY HISTOGRAM [command ...]`
+pub(super) fn histograms(options: &RespOptions, names: &[Bytes]) -> Value {
+    let is_wanted = |counts: &CommandCounts| {
+        let is_named = |name: &Bytes| name.eq_ignore_ascii_case(counts.name.as_bytes());
+        counts.calls > 0 && (names.is_empty() || names.iter().any(is_named))
+    };
+    let commands = options.stats.commands().filter(is_wanted);
+    Value::Map(commands.map(|counts| (Value::text(counts.name), histogram(&counts))).collect())
+}
+
+/// The calls that took at most each bound; as in Redis, buckets without calls of their own are left out.
+fn histogram(counts: &CommandCounts) -> Value {
+    let integer = |number: u64| Value::Integer(number.cast_signed());
+    let (mut buckets, mut calls) = (Vec::new(), 0);
+    let bounds_us = LATENCY_BOUNDS_US.into_iter().chain([i64::MAX.cast_unsigned()]);
+    for (bound_us, count) in bounds_us.zip(counts.latency.buckets) {
+        calls += count;
+        buckets.extend((count > 0).then(|| (integer(bound_us), integer(calls))));
+    }
+    Value::Map(vec![
+        (Value::text("calls"), integer(counts.calls)),
+        (Value::text("histogram_usec"), Value::Map(buckets)),
     ])
 }
 

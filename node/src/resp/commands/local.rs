@@ -52,6 +52,8 @@ pub(in crate::resp) fn reply<R>(
         "hello" => session.hello(rest, &port.options),
         "info" => server::info(port, topology, rest),
         "lastsave" => server::last_save(&port.options),
+        "latency" => sub(command, rest, |_| diagnostics::histograms(&port.options, &rest[1..])),
+        "monitor" => errors::constant("ERR MONITOR is not allowed inside MULTI"),
         "multi" => session.transaction.begin(),
         "ping" => match rest {
             [] => Value::Simple("PONG".into()),

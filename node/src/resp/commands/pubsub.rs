@@ -12,7 +12,7 @@ use super::{Plan, Procedure, atomic};
 use crate::pubsub::event_filter::{self, EventFilter, EventSetting};
 use crate::resp::context::Context;
 use crate::resp::subscriber::check_name;
-use crate::resp::{Mode, errors};
+use crate::resp::{Mode, errors, monitor};
 
 const INVALID_FILTER: Value = errors::constant(
     "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
@@ -22,6 +22,7 @@ const INVALID_FILTER: Value = errors::constant(
 pub(in crate::resp) enum BrokerCommand {
     Query(SubscriptionQuery),
     SetEventFilter(EventFilter),
+    Monitor,
 }
 
 /// Whether these arguments of CONFIG choose keyspace events.
@@ -93,6 +94,10 @@ impl BrokerCommand {
         match self {
             BrokerCommand::Query(query) => run_query(query, context).await,
             BrokerCommand::SetEventFilter(filter) => set_event_filter(filter, context).await,
+            BrokerCommand::Monitor => {
+                context.services.options.broker.broadcast(monitor::renewal()).await;
+                Value::OK
+            }
         }
     }
 }

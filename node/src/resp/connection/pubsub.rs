@@ -10,6 +10,7 @@ use flin_resp::{Protocol, Value};
 use futures::future::OptionFuture;
 
 use super::{Connection, Flow};
+use crate::pubsub::inbox::Inbox;
 use crate::resp::INPUT_BYTES_MIN;
 use crate::resp::commands::pubsub::publication;
 use crate::resp::pipeline::Pipeline;
@@ -94,20 +95,22 @@ impl<R: Requests> Connection<'_, R> {
 
     /// Sends the messages that wait for this connection.
     pub(super) async fn send_messages(&mut self) -> io::Result<()> {
-        if (self.session.subscriber.is_some() || self.session.tracking.is_some())
+        if self.session.is_listening()
             && !self.session.renew(&self.port.options.auth, &self.port.requests.topology())
         {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         self.encode_invalidations();
-        let Some(subscriber) = &self.session.subscriber else { return self.send().await.map(drop) };
-        let messages = subscriber
-            .inbox
-            .take()
-            .ok_or_else(|| self.record_slow_client("it does not keep up with its messages"))?;
+        if self.session.inboxes().iter().all(Option::is_none) {
+            return self.send().await.map(drop);
+        }
+        for inbox in self.session.inboxes().into_iter().flatten() {
+            let lost = || self.record_slow_client("it does not keep up with its messages");
+            let messages = inbox.take().ok_or_else(lost)?;
+            self.output.unsplit(messages);
+        }
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
-        reservation.resize(messages.len() as u64);
-        self.output.unsplit(messages);
+        reservation.resize(self.output.len() as u64);
         self.send().await.map(drop)
     }
 }
@@ -115,13 +118,15 @@ impl<R: Requests> Connection<'_, R> {
 /// Waits until there may be messages or invalidations, or their receiver has other rights.
 pub(super) async fn messages(session: &Session) {
     let invalidations = session.info.invalidations.filled();
-    if session.subscriber.is_none() && session.tracking.is_none() {
+    if !session.is_listening() {
         return invalidations.await;
     }
-    let published = OptionFuture::from(session.subscriber.as_ref().map(|it| it.inbox.filled()));
+    let [published, monitored] =
+        session.inboxes().map(|inbox| OptionFuture::from(inbox.map(Inbox::filled)));
     tokio::select! {
         () = invalidations => {}
         Some(()) = published => {}
+        Some(()) = monitored => {}
         () = session.outdated() => {}
     }
 }

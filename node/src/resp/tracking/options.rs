@@ -35,8 +35,6 @@ pub(crate) struct TrackingOptions {
 impl TrackingOptions {
     /// Whether the user may read all keys of the prefixes.
     pub(crate) fn are_allowed(&self, login: &Login) -> bool {
-        // Rules have no control characters, so only a wildcard matches such a key.
-        let any_key = |prefix: &Bytes| [prefix, &[0; 256][..]].concat().into();
-        self.prefixes.iter().all(|prefix| login.allows(&["get".into(), any_key(prefix)]))
+        self.prefixes.iter().all(|prefix| login.reads_all_under(prefix))
     }
 }

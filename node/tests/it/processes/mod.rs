@@ -7,6 +7,7 @@ mod console;
 mod followers;
 mod forwarding;
 mod groups;
+mod monitor;
 pub mod place;
 pub mod proxy;
 mod pubsub;

@@ -1,4 +1,4 @@
-//! SLOWLOG and FLIN.HOTKEYS. The ports of these tests log every request as slow.
+//! SLOWLOG, LATENCY and FLIN.HOTKEYS. The ports of these tests log every request as slow.
 
 use super::fake::proxy;
 use super::wire::Wire;
@@ -46,4 +46,16 @@ async fn key_with_many_requests_is_hot() {
     wire.ask(&format!("CLIENT REPLY OFF\r\nGET cold\r\n{reads}CLIENT REPLY ON")).await;
     let keys = wire.ask("FLIN.HOTKEYS").await;
     assert!(keys.contains("hot") && !keys.contains("cold"), "{keys}");
+}
+
+#[tokio::test]
+async fn latency_histogram_counts_the_calls_of_the_named_commands() {
+    let (_store, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    for request in ["SET a 1", "SET a 2", "GET a"] {
+        wire.ask(request).await;
+    }
+    let reply = wire.ask("LATENCY HISTOGRAM SET del nonsense").await;
+    assert!(reply.starts_with(r#"["set" ["calls" :2 "histogram_usec" [:"#), "{reply}");
+    assert!(reply.ends_with(" :2]]]"), "{reply}");
 }

@@ -7,6 +7,8 @@ pub(super) const COMMANDS: &[Command] = &[
     command("command", -1, &[Loading], Server).says("[subcommand]", "Describes the commands of this table.").with(COMMAND),
     command("config", -2, &[Admin, Loading], Server).says("subcommand", "Returns settings. To change them, use flags, environment or file, and restart.").with(CONFIG),
     command("info", -1, &[Loading], Server).says("[section ...]", "Returns statistics of the node as text. `Keyspace` estimates `expires`, leaves out partitions that do not reply, and is missing inside `MULTI`."),
+    command("latency", -2, &[Admin, Loading], Server).says("subcommand", "How long the commands to this node took.").with(LATENCY),
+    command("monitor", 1, &[Admin, Loading], Server).says("", "Streams the requests that all nodes receive on their RESP ports, without administrative ones and passwords. Needs the right to read all keys."),
     command("slowlog", -2, &[Admin, Loading], Server).says("subcommand", "The last 128 requests to this node that took `slowlog_threshold_ms` or longer.").with(SLOWLOG),
     command("flin.hotkeys", -1, &[Admin, Loading], Server).says("[count]", "Returns the keys with the most requests to this node in the last minute, estimated from a sample."),
     command("time", 1, &[Fast, Loading], Server).says("", "Returns the node's clock: Unix seconds and microseconds."),
@@ -44,6 +46,12 @@ const CONFIG: &[Command] = &[
         "name value [name value ...]",
         "Sets `notify-keyspace-events` for the whole cluster. Change other settings with flags, environment or file, and restart.",
     ),
+];
+
+const LATENCY: &[Command] = &[
+    command("help", 2, &[Admin, Loading], Server).says("", "Returns the subcommands."),
+    command("histogram", -2, &[Admin, Loading], Server)
+        .says("[command ...]", "Returns how many calls took at most so many microseconds."),
 ];
 
 const SLOWLOG: &[Command] = &[

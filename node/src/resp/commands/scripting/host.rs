@@ -114,6 +114,7 @@ impl TransactionHost<'_, '_, '_> {
         if let Err(denied) = login.authorize(command, request, RequestContext::Script) {
             return Ok(Value::error(format!("ERR ACL failure in script: {denied}")));
         }
+        self.atomic.feed_monitors(command, request);
         match (command.name, &request[1..]) {
             ("ping", []) => Ok(Value::Simple("PONG".into())),
             ("ping" | "echo", [message]) => Ok(Value::Bulk(message.clone())),

@@ -50,6 +50,19 @@ async fn waiting_clients_get_nothing_after_they_lose_the_right() {
 }
 
 #[tokio::test]
+async fn monitor_needs_its_right_and_is_disconnected_without_it() {
+    let (_cluster, mut admin, mut ada) = with_user("role:write ~a*").await;
+    expect(&mut ada, "MONITOR => -NOPERM User ada has no permissions to run").await;
+    set_user(&mut admin, "ada +monitor").await;
+    expect(&mut ada, "MONITOR => -NOPERM MONITOR needs the right to read all keys").await;
+    set_user(&mut admin, "ada allkeys").await;
+    expect(&mut ada, "MONITOR => OK").await;
+    set_user(&mut admin, "ada >hunter2 -monitor").await;
+    admin.ask("SET a secret").await;
+    assert_eq!(ada.reply().await, None);
+}
+
+#[tokio::test]
 async fn users_are_described_and_bad_changes_refused() {
     let (_cluster, mut admin, _) = with_user("role:read").await;
     let script = r#"ACL SETUSER bob nopass %R~a &b +get (+set ~c) => OK

@@ -1,0 +1,83 @@
+//! The clients of this node that have sent MONITOR, and whether any node has such a client.
+//!
+//! Nodes report their requests only while a monitor renews its interest, so a node that fails leaves no cost behind.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::inbox::Inbox;
+
+/// How often a monitor tells all nodes that it is still there.
+pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a node reports its requests after that.
+const LEASE_TIME: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct Monitors {
+    /// Spares requests the lock while nobody monitors.
+    has_lease: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// By the id of their connection.
+    inboxes: BTreeMap<u64, Arc<Inbox>>,
+    renewed: Option<Instant>,
+}
+
+impl Monitors {
+    pub(crate) fn insert(&self, id: u64, inbox: Arc<Inbox>) {
+        self.state().inboxes.insert(id, inbox);
+    }
+
+    pub(crate) fn remove(&self, id: u64) {
+        self.state().inboxes.remove(&id);
+    }
+
+    /// Whether some node has a monitor.
+    pub(crate) fn are_listening(&self) -> bool {
+        self.has_lease.load(Relaxed) && {
+            let state = self.state();
+            let has_lease = state.renewed.is_some_and(|at| at.elapsed() < LEASE_TIME);
+            self.has_lease.store(has_lease, Relaxed);
+            has_lease
+        }
+    }
+
+    pub(super) fn renew(&self) {
+        let mut state = self.state();
+        state.renewed = Some(Instant::now());
+        self.has_lease.store(true, Relaxed);
+    }
+
+    /// Gives a line, which ends with CRLF, to the monitors of this node.
+    pub(super) fn deliver(&self, line: &Bytes) {
+        self.state().inboxes.values().for_each(|inbox| inbox.push_line(line));
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_are_not_reported_once_no_monitor_renews_the_lease() {
+        let monitors = Monitors::default();
+        assert!(!monitors.are_listening());
+        monitors.renew();
+        tokio::time::advance(LEASE_TIME - RENEWAL_INTERVAL).await;
+        assert!(monitors.are_listening());
+        tokio::time::advance(RENEWAL_INTERVAL).await;
+        assert!(!monitors.are_listening());
+    }
+}

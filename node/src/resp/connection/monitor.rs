@@ -1,0 +1,41 @@
+//! A connection as a monitor, and as a source of what monitors see.
+
+use bytes::Bytes;
+use flin_groups::requests::Requests;
+use flin_resp::commands::Command;
+
+use super::Connection;
+use crate::resp::commands::Procedure;
+use crate::resp::commands::pubsub::BrokerCommand;
+use crate::resp::errors;
+use crate::resp::monitor::{Monitor, report};
+use crate::resp::pipeline::Pipeline;
+
+impl<R: Requests> Connection<'_, R> {
+    /// Takes MONITOR. Its reply waits until the nodes report their requests.
+    pub(super) fn start_monitor(
+        &mut self,
+        pipeline: &mut Pipeline,
+        position: Option<usize>,
+        command: &'static Command,
+    ) {
+        let session = &mut self.session;
+        if !session.login.as_ref().is_some_and(Monitor::is_allowed) {
+            let refusal = errors::constant("NOPERM MONITOR needs the right to read all keys");
+            return pipeline.push_reply(position, session.protocol, refusal);
+        }
+        session.monitor.get_or_insert_with(|| Monitor::new(session.info.id, &self.port.options));
+        session.info.labels().is_monitor = true;
+        let procedure = Procedure::Broker(BrokerCommand::Monitor);
+        pipeline.push_procedure(position, command, session.protocol, procedure);
+    }
+
+    /// Shows a request of this connection to the monitors.
+    pub(super) fn feed_monitors(&self, command: &Command, arguments: &[Bytes]) {
+        let (broker, session) = (&self.port.options.broker, &self.session);
+        let source = (session.database, session.info.peer);
+        if let Some(line) = report(broker, source, command, arguments) {
+            broker.feed_monitors(line);
+        }
+    }
+}

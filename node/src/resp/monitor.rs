@@ -1,0 +1,157 @@
+//! MONITOR: a connection that is sent the requests of all nodes, and the line that shows a request.
+
+use std::fmt::Display;
+use std::io::Write as _;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use flin_proto::peer::BrokerRequest;
+use flin_resp::commands::{Command, Flag};
+use flin_state::database::Database;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::RespOptions;
+use crate::auth::Login;
+use crate::pubsub::Broker;
+use crate::pubsub::inbox::Inbox;
+use crate::pubsub::monitors::RENEWAL_INTERVAL;
+
+/// A request is cut after so many bytes of arguments: a few large values would disconnect every monitor.
+const REQUEST_BYTES_MAX: usize = 16 << 10;
+
+/// A connection as a monitor, until this is dropped.
+pub(super) struct Monitor {
+    id: u64,
+    broker: Arc<Broker>,
+    pub(super) inbox: Arc<Inbox>,
+    _renewal: AbortOnDropHandle<()>,
+}
+
+impl Monitor {
+    /// Gets requests once the nodes have executed [`renewal`].
+    pub(super) fn new(id: u64, options: &RespOptions) -> Self {
+        let (broker, inbox) = (options.broker.clone(), Arc::new(Inbox::new(&options.memory)));
+        broker.monitors.insert(id, inbox.clone());
+        let renewing = broker.clone();
+        let task = tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(RENEWAL_INTERVAL).await;
+                renewing.send(&renewal());
+            }
+        });
+        Monitor { id, broker, inbox, _renewal: AbortOnDropHandle::new(task) }
+    }
+
+    /// Unlike in Redis it also takes the right to read every key, since it shows their values.
+    pub(super) fn is_allowed(login: &Login) -> bool {
+        login.allows(&["monitor".into()]) && login.reads_all_under(b"")
+    }
+}
+
+impl Drop for Monitor {
+    fn drop(&mut self) {
+        self.broker.monitors.remove(self.id);
+    }
+}
+
+/// Asks a node to report its requests for a while.
+pub(super) fn renewal() -> BrokerRequest {
+    BrokerRequest { renews_monitor: true, ..BrokerRequest::default() }
+}
+
+/// The line for a request from `source`. `None` if there are no monitors, and as in Redis for administrative
+/// commands, whose arguments may be secrets.
+pub(super) fn report(
+    broker: &Broker,
+    (database, source): (Database, impl Display),
+    command: &Command,
+    arguments: &[Bytes],
+) -> Option<Bytes> {
+    if !broker.monitors.are_listening() {
+        return None;
+    }
+    let innermost = match arguments.get(1) {
+        Some(name) if !command.subcommands.is_empty() => command.subcommand(name)?,
+        _ => command,
+    };
+    if innermost.has(Flag::Admin) {
+        return None;
+    }
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    Some(line(now, (database, source), command, arguments).into())
+}
+
+fn line(
+    now: Duration,
+    (database, source): (Database, impl Display),
+    command: &Command,
+    arguments: &[Bytes],
+) -> Vec<u8> {
+    let (seconds, micros, database) = (now.as_secs(), now.subsec_micros(), database.number());
+    let mut line = format!("{seconds}.{micros:06} [{database} {source}]").into_bytes();
+    // The name of HELLO and its version come before its credentials.
+    let public = match command.name {
+        "auth" => 1,
+        "hello" => 2,
+        _ => arguments.len(),
+    };
+    let mut room = REQUEST_BYTES_MAX;
+    for (position, argument) in arguments.iter().enumerate() {
+        let argument = if position < public { &argument[..] } else { b"(redacted)" };
+        push_quoted(&mut line, &argument[..argument.len().min(room)]);
+        let Some(left) = room.checked_sub(argument.len() + 1) else {
+            push_quoted(&mut line, b"... (truncated)");
+            break;
+        };
+        room = left;
+    }
+    line.extend(b"\r\n");
+    line
+}
+
+/// Appends a space and `bytes` with the escapes of Redis, which clients parse.
+fn push_quoted(line: &mut Vec<u8>, bytes: &[u8]) {
+    line.extend(b" \"");
+    for byte in bytes {
+        let _ = match byte {
+            0x07 => line.write_all(b"\\a"),
+            0x08 => line.write_all(b"\\b"),
+            b'\'' => line.write_all(b"'"),
+            _ => write!(line, "{}", byte.escape_ascii()),
+        };
+    }
+    line.push(b'"');
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_resp::commands;
+
+    use super::*;
+
+    fn shown(words: &[&str]) -> String {
+        let request: Vec<Bytes> = words.iter().map(|word| word.to_string().into()).collect();
+        let command = commands::find(&request[0]).unwrap();
+        let line =
+            line(Duration::from_micros(1_000_042), (Database::DEFAULT, "lua"), command, &request);
+        String::from_utf8(line).unwrap()
+    }
+
+    #[test]
+    fn credentials_are_redacted() {
+        assert_eq!(shown(&["AUTH", "hunter2"]), "1.000042 [0 lua] \"AUTH\" \"(redacted)\"\r\n");
+        assert!(
+            !shown(&["hello", "3", "SETNAME", "a", "AUTH", "me", "hunter2"]).contains("hunter2")
+        );
+    }
+
+    #[test]
+    fn large_values_and_many_arguments_are_cut() {
+        let value = "x".repeat(1 << 20);
+        for request in [vec!["SET", "k", &value], [vec!["DEL"], vec![""; 1 << 20]].concat()] {
+            let line = shown(&request);
+            assert!(line.len() < 4 * REQUEST_BYTES_MAX && line.ends_with("(truncated)\"\r\n"));
+        }
+    }
+}
