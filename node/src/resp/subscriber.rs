@@ -139,8 +139,12 @@ pub(super) fn restricted_reply(command: &Command, rest: &[Bytes]) -> Option<Valu
         }
         "ping" | "quit" | "reset" => None,
         name if name.ends_with("subscribe") => None,
-        name => Some(Value::error(format!(
-            "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
-        ))),
+        name => {
+            let subcommand = rest.first().and_then(|name| command.subcommand(name));
+            let suffix = subcommand.map_or(String::new(), |it| format!("|{}", it.name));
+            Some(Value::error(format!(
+                "ERR Can't execute '{name}{suffix}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+            )))
+        }
     }
 }

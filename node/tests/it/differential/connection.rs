@@ -40,11 +40,29 @@ impl Connection {
         assert!(!greeting.is_error(), "{greeting:?}");
     }
 
-    /// Sends requests at once and returns their replies.
-    pub async fn ask_all(&mut self, requests: &[Request]) -> Vec<Value> {
+    pub async fn send(&mut self, requests: &[Request]) {
         let mut wire = BytesMut::new();
         requests.iter().for_each(|request| encode(request, &mut wire));
         self.stream.write_all(&wire).await.expect("the server reads");
+    }
+
+    /// Everything that the server sends before its reply to a PING.
+    pub async fn drain(&mut self) -> Vec<Value> {
+        let (ping, end) = (super::words("PING drained"), Value::text("drained"));
+        self.send(std::slice::from_ref(&ping)).await;
+        let mut values = Vec::new();
+        loop {
+            match self.reply(&ping).await {
+                value if value == end => return values,
+                Value::Array(parts) if parts.last() == Some(&end) => return values,
+                value => values.push(value),
+            }
+        }
+    }
+
+    /// Sends requests at once and returns their replies.
+    pub async fn ask_all(&mut self, requests: &[Request]) -> Vec<Value> {
+        self.send(requests).await;
         let mut replies = Vec::with_capacity(requests.len());
         for request in requests {
             replies.push(self.reply(request).await);
@@ -56,7 +74,8 @@ impl Connection {
         self.ask_all(&[request.to_vec()]).await.remove(0)
     }
 
-    async fn reply(&mut self, request: &[Bytes]) -> Value {
+    /// The next reply or message; a failure names `request`.
+    pub async fn reply(&mut self, request: &[Bytes]) -> Value {
         loop {
             if let Some(reply) =
                 ReplyDecoder::default().decode(&mut self.input).expect("replies are RESP")

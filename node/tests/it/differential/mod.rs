@@ -9,8 +9,11 @@ mod comparison;
 mod connection;
 mod databases;
 mod differences;
+mod field_expiry;
 mod lists;
 mod migration;
+mod notifications;
+mod pubsub;
 mod requests;
 mod scripts;
 mod server;
@@ -79,6 +82,11 @@ fn every_declared_difference_has_a_reason() {
     for difference in differences::REQUESTS {
         assert!(difference.reason.ends_with('.'), "{}", difference.what);
     }
+}
+
+/// The request whose words are separated by spaces in `line`.
+fn words(line: &str) -> Request {
+    requests::request(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// A request on one line, as a person would read it; long words are cut.

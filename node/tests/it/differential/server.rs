@@ -31,8 +31,21 @@ impl RedisServer {
 
     /// The same with more options.
     pub async fn start_with(options: &str) -> Self {
+        Self::start_program(program(), options).await
+    }
+
+    /// Starts Redis 7.4 or later, if it is installed.
+    pub async fn start_recent() -> Option<Self> {
+        let Some(programs) = env::var_os("TEST_SERVERS") else {
+            println!("NOT TESTED: TEST_SERVERS names no folder with a recent redis-server");
+            return None;
+        };
+        Some(Self::start_program(PathBuf::from(programs).join("redis-server"), "").await)
+    }
+
+    async fn start_program(program: PathBuf, options: &str) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let mut command = Command::new(program());
+        let mut command = Command::new(program);
         command
             .arg0("redis-server")
             // No port that somebody else could have.
