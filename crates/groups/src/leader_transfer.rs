@@ -11,7 +11,6 @@ use flin_state::ids::{GroupId, NodeId, ReplicaId};
 use flin_state::membership::Configuration;
 use tracing::info;
 
-use crate::group::Group;
 use crate::worker::Worker;
 
 /// The most leaderships that are transferred to preferred leaders at a time, so that a node that has just
@@ -49,44 +48,29 @@ impl Worker {
     /// Transfers some leaderships to the replicas that the placement prefers.
     pub(crate) fn transfer_to_preferred(&mut self) {
         let mut transfers = 0;
-        let is_misplaced = |hosted: &Group| {
-            hosted.is_leader() && hosted.preferred_leader.is_some_and(|it| it != hosted.id)
-        };
-        if !self.groups.values().any(is_misplaced) {
-            return;
-        }
         let excluded = self.groups_losing_preferred_leader();
-        let unfit = &self.lagging_nodes() | &self.leaving_peers;
         for (group, hosted) in &mut self.groups {
             if transfers == TRANSFERS_PER_PASS {
                 return;
             }
-            let Some(preferred) = hosted.preferred_leader else { continue };
-            if !is_misplaced(hosted) || excluded.contains(group) {
+            let preferred = hosted.preferred_leader.filter(|preferred| *preferred != hosted.id);
+            let Some(preferred) = preferred else { continue };
+            if !hosted.is_leader() || excluded.contains(group) {
                 continue;
             }
             let status = hosted.replica.status();
-            let can_lead = can_take_over(&status, &hosted.configuration, preferred, &unfit);
-            if status.transferring_to.is_none() && can_lead {
+            let can_lead =
+                can_take_over(&status, &hosted.configuration, preferred, &self.leaving_peers);
+            // Writes wait until the next leader has the whole log, so it may be a tick behind, however few entries that are.
+            let is_close = status.peers.iter().any(|peer| {
+                peer.replica == preferred && peer.matched >= hosted.applied_at_ticks[0]
+            });
+            if status.transferring_to.is_none() && can_lead && is_close {
                 hosted.transfer_leader(preferred);
                 self.dirty.insert(*group);
                 transfers += 1;
             }
         }
-    }
-
-    /// The nodes with a voter that is more than a tick behind, in any group that is led here. Writes would wait for such a
-    /// leader: until it has the whole log, and while its applier is busy with the old entries of other groups.
-    fn lagging_nodes(&self) -> BTreeSet<NodeId> {
-        let mut lagging = BTreeSet::new();
-        for hosted in self.groups.values().filter(|hosted| hosted.is_leader()) {
-            let peers = hosted.replica.status().peers.into_iter();
-            let behind = peers.filter(|peer| {
-                peer.voter && peer.active && peer.matched < hosted.applied_at_ticks[0]
-            });
-            lagging.extend(behind.filter_map(|peer| hosted.configuration.nodes.get(&peer.replica)));
-        }
-        lagging
     }
 
     /// The groups whose preferred leader is about to be removed.
@@ -99,16 +83,16 @@ impl Worker {
     }
 }
 
-/// Whether `replica` can lead at once, and is not on an `unfit` node.
+/// Whether `replica` can lead at once, and is not on a node that shuts down.
 fn can_take_over(
     status: &Status,
     configuration: &Configuration,
     replica: ReplicaId,
-    unfit: &BTreeSet<NodeId>,
+    leaving: &BTreeSet<NodeId>,
 ) -> bool {
     let node = configuration.nodes.get(&replica);
     status.peers.iter().any(|peer| peer.replica == replica && can_lead(peer, configuration))
-        && node.is_some_and(|node| !unfit.contains(node))
+        && node.is_some_and(|node| !leaving.contains(node))
 }
 
 /// Of the replicas that can take over from `own`, the one with the longest log.

@@ -4,7 +4,6 @@ use flin_groups::Input;
 use flin_groups::requests::RequestError;
 use flin_groups::snapshot::{Staging, StagingProgress, read_frames, read_head};
 use flin_replica::Message;
-use flin_state::ids::GroupId;
 use flin_state::operation::{Expiry, Reply, Write};
 use tokio::sync::oneshot;
 
@@ -150,26 +149,4 @@ fn leader_whose_applier_is_stuck_hands_over_and_leads_again_once_it_has_caught_u
     assert_eq!(cluster.wait(committed), Ok(Reply::Ok));
     (0..30).for_each(|_| cluster.run_tick());
     assert!(cluster.nodes[leader].leads(GROUP));
-}
-
-#[test]
-fn node_leads_again_only_once_it_has_caught_up_in_all_groups() {
-    let (mut cluster, preferred, _) = TestCluster::with_partitions(3);
-    let run = |cluster: &mut TestCluster| (0..40).for_each(|_| cluster.run_tick());
-    cluster.nodes[preferred].tell(Input::StepDown { undo: false });
-    run(&mut cluster);
-    let deputy = cluster.nodes.iter().find(|node| node.leads(GROUP)).expect("a leader");
-    let other = [GroupId(2), GroupId(3)].into_iter().find(|group| deputy.leads(*group));
-    let other = other.expect("each node leads a partition");
-    let written = deputy.write(other, Write::set("a", "1"));
-    cluster.starved = Some((preferred, other));
-    assert_eq!(cluster.wait(written), Ok(Reply::Ok));
-    run(&mut cluster);
-
-    cluster.nodes[preferred].tell(Input::StepDown { undo: true });
-    run(&mut cluster);
-    assert!(!cluster.nodes[preferred].leads(GROUP));
-    cluster.starved = None;
-    run(&mut cluster);
-    assert!(cluster.nodes[preferred].leads(GROUP));
 }
