@@ -71,11 +71,7 @@ pub(super) fn report(
     if !broker.monitors.are_listening() {
         return None;
     }
-    let innermost = match arguments.get(1) {
-        Some(name) if !command.subcommands.is_empty() => command.subcommand(name)?,
-        _ => command,
-    };
-    if innermost.has(Flag::Admin) {
+    if command.innermost(arguments)?.has(Flag::Admin) {
         return None;
     }
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();

@@ -211,6 +211,14 @@ impl Command {
         self.subcommands.iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
+    /// The subcommand that `request` names, or this command if it has none; `None` for an unknown subcommand.
+    pub fn innermost(&self, request: &[Bytes]) -> Option<&Command> {
+        match request.get(1) {
+            Some(name) if !self.subcommands.is_empty() => self.subcommand(name),
+            _ => Some(self),
+        }
+    }
+
     /// Whether a request of `count` arguments, the name among them, has the right number.
     pub fn accepts(&self, count: usize) -> bool {
         let least = usize::try_from(self.arity.unsigned_abs()).unwrap_or(usize::MAX);

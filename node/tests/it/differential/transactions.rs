@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rand::Rng;
 
 use super::Request;
-use super::requests::{Requests, request};
+use super::requests::Requests;
 
 /// What is done in them: requests whose replies depend on neither randomness nor clocks.
 const REQUESTS: &[&str] = &[
@@ -50,8 +50,7 @@ impl Requests {
     pub(super) fn transaction(&mut self) -> Vec<Request> {
         // Without the hash tag the keys are in several partitions.
         let tag = if self.rng.random_bool(0.5) { "{tag}" } else { "spread:" };
-        let words =
-            |line: &str| request(&line.replace("{tag}", tag).split(' ').collect::<Vec<_>>());
+        let words = |line: &str| super::words(&line.replace("{tag}", tag));
         let mut requests = Vec::new();
         if self.rng.random_bool(0.3) {
             requests.push(words("WATCH {tag}a {tag}l {tag}h"));

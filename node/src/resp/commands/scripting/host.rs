@@ -148,10 +148,7 @@ impl TransactionHost<'_, '_, '_> {
 /// The command of `request`, and its subcommand or else the command again.
 fn resolve(request: &[Bytes]) -> Result<(&'static Command, &'static Command), Value> {
     let command = commands::find(&request[0]).ok_or(UNKNOWN)?;
-    let innermost = match request.get(1) {
-        Some(name) if !command.subcommands.is_empty() => command.subcommand(name).ok_or(UNKNOWN)?,
-        _ => command,
-    };
+    let innermost = command.innermost(request).ok_or(UNKNOWN)?;
     if innermost.accepts(request.len()) { Ok((command, innermost)) } else { Err(WRONG_ARITY) }
 }
 
