@@ -10,13 +10,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use crate::architecture::Architecture;
 use crate::shell::run;
 
 /// The path that programs of an image are looked for on.
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
-/// That of this machine, as registries call it.
-pub(crate) const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
 /// One image to be.
 #[derive(Debug, Clone, Default)]
@@ -96,7 +94,8 @@ pub(crate) fn write(dir: &Path, images: &[Image]) -> Result<Vec<String>> {
                 digest
             }
         };
-        let config = serde_json::to_vec(&configuration(&image.config, &digest))?;
+        let config =
+            serde_json::to_vec(&configuration(&image.config, &digest, Architecture::HOST))?;
         let identity = hex::encode(Sha256::digest(&config));
         std::fs::write(dir.join(format!("{identity}.json")), config)?;
         manifest.push(json!({
@@ -111,9 +110,9 @@ pub(crate) fn write(dir: &Path, images: &[Image]) -> Result<Vec<String>> {
 }
 
 /// The configuration of an image, given the digest of its uncompressed layer.
-pub(crate) fn configuration(config: &Config, layer: &str) -> Value {
+pub(crate) fn configuration(config: &Config, layer: &str, architecture: Architecture) -> Value {
     json!({
-        "architecture": ARCHITECTURE,
+        "architecture": architecture.name(),
         "os": "linux",
         "created": "1970-01-01T00:00:00Z",
         "config": config,

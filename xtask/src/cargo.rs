@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use crate::architecture::Architecture;
 use crate::progress::Step;
 use crate::rocksdb;
 use crate::shell::{Run, run};
@@ -17,7 +18,7 @@ const ABOUT_US: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST", "CARGO_BIN_", "CARG
 pub(crate) fn cargo(workspace: &Workspace) -> Result<Run> {
     Ok(cargo_without_rocksdb(workspace)
         .env("RUSTC_WORKSPACE_WRAPPER", workspace.root.join("xtask/rustc-wrapper.sh"))
-        .env("ROCKSDB_LIB_DIR", rocksdb::folder(workspace)?)
+        .env("ROCKSDB_LIB_DIR", rocksdb::folder(workspace, Architecture::HOST)?)
         .env("ROCKSDB_STATIC", "1"))
 }
 
@@ -46,6 +47,33 @@ pub(crate) const SELECTION: [&str; 7] =
 /// Builds these programs of the workspace, and nothing that they do not need.
 pub(crate) fn build(workspace: &Workspace, step: &Step, programs: &[&str]) -> Result<()> {
     build_targets(workspace, step, programs.iter().flat_map(|program| ["--bin", program]))
+}
+
+/// As [`build`], for any architecture.
+pub(crate) fn build_for(
+    workspace: &Workspace,
+    step: &Step,
+    programs: &[&str],
+    architecture: Architecture,
+) -> Result<()> {
+    if architecture == Architecture::HOST {
+        return build(workspace, step, programs);
+    }
+    // No test is built for it, so nothing is gained by [`SELECTION`].
+    let build = cargo(workspace)?
+        .env("ROCKSDB_LIB_DIR", rocksdb::folder(workspace, architecture)?)
+        .args(["build", "--release"])
+        .args(
+            programs
+                .iter()
+                .flat_map(|program| ["--package", package_of(program), "--bin", program]),
+        );
+    architecture.select(build).logged(step.log())
+}
+
+/// The package that has a program.
+pub(crate) fn package_of(program: &str) -> &str {
+    if program == "flin" { "flin-cli" } else { program }
 }
 
 /// Builds every program: the product, its end-to-end tests, and those that print documents.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use crate::architecture::Architecture;
 use crate::archive::{self, Config, Image};
 use crate::docker::docker;
 use crate::progress::Step;
@@ -120,7 +121,7 @@ pub(crate) fn build(
     }
     let work = workspace.cache.join("images").join(name.replace(':', "-"));
     std::fs::remove_dir_all(&work).ok();
-    let layer = layer(&work, binaries)?;
+    let layer = layer(&work, binaries, Architecture::HOST)?;
     let mut config = config;
     config.labels.insert(LABEL.to_owned(), key.clone());
     let parts = work.join("archive");
@@ -135,11 +136,15 @@ pub(crate) fn build(
 }
 
 /// Packs the file system of an image in the folder `work`, and returns the tar file.
-pub(crate) fn layer(work: &Path, binaries: &[PathBuf]) -> Result<PathBuf> {
+pub(crate) fn layer(
+    work: &Path,
+    binaries: &[PathBuf],
+    architecture: Architecture,
+) -> Result<PathBuf> {
     let root = work.join("root");
     furnish(&root)?;
     for binary in binaries {
-        put(&root, binary)?;
+        put(&root, binary, architecture)?;
     }
     let layer = work.join("layer.tar");
     archive::layer(&root, &layer)?;
@@ -162,18 +167,21 @@ fn furnish(root: &Path) -> Result<()> {
 }
 
 /// A program with the libraries that it links.
-fn put(root: &Path, binary: &Path) -> Result<()> {
+fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
     let name = binary.file_name().context("a program has a name")?;
     let place = inside(root, PROGRAMS_DIR).join(name);
     // Names of functions stay for backtraces; line tables would be most of the image.
-    run("strip").args(["--strip-debug", "-o"]).arg(&place).arg(binary).quiet()?;
+    run(architecture.tool("strip"))
+        .args(["--strip-debug", "-o"])
+        .arg(&place)
+        .arg(binary)
+        .quiet()?;
     std::fs::set_permissions(&place, std::fs::Permissions::from_mode(0o755))?;
-    // A static program makes ldd fail, and needs nothing.
-    let linked = run("ldd").arg(binary).output().unwrap_or_default();
-    for library in libraries(&linked) {
-        let copy = inside(root, &library);
+    for library in architecture.libraries(binary)? {
+        let copy = inside(root, &library.path);
         std::fs::create_dir_all(copy.parent().context("a library has a folder")?)?;
-        std::fs::copy(&library, &copy).with_context(|| format!("copy {library}"))?;
+        std::fs::copy(&library.file, &copy)
+            .with_context(|| format!("copy {}", library.file.display()))?;
     }
     Ok(())
 }
@@ -181,22 +189,6 @@ fn put(root: &Path, binary: &Path) -> Result<()> {
 /// Where an absolute path of the image is made.
 fn inside(root: &Path, path: &str) -> PathBuf {
     root.join(path.trim_start_matches('/'))
-}
-
-/// The files that `ldd` names, in its words: `libm.so.6 => /lib/libm.so.6 (0x..)`, `/lib64/ld.so (0x..)`.
-pub(crate) fn libraries(ldd: &str) -> Vec<String> {
-    let mut files: Vec<String> = ldd
-        .lines()
-        .filter_map(|line| {
-            let line = line.trim();
-            let file = line.split_once("=> ").map_or(line, |(_, file)| file);
-            let (file, _) = file.split_once(" (0x")?;
-            file.starts_with('/').then(|| file.to_owned())
-        })
-        .collect();
-    files.sort();
-    files.dedup();
-    files
 }
 
 /// How the image of another project's program runs it.
@@ -233,6 +225,7 @@ pub(crate) fn all_tags(name: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::architecture::parse_ldd;
 
     #[test]
     fn programs_of_an_image_are_on_its_search_path() {
@@ -249,9 +242,9 @@ mod tests {
         let root = std::env::temp_dir().join(format!("flin-images-{}", std::process::id()));
         furnish(&root).unwrap();
         // Linked like ours: of a program that every machine with a shell has.
-        put(&root, Path::new("/bin/sh")).unwrap();
+        put(&root, Path::new("/bin/sh"), Architecture::HOST).unwrap();
         let mode = root.join("usr/local/bin/sh").metadata().unwrap().permissions().mode();
-        let linked = libraries(&run("ldd").arg("/bin/sh").output().unwrap_or_default());
+        let linked = parse_ldd(&run("ldd").arg("/bin/sh").output().unwrap_or_default());
         let missing: Vec<_> =
             linked.iter().filter(|library| !inside(&root, library).is_file()).collect();
         std::fs::remove_dir_all(&root).unwrap();
@@ -262,18 +255,5 @@ mod tests {
     #[test]
     fn node_image_has_the_command_line_tool() {
         assert!(NODE.programs().any(|program| program == "flin"));
-    }
-
-    #[test]
-    fn libraries_are_read_from_what_ldd_says() {
-        let said = "\tlinux-vdso.so.1 (0x00007ffd)\n\
-            \tlibm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x00007f)\n\
-            \t/lib64/ld-linux-x86-64.so.2 (0x00007f)\n\
-            /usr/lib/xtables/libxt_a.so:\n\
-            \tlibm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x00007f)\n";
-        assert_eq!(
-            libraries(said),
-            ["/lib/x86_64-linux-gnu/libm.so.6", "/lib64/ld-linux-x86-64.so.2"]
-        );
     }
 }

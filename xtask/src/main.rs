@@ -1,5 +1,6 @@
 //! `cargo xtask`: builds, runs and tests Flin.
 
+mod architecture;
 mod archive;
 mod cargo;
 mod chart;

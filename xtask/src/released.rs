@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+use crate::architecture::Architecture;
 use crate::cargo::{SELECTION, cargo_without_rocksdb};
 use crate::progress::Step;
 use crate::rocksdb;
@@ -86,7 +87,7 @@ fn build(workspace: &Workspace, step: &Step, release: &Release, programs: &[&str
         .env("CARGO_BUILD_BUILD_DIR", workspace.target());
     let lock = std::fs::read_to_string(source.join("Cargo.lock")).context("read Cargo.lock")?;
     if rocksdb::is_locked_in(workspace, &lock)? {
-        let library = rocksdb::folder(workspace)?;
+        let library = rocksdb::folder(workspace, Architecture::HOST)?;
         cargo = cargo.env("ROCKSDB_LIB_DIR", library).env("ROCKSDB_STATIC", "1");
     }
     let bins = programs.iter().flat_map(|program| ["--bin", program]);

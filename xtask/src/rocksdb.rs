@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+use crate::architecture::Architecture;
 use crate::progress::Step;
 use crate::shell::run;
 use crate::workspace::{Key, Workspace, files_below};
@@ -22,13 +23,16 @@ const SOURCE_LIST: &str = "rocksdb_lib_sources.txt";
 const UNITY_FILES: usize = 8;
 
 /// The folder that the library is kept in, whether or not it is there yet.
-pub(crate) fn folder(workspace: &Workspace) -> Result<PathBuf> {
+pub(crate) fn folder(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf> {
     let lock =
         std::fs::read_to_string(workspace.root.join("Cargo.lock")).context("read Cargo.lock")?;
     let version =
         locked_version(&lock, PACKAGE).with_context(|| format!("Cargo.lock names no {PACKAGE}"))?;
     let features = features(workspace)?.join(",");
-    let compiler = run("c++").arg("--version").output()?;
+    let compiler =
+        run(architecture.cross_target().map_or("c++".to_owned(), |_| architecture.tool("g++")))
+            .arg("--version")
+            .output()?;
     let compiler = compiler.lines().next().unwrap_or_default();
     let key = Key::default().add(version).add(features).add(compiler).short();
     Ok(workspace.cache.join("rocksdb").join(key))
@@ -52,9 +56,18 @@ fn features(workspace: &Workspace) -> Result<Vec<String>> {
         .context("Cargo.toml names no features of rocksdb")
 }
 
-/// Compiles the library if it is not there yet.
+/// Compiles the library for this machine if it is not there yet.
 pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
-    let folder = folder(workspace)?;
+    ensure_for(workspace, step, Architecture::HOST)
+}
+
+/// As [`ensure`], for any architecture.
+pub(crate) fn ensure_for(
+    workspace: &Workspace,
+    step: &Step,
+    architecture: Architecture,
+) -> Result<()> {
+    let folder = folder(workspace, architecture)?;
     let library = folder.join(LIBRARY);
     if library.is_file() {
         step.note("cached");
@@ -65,19 +78,19 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
     let (source, target) = (build.join("source"), build.join("target"));
     copy_package(workspace, &source)?;
     merge_sources(&source)?;
-    run("cargo")
+    let cargo = run("cargo")
         .dir(&source)
         .env("CARGO_TARGET_DIR", &target)
         // With this set in the user's environment, nothing would be compiled.
         .env("ROCKSDB_COMPILE", "1")
-        .args(["build", "--release", "--features", &features(workspace)?.join(",")])
-        .logged(step.log())?;
+        .args(["build", "--release", "--features", &features(workspace)?.join(",")]);
+    architecture.select(cargo).logged(step.log())?;
     let built = newest_library(&target)?;
     std::fs::create_dir_all(&folder)?;
     let unfinished = folder.join("unfinished");
     std::fs::copy(&built, &unfinished).with_context(|| format!("copy {}", built.display()))?;
     // Debug information would make it thirty times as large, and every link as slow.
-    run("strip").arg("--strip-debug").arg(&unfinished).logged(step.log())?;
+    run(architecture.tool("strip")).arg("--strip-debug").arg(&unfinished).logged(step.log())?;
     std::fs::rename(&unfinished, &library)?;
     // Gigabytes of objects that are all in the library now.
     std::fs::remove_dir_all(&build).ok();

@@ -1,9 +1,12 @@
 //! `cargo xtask package`: the chart, the images and their SBOMs, without Docker or a registry.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::Result;
 
+use crate::architecture::Architecture;
+use crate::distribution::Build;
 use crate::images::{NODE, OPERATOR};
 use crate::packages::{self, Purpose};
 use crate::progress::Progress;
@@ -15,11 +18,14 @@ pub(crate) struct Options {
     /// An empty or new folder
     #[arg(long, value_name = "FOLDER", default_value = "target/dist")]
     output: PathBuf,
+    /// The architectures of the images, separated by commas
+    #[arg(long, value_enum, value_delimiter = ',', default_value = Architecture::HOST.name())]
+    architecture: Vec<Architecture>,
     /// Add the images that this command wrote on a machine with another architecture
     #[arg(long, value_name = "FOLDER")]
     merge: Vec<PathBuf>,
-    /// Take the programs from here instead of building them; they must be built from this checkout
-    #[arg(long, value_name = "FOLDER")]
+    /// Take the programs from here instead of building them; they must be built from this checkout, for this machine
+    #[arg(long, value_name = "FOLDER", conflicts_with = "architecture")]
     programs: Option<PathBuf>,
 }
 
@@ -27,23 +33,40 @@ pub(crate) fn package(workspace: &Workspace, options: Options) -> Result<()> {
     let progress = Progress::start(workspace);
     let output = std::path::absolute(options.output)?;
     distribution::create_folder(&output)?;
-    let programs = options.programs.map_or_else(|| compile(workspace, &progress), Ok)?;
+    let builds = match options.programs {
+        Some(folder) => vec![Build { architecture: Architecture::HOST, folder }],
+        None => compile(workspace, &progress, &BTreeSet::from_iter(options.architecture))?,
+    };
     progress.step("helm", |step| gotools::ensure_helm(workspace, step))?;
     progress.step("chart", |_| distribution::write_chart(workspace, &output))?;
     for program in [OPERATOR, NODE] {
         progress.step(program.name, |_| {
-            distribution::write_image(workspace, program, &programs, &options.merge, &output)
+            distribution::write_image(workspace, program, &builds, &options.merge, &output)
         })?;
     }
     println!("The packages are in {}; docs/INSTALL.md says how to push them.", output.display());
     Ok(())
 }
 
-/// Returns the folder of the programs.
-fn compile(workspace: &Workspace, progress: &Progress) -> Result<PathBuf> {
+fn compile(
+    workspace: &Workspace,
+    progress: &Progress,
+    architectures: &BTreeSet<Architecture>,
+) -> Result<Vec<Build>> {
     let programs: Vec<_> = NODE.programs().chain(OPERATOR.programs()).collect();
-    progress.step("packages", |step| packages::ensure(step, Purpose::Build))?;
-    progress.step("compile RocksDB", |step| rocksdb::ensure(workspace, step))?;
-    progress.step("compile", |step| cargo::build(workspace, step, &programs))?;
-    Ok(workspace.target().join("release"))
+    progress.step("packages", |step| {
+        architectures.iter().try_for_each(|architecture| architecture.check_tools())?;
+        packages::ensure(step, Purpose::Build)
+    })?;
+    let build = |&architecture: &Architecture| {
+        let name = architecture.name();
+        progress.step(&format!("compile RocksDB for {name}"), |step| {
+            rocksdb::ensure_for(workspace, step, architecture)
+        })?;
+        progress.step(&format!("compile for {name}"), |step| {
+            cargo::build_for(workspace, step, &programs, architecture)
+        })?;
+        Ok(Build { architecture, folder: architecture.programs(&workspace.target()) })
+    };
+    architectures.iter().map(build).collect()
 }

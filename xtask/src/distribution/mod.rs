@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use crate::architecture::Architecture;
 use crate::images::{self, Program};
 use crate::shell::run;
 use crate::workspace::{Workspace, files_below};
@@ -28,40 +29,52 @@ pub(crate) fn write_chart(workspace: &Workspace, output: &Path) -> Result<()> {
     layout.tag(layout.add_manifest(config, content)?, &workspace.version)
 }
 
-/// Writes the image of a program for this machine's architecture and its SBOM. The images in `others`, which are outputs of
-/// other machines, get the same tag.
+/// The compiled programs for one architecture.
+pub(crate) struct Build {
+    pub(crate) architecture: Architecture,
+    pub(crate) folder: PathBuf,
+}
+
+/// Writes the image of a program and its SBOM for each build. The images in `others`, which are outputs of other machines,
+/// get the same tag.
 pub(crate) fn write_image(
     workspace: &Workspace,
     program: Program,
-    programs: &Path,
+    builds: &[Build],
     others: &[PathBuf],
     output: &Path,
 ) -> Result<()> {
-    let binaries: Vec<_> = program.programs().map(|name| programs.join(name)).collect();
     let folder = Path::new("oci").join(program.name);
     let layout = Layout::create(output.join(&folder))?;
-    let mut manifests = vec![add_image(&layout, program, &binaries, &output.join("work"))?];
     let sboms = output.join("sbom");
     fs::create_dir_all(&sboms)?;
+    let mut manifests = Vec::new();
+    for &Build { architecture, ref folder } in builds {
+        let binaries: Vec<_> = program.programs().map(|name| folder.join(name)).collect();
+        manifests.push(add_image(&layout, program, &binaries, architecture, &output.join("work"))?);
+        let sbom = sbom::of_image(workspace, program, &binaries, architecture)?;
+        let file = sboms.join(format!("{}-{}.cdx.json", program.name, architecture.name()));
+        fs::write(&file, format!("{sbom:#}\n"))
+            .with_context(|| format!("write {}", file.display()))?;
+    }
     for other in others {
         let imported = layout.import(&other.join(&folder), &workspace.version);
         manifests.extend(imported.with_context(|| format!("merge {}", other.display()))?);
         copy_files(&other.join("sbom"), &sboms)?;
     }
-    layout.tag(layout.add_index(&manifests)?, &workspace.version)?;
-    let sbom = sbom::of_image(workspace, program, &binaries)?;
-    let file = sboms.join(format!("{}-{}.cdx.json", program.name, archive::ARCHITECTURE));
-    fs::write(&file, format!("{sbom:#}\n")).with_context(|| format!("write {}", file.display()))
+    layout.tag(layout.add_index(&manifests)?, &workspace.version)
 }
 
 fn add_image(
     layout: &Layout,
     program: Program,
     binaries: &[PathBuf],
+    architecture: Architecture,
     work: &Path,
 ) -> Result<Value> {
-    let layer = images::layer(work, binaries)?;
-    let config = archive::configuration(&program.config(), &archive::sha256sum(&layer)?);
+    let layer = images::layer(work, binaries, architecture)?;
+    let config =
+        archive::configuration(&program.config(), &archive::sha256sum(&layer)?, architecture);
     run("gzip").arg("--no-name").arg(&layer).quiet()?;
     let mut manifest = layout.add_manifest(
         layout.add_json("application/vnd.oci.image.config.v1+json", &config)?,
@@ -70,7 +83,7 @@ fn add_image(
             &layer.with_extension("tar.gz"),
         )?,
     )?;
-    manifest["platform"] = json!({"os": "linux", "architecture": archive::ARCHITECTURE});
+    manifest["platform"] = json!({"os": "linux", "architecture": architecture.name()});
     fs::remove_dir_all(work)?;
     Ok(manifest)
 }

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use crate::cargo::cargo_without_rocksdb;
-use crate::images::{Program, libraries};
+use crate::architecture::Architecture;
+use crate::cargo::{cargo_without_rocksdb, package_of};
+use crate::images::Program;
 use crate::shell::run;
 use crate::workspace::Workspace;
 
@@ -15,8 +16,9 @@ pub(super) fn of_image(
     workspace: &Workspace,
     program: Program,
     binaries: &[PathBuf],
+    architecture: Architecture,
 ) -> Result<Value> {
-    let packages = program.programs().map(|name| if name == "flin" { "flin-cli" } else { name });
+    let packages = program.programs().map(package_of);
     let tree = cargo_without_rocksdb(workspace)
         .args([
             "tree",
@@ -26,13 +28,14 @@ pub(super) fn of_image(
             "--format={p}|{l}|",
         ])
         .args(packages.map(|name| format!("--package={name}")))
+        .args(architecture.cross_target().map(|target| format!("--target={target}")))
         .output()?;
     Ok(json!({
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
         "version": 1,
         "metadata": {"component": {"type": "container", "name": program.name, "version": workspace.version}},
-        "components": ([crates(&tree), debian_packages(binaries)?].concat()),
+        "components": ([crates(&tree), debian_packages(binaries, architecture)?].concat()),
     }))
 }
 
@@ -56,9 +59,11 @@ fn crates(tree: &str) -> Vec<Value> {
     lines.into_iter().filter_map(component).collect()
 }
 
-fn debian_packages(binaries: &[PathBuf]) -> Result<Vec<Value>> {
+fn debian_packages(binaries: &[PathBuf], architecture: Architecture) -> Result<Vec<Value>> {
     let mut packages = BTreeSet::new();
-    for library in libraries(&run("ldd").args(binaries).output()?) {
+    let libraries = binaries.iter().map(|binary| architecture.libraries(binary));
+    for library in libraries.collect::<Result<Vec<_>>>()?.iter().flatten() {
+        let library = library.file.display();
         // The package may have it below /usr.
         let owners = run("dpkg-query").args(["--search", &format!("*{library}")]).output();
         let owners = owners.with_context(|| format!("find the Debian package of {library}"))?;

@@ -242,7 +242,8 @@ fn copy_packet_filter(root: &Path, dir: &Path) -> Result<()> {
     let ask = format!("ldd /{} /{} /{}/*.so", filters[0], filters[1], filters[2]);
     let libraries = chroot(root, "sh").args(["-c", &ask]).output()?;
     let mut files: Vec<String> = filters.to_vec();
-    files.extend(crate::images::libraries(&libraries).iter().map(|path| path[1..].to_owned()));
+    files
+        .extend(crate::architecture::parse_ldd(&libraries).iter().map(|path| path[1..].to_owned()));
     let archive = dir.with_extension("packet-filter.tar");
     run("tar").arg("-C").arg(root).arg("-chf").arg(&archive).args(files).quiet()?;
     run("tar").arg("-C").arg(dir).arg("-xf").arg(&archive).quiet()?;
