@@ -4,13 +4,15 @@
 //! (ADR-0004): the placement names a preferred leader for each group, such that they are spread evenly, and
 //! each leader transfers to it as soon as that replica can take over.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flin_replica::{PeerProgress, Status};
 use flin_state::ids::{GroupId, NodeId, ReplicaId};
 use flin_state::membership::Configuration;
 use tracing::info;
 
+use crate::group::Group;
 use crate::worker::Worker;
 
 /// The most leaderships that are transferred to preferred leaders at a time, so that a node that has just
@@ -28,18 +30,23 @@ impl Worker {
         self.report();
     }
 
-    /// Transfers every leadership for which there is another replica that can take over.
+    /// Transfers every leadership for which there is another replica that can take over. They are spread over the
+    /// nodes that are at most a tick behind.
     pub(crate) fn transfer_all_leaders(&mut self) {
-        for (group, hosted) in &mut self.groups {
-            if !hosted.is_leader() {
-                continue;
-            }
+        let mut given = BTreeMap::<NodeId, usize>::new();
+        for (group, hosted) in self.groups.iter_mut().filter(|(_, hosted)| hosted.is_leader()) {
             let status = hosted.replica.status();
-            let to = best_target(&status, &hosted.configuration, hosted.id, &self.leaving_peers);
-            if let Some(to) = to
+            let rank = |(node, peer): &(NodeId, &PeerProgress)| {
+                let closeness = peer.matched.min(hosted.applied_at_ticks[0]);
+                (closeness, Reverse(given.get(node).copied()), peer.matched)
+            };
+            let to = targets(&status, &hosted.configuration, hosted.id, &self.leaving_peers)
+                .max_by_key(rank);
+            if let Some((node, peer)) = to
                 && status.transferring_to.is_none()
             {
-                hosted.transfer_leader(to);
+                *given.entry(node).or_default() += 1;
+                hosted.transfer_leader(peer.replica);
                 self.dirty.insert(*group);
             }
         }
@@ -48,29 +55,45 @@ impl Worker {
     /// Transfers some leaderships to the replicas that the placement prefers.
     pub(crate) fn transfer_to_preferred(&mut self) {
         let mut transfers = 0;
+        let is_misplaced = |hosted: &Group| {
+            hosted.is_leader() && hosted.preferred_leader.is_some_and(|it| it != hosted.id)
+        };
+        if !self.groups.values().any(is_misplaced) {
+            return;
+        }
         let excluded = self.groups_losing_preferred_leader();
+        let unfit = &self.lagging_nodes() | &self.leaving_peers;
         for (group, hosted) in &mut self.groups {
             if transfers == TRANSFERS_PER_PASS {
                 return;
             }
-            let preferred = hosted.preferred_leader.filter(|preferred| *preferred != hosted.id);
-            let Some(preferred) = preferred else { continue };
-            if !hosted.is_leader() || excluded.contains(group) {
+            let Some(preferred) = hosted.preferred_leader else { continue };
+            if !is_misplaced(hosted) || excluded.contains(group) {
                 continue;
             }
             let status = hosted.replica.status();
-            let can_lead =
-                can_take_over(&status, &hosted.configuration, preferred, &self.leaving_peers);
-            // Writes wait until the next leader has the whole log, so it may be a tick behind, however few entries that are.
-            let is_close = status.peers.iter().any(|peer| {
-                peer.replica == preferred && peer.matched >= hosted.applied_at_ticks[0]
-            });
-            if status.transferring_to.is_none() && can_lead && is_close {
+            let can_lead = targets(&status, &hosted.configuration, hosted.id, &unfit)
+                .any(|(_, peer)| peer.replica == preferred);
+            if status.transferring_to.is_none() && can_lead {
                 hosted.transfer_leader(preferred);
                 self.dirty.insert(*group);
                 transfers += 1;
             }
         }
+    }
+
+    /// The nodes with a voter that is more than a tick behind, in any group that is led here. Writes would wait for such a
+    /// leader: until it has the whole log, and while its applier is busy with the old entries of other groups.
+    fn lagging_nodes(&self) -> BTreeSet<NodeId> {
+        let mut lagging = BTreeSet::new();
+        for hosted in self.groups.values().filter(|hosted| hosted.is_leader()) {
+            let peers = hosted.replica.status().peers.into_iter();
+            let behind = peers.filter(|peer| {
+                peer.voter && peer.active && peer.matched < hosted.applied_at_ticks[0]
+            });
+            lagging.extend(behind.filter_map(|peer| hosted.configuration.nodes.get(&peer.replica)));
+        }
+        lagging
     }
 
     /// The groups whose preferred leader is about to be removed.
@@ -83,18 +106,6 @@ impl Worker {
     }
 }
 
-/// Whether `replica` can lead at once, and is not on a node that shuts down.
-fn can_take_over(
-    status: &Status,
-    configuration: &Configuration,
-    replica: ReplicaId,
-    leaving: &BTreeSet<NodeId>,
-) -> bool {
-    let node = configuration.nodes.get(&replica);
-    status.peers.iter().any(|peer| peer.replica == replica && can_lead(peer, configuration))
-        && node.is_some_and(|node| !leaving.contains(node))
-}
-
 /// Of the replicas that can take over from `own`, the one with the longest log.
 pub(crate) fn best_target(
     status: &Status,
@@ -102,13 +113,24 @@ pub(crate) fn best_target(
     own: ReplicaId,
     leaving: &BTreeSet<NodeId>,
 ) -> Option<ReplicaId> {
-    let stays =
-        |replica| configuration.nodes.get(&replica).is_some_and(|node| !leaving.contains(node));
-    let able =
-        status.peers.iter().filter(|peer| peer.replica != own && can_lead(peer, configuration));
-    able.filter(|peer| stays(peer.replica)).max_by_key(|peer| peer.matched).map(|peer| peer.replica)
+    let best = targets(status, configuration, own, leaving).max_by_key(|(_, peer)| peer.matched);
+    best.map(|(_, peer)| peer.replica)
 }
 
-fn can_lead(peer: &PeerProgress, configuration: &Configuration) -> bool {
-    peer.active && peer.caught_up && configuration.voters.contains(&peer.replica)
+/// The replicas that can take over from `own` at once and are not on an `unfit` node, each with its node.
+fn targets<'a>(
+    status: &'a Status,
+    configuration: &Configuration,
+    own: ReplicaId,
+    unfit: &BTreeSet<NodeId>,
+) -> impl Iterator<Item = (NodeId, &'a PeerProgress)> {
+    let can_lead = move |peer: &&PeerProgress| {
+        peer.replica != own
+            && peer.active
+            && peer.caught_up
+            && configuration.voters.contains(&peer.replica)
+    };
+    let able = status.peers.iter().filter(can_lead);
+    able.filter_map(|peer| Some((*configuration.nodes.get(&peer.replica)?, peer)))
+        .filter(|(node, _)| !unfit.contains(node))
 }

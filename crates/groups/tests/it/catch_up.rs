@@ -4,6 +4,7 @@ use flin_groups::Input;
 use flin_groups::requests::RequestError;
 use flin_groups::snapshot::{Staging, StagingProgress, read_frames, read_head};
 use flin_replica::Message;
+use flin_state::ids::GroupId;
 use flin_state::operation::{Expiry, Reply, Write};
 use tokio::sync::oneshot;
 
@@ -149,4 +150,40 @@ fn leader_whose_applier_is_stuck_hands_over_and_leads_again_once_it_has_caught_u
     assert_eq!(cluster.wait(committed), Ok(Reply::Ok));
     (0..30).for_each(|_| cluster.run_tick());
     assert!(cluster.nodes[leader].leads(GROUP));
+}
+
+#[test]
+fn node_leads_again_only_once_it_has_caught_up_in_all_groups() {
+    let (mut cluster, ..) = TestCluster::with_partitions(3);
+    let run = |cluster: &mut TestCluster| (0..40).for_each(|_| cluster.run_tick());
+    run(&mut cluster);
+    let preferred = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
+    cluster.step_down(preferred, false);
+    run(&mut cluster);
+    let deputy = cluster.nodes.iter().find(|node| node.leads(GROUP)).expect("a leader");
+    let other = [GroupId(2), GroupId(3)].into_iter().find(|group| deputy.leads(*group));
+    let other = other.expect("each node leads a partition");
+    let written = deputy.write(other, Write::set("a", "1"));
+    cluster.starved = Some((preferred, other));
+    assert_eq!(cluster.wait(written), Ok(Reply::Ok));
+    run(&mut cluster);
+
+    cluster.step_down(preferred, true);
+    run(&mut cluster);
+    assert!(!cluster.nodes[preferred].leads(GROUP));
+    cluster.starved = None;
+    run(&mut cluster);
+    assert!(cluster.nodes[preferred].leads(GROUP));
+}
+
+#[test]
+fn node_that_steps_down_spreads_its_leaderships() {
+    let (mut cluster, ..) = TestCluster::with_partitions(18);
+    let run_and_count = |cluster: &mut TestCluster| {
+        (0..60).for_each(|_| cluster.run_tick());
+        [0, 1, 2].map(|at| (1..=18).filter(|id| cluster.nodes[at].leads(GroupId(*id))).count())
+    };
+    assert_eq!(run_and_count(&mut cluster), [6, 6, 6]);
+    cluster.step_down(0, false);
+    assert_eq!(run_and_count(&mut cluster), [0, 9, 9]);
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_groups::Input;
-use flin_state::ids::NodeId;
+use flin_state::ids::{GroupId, NodeId};
 use flin_state::operation::{Condition, Expiry, Read, Reply, Write};
 
 use crate::GROUP;
@@ -20,6 +20,8 @@ pub struct TestCluster {
     pub nodes: Vec<TestNode>,
     /// The node whose messages are lost, to it and from it.
     pub isolated: Option<usize>,
+    /// The node that gets no entries of a group, only its heartbeats.
+    pub starved: Option<(usize, GroupId)>,
     /// The most bytes that one node has sent to another at once.
     pub burst_bytes: usize,
     /// The time since the start.
@@ -29,10 +31,21 @@ pub struct TestCluster {
 impl TestCluster {
     /// Starts three nodes; returns the indexes of the partition's leader and of a follower.
     pub fn start() -> (TestCluster, usize, usize) {
-        let nodes: Vec<_> = (1..=3).map(|node| TestNode::member_of(NodeId(node), 3)).collect();
+        Self::with_partitions(1)
+    }
+
+    /// The same with more partitions than that of [`GROUP`].
+    pub fn with_partitions(count: u16) -> (TestCluster, usize, usize) {
+        let mut nodes: Vec<_> = (1..=3).map(|node| TestNode::member_of(NodeId(node), 3)).collect();
+        nodes.iter_mut().for_each(|node| node.genesis.partitions = count);
         nodes.iter().for_each(|node| node.tell(Input::Cluster(node.state().into())));
-        let mut cluster =
-            TestCluster { nodes, isolated: None, burst_bytes: 0, elapsed: Duration::ZERO };
+        let mut cluster = TestCluster {
+            nodes,
+            isolated: None,
+            starved: None,
+            burst_bytes: 0,
+            elapsed: Duration::ZERO,
+        };
         for _ in 0..TICKS_MAX {
             cluster.run_tick();
             if let Some(leader) = cluster.nodes.iter().position(|node| node.leads(GROUP)) {
@@ -40,6 +53,17 @@ impl TestCluster {
             }
         }
         panic!("no leader was elected");
+    }
+
+    /// Lets a node step down, or lead again. The others learn of it, as from its transport.
+    pub fn step_down(&self, at: usize, undo: bool) {
+        let node = NodeId(at as u64 + 1);
+        for (index, told) in self.nodes.iter().enumerate() {
+            told.tell(match index == at {
+                true => Input::StepDown { undo },
+                false => Input::Leaving { node, leaving: !undo },
+            });
+        }
     }
 
     pub fn run_tick(&mut self) {
@@ -56,8 +80,9 @@ impl TestCluster {
             for at in 0..self.nodes.len() {
                 busy |= self.nodes[at].is_busy();
                 self.nodes[at].turn();
-                for (to, messages) in self.nodes[at].take_messages() {
+                for (to, mut messages) in self.nodes[at].take_messages() {
                     let to = usize::try_from(to.0 - 1).expect("one of three");
+                    messages.retain(|it| !it.is_append() || self.starved != Some((to, it.group)));
                     let bytes = messages.iter().map(|message| message.bytes.len()).sum();
                     self.burst_bytes = self.burst_bytes.max(bytes);
                     if ![Some(at), Some(to)].contains(&self.isolated) {

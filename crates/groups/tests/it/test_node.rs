@@ -115,7 +115,7 @@ pub struct TestNode {
     cluster_view: Arc<ClusterView>,
     clock: Arc<ManualClock>,
     stepper: Stepper,
-    genesis: Genesis,
+    pub genesis: Genesis,
 }
 
 impl TestNode {
