@@ -1,6 +1,6 @@
 //! TLS on a socket that does not block.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
 
 use rustls::ClientConnection;
 
@@ -32,13 +32,9 @@ impl Session {
                 0 => return Err(ErrorKind::UnexpectedEof.into()),
                 count => self.encrypted.consume(count),
             }
-            while self
-                .tls
-                .process_new_packets()
-                .map_err(io::Error::other)?
-                .plaintext_bytes_to_read()
-                > 0
-            {
+            let state = self.tls.process_new_packets().map_err(io::Error::other)?;
+            let total = incoming.unread().len() + state.plaintext_bytes_to_read();
+            while incoming.unread().len() < total {
                 incoming.read_from(&mut self.tls.reader())?;
             }
         }
@@ -53,12 +49,32 @@ impl Session {
     ) -> io::Result<()> {
         outgoing.write_to(&mut self.tls.writer())?;
         while self.tls.wants_write() {
-            match self.tls.write_tls(socket) {
+            match self.tls.write_tls(&mut Records(socket)) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
                 _ => {}
             }
         }
         Ok(())
+    }
+}
+
+/// Sends a single record with `send`, as requests without TLS are sent. rustls always calls `writev`, which takes longer.
+struct Records<'a, W>(&'a mut W);
+
+impl<W: Write> Write for Records<'_, W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
+        match records {
+            [record] => self.0.write(record),
+            _ => self.0.write_vectored(records),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }

@@ -8,6 +8,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 
+use crate::socket::Socket;
 use crate::{NodeTls, Protocol, Refusal, Stream};
 
 /// The handshakes of one port that may be in progress; more wait.
@@ -52,7 +53,7 @@ impl Acceptor {
 
     async fn handshake(&self, tcp: TcpStream) -> Result<Stream, Refusal> {
         let _in_progress = self.in_progress.acquire().await;
-        let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp).await;
+        let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), Socket(tcp)).await;
         let hello = hello.map_err(|error| Refusal::of(&error))?;
         let rest = {
             let _computing = self.computing.acquire().await;
@@ -63,7 +64,7 @@ impl Acceptor {
         };
         match rest.into_fallible().await {
             Ok(tls) => Ok(Stream::Tls(Box::new(tls.into()))),
-            Err((error, tcp)) => {
+            Err((error, Socket(tcp))) => {
                 Acceptor::refuse(Stream::Plain(tcp), b"").await;
                 Err(Refusal::of(&error))
             }

@@ -15,6 +15,7 @@ use tower::{Service, service_fn};
 
 use crate::configuration::HTTP2;
 use crate::pem::roots;
+use crate::socket::Socket;
 use crate::{CA_FILE, Error, NodeTls, Stream, explain, install_provider, read_ca_file};
 
 /// Opens connections, with or without TLS. The caller limits how long that may take.
@@ -171,7 +172,7 @@ impl Trust {
     ) -> io::Result<Stream> {
         let mut config = self.config().map_err(io::Error::other)?;
         config.alpn_protocols.extend(protocol.map(<[u8]>::to_vec));
-        let mut tls = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
+        let mut tls = TlsConnector::from(Arc::new(config)).connect(name, Socket(tcp)).await?;
         if let Trust::Node(_) = self {
             // In TLS 1.3 a client finishes before the server has checked its certificate. The server then sends either an
             // alert or its HTTP/2 settings.

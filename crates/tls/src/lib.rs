@@ -14,6 +14,7 @@ mod mode;
 mod node;
 mod pem;
 mod refusal;
+mod socket;
 mod stream;
 
 pub use acceptor::{Acceptor, is_handshake};
