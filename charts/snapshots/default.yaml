@@ -2543,7 +2543,7 @@ rules:
     verbs: [list, watch, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, list, create, patch, delete]
+    verbs: [get, list, watch, create, patch, delete]
   # Backups, restores and the log archive, whose progress is in the log of their pods.
   - apiGroups: [batch]
     resources: [jobs]

@@ -1,27 +1,29 @@
-//! The controller of FlinClusters: which changes trigger a reconcile pass.
+//! What all controllers share, and the controller of FlinClusters: which changes trigger a reconcile pass.
 //!
-//! Objects that the operator created are watched by their metadata alone, because each pass reads
-//! them from the API server. Secrets are not watched: that would need the right to list them.
+//! The objects of a cluster are watched by their metadata alone: a change outdates the
+//! [cache](crate::cache), and the pass reads them. Secrets are not watched: that would need the right to list them.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use flin_crds::{FlinCluster, names};
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{Stream, StreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::core::{NamespaceResourceScope, PartialObjectMeta};
-use kube::runtime::controller::{self, Config, Controller};
+use kube::runtime::controller::{self, Action, Config, Controller};
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use tracing::{debug, warn};
 
+use crate::apply::Namespaced;
 use crate::concurrency;
 use crate::error_chain::error_chain;
-use crate::reconcile::{self, Context, error_policy, reconcile};
+use crate::reconcile::{self, Context, Failures, reconcile_watched, requeue_after_error};
 
 /// How many objects are read per page when a watch starts.
 const PAGE_SIZE: u32 = 100;
@@ -61,60 +63,83 @@ impl ControllerOptions {
             .applied_objects();
         (store, resources.boxed())
     }
-}
 
-/// The configuration of every controller. [`concurrency::limit`] limits its passes.
-pub(crate) fn controller_config() -> Config {
-    Config::default().debounce(DEBOUNCE)
+    /// Runs the passes of a controller, and repeats failed ones with back-off. Yields namespace and name of each
+    /// object that was deleted, so that the caller can drop what it remembers of it.
+    pub(crate) fn run_passes<K, C, F>(
+        &self,
+        controller: Controller<K>,
+        reconcile: impl Fn(Arc<K>, Arc<C>) -> F + Copy + Send + 'static,
+        context: Arc<C>,
+        failures: Failures,
+    ) -> impl Stream<Item = (String, String)>
+    where
+        K: Namespaced + Send + Sync + 'static,
+        C: Send + Sync + 'static,
+        F: Future<Output = Result<Action, reconcile::Error>> + Send,
+    {
+        let reconcile = concurrency::limit(self.concurrency, controller.store(), reconcile);
+        let counted = failures.clone();
+        controller
+            .with_config(Config::default().debounce(DEBOUNCE))
+            .run(
+                reconcile,
+                move |object, error, _| requeue_after_error(&*object, error, &counted),
+                context,
+            )
+            .filter_map(|result| ready(result.err().and_then(deleted_object)))
+            .inspect(move |deleted| failures.forget(deleted))
+    }
 }
 
 /// Runs the controller until the future is dropped.
 pub async fn run(context: Arc<Context>, options: ControllerOptions) {
-    let client = context.client.clone();
-    let namespace = options.namespace.as_deref();
-    let (reader, clusters) = options.watch::<FlinCluster>(&client);
-    context.metrics.report_clusters(options.namespace.clone(), reader.clone());
-    let reconcile = concurrency::limit(options.concurrency, reader.clone(), reconcile);
-    let controller = Controller::for_stream(clusters, reader)
-        .with_config(controller_config())
-        .owns_stream(watch_managed::<StatefulSet>(&client, namespace))
-        .owns_stream(watch_managed::<Service>(&client, namespace))
-        .owns_stream(watch_managed::<ConfigMap>(&client, namespace))
-        .owns_stream(watch_managed::<ServiceAccount>(&client, namespace))
-        .owns_stream(watch_managed::<PodDisruptionBudget>(&client, namespace))
-        .watches_stream(watch_managed::<Pod>(&client, namespace), |pod| {
-            let cluster = pod.labels().get(names::LABEL_CLUSTER)?;
-            Some(ObjectRef::new(cluster).within(&pod.namespace()?))
-        });
-    controller
-        .run(reconcile, error_policy, Arc::clone(&context))
-        .for_each(|result| {
-            if let Some((namespace, name)) = result.err().and_then(deleted_object) {
-                context.normalization.forget(&namespace, &name);
-                context.failures.forget(&(namespace, name));
-            }
-            std::future::ready(())
+    let (store, clusters) = options.watch::<FlinCluster>(&context.client);
+    context.metrics.report_clusters(options.namespace.clone(), store.clone());
+    let controller = Controller::for_stream(clusters, store)
+        .owns_stream(watch_cached::<StatefulSet>(&context, &options))
+        .owns_stream(watch_cached::<Service>(&context, &options))
+        .owns_stream(watch_cached::<ConfigMap>(&context, &options))
+        .owns_stream(watch_cached::<ServiceAccount>(&context, &options))
+        .owns_stream(watch_cached::<PodDisruptionBudget>(&context, &options))
+        .watches_stream(watch_cached::<Pod>(&context, &options), cluster_of)
+        .watches_stream(watch_cached::<PersistentVolumeClaim>(&context, &options), cluster_of);
+    options
+        .run_passes(controller, reconcile_watched, Arc::clone(&context), context.failures.clone())
+        .for_each(|(namespace, name)| {
+            context.normalization.forget(&namespace, &name);
+            context.cache.forget(&namespace, &name);
+            ready(())
         })
         .await;
 }
 
+/// Watches the metadata of objects with the label of a cluster. Each event reaches the cache before it triggers a pass.
+fn watch_cached<K: Namespaced + Send + 'static>(
+    context: &Context,
+    options: &ControllerOptions,
+) -> BoxStream<'static, Result<PartialObjectMeta<K>, watcher::Error>> {
+    let cache = context.cache.clone();
+    let api = api(&context.client, options.namespace.as_deref());
+    watcher(api, watcher_config().labels(names::LABEL_CLUSTER))
+        .default_backoff()
+        .inspect(move |event| cache.invalidate(event))
+        .touched_objects()
+        .boxed()
+}
+
+fn cluster_of(object: impl ResourceExt) -> Option<ObjectRef<FlinCluster>> {
+    Some(ObjectRef::new(object.labels().get(names::LABEL_CLUSTER)?).within(&object.namespace()?))
+}
+
 /// Watches the metadata of objects that the operator created, also their deletion.
-pub(crate) fn watch_managed<K>(
+pub(crate) fn watch_managed<K: Namespaced + Send + 'static>(
     client: &Client,
     namespace: Option<&str>,
-) -> impl futures::Stream<Item = Result<PartialObjectMeta<K>, watcher::Error>> + Send + 'static
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + std::fmt::Debug
-        + DeserializeOwned
-        + Send
-        + 'static,
-{
+) -> BoxStream<'static, Result<PartialObjectMeta<K>, watcher::Error>> {
     let labels = format!("{}={}", names::LABEL_MANAGED_BY, names::OPERATOR);
-    watcher(api::<PartialObjectMeta<K>>(client, namespace), watcher_config().labels(&labels))
-        .default_backoff()
-        .touched_objects()
+    let events = watcher(api(client, namespace), watcher_config().labels(&labels));
+    events.default_backoff().touched_objects().boxed()
 }
 
 pub(crate) fn watcher_config() -> watcher::Config {
@@ -131,9 +156,8 @@ where
     }
 }
 
-/// Logs an error of the controller. Returns namespace and name of the object if it was deleted, so
-/// that the caller can drop what it remembers of it.
-pub(crate) fn deleted_object(
+/// Logs an error of the controller. Returns namespace and name of the object if it was deleted.
+fn deleted_object(
     error: controller::Error<reconcile::Error, watcher::Error>,
 ) -> Option<(String, String)> {
     match error {

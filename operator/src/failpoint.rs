@@ -69,7 +69,7 @@ impl Failpoint {
 ///
 /// Each takes effect once: it leaves a file, by which the next process knows that it was reached
 /// before.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Failpoints {
     at: Vec<Failpoint>,
     memory: PathBuf,

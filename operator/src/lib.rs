@@ -22,10 +22,12 @@
 //! - A change that takes many passes is planned anew in each pass from what is observed. What
 //!   cannot be observed, such as who started a drain, is written to the status before the change
 //!   starts.
-//! - A pass that finds the desired state writes nothing.
+//! - A pass that finds the desired state writes nothing. One that writes has read every object from
+//!   the API server, none from the [`cache`].
 
 pub mod apply;
 pub mod backup;
+pub mod cache;
 pub mod collection;
 mod concurrency;
 pub mod controller;

@@ -37,21 +37,30 @@ pub(crate) struct ManagedSecret {
 }
 
 impl ManagedSecret {
-    /// Reads the Secret that has this metadata or will get it. It is recognized by its labels,
-    /// because tools that restore a namespace drop owner references.
+    /// Reads the Secret that has this metadata or will get it.
     pub(crate) async fn read(client: &Client, metadata: ObjectMeta) -> Result<Self, Error> {
         let name = metadata.name.clone().unwrap_or_default();
-        let namespace = metadata.namespace.as_deref().unwrap_or_default();
-        let api = Api::<Secret>::namespaced(client.clone(), namespace);
+        match api(client, &metadata).get_opt(&name).await {
+            Ok(stored) => Self::observed(client, metadata, stored),
+            Err(source) => Err(Error::Request(name, Box::new(source))),
+        }
+    }
+
+    /// As [`ManagedSecret::read`], for a Secret that the pass has read already. It is recognized by its labels,
+    /// because tools that restore a namespace drop owner references.
+    pub(crate) fn observed(
+        client: &Client,
+        metadata: ObjectMeta,
+        stored: Option<Secret>,
+    ) -> Result<Self, Error> {
         let is_ours = |stored: &Secret| {
             let mut labels = metadata.labels.iter().flatten();
             labels.all(|(key, value)| stored.labels().get(key) == Some(value))
         };
-        match api.get_opt(&name).await {
-            Ok(stored) if stored.as_ref().is_none_or(is_ours) => Ok(Self { api, metadata, stored }),
-            Ok(_) => Err(Error::NotOurs(name)),
-            Err(source) => Err(Error::Request(name, Box::new(source))),
+        if !stored.as_ref().is_none_or(is_ours) {
+            return Err(Error::NotOurs(metadata.name.unwrap_or_default()));
         }
+        Ok(Self { api: api(client, &metadata), metadata, stored })
     }
 
     /// The Secret; `None` if it does not exist.
@@ -77,6 +86,10 @@ impl ManagedSecret {
         info!(%name, namespace = secret.namespace(), "wrote the Secret");
         Ok(())
     }
+}
+
+fn api(client: &Client, metadata: &ObjectMeta) -> Api<Secret> {
+    Api::namespaced(client.clone(), metadata.namespace.as_deref().unwrap_or_default())
 }
 
 /// The value of a key without line breaks at its end; `None` if it is missing, empty or not text.

@@ -3,7 +3,7 @@
 //! written again in every pass.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
 
@@ -18,10 +18,10 @@ pub(super) struct Key {
 }
 
 /// The objects that the API server stored differently from what was applied. It is empty when the
-/// operator starts, which costs at most one write for each such object.
-#[derive(Debug, Default)]
+/// operator starts, which costs at most one write for each such object. Clones share it.
+#[derive(Clone, Debug, Default)]
 pub struct NormalizationCache {
-    entries: Mutex<HashMap<Key, Normalized>>,
+    entries: Arc<Mutex<HashMap<Key, Normalized>>>,
 }
 
 #[derive(Debug)]

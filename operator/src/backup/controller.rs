@@ -11,9 +11,8 @@ use kube::runtime::controller::{Action, Controller};
 use super::context::Context;
 use super::{schedule, single};
 use crate::apply::Namespaced;
-use crate::concurrency;
-use crate::controller::{ControllerOptions, controller_config, deleted_object, watch_managed};
-use crate::reconcile::{self, Error, requeue_after_error, run_with_deadline};
+use crate::controller::{ControllerOptions, watch_managed};
+use crate::reconcile::{self, Error, run_with_deadline};
 
 /// Runs the controller of FlinBackups until the future is dropped.
 pub async fn run_backups(operator: &Arc<reconcile::Context>, options: ControllerOptions) {
@@ -50,19 +49,6 @@ async fn run<K, F>(
         let pass = pass(Arc::clone(&object), Arc::clone(&context), Timestamp::now());
         run_with_deadline(&*object, &context.operator.metrics, &context.failures, pass).await
     };
-    let reconcile = concurrency::limit(options.concurrency, controller.store(), reconcile);
-    controller
-        .with_config(controller_config())
-        .run(
-            reconcile,
-            |object, error, context| requeue_after_error(&*object, error, &context.failures),
-            Arc::clone(&context),
-        )
-        .for_each(|result| {
-            if let Some(deleted) = result.err().and_then(deleted_object) {
-                context.failures.forget(&deleted);
-            }
-            std::future::ready(())
-        })
-        .await;
+    let failures = context.failures.clone();
+    options.run_passes(controller, reconcile, context, failures).count().await;
 }

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
-use kube::runtime::controller::{Action, Controller};
+use kube::runtime::controller::Controller;
 use kube::runtime::{WatchStreamExt, predicates, watcher};
 
 use super::{Collection, Collections, Context, reconcile};
-use crate::concurrency;
-use crate::controller::{ControllerOptions, controller_config, deleted_object};
+use crate::controller::ControllerOptions;
 use crate::nodes::RemoteNodes;
-use crate::reconcile::{Context as OperatorContext, Error, Failures, requeue_after_error};
+use crate::reconcile::{Context as OperatorContext, Failures};
 
 /// Runs the controller of one kind until the future is dropped.
 pub async fn run<K: Collection>(operator: &OperatorContext, options: ControllerOptions)
@@ -28,17 +27,9 @@ where
         metrics: Arc::clone(&operator.metrics),
         failures: Failures::default(),
     });
-    let reconcile = concurrency::limit(options.concurrency, all.clone(), reconcile::<K>);
-    Controller::for_stream(spec_changes(resources), all)
-        .with_config(controller_config())
-        .run(reconcile, error_policy::<K>, Arc::clone(&context))
-        .for_each(|result| {
-            if let Some(resource) = result.err().and_then(deleted_object) {
-                context.failures.forget(&resource);
-            }
-            std::future::ready(())
-        })
-        .await;
+    let controller = Controller::for_stream(spec_changes(resources), all);
+    let failures = context.failures.clone();
+    options.run_passes(controller, reconcile::<K>, context, failures).count().await;
 }
 
 /// Filters out changes of the status. A pass over a busy queue writes new counts to the status,
@@ -47,14 +38,6 @@ fn spec_changes<K: Collection>(
     resources: impl Stream<Item = Result<K, watcher::Error>>,
 ) -> impl Stream<Item = Result<K, watcher::Error>> {
     resources.predicate_filter(predicates::generation, Default::default())
-}
-
-fn error_policy<K: Collection>(
-    resource: Arc<K>,
-    error: &Error,
-    context: Arc<Context<K>>,
-) -> Action {
-    requeue_after_error(&*resource, error, &context.failures)
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ pub async fn find_cluster(
     };
     let cluster_id = bootstrap.cluster_id;
     let secret = PasswordSource::of(name, cluster.spec.auth.as_ref());
-    let (service, passwords) = try_join!(
+    let (service, (passwords, _)) = try_join!(
         read::<Service>(at, "Service", name.to_owned()),
         passwords::read(at, name, &secret),
     )?;

@@ -1,6 +1,5 @@
 //! Observes the current state: the objects of the cluster, its pods and their machines, its volume
-//! claims, and the report of the nodes. Objects are read from the API server and not from a cache,
-//! so that no decision is based on stale objects.
+//! claims, and the report of the nodes.
 
 mod bootstrap_config;
 mod claims;
@@ -27,7 +26,7 @@ use std::fmt::Debug;
 use flin_crds::names;
 use futures::try_join;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
@@ -57,6 +56,8 @@ pub struct Observed {
     pub statefulset: Option<StatefulSet>,
     /// The Secret with the passwords.
     pub passwords: ObservedPasswords,
+    /// The Secret with the operator's own password and the state of TLS.
+    pub internal_secret: Option<Secret>,
     /// The pods of the StatefulSet, by ordinal.
     pub pods: Vec<Pod>,
     /// Volume claims with the names of this cluster's, by ordinal.
@@ -105,7 +106,7 @@ pub async fn observe(
         read::<PodDisruptionBudget>(at, "PodDisruptionBudget", name.clone()),
         read::<StatefulSet>(at, "StatefulSet", names::statefulset(name)),
     )?;
-    let (passwords, pods) = try_join!(
+    let ((passwords, internal_secret), pods) = try_join!(
         passwords::read(at, name, &cluster.passwords),
         pods::read(at, cluster, statefulset.as_ref())
     )?;
@@ -130,6 +131,7 @@ pub async fn observe(
         disruption_budget,
         statefulset,
         passwords,
+        internal_secret,
         pods,
         claims,
         fixed_size_class,

@@ -56,30 +56,39 @@ impl ObservedPasswords {
     }
 }
 
+/// Returns the passwords, and the operator's internal Secret.
 pub(super) async fn read(
     at: Source<'_>,
     cluster: &str,
     passwords: &PasswordSource,
-) -> Result<ObservedPasswords, Error> {
+) -> Result<(ObservedPasswords, Option<Secret>), Error> {
     let (secret, internal) = try_join!(
         read_object::<Secret>(at, "Secret", passwords.secret_name().to_owned()),
         read_object::<Secret>(at, "Secret", names::internal_secret(cluster)),
     )?;
-    let Some(secret) = secret else { return Ok(ObservedPasswords::Missing) };
+    Ok((observed(secret, internal.as_ref(), names::service_host(cluster, at.1)), internal))
+}
+
+fn observed(
+    secret: Option<Secret>,
+    internal: Option<&Secret>,
+    server_name: String,
+) -> ObservedPasswords {
+    let Some(secret) = secret else { return ObservedPasswords::Missing };
     let client_password = match parse(&secret) {
         Ok(password) => password.to_owned(),
-        Err(problem) => return Ok(ObservedPasswords::Unusable(problem)),
+        Err(problem) => return ObservedPasswords::Unusable(problem),
     };
-    let internal = internal.as_ref().and_then(InternalSecret::parse).unwrap_or_default();
+    let internal = internal.and_then(InternalSecret::parse).unwrap_or_default();
     let credentials = Credentials {
         operator_password: Some(internal.operator_password).filter(|text| !text.is_empty()),
         client_password,
         tls_mode: internal.tls.mode,
         is_tls_available: internal.tls.is_available,
         trust_bundle: internal.tls.trust_bundle,
-        server_name: names::service_host(cluster, at.1),
+        server_name,
     };
-    Ok(ObservedPasswords::Complete { credentials, version: secret.metadata.resource_version })
+    ObservedPasswords::Complete { credentials, version: secret.metadata.resource_version }
 }
 
 /// Returns the password of clients.

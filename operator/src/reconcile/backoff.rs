@@ -2,16 +2,16 @@
 //! not delay the others.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const DELAY_MIN: Duration = Duration::from_millis(500);
 const DELAY_MAX: Duration = Duration::from_secs(60);
 
-/// The consecutive failures of each object, by namespace and name.
-#[derive(Debug, Default)]
+/// The consecutive failures of each object, by namespace and name. Clones share them.
+#[derive(Clone, Debug, Default)]
 pub struct Failures {
-    counts: Mutex<HashMap<(String, String), u32>>,
+    counts: Arc<Mutex<HashMap<(String, String), u32>>>,
 }
 
 impl Failures {

@@ -6,6 +6,7 @@ mod annotations;
 mod backoff;
 mod claims;
 mod deadline;
+mod dry_run;
 mod monitoring;
 mod security;
 mod status_writer;
@@ -20,13 +21,14 @@ use std::time::Duration;
 
 use flin_crds::{BootstrapPhase, FlinCluster, FlinClusterStatus, Phase, RolloutPhase, condition};
 use k8s_openapi::jiff::Timestamp;
-use kube::Client;
 use kube::runtime::controller::Action;
 use kube::runtime::events::{Recorder, Reporter};
+use kube::{Client, ResourceExt};
 use tracing::{info, warn};
 
 use crate::apply::{self, Applier, NormalizationCache};
 use crate::backup::restore;
+use crate::cache::ResponseCache;
 use crate::desired::{DesiredObjects, desired_objects, secret};
 use crate::error_chain::error_chain;
 use crate::failpoint::{Failpoint, Failpoints};
@@ -46,10 +48,11 @@ const REQUEUE_CHANGING: Duration = Duration::from_secs(1);
 const REQUEUE_UNHEALTHY: Duration = Duration::from_secs(5);
 const REQUEUE_HEALTHY: Duration = Duration::from_secs(10);
 /// Without pods there are no nodes to ask, and the watch reports the first pod. Changes of Secrets
-/// and volume claims can wait.
+/// can wait.
 const REQUEUE_WITHOUT_PODS: Duration = Duration::from_secs(120);
 
 /// What all passes over FlinClusters share.
+#[derive(Clone)]
 pub struct Context {
     /// The client of the API server.
     pub client: Client,
@@ -61,6 +64,8 @@ pub struct Context {
     pub metrics: Arc<Metrics>,
     /// What the API server changes in objects that it stores.
     pub normalization: NormalizationCache,
+    /// What the API server said last about the objects of each cluster.
+    pub cache: ResponseCache,
     /// The consecutive failures of each cluster.
     pub failures: Failures,
     /// The failpoints that are switched on.
@@ -93,6 +98,7 @@ impl Context {
             defaults,
             metrics,
             normalization,
+            cache: ResponseCache::default(),
             failures,
             failpoints,
             pod_monitor_labels: None,
@@ -164,6 +170,26 @@ pub async fn reconcile(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Resu
         Box::pin(pass(&cluster, &context)),
     )
     .await
+}
+
+/// As [`reconcile`], for a caller that reports the events of its watches to [`Context::cache`]. A cluster at rest
+/// then needs a dry run only.
+///
+/// # Errors
+/// As [`reconcile`].
+pub async fn reconcile_watched(
+    cluster: Arc<FlinCluster>,
+    context: Arc<Context>,
+) -> Result<Action, Error> {
+    let passes = async {
+        if let Some(result) = dry_run::run(&cluster, &context).await {
+            return result;
+        }
+        let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+        let client = context.cache.recording_client(&context.client, &namespace, &name);
+        Box::pin(pass(&cluster, &Context { client, ..Context::clone(&context) })).await
+    };
+    run_with_deadline(&*cluster, &context.metrics, &context.failures, passes).await
 }
 
 /// Schedules the next attempt after a failed pass, with exponential back-off.
@@ -287,10 +313,8 @@ async fn apply_state(
     let waits_for_pods = observed.statefulset.is_some()
         && observed.pods.is_empty()
         && state.passwords_problem.is_none()
-        && !cluster.is_restoring()
-        && !is_changing;
-    let delay =
-        if waits_for_pods { REQUEUE_WITHOUT_PODS } else { requeue_delay(&status, is_changing) };
+        && !cluster.is_restoring();
+    let delay = requeue_delay(&status, is_changing, waits_for_pods);
     let recorded_step = actions::recorded_step(&validated.recorded, &status);
     status_writer::update(context, cluster, status).await?;
     if let Some(failpoint) = recorded_step {
@@ -337,7 +361,7 @@ async fn report_refusal(
 }
 
 /// The time until the next pass, which is short while the cluster changes.
-fn requeue_delay(status: &FlinClusterStatus, is_changing: bool) -> Duration {
+fn requeue_delay(status: &FlinClusterStatus, is_changing: bool, waits_for_pods: bool) -> Duration {
     let is_blocked =
         status.rollout.as_ref().is_some_and(|rollout| rollout.phase == RolloutPhase::Blocked);
     let is_rebalancing = status
@@ -346,6 +370,7 @@ fn requeue_delay(status: &FlinClusterStatus, is_changing: bool) -> Duration {
         .any(|found| found.type_ == condition::REBALANCING && found.status == "True");
     match status.phase {
         _ if is_changing => REQUEUE_CHANGING,
+        _ if waits_for_pods => REQUEUE_WITHOUT_PODS,
         Some(Phase::RollingOut) if is_blocked => REQUEUE_UNHEALTHY,
         Some(Phase::Forming | Phase::Scaling | Phase::RollingOut) => REQUEUE_CHANGING,
         Some(Phase::Running | Phase::Hibernated) if !is_rebalancing => REQUEUE_HEALTHY,

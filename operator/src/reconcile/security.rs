@@ -68,7 +68,9 @@ impl Security<'_> {
 
     async fn sync_secrets(&self, has_metrics: bool) -> Result<TlsProgress, Error> {
         let (name, metrics) = (&self.cluster.name, &self.context.metrics);
-        let secret = self.read_managed(names::internal_secret(name)).await?;
+        let internal = metadata(self.cluster, names::internal_secret(name));
+        let stored = self.observed.internal_secret.clone();
+        let secret = ManagedSecret::observed(&self.context.client, internal, stored)?;
         let before = match secret.stored().map(InternalSecret::parse) {
             Some(Some(stored)) => stored,
             None => InternalSecret { tls: self.recorded_state(), ..InternalSecret::default() },

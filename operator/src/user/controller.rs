@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use flin_crds::FlinUser;
 use futures::StreamExt;
-use kube::runtime::controller::{Action, Controller};
+use kube::runtime::controller::Controller;
 
 use super::reconcile::{Context, reconcile};
-use crate::concurrency;
-use crate::controller::{ControllerOptions, controller_config, deleted_object};
+use crate::controller::ControllerOptions;
 use crate::nodes::RemoteNodes;
-use crate::reconcile::{Context as OperatorContext, Error, Failures, requeue_after_error};
+use crate::reconcile::{Context as OperatorContext, Failures};
 
 /// Runs the controller until the future is dropped.
 pub async fn run(operator: &OperatorContext, options: ControllerOptions) {
@@ -22,19 +21,9 @@ pub async fn run(operator: &OperatorContext, options: ControllerOptions) {
         metrics: Arc::clone(&operator.metrics),
         failures: Failures::default(),
     });
-    let reconcile = concurrency::limit(options.concurrency, all.clone(), reconcile);
-    Controller::for_stream(users, all)
-        .with_config(controller_config())
-        .run(reconcile, error_policy, Arc::clone(&context))
-        .for_each(|result| {
-            if let Some(user) = result.err().and_then(deleted_object) {
-                context.failures.forget(&user);
-            }
-            std::future::ready(())
-        })
+    let failures = context.failures.clone();
+    options
+        .run_passes(Controller::for_stream(users, all), reconcile, context, failures)
+        .count()
         .await;
-}
-
-fn error_policy(user: Arc<FlinUser>, error: &Error, context: Arc<Context>) -> Action {
-    requeue_after_error(&*user, error, &context.failures)
 }

@@ -17,6 +17,7 @@ pub struct FakeApiServer(Arc<Mutex<State>>);
 struct State {
     objects: BTreeMap<String, Value>,
     last_version: u64,
+    reads: Vec<String>,
     writes: Vec<String>,
     events: Vec<String>,
     notes: Vec<String>,
@@ -79,6 +80,11 @@ impl FakeApiServer {
         self.0.lock().expect("no test panics while it holds this").store(path, object);
     }
 
+    /// The reads since the last call, as `secrets/demo-auth`.
+    pub fn reads(&self) -> Vec<String> {
+        std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").reads)
+    }
+
     /// The writes since the last call, as `PATCH statefulsets/demo`; events are not among them.
     pub fn writes(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().expect("no test panics while it holds this").writes)
@@ -119,7 +125,10 @@ impl FakeApiServer {
         }
         let is_event = path.contains("/events");
         let mut answer_is_lost = false;
-        if *method != Method::GET && !is_event {
+        let tail: Vec<_> = path.split('/').skip_while(|part| *part != "flin").skip(1).collect();
+        if *method == Method::GET {
+            state.reads.push(tail.join("/"));
+        } else if !is_event {
             let writes = state.writes.len();
             if let Some(fault) = state.fault.take_if(|fault| fault.after_writes == writes) {
                 if !fault.takes_effect {
@@ -127,7 +136,6 @@ impl FakeApiServer {
                 }
                 answer_is_lost = true;
             }
-            let tail: Vec<_> = path.split('/').skip_while(|part| *part != "flin").skip(1).collect();
             let line = format!("{method} {}", tail.join("/"));
             state.writes.push(line);
         }
@@ -164,12 +172,15 @@ impl State {
         if let Some(object) = self.objects.get(path) {
             return found(object.clone());
         }
-        let is_list = ["pods", "services", "flinbackups", "persistentvolumeclaims"]
-            .iter()
-            .any(|all| path.ends_with(all));
-        if !is_list {
+        let lists = [
+            ("pods", "PodList"),
+            ("services", "ServiceList"),
+            ("flinbackups", "FlinBackupList"),
+            ("persistentvolumeclaims", "PersistentVolumeClaimList"),
+        ];
+        let Some((_, kind)) = lists.iter().find(|(all, _)| path.ends_with(all)) else {
             return failure(StatusCode::NOT_FOUND, "NotFound");
-        }
+        };
         let cluster = query.and_then(|query| query.split("cluster%3D").nth(1));
         let task = query.and_then(|query| query.split("backup-task%3D").nth(1));
         let items: Vec<_> = self
@@ -186,7 +197,7 @@ impl State {
                 })
             })
             .collect();
-        found(json!({"metadata": {"resourceVersion": "1"}, "items": items}))
+        found(json!({"kind": kind, "metadata": {"resourceVersion": "1"}, "items": items}))
     }
 
     fn note_event(&mut self, event: &Value) -> Response<Body> {

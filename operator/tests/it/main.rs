@@ -4,6 +4,7 @@
 mod adoption;
 mod advertising;
 mod backups;
+mod cache;
 mod collections;
 mod crash;
 mod fake_api_server;

@@ -1,0 +1,130 @@
+//! The responses of the API server to the last pass over each cluster, kept until a watch reports a change or
+//! the operator writes.
+//!
+//! Only what the controller watches is kept, and so never a Secret. It is kept as JSON, which is far smaller
+//! than parsed objects. Only a dry run reads from here, so nothing is written on stale objects (ADR 49).
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use flin_crds::names;
+use http::{Method, Request, Response, Uri};
+use kube::client::Body;
+use kube::runtime::watcher;
+use kube::{Client, ResourceExt};
+use serde_json::Value;
+
+/// The kinds that [`crate::controller::run`] watches.
+const WATCHED: [&str; 7] = [
+    "StatefulSet",
+    "Service",
+    "ConfigMap",
+    "ServiceAccount",
+    "PodDisruptionBudget",
+    "Pod",
+    "PersistentVolumeClaim",
+];
+
+/// The responses for all clusters, by namespace and name. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct ResponseCache(Arc<Mutex<HashMap<(String, String), Responses>>>);
+
+/// The responses for one cluster. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Responses(Arc<Mutex<HashMap<Uri, Bytes>>>);
+
+impl ResponseCache {
+    /// Forgets what an event of a watch outdates. A watch that starts again or fails may miss deletions.
+    pub fn invalidate<K: ResourceExt>(&self, event: &Result<watcher::Event<K>, watcher::Error>) {
+        let Ok(watcher::Event::Apply(object) | watcher::Event::Delete(object)) = event else {
+            return lock(&self.0).clear();
+        };
+        // The owner, too, because the change may be one of the label.
+        let owners = object.owner_references().iter().map(|owner| &owner.name);
+        for cluster in owners.chain(object.labels().get(names::LABEL_CLUSTER)) {
+            self.forget(&object.namespace().unwrap_or_default(), cluster);
+        }
+    }
+
+    /// Forgets a cluster. A response that is on its way is then added to [`Responses`] that no later pass gets.
+    pub(crate) fn forget(&self, namespace: &str, cluster: &str) {
+        lock(&self.0).remove(&(namespace.to_owned(), cluster.to_owned()));
+    }
+
+    /// The responses for a pass that starts now.
+    pub(crate) fn of(&self, namespace: &str, cluster: &str) -> Responses {
+        lock(&self.0).entry((namespace.to_owned(), cluster.to_owned())).or_default().clone()
+    }
+
+    /// A client for a pass over a cluster. It sends every request, and keeps the responses until it writes.
+    pub(crate) fn recording_client(&self, client: &Client, namespace: &str, name: &str) -> Client {
+        self.forget(namespace, name);
+        let responses = self.of(namespace, name);
+        let (cache, client) = (self.clone(), client.clone());
+        let cluster = (namespace.to_owned(), name.to_owned());
+        let send = move |request: Request<Body>| {
+            let (namespace, name) = cluster.clone();
+            if request.method() != Method::GET {
+                cache.forget(&namespace, &name);
+            }
+            let (responses, client) = (responses.clone(), client.clone());
+            async move { responses.record(&name, &client, request).await }
+        };
+        Client::new(tower::service_fn(send), namespace)
+    }
+}
+
+impl Responses {
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.0).is_empty()
+    }
+
+    pub(crate) fn get(&self, uri: &Uri) -> Option<Response<Body>> {
+        lock(&self.0).get(uri).map(|json| Response::new(Body::from(json.clone())))
+    }
+
+    async fn record(
+        &self,
+        cluster: &str,
+        client: &Client,
+        request: Request<Body>,
+    ) -> kube::Result<Response<Body>> {
+        let (is_read, uri) = (request.method() == Method::GET, request.uri().clone());
+        let response = client.send(request).await?;
+        if !is_read || !response.status().is_success() {
+            return Ok(response);
+        }
+        let (head, body) = response.into_parts();
+        let body = body.collect_bytes().await?;
+        if let Some(json) = watched(cluster, &uri, &body) {
+            lock(&self.0).insert(uri, json);
+        }
+        Ok(Response::from_parts(head, body.into()))
+    }
+}
+
+/// A response without `managedFields`, if the watches report each change of it as one of this cluster.
+fn watched(cluster: &str, uri: &Uri, body: &[u8]) -> Option<Bytes> {
+    let mut json: Value = serde_json::from_slice(body).ok()?;
+    let kind = json["kind"].as_str()?;
+    if !WATCHED.contains(&kind.trim_end_matches("List")) {
+        return None;
+    }
+    let objects = if kind.ends_with("List") {
+        uri.query().filter(|query| query.ends_with(&format!("cluster%3D{cluster}")))?;
+        json["items"].as_array_mut()?.as_mut_slice()
+    } else {
+        std::slice::from_mut(&mut json)
+    };
+    for object in objects {
+        let metadata = object.get_mut("metadata")?.as_object_mut()?;
+        metadata.remove("managedFields");
+        metadata.get("labels")?.get(names::LABEL_CLUSTER).filter(|label| *label == cluster)?;
+    }
+    Some(json.to_string().into_bytes().into_boxed_slice().into())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

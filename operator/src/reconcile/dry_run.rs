@@ -1,0 +1,105 @@
+//! A pass over cached objects that may change nothing: it is dropped at its first write to the API server or
+//! command to a node. Most passes find nothing to do, and so need few requests.
+
+use std::future::pending;
+use std::io;
+use std::sync::Arc;
+
+use flin_crds::FlinCluster;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use http::{Method, Request};
+use kube::client::Body;
+use kube::runtime::controller::Action;
+use kube::{Client, ResourceExt};
+use tokio_util::sync::CancellationToken;
+
+use super::{Context, Error, pass};
+use crate::cache::Responses;
+use crate::nodes::{AdminCommand, Credentials, LoadedTls, NodeError, Nodes, Report};
+
+/// Returns the result of the pass; `None` if nothing is cached, or there is something to do.
+pub(super) async fn run(cluster: &FlinCluster, context: &Context) -> Option<Result<Action, Error>> {
+    let responses = context.cache.of(&cluster.namespace()?, &cluster.name_any());
+    if responses.is_empty() {
+        return None;
+    }
+    let stop = CancellationToken::new();
+    let read_only = Context {
+        client: read_only_client(context.client.clone(), responses, stop.clone()),
+        nodes: Arc::new(ReadOnlyNodes { nodes: Arc::clone(&context.nodes), stop: stop.clone() }),
+        ..context.clone()
+    };
+    stop.run_until_cancelled(Box::pin(pass(cluster, &read_only))).await
+}
+
+fn read_only_client(client: Client, responses: Responses, stop: CancellationToken) -> Client {
+    let namespace = client.default_namespace().to_owned();
+    let send = move |request: Request<Body>| {
+        if request.method() != Method::GET {
+            return end(&stop);
+        }
+        let (cached, client) = (responses.get(request.uri()), client.clone());
+        async move {
+            match cached {
+                Some(response) => Ok(response),
+                None => client.send(request).await,
+            }
+        }
+        .boxed()
+    };
+    Client::new(tower::service_fn(send), namespace)
+}
+
+/// Ends the dry run. An error would not do: a pass goes on after some.
+fn end<T: Send + 'static>(stop: &CancellationToken) -> BoxFuture<'static, T> {
+    stop.cancel();
+    pending().boxed()
+}
+
+struct ReadOnlyNodes {
+    nodes: Arc<dyn Nodes>,
+    stop: CancellationToken,
+}
+
+impl Nodes for ReadOnlyNodes {
+    fn report<'a>(
+        &'a self,
+        address: &'a str,
+        credentials: &'a Credentials,
+    ) -> BoxFuture<'a, Result<Report, NodeError>> {
+        self.nodes.report(address, credentials)
+    }
+
+    fn loaded_tls<'a>(&'a self, ip: &'a str) -> BoxFuture<'a, io::Result<Option<LoadedTls>>> {
+        self.nodes.loaded_tls(ip)
+    }
+
+    fn confirm_formed<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a Credentials,
+        _: &'a str,
+    ) -> BoxFuture<'a, Result<(), NodeError>> {
+        end(&self.stop)
+    }
+
+    fn execute<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a Credentials,
+        _: &'a str,
+        _: &'a AdminCommand,
+    ) -> BoxFuture<'a, Result<(), NodeError>> {
+        end(&self.stop)
+    }
+
+    fn step_down<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a Credentials,
+        _: bool,
+    ) -> BoxFuture<'a, Result<u32, NodeError>> {
+        end(&self.stop)
+    }
+}
