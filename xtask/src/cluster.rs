@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail};
 use crate::docker::docker;
 use crate::gotools;
 use crate::images;
+use crate::ip_family::IpFamily;
 use crate::loaded_images;
 use crate::network;
 use crate::nodeimage::{self, NodeImage};
@@ -116,8 +117,11 @@ fn registry_answers() -> bool {
 
 fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) -> Result<()> {
     let config = workspace.root.join("kind-config.yaml");
-    let text = std::fs::read(&config).with_context(|| format!("read {}", config.display()))?;
-    let made_from = Key::default().add(source.image()).add(text).short();
+    let text =
+        std::fs::read_to_string(&config).with_context(|| format!("read {}", config.display()))?;
+    let family = IpFamily::chosen()?;
+    let text = family.kind_config(&text);
+    let made_from = Key::default().add(source.image()).add(&text).short();
     let mark = workspace.cache.join("docker/cluster");
     let mark_now = || format!("{made_from}\n{}", control_plane_started());
     let clusters = kind(workspace).args(["get", "clusters"]).output()?;
@@ -136,16 +140,19 @@ fn create_or_keep(workspace: &Workspace, step: &Step, source: &NodeImageSource) 
         }
         delete(workspace)?;
     }
+    let loopback = family.loopback();
     for port in HOST_PORTS {
-        TcpListener::bind(("127.0.0.1", port)).with_context(|| {
+        TcpListener::bind((loopback, port)).with_context(|| {
             format!(
-                "port {port} of 127.0.0.1 is taken, and the cluster needs it: end what uses it \
+                "port {port} of {loopback} is taken, and the cluster needs it: end what uses it \
                  (perhaps `cargo xtask dev`)"
             )
         })?;
     }
     std::fs::remove_file(&mark).ok();
     loaded_images::forget(workspace)?;
+    let config = workspace.cache.join("docker/kind-config.yaml");
+    std::fs::write(&config, text).with_context(|| format!("write {}", config.display()))?;
     let mut create = kind(workspace)
         .args(["create", "cluster", "--name", NAME, "--wait", "120s", "--config"])
         .arg(&config);

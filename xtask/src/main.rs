@@ -15,6 +15,7 @@ mod frameworks;
 mod generated;
 mod gotools;
 mod images;
+mod ip_family;
 mod libtest;
 mod loaded_images;
 mod monitoring;

@@ -7,9 +7,10 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::docker::docker;
+use crate::ip_family::IpFamily;
 use crate::shell::{is_root, run};
 use crate::workspace::Workspace;
 
@@ -17,6 +18,8 @@ use crate::workspace::Workspace;
 const PRIVATE: [&str; 3] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"];
 /// The network of kind, by the name that kind looks for.
 const NETWORK: &str = "kind";
+/// Its IPv6 addresses, as kind would choose them.
+const IPV6_SUBNET: &str = "fc00:f853:ccd:e793::/64";
 
 /// Isolates the cluster and creates the Docker network. Does nothing when that is done.
 pub(crate) fn isolate(workspace: &Workspace) -> Result<()> {
@@ -28,7 +31,18 @@ pub(crate) fn isolate(workspace: &Workspace) -> Result<()> {
     }
     block_private_routes(workspace)?;
     block_forwarding(workspace)?;
-    make_network()
+    let family = IpFamily::chosen()?;
+    make_network(family)?;
+    if docker().args(["network", "inspect", "--format", "{{.EnableIPv6}}", NETWORK]).output()?
+        == "true"
+    {
+        return block_ipv6_forwarding(workspace);
+    }
+    ensure!(
+        family == IpFamily::V4,
+        "the Docker network {NETWORK} has no IPv6: run `cargo xtask down` first"
+    );
+    Ok(())
 }
 
 /// Removes the rules that [`isolate`] put up, and the network.
@@ -45,6 +59,9 @@ pub(crate) fn remove_isolation(workspace: &Workspace) -> Result<()> {
                 run("iptables")
                     .args(["-D", "DOCKER-USER", "-o", device, "-j", "REJECT"])
                     .succeeds();
+            }
+            Some(("reject6", rule)) => {
+                run("ip6tables").arg("-D").args(rule.split(' ')).succeeds();
             }
             _ => bail!("{} holds a line that was not written here: {line}", record.display()),
         }
@@ -89,16 +106,31 @@ fn block_forwarding(workspace: &Workspace) -> Result<()> {
     remember(workspace, &format!("reject {device}"))
 }
 
+/// Docker has no chain for IPv6, and forwards everything.
+fn block_ipv6_forwarding(workspace: &Workspace) -> Result<()> {
+    let rule = ["FORWARD", "-s", "fc00::/7", "!", "-o", "br-+", "-j", "REJECT"];
+    if run("ip6tables").arg("-C").args(rule).succeeds() {
+        return Ok(());
+    }
+    run("ip6tables").arg("-I").args(rule).quiet()?;
+    remember(workspace, &format!("reject6 {}", rule.join(" ")))
+}
+
 /// Docker would pick a subnet itself, but it refuses subnets that have a route.
-fn make_network() -> Result<()> {
+fn make_network(family: IpFamily) -> Result<()> {
     if docker().args(["network", "inspect", NETWORK]).succeeds() {
         return Ok(());
     }
+    let ipv6: &[&str] = match family {
+        IpFamily::V4 => &[],
+        IpFamily::V6 => &["--ipv6", "--subnet", IPV6_SUBNET],
+    };
     let mut last = None;
     for second in 18..32 {
         let made = docker()
             .args(["network", "create", "--driver", "bridge"])
             .args(["--subnet", &format!("172.{second}.0.0/16")])
+            .args(ipv6)
             .args(["--opt", "com.docker.network.bridge.enable_ip_masquerade=false"])
             .args(["--opt", "com.docker.network.driver.mtu=1500"])
             .arg(NETWORK)

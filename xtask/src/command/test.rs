@@ -56,6 +56,9 @@ pub(crate) struct Options {
     /// Also the frameworks' own suites, the soaks and the benchmarks
     #[arg(long)]
     long: bool,
+    /// Only these scenarios in the kind cluster, separated by commas
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with_all = ["fast", "long", "package"])]
+    scenario: Vec<String>,
     /// Only the tests of this package, in the dev profile, which compiles a change soonest
     #[arg(short, long, conflicts_with_all = ["fast", "long"])]
     package: Option<String>,
@@ -71,12 +74,18 @@ pub(crate) fn test(workspace: &Workspace, options: Options) -> Result<ExitCode> 
     }
     println!("cargo xtask test (logs are in {})", workspace.cache.join("log").display());
     let mut stages = Stages::new(&progress);
-    stages.check("format", |step| format(workspace, step));
-    stages.check("tidy", |_| tidy::check(&workspace.root));
-    if options.fast {
-        fast(workspace, &mut stages);
+    if options.scenario.is_empty() {
+        stages.check("format", |step| format(workspace, step));
+        stages.check("tidy", |_| tidy::check(&workspace.root));
+        if options.fast {
+            fast(workspace, &mut stages);
+        } else {
+            all(workspace, &mut stages, &progress, options.long);
+        }
     } else {
-        all(workspace, &mut stages, &progress, options.long);
+        let which: Vec<_> = options.scenario.iter().flat_map(|name| ["--scenario", name]).collect();
+        let needs_released_operator = which.contains(&"chart-upgrade");
+        in_cluster(workspace, &mut stages, &progress, &which, needs_released_operator);
     }
     println!("\n{}", stages.summary("test"));
     Ok(if stages.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -149,18 +158,31 @@ fn all(workspace: &Workspace, stages: &mut Stages<'_>, progress: &Progress, long
     } else {
         stages.skip("chart", "helm is missing");
     }
-    if !stages.group("up", || up::bring_up_for_tests(workspace, progress)) {
-        stages.skip("scenarios", "there is no cluster to run them in");
-        return;
-    }
-    // The scenario that needs them says so if they are missing.
-    stages.check("images of releases", |step| load_released_images(workspace, step, long));
     let tier = if long { "long" } else { "default" };
-    stages.tests("scenarios", |step| scenarios(workspace, step, &["--tier", tier]));
-    if long {
+    if in_cluster(workspace, stages, progress, &["--tier", tier], long) && long {
         stages.tests("soak", |step| soak(workspace, step));
         stages.group("benchmarks", || bench::run_in(workspace, progress, &bench::Options::long()));
     }
+}
+
+/// Brings the kind cluster up and runs scenarios in it. Returns whether there is a cluster.
+fn in_cluster(
+    workspace: &Workspace,
+    stages: &mut Stages<'_>,
+    progress: &Progress,
+    which: &[&str],
+    with_released_operator: bool,
+) -> bool {
+    if !stages.group("up", || up::bring_up_for_tests(workspace, progress)) {
+        stages.skip("scenarios", "there is no cluster to run them in");
+        return false;
+    }
+    // The scenario that needs them says so if they are missing.
+    stages.check("images of releases", |step| {
+        load_released_images(workspace, step, with_released_operator)
+    });
+    stages.tests("scenarios", |step| scenarios(workspace, step, which));
+    true
 }
 
 /// Compiles the tests, and at the same time the third-party programs that later stages need. Returns whether tests can run.
@@ -217,10 +239,10 @@ fn cargo_test(workspace: &Workspace) -> Result<Run> {
 }
 
 /// Brings an image of each released version into the cluster, for scenarios that upgrade.
-fn load_released_images(workspace: &Workspace, step: &Step, long: bool) -> Result<()> {
+fn load_released_images(workspace: &Workspace, step: &Step, with_operator: bool) -> Result<()> {
     released::ensure(workspace, step)?;
     let mut loaded = Vec::new();
-    let operator = long.then(|| released::ensure_operator(workspace, step)).transpose()?;
+    let operator = with_operator.then(|| released::ensure_operator(workspace, step)).transpose()?;
     let nodes = RELEASES.map(|release| (NODE, release));
     for (program, release) in nodes.into_iter().chain(operator.map(|release| (OPERATOR, release))) {
         let image = program.image_of(release.version);

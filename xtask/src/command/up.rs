@@ -1,5 +1,6 @@
 //! `cargo xtask up`: creates a kind cluster with Flin in it, or updates it.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -12,6 +13,7 @@ use crate::docker;
 use crate::flincluster;
 use crate::gotools;
 use crate::images::{self, E2E, NODE, OPERATOR, Program};
+use crate::ip_family::IpFamily;
 use crate::loaded_images;
 use crate::packages::{self, Purpose};
 use crate::progress::{Progress, Step, format_duration};
@@ -26,8 +28,8 @@ pub(super) const PRODUCT: [Program; 2] = [NODE, OPERATOR];
 const PARALLEL_MEMORY_BYTES: u64 = 10 << 30;
 
 /// Where clients outside of the cluster reach the example: the NodePorts in `kind-config.yaml`.
-const RESP_PORT: &str = "6380";
-const GRPC_ADDRESS: &str = "127.0.0.1:6381";
+const RESP_PORT: u16 = 6380;
+const GRPC_PORT: u16 = 6381;
 
 /// How long these ports may stay closed: kube-proxy learns about a new Service with a delay.
 const PORTS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,8 +52,7 @@ pub(crate) fn up(workspace: &Workspace, options: Options) -> Result<()> {
     }
     bring_up(workspace, &progress)?;
     println!("{:>8}  up\n", format_duration(progress.elapsed()));
-    print_what_next(workspace);
-    Ok(())
+    print_what_next(workspace)
 }
 
 /// Makes sure of an up-to-date cluster that serves.
@@ -153,19 +154,26 @@ fn write_and_read(workspace: &Workspace, step: &Step) -> Result<()> {
     let password = flincluster::client_password(workspace)?;
     let ca = ca_file(workspace);
     std::fs::write(&ca, flincluster::ca_certificates(workspace)?)?;
+    let host = IpFamily::chosen()?.loopback();
+    let grpc = SocketAddr::new(host, GRPC_PORT).to_string();
     let redis = |words: &[&str]| {
-        let client = run("redis-cli").env("REDISCLI_AUTH", &password).args(["-p", RESP_PORT]);
+        let client = run("redis-cli").env("REDISCLI_AUTH", &password).args([
+            "-h",
+            &host.to_string(),
+            "-p",
+            &RESP_PORT.to_string(),
+        ]);
         client.args(["--tls", "--cacert"]).arg(&ca).args(words).output()
     };
     let flin = |words: &[&str]| {
         let client = run(workspace.binary("flin")).env("FLIN_PASSWORD", &password);
-        client.args(["--address", GRPC_ADDRESS, "--ca-file"]).arg(&ca).args(words).output()
+        client.args(["--address", &grpc, "--ca-file"]).arg(&ca).args(words).output()
     };
     let attempt = || {
         let reply = redis(&["set", key, value, "ex", "60"])?;
         ensure!(reply == "OK", "redis-cli on port {RESP_PORT} said: {reply}");
         let found = flin(&["kv", "get", key])?;
-        ensure!(found == value, "flin on {GRPC_ADDRESS} read: {found}");
+        ensure!(found == value, "flin on {grpc} read: {found}");
         Ok(())
     };
     let deadline = Instant::now() + PORTS_TIMEOUT;
@@ -184,8 +192,13 @@ fn ca_file(workspace: &Workspace) -> std::path::PathBuf {
     workspace.cache.join("demo-ca.crt")
 }
 
-fn print_what_next(workspace: &Workspace) {
-    let redis = format!("redis-cli -p 6380 --tls --cacert {}", ca_file(workspace).display());
+fn print_what_next(workspace: &Workspace) -> Result<()> {
+    let host = IpFamily::chosen()?.loopback();
+    let [resp, grpc] = [RESP_PORT, GRPC_PORT].map(|port| SocketAddr::new(host, port));
+    let redis = format!(
+        "redis-cli -h {host} -p {RESP_PORT} --tls --cacert {}",
+        ca_file(workspace).display()
+    );
     let kubectl = gotools::kubectl_program(workspace);
     let kubectl = if find("kubectl").is_some() {
         "kubectl".to_owned()
@@ -197,7 +210,7 @@ fn print_what_next(workspace: &Workspace) {
         flincluster::NAMESPACE
     );
     println!(
-        "Flin serves Redis clients on 127.0.0.1:6380 and gRPC clients on 127.0.0.1:6381, with TLS.\n\
+        "Flin serves Redis clients on {resp} and gRPC clients on {grpc}, with TLS.\n\
          \n\
          Try next:\n\
          \x20 export REDISCLI_AUTH=$({secret})\n\
@@ -213,4 +226,5 @@ fn print_what_next(workspace: &Workspace) {
         flincluster::NAME,
         cluster::CONTEXT,
     );
+    Ok(())
 }
