@@ -49,9 +49,25 @@ impl TestNamespace {
         collection: &str,
         object: serde_json::Value,
     ) -> Result<serde_json::Value> {
-        let path = format!("/{}", collection.replace("{ns}", &format!("namespaces/{}", self.name)));
+        let path = self.path(collection);
         let request = http::Request::post(&path).header("content-type", "application/json");
         let request = request.body(serde_json::to_vec(&object)?)?;
         self.kubernetes.client.request(request).await.with_context(|| format!("POST {path}"))
+    }
+
+    /// Deletes an object of such a collection.
+    pub(crate) async fn delete(&self, object: &str) -> Result<()> {
+        let path = self.path(object);
+        let request = http::Request::delete(&path).body(Vec::new())?;
+        self.kubernetes
+            .client
+            .request_text(request)
+            .await
+            .with_context(|| format!("DELETE {path}"))?;
+        Ok(())
+    }
+
+    fn path(&self, template: &str) -> String {
+        format!("/{}", template.replace("{ns}", &format!("namespaces/{}", self.name)))
     }
 }

@@ -73,6 +73,16 @@ impl Release<'_> {
         .await
     }
 
+    /// Waits until the operator holds its lease, or has stopped its work.
+    pub(crate) async fn await_leading(&self, is_leading: bool, timeout: Duration) -> Result<()> {
+        let what = if is_leading { "the operator leads" } else { "the operator stands by" };
+        await_condition(what, timeout, async || {
+            let leading = metric_value(&self.metrics().await?, "flin_operator_leading");
+            Ok(Poll::when(leading == Some(is_leading.into()), format!("{leading:?}")))
+        })
+        .await
+    }
+
     pub(crate) fn passes(metrics: &str) -> u64 {
         metric_value(metrics, r#"flin_operator_reconciles_total{outcome="ok"}"#).unwrap_or(0)
     }

@@ -12,8 +12,10 @@ mod external_access;
 mod install;
 mod interrupted_install;
 mod invalid_specs;
+mod lease;
 mod many_clusters;
 mod no_room;
+mod openshift;
 mod operations;
 mod operator_steps;
 mod overload;
@@ -197,6 +199,12 @@ const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| security::run_switch_on(kubernetes).boxed_local(),
     },
     Scenario {
+        name: "own-certificate",
+        tier: Tier::Long,
+        about: "a certificate from a Secret is replaced by one of another issuer, without a client error",
+        run: |kubernetes| security::run_own_certificate(kubernetes).boxed_local(),
+    },
+    Scenario {
         name: "workers",
         tier: Tier::Default,
         about: "queues and topics through 3 -> 5 -> 3 nodes and a restart of each: every message done once, or dead",
@@ -303,6 +311,18 @@ const SCENARIOS: &[Scenario] = &[
         tier: Tier::Long,
         about: "an operator with a class watches two namespaces; editors of a namespace may create clusters",
         run: |kubernetes| tenants::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "lease",
+        tier: Tier::Long,
+        about: "the clock of another operator does not matter; a leader that cannot renew its lease steps down",
+        run: |kubernetes| lease::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "openshift",
+        tier: Tier::Long,
+        about: "operator and nodes run where admission assigns their ids and refuses others",
+        run: |kubernetes| openshift::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "chart-upgrade",

@@ -13,14 +13,16 @@ use serde_json::{Value, json};
 use super::durability::restarts;
 use crate::client::{Connection, Credentials};
 use crate::harness::{
-    FlinCluster, FlinUser, Kubernetes, Poll, RECONNECT, await_condition, condition, small_spec,
-    small_spec_with, with_namespace,
+    FlinCluster, FlinUser, Kubernetes, Poll, RECONNECT, TestNamespace, await_condition, condition,
+    small_spec, small_spec_with, with_namespace,
 };
 use crate::traffic::recorder::unix_us;
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
 const NAME: &str = "closed";
 const NODE: &str = "closed-0";
+const OWN_SECRET: &str = "closed-tls";
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 /// How long a step may take. A kubelet that misses a change of a Secret looks again within 90 seconds.
 const TIMEOUT: Duration = Duration::from_secs(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,6 +48,53 @@ pub(super) async fn run_switch_on(kubernetes: &Kubernetes) -> Result<String> {
         Ok(format!("Off -> Optional -> Required without a client error; {load}"))
     })
     .await
+}
+
+/// The certificate comes from a Secret, as cert-manager writes it.
+pub(super) async fn run_own_certificate(kubernetes: &Kubernetes) -> Result<String> {
+    with_namespace(kubernetes, "e2e-own-certificate", async |namespace| {
+        let authority = |name| Authority::generate(name, valid_for(CERTIFICATE_LIFETIME));
+        let (first, second) = (authority("first")?, authority("second")?);
+        issue(namespace, &first).await?;
+        let spec = small_spec_with(json!({"tls": {"mode": "Required", "secretName": OWN_SECRET}}));
+        let mut cluster = FlinCluster::create(namespace, NAME, spec).await?;
+        cluster.add_user().await?;
+        cluster.await_available().await?;
+        let load = unnoticed(cluster, async |loaded| {
+            let cluster = &loaded.cluster;
+            let old = cluster.user().credentials().await?;
+            issue(namespace, &second).await?;
+            change_tls(cluster, json!({}), "NewCAPublished").await?;
+            await_clients(loaded).await?;
+            change_tls(cluster, json!({"caGraceSeconds": 0}), "Settled").await?;
+            await_login(cluster, &old, "UnknownIssuer").await?;
+            let ca = Some(second.certificate_pem().to_owned());
+            await_login(cluster, &Credentials { ca, ..old }, "PONG").await
+        });
+        Ok(format!("certificate and issuer replaced without a client error; {}", load.await?))
+    })
+    .await
+}
+
+/// Writes the Secret of `spec.tls.secretName`, with the names that docs/SECURITY.md asks for.
+async fn issue(namespace: &TestNamespace, authority: &Authority) -> Result<()> {
+    let nodes = format!("{NAME}-nodes.{}.svc", namespace.name);
+    let names = [
+        format!("{NAME}.{}.svc", namespace.name),
+        format!("{nodes}.cluster.local"),
+        format!("*.{nodes}.cluster.local"),
+        nodes,
+        NAME.to_owned(),
+        "localhost".to_owned(),
+    ];
+    let pem = authority.issue(&names, valid_for(CERTIFICATE_LIFETIME))?;
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": OWN_SECRET}, "type": "kubernetes.io/tls",
+        "stringData": {"tls.crt": pem.certificate, "tls.key": pem.key, "ca.crt": pem.ca},
+    });
+    let parameters = PatchParams::apply("flin-e2e").force();
+    namespace.api::<Secret>().patch(OWN_SECRET, &parameters, &Patch::Apply(secret)).await?;
+    Ok(())
 }
 
 /// Makes a change under load. No request may fail, and no node may restart.

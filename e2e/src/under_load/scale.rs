@@ -178,7 +178,9 @@ impl LoadedCluster {
             },
         )
         .await?;
-        let secrets = self.count::<Secret>().await?;
+        let has_own_certificate =
+            self.cluster.get().await?.data["spec"]["tls"]["secretName"].is_string();
+        let secrets = self.count::<Secret>().await? - usize::from(has_own_certificate);
         // Passwords, internal state, CAs, and the users for metrics and for the load.
         ensure!(secrets <= 5, "there are {secrets} Secrets, not 5");
         Ok(())
