@@ -76,9 +76,8 @@ pub(super) fn open<D: Disk>(
     // A new log numbers its segments from one. If all segments of an earlier log were lost, its
     // free files may hold records of segments with the same numbers, which would be valid here. So
     // they are not recycled.
-    let (bytes, recycle) = (options.segment_bytes, !chain.is_empty());
-    let pool = SegmentPool::open(&disk, dir, bytes, &names, recycle, options.prefill);
-    let pool = pool.map_err(failed)?;
+    let recycle = !chain.is_empty();
+    let pool = SegmentPool::open(&disk, dir, options, &names, recycle).map_err(failed)?;
 
     let mut index = Index::new(options.cache_bytes);
     let header = match replay_chain(chain, &mut index)? {

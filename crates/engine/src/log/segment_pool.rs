@@ -17,11 +17,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 
+use super::LogOptions;
 use super::segment::Segment;
 use crate::disk::{Disk, DiskFile};
-
-/// The most free files that are kept.
-pub(super) const FREE_FILES_MAX: usize = 2;
 
 /// Zeros written between two syncs of a new file. It is small, so that the log's own syncs do not
 /// wait long for these.
@@ -47,6 +45,8 @@ struct Shared<D: Disk> {
     disk: D,
     dir: PathBuf,
     segment_bytes: u64,
+    /// A quarter of the budget is dropped at once. Each of those files that is not kept has to be filled anew.
+    free_files_max: usize,
     state: Mutex<State<D::File>>,
     /// Tells the thread that there is something to do.
     changed: Condvar,
@@ -70,15 +70,16 @@ struct State<F> {
 
 impl<D: Disk> SegmentPool<D> {
     /// Opens the free files among `names`. Those that may not be recycled, or have another length,
-    /// are removed. `background` starts the thread.
+    /// are removed.
     pub fn open(
         disk: &D,
         dir: &Path,
-        segment_bytes: u64,
+        options: &LogOptions,
         names: &[String],
         recycle: bool,
-        background: bool,
     ) -> io::Result<Self> {
+        let LogOptions { segment_bytes, budget_bytes, prefill, .. } = *options;
+        let free_files_max = (budget_bytes / 4 / segment_bytes).max(2) as usize;
         let mut state = State {
             free: Vec::new(),
             next_number: 1,
@@ -93,7 +94,7 @@ impl<D: Disk> SegmentPool<D> {
             state.next_number = state.next_number.max(number + 1);
             let path = dir.join(name);
             let file = disk.open(&path)?;
-            if recycle && state.free.len() < FREE_FILES_MAX && file.len()? == segment_bytes {
+            if recycle && state.free.len() < free_files_max && file.len()? == segment_bytes {
                 state.free.push(FreeFile { path, file });
             } else {
                 disk.remove(&path)?;
@@ -103,10 +104,11 @@ impl<D: Disk> SegmentPool<D> {
             disk: disk.clone(),
             dir: dir.to_path_buf(),
             segment_bytes,
+            free_files_max,
             state: Mutex::new(state),
             changed: Condvar::new(),
         });
-        let thread = if background { Some(spawn(shared.clone())?) } else { None };
+        let thread = if prefill { Some(spawn(shared.clone())?) } else { None };
         Ok(SegmentPool { shared, thread })
     }
 
@@ -253,7 +255,7 @@ impl<D: Disk> Shared<D> {
     fn has_room_for(&self, more: usize) -> bool {
         let state = self.state();
         let count = state.free.len() + more;
-        count <= FREE_FILES_MAX && count as u64 * self.segment_bytes <= state.free_bytes_max
+        count <= self.free_files_max && count as u64 * self.segment_bytes <= state.free_bytes_max
     }
 
     /// Writes zeros over the whole file. Returns false if the pool was closed before the end.

@@ -1,11 +1,13 @@
 //! Tests of reclaiming: the log keeps within its budget, whatever single groups need, and loses nothing.
 
 use flin_engine::disk::{Crash, MemoryDisk};
-use flin_engine::log::SharedLog;
+use flin_engine::log::{LogOptions, SharedLog};
 use flin_state::ids::GroupId;
 use flin_state::log::{Log, LogError};
 
-use crate::model::{Model, all_entries, append, compact, create, entry, open, small_options};
+use crate::model::{
+    Model, all_entries, append, compact, create, entry, log_dir, open, small_options,
+};
 
 fn write_cold_and_hot_group(log: &SharedLog<MemoryDisk>, rounds: u64) -> Result<(), LogError> {
     log.write(&[create(1), append(1, vec![entry(6, 6, b"cold".to_vec())])])?;
@@ -50,6 +52,28 @@ fn log_stays_within_its_budget() {
         }
     }
     assert_eq!(all_entries(&log, 1).expect("read").len(), 1);
+}
+
+#[test]
+fn dropped_quarter_of_the_log_is_written_again_without_new_files() {
+    let (disk, budget_bytes) = (MemoryDisk::new(), 32 * 4_096);
+    let options = LogOptions { budget_bytes, ..small_options() };
+    let log = SharedLog::open(disk.clone(), &log_dir(), options.clone()).expect("open");
+    log.write(&[create(1)]).expect("write");
+    let fill_segment = |log: &SharedLog<_>| {
+        let index = log.last_index(GroupId(1)).0 + 1;
+        log.write(&[append(1, vec![entry(index, 6, vec![0; 3_000])])]).expect("write");
+    };
+    (0..33).for_each(|_| fill_segment(&log));
+    let (_, old) = log.older_than(budget_bytes / 4 * 3)[0];
+    log.write(&[compact(1, old.0)]).expect("write");
+    log.reclaim().expect("reclaim");
+    assert_eq!(log.size_bytes(), budget_bytes);
+
+    drop(log);
+    let log = SharedLog::open(disk, &log_dir(), options).expect("open");
+    (0..8).for_each(|_| fill_segment(&log));
+    assert_eq!(log.size_bytes(), budget_bytes);
 }
 
 #[test]
