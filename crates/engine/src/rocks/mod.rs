@@ -48,6 +48,15 @@ const WRITE_BUFFERS_MAX: i32 = 4;
 /// About what an edit takes in a batch of RocksDB besides its keys and its value.
 const EDIT_HEADER_BYTES: usize = 8;
 
+/// Most of a compaction's time is compression. RocksDB's default is level 3.
+const ZSTD_LEVEL: i32 = 1;
+/// RocksDB's default, which only zlib uses.
+const WINDOW_BITS: i32 = -14;
+
+/// A scan of a snapshot bypasses the block cache after so many bytes. A backup, or the move of a replica, would otherwise evict
+/// what clients read.
+const CACHED_SCAN_BYTES: usize = 2 << 20;
+
 /// The number of RocksDB's diagnostic logs that are kept, each of at most [`INFO_LOG_BYTES_MAX`].
 const INFO_LOGS_MAX: usize = 3;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
@@ -72,7 +81,8 @@ pub struct RocksOptions {
     pub block_cache_bytes: usize,
     /// The size of a memtable. There are at most four.
     pub write_buffer_bytes: usize,
-    /// The number of threads for flushes and compactions.
+    /// The number of threads for flushes and compactions. With two, one long compaction lets level 0 grow until writes are slowed
+    /// down. RocksDB runs a second one only while it is behind.
     pub background_jobs: i32,
     /// The number of files that are kept open.
     pub open_files_max: i32,
@@ -90,7 +100,7 @@ impl Default for RocksOptions {
         RocksOptions {
             block_cache_bytes: 128 << 20,
             write_buffer_bytes: 32 << 20,
-            background_jobs: 2,
+            background_jobs: 3,
             open_files_max: 1_024,
             blob_bytes_min: 16 << 10,
             background_bytes_per_second: None,
@@ -164,6 +174,7 @@ pub(crate) fn db_options(options: &RocksOptions) -> Options {
     db.set_block_based_table_factory(&blocks);
     db.set_compression_type(DBCompressionType::Lz4);
     db.set_bottommost_compression_type(DBCompressionType::Zstd);
+    db.set_bottommost_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, 0, true);
     db.set_level_compaction_dynamic_level_bytes(true);
     db.set_write_buffer_size(options.write_buffer_bytes);
     db.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
@@ -262,9 +273,15 @@ impl Reader for RocksEngine {
 struct SnapshotReader<'a>(&'a Snapshot<'a>);
 
 impl SnapshotReader<'_> {
-    fn visit(&self, range: (&[u8], &[u8]), direction: Direction, visit: Visit<'_>) -> Result<()> {
+    fn visit(
+        &self,
+        options: ReadOptions,
+        range: (&[u8], &[u8]),
+        direction: Direction,
+        visit: Visit<'_>,
+    ) -> Result<()> {
         let open = |options| self.0.raw_iterator_opt(options);
-        visit_all(open, ReadOptions::default(), range, direction, visit).map_err(scan_failed)
+        visit_all(open, options, range, direction, visit).map_err(scan_failed)
     }
 }
 
@@ -274,11 +291,23 @@ impl Reader for SnapshotReader<'_> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit((from, to), Direction::Ascending, visit)
+        let (mut bytes, mut rest) = (0, None);
+        self.visit(ReadOptions::default(), (from, to), Direction::Ascending, &mut |key, value| {
+            if bytes >= CACHED_SCAN_BYTES {
+                rest = Some(key.to_vec());
+                return ControlFlow::Break(());
+            }
+            bytes += key.len() + value.len();
+            visit(key, value)
+        })?;
+        let Some(from) = rest else { return Ok(()) };
+        let mut uncached = ReadOptions::default();
+        uncached.fill_cache(false);
+        self.visit(uncached, (&from, to), Direction::Ascending, visit)
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit((from, to), Direction::Descending, visit)
+        self.visit(ReadOptions::default(), (from, to), Direction::Descending, visit)
     }
 }
 

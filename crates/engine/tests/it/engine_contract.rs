@@ -293,6 +293,35 @@ mod rocks {
     }
 
     #[test]
+    fn long_scan_visits_each_pair_once_and_leaves_the_cache_to_others() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let options = RocksOptions { block_cache_bytes: 8 << 20, ..RocksOptions::default() };
+        let engine = RocksEngine::open(dir.path(), options).expect("open");
+        let keys: Vec<_> = (0..24_000).map(|number| format!("k{number:05}")).collect();
+        let value = "v".repeat(1_000);
+        write(&engine, &Vec::from_iter(keys.iter().map(|key| put(key, &value))));
+        engine.flush().expect("flush");
+        let is_cached = |key: &str| {
+            engine.with_memory(&mut |view| view.get(key.as_bytes()).map(drop)).expect("read")
+        };
+        get(&engine, "k12000");
+
+        let mut visited = Vec::new();
+        let mut scan = |view: &dyn Reader| {
+            view.scan(b"", b"~", &mut |key, _| {
+                visited.push(String::from_utf8_lossy(key).into_owned());
+                if visited.len() == 1 {
+                    write(&engine, &[delete("k20000")]);
+                }
+                ControlFlow::Continue(())
+            })
+        };
+        engine.with_snapshot(&mut scan).expect("scan");
+        assert_eq!(visited, keys);
+        assert!(is_cached("k12000") && !is_cached("k23000"));
+    }
+
+    #[test]
     fn reclaim_needs_no_more_space_than_is_free() {
         const VALUES: usize = 480;
         const FREE_BYTES: u64 = 8 << 20;
