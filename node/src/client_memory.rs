@@ -64,6 +64,14 @@ impl ClientMemory {
         MemoryReservation { memory: self.clone(), free_bytes, bytes: AtomicU64::new(0) }
     }
 
+    /// Reserves memory that only makes a client faster; `None` if requests and replies would have more than a quarter of the limit.
+    pub(crate) fn reserve_spare(self: &Arc<Self>, bytes: u64) -> Option<MemoryReservation> {
+        let reservation = self.reservation();
+        reservation.resize(bytes);
+        let in_use = self.reserved_bytes().saturating_sub(self.connections.load(Relaxed));
+        (in_use <= self.bytes_max / 4).then_some(reservation)
+    }
+
     /// Reserves memory for the lifetime of a connection; `None` if connections would have more than half of the limit.
     /// Requests in progress keep nobody from connecting.
     pub(crate) fn reserve_connection(self: &Arc<Self>, bytes: u64) -> Option<ConnectionMemory> {

@@ -7,6 +7,7 @@
 //! and skipped as it comes.
 
 mod dispatch;
+mod input;
 mod monitor;
 mod output;
 mod pubsub;
@@ -26,6 +27,7 @@ use flin_proto::peer::Publication;
 use flin_resp::{RequestDecoder, Value};
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::coop;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -82,6 +84,7 @@ pub(super) async fn run<R: Requests>(
         publications: Vec::new(),
         reads_max: READS_MIN,
         reservation: port.options.memory.reservation_above(INPUT_BYTES_MIN as u64),
+        backlog: None,
         progress_timeout: progress_timeout(port.options.stall),
         stream,
         port: &port,
@@ -114,7 +117,9 @@ struct Connection<'a, R> {
     transaction_keys: BTreeSet<u64>,
     /// The memory of the request that is being received or reply.
     reservation: MemoryReservation,
-    /// How long the rest of it may still take to come.
+    /// The memory of an input buffer that has grown for a long pipeline.
+    backlog: Option<MemoryReservation>,
+    /// How long the rest of a request may still take to come.
     progress_timeout: ProgressTimeout,
 }
 
@@ -146,7 +151,7 @@ impl<R: Requests> Connection<'_, R> {
             tokio::select! {
                 biased;
                 () = &mut closed => return Ok(()),
-                received = receive(&mut self.stream, &mut self.input, &self.decoder) => {
+                received = input::receive(&mut self.stream, &mut self.input, &self.decoder) => {
                     let received = received?;
                     if received == 0 {
                         return Ok(());
@@ -167,6 +172,7 @@ impl<R: Requests> Connection<'_, R> {
                     }
                 }
             }
+            self.receive_backlog();
             self.send_messages().await?;
             while !self.input.is_empty() || self.postponed.is_some() {
                 let began = Instant::now();
@@ -194,12 +200,11 @@ impl<R: Requests> Connection<'_, R> {
                 if !more {
                     break;
                 }
+                // Reads from memory never wait, so a long backlog of them would keep the thread.
+                coop::consume_budget().await;
             }
             self.make_room().await?;
-            // An idle connection keeps no large buffer.
-            if self.input.is_empty() && self.input.capacity() > INPUT_BYTES_MIN {
-                self.input = BytesMut::new();
-            }
+            self.release_input();
         }
     }
 
@@ -208,25 +213,6 @@ impl<R: Requests> Connection<'_, R> {
         let has_answered_all = || self.input.is_empty() && self.postponed.is_none();
         self.session.info.close.is_cancelled()
             && (!self.port.shutdown.is_cancelled() || has_answered_all())
-    }
-
-    /// Borrows memory for the request that is being received. If there is none, says that it was not done, and skips
-    /// the rest of it.
-    async fn make_room(&mut self) -> io::Result<()> {
-        let bytes = self.decoder.request_bytes().max(self.input.len());
-        if !self.reservation.is_open() {
-            self.progress_timeout = progress_timeout(self.port.options.stall);
-        }
-        if let Err(exhausted) = self.reservation.try_resize(bytes as u64)
-            && self.decoder.skip()
-        {
-            self.reservation.resize(0);
-            // What came of it goes now; an error in what follows is met again with the next input.
-            let _ = self.decoder.decode(&mut self.input);
-            errors::exhausted(exhausted).encode(self.session.protocol, &mut self.output);
-            self.send_reading_ahead(0).await?;
-        }
-        Ok(())
     }
 
     /// Takes requests off the input until there is no whole one left or a bound is met.
@@ -355,16 +341,4 @@ impl<R: Requests> Connection<'_, R> {
         self.port.options.memory.record_slow_client();
         io::ErrorKind::TimedOut.into()
     }
-}
-
-async fn receive(
-    stream: &mut Socket,
-    input: &mut BytesMut,
-    decoder: &RequestDecoder,
-) -> io::Result<usize> {
-    if input.capacity() - input.len() < INPUT_BYTES_MIN / 4 {
-        let lacking = decoder.lacking_bytes(input.len());
-        input.reserve(lacking.max(INPUT_BYTES_MIN));
-    }
-    stream.read_buf(input).await
 }

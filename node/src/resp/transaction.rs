@@ -95,7 +95,8 @@ impl Transaction {
     pub(super) fn watch(&mut self, versions: Vec<(Bytes, u64)>) {
         for (key, version) in versions {
             if self.watched.iter().all(|(known, _)| *known != key) {
-                self.watched.push((key, version));
+                // A slice would keep the whole input buffer.
+                self.watched.push((Bytes::copy_from_slice(&key), version));
             }
         }
     }

@@ -1,11 +1,14 @@
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use flin_groups::requests::RequestError;
+use flin_node::client_memory::ClientMemory;
+use flin_node::resp::{Mode, RespOptions};
 use flin_state::ids::PartitionId;
 use flin_state::operation::{Read, Write};
 use flin_state::slot::partition_of_key;
 
-use super::fake::{Call, PARTITIONS, proxy};
+use super::fake::{Call, PARTITIONS, Store, open, options, proxy};
 use super::wire::{Wire, shown};
 
 fn partition(key: &str) -> PartitionId {
@@ -133,6 +136,51 @@ async fn a_long_pipeline_is_answered_whole() {
     wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("DBSIZE").await, ":5000");
     drop(writing);
+}
+
+/// How many writes each call has, if 60 of 1 KB arrive at once.
+async fn writes_per_call(memory: Arc<ClientMemory>) -> Vec<usize> {
+    let store = Store::new();
+    let options = RespOptions { memory: memory.clone(), ..options(&store, Mode::Proxy) };
+    let port = open(store.node(1), options).await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.ask("PING").await;
+    let idle_bytes = memory.reserved_bytes();
+    wire.send(format!("SET a {}\r\n", "v".repeat(1_000)).repeat(60)).await;
+    for _ in 0..60 {
+        assert_eq!(wire.reply().await, Some(flin_resp::Value::OK));
+    }
+    wire.ask("PING").await;
+    assert_eq!(memory.reserved_bytes(), idle_bytes);
+    let calls = store.calls.lock().unwrap();
+    let count = |call: &Call| if let Call::Writes(_, writes) = call { writes.len() } else { 0 };
+    calls.iter().map(count).collect()
+}
+
+#[tokio::test]
+async fn writes_that_have_arrived_share_one_entry_unless_memory_is_short() {
+    let memory = ClientMemory::new(256 << 20);
+    assert_eq!(writes_per_call(memory.clone()).await, [60]);
+    let others = memory.reservation();
+    others.resize(64 << 20);
+    let counts = writes_per_call(memory).await;
+    assert!(counts.iter().all(|count| *count < 33), "{counts:?}");
+}
+
+#[tokio::test]
+async fn buffer_of_a_long_pipeline_is_counted_until_its_last_request_is_complete() {
+    let store = Store::new();
+    let options = options(&store, Mode::Proxy);
+    let memory = options.memory.clone();
+    let port = open(store.node(1), options).await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.send(format!("SET a {}\r\n", "v".repeat(1_000)).repeat(60) + "*2\r\n$3\r\nDEL\r\n").await;
+    for _ in 0..60 {
+        wire.reply().await.unwrap();
+    }
+    let waiting_bytes = memory.reserved_bytes();
+    assert_eq!(wire.ask("$1\r\na").await, ":1");
+    assert!(waiting_bytes - memory.reserved_bytes() > 40_000);
 }
 
 #[tokio::test]

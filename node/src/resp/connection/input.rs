@@ -1,0 +1,89 @@
+//! Reads from a client, into a buffer that is small unless the client has much to send.
+
+use std::io;
+
+use bytes::BytesMut;
+use flin_groups::requests::Requests;
+use flin_resp::RequestDecoder;
+use futures::FutureExt as _;
+use rustix::io::ioctl_fionread;
+use tokio::io::AsyncReadExt;
+
+use super::Connection;
+use crate::client_memory::progress_timeout;
+use crate::listener::Socket;
+use crate::resp::{INPUT_BYTES_MIN, errors};
+
+/// The most input that is taken from the socket for the same pipelines.
+const BACKLOG_BYTES_MAX: u64 = 1 << 20;
+
+/// Waits for input.
+pub(super) async fn receive(
+    stream: &mut Socket,
+    input: &mut BytesMut,
+    decoder: &RequestDecoder,
+) -> io::Result<usize> {
+    if input.capacity() - input.len() < INPUT_BYTES_MIN / 4 {
+        let lacking = decoder.lacking_bytes(input.len());
+        input.reserve(lacking.max(INPUT_BYTES_MIN));
+    }
+    stream.read_buf(input).await
+}
+
+impl<R: Requests> Connection<'_, R> {
+    /// If the last read has filled the buffer, adds what else has arrived. A long pipeline of writes would otherwise wait for a
+    /// sync after each small buffer.
+    pub(super) fn receive_backlog(&mut self) {
+        if self.input.len() < self.input.capacity() || !self.session.admits(&[]) {
+            return;
+        }
+        let room = BACKLOG_BYTES_MAX.saturating_sub(self.input.len() as u64);
+        let bytes = ioctl_fionread(self.stream.tcp()).unwrap_or(0).min(room);
+        if bytes == 0 {
+            return;
+        }
+        if self.backlog.as_ref().is_none_or(|backlog| backlog.bytes() < bytes) {
+            let Some(backlog) = self.port.options.memory.reserve_spare(bytes) else { return };
+            self.backlog = Some(backlog);
+        }
+        self.input.reserve(bytes as usize);
+        // After an error the next read finds the connection closed.
+        if let Some(Ok(received)) = self.stream.read_buf(&mut self.input).now_or_never() {
+            self.port.options.stats.received(received);
+        }
+    }
+
+    /// Frees a large input buffer, unless a request that is incomplete or queued still has a part of it.
+    pub(super) fn release_input(&mut self) {
+        if !self.input.is_empty()
+            || self.decoder.request_bytes() > 0
+            || self.session.transaction.is_open()
+        {
+            return;
+        }
+        self.backlog = None;
+        // The capacity is only what is left behind the last request.
+        if self.input.try_reclaim(INPUT_BYTES_MIN + 1) {
+            self.input = BytesMut::new();
+        }
+    }
+
+    /// Borrows memory for the request that is being received. If there is none, says that it was not done, and skips
+    /// the rest of it.
+    pub(super) async fn make_room(&mut self) -> io::Result<()> {
+        let bytes = self.decoder.request_bytes().max(self.input.len());
+        if !self.reservation.is_open() {
+            self.progress_timeout = progress_timeout(self.port.options.stall);
+        }
+        if let Err(exhausted) = self.reservation.try_resize(bytes as u64)
+            && self.decoder.skip()
+        {
+            self.reservation.resize(0);
+            // What came of it goes now; an error in what follows is met again with the next input.
+            let _ = self.decoder.decode(&mut self.input);
+            errors::exhausted(exhausted).encode(self.session.protocol, &mut self.output);
+            self.send_reading_ahead(0).await?;
+        }
+        Ok(())
+    }
+}
