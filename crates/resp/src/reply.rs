@@ -10,6 +10,8 @@ use crate::value::Value;
 
 /// The deepest nesting of a reply.
 const DEPTH_MAX: usize = 16;
+/// From this much input on, an array is checked for completeness before it is decoded.
+const LONG_BYTES: usize = 64 << 10;
 
 /// Bytes that are not a reply of RESP2 or RESP3, or exceed the limits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +25,16 @@ pub enum ReplyError {
     /// A reply larger or deeper than the limits allow.
     #[error("reply too big: it exceeds {0}")]
     TooBig(&'static str),
+}
+
+/// Unwraps a [`Parsed`], or returns that more input is needed.
+macro_rules! whole {
+    ($parsed:expr) => {
+        match $parsed? {
+            Some(value) => value,
+            None => return Ok(None),
+        }
+    };
 }
 
 /// Decodes replies. A reply that is not whole yet is parsed again from its start when more has arrived.
@@ -42,7 +54,11 @@ impl ReplyDecoder {
     /// # Errors
     /// [`ReplyError`] when the input is no reply; the connection cannot go on.
     pub fn decode(&self, input: &mut BytesMut) -> Result<Option<Value>, ReplyError> {
-        let mut cursor = Cursor { rest: input, limits: self.limits, items: 0 };
+        let mut cursor = Cursor { rest: input, limits: self.limits, items: 0, skips_bulks: false };
+        // A long array arrives in many reads. Its strings are copied only once it is whole.
+        if input.len() >= LONG_BYTES && input[0] == b'*' {
+            whole!(Cursor { skips_bulks: true, ..cursor }.value(0));
+        }
         let Some(value) = cursor.value(0)? else { return Ok(None) };
         let taken = input.len() - cursor.rest.len();
         input.advance(taken);
@@ -58,19 +74,11 @@ struct Cursor<'a> {
     limits: Limits,
     /// Elements seen so far in the whole reply.
     items: usize,
+    /// Whether bulk strings are returned empty.
+    skips_bulks: bool,
 }
 
-/// Unwraps a [`Parsed`], or returns that more input is needed.
-macro_rules! whole {
-    ($parsed:expr) => {
-        match $parsed? {
-            Some(value) => value,
-            None => return Ok(None),
-        }
-    };
-}
-
-impl Cursor<'_> {
+impl<'a> Cursor<'a> {
     fn value(&mut self, depth: usize) -> Parsed<Value> {
         if depth > DEPTH_MAX {
             return Err(ReplyError::TooBig("the depth of 16"));
@@ -91,7 +99,10 @@ impl Cursor<'_> {
             b':' => Value::Integer(number(head).ok_or(ReplyError::Malformed("integer"))?),
             b'$' => match length(head)? {
                 None => Value::Null,
-                Some(len) => Value::Bulk(whole!(self.bulk(len))),
+                Some(len) => {
+                    let body = whole!(self.bulk(len));
+                    Value::Bulk(Bytes::copy_from_slice(if self.skips_bulks { &[] } else { body }))
+                }
             },
             b'=' => {
                 let len = length(head)?.ok_or(ReplyError::Malformed("verbatim text"))?;
@@ -99,7 +110,7 @@ impl Cursor<'_> {
                 if body.get(3) != Some(&b':') {
                     return Err(ReplyError::Malformed("verbatim text"));
                 }
-                Value::Verbatim(body.slice(4..))
+                Value::Verbatim(Bytes::copy_from_slice(&body[4..]))
             }
             b'*' => match length(head)? {
                 None => Value::NullArray,
@@ -136,7 +147,7 @@ impl Cursor<'_> {
         Ok(Some(pairs))
     }
 
-    fn line(&mut self) -> Parsed<Vec<u8>> {
+    fn line(&mut self) -> Parsed<&'a [u8]> {
         let window = &self.rest[..self.rest.len().min(self.limits.inline_bytes_max)];
         let Some(end) = memchr::memchr(b'\n', window) else {
             if self.rest.len() >= self.limits.inline_bytes_max {
@@ -147,13 +158,12 @@ impl Cursor<'_> {
         let line = self.rest[..end]
             .strip_suffix(b"\r")
             .filter(|line| !line.is_empty())
-            .ok_or(ReplyError::Malformed("line end"))?
-            .to_vec();
+            .ok_or(ReplyError::Malformed("line end"))?;
         self.rest = &self.rest[end + 1..];
         Ok(Some(line))
     }
 
-    fn bulk(&mut self, len: usize) -> Parsed<Bytes> {
+    fn bulk(&mut self, len: usize) -> Parsed<&'a [u8]> {
         if len > self.limits.bulk_bytes_max {
             return Err(ReplyError::TooBig("max_bulk_bytes"));
         }
@@ -162,7 +172,7 @@ impl Cursor<'_> {
         }
         let (body, tail) = self.rest.split_at(len);
         self.rest = tail.strip_prefix(b"\r\n").ok_or(ReplyError::Malformed("line end"))?;
-        Ok(Some(Bytes::copy_from_slice(body)))
+        Ok(Some(body))
     }
 }
 

@@ -178,6 +178,20 @@ fn error_of(limits: Limits, input: &str) -> Option<String> {
 }
 
 #[test]
+fn long_array_is_decoded_with_its_strings_once_it_is_whole() {
+    let string = |byte| Value::bulk(vec![byte; 1_000]);
+    let reply =
+        Value::Array((0..200).map(string).chain([Value::Verbatim("text".into())]).collect());
+    let (decoder, mut input) = (ReplyDecoder::default(), BytesMut::new());
+    reply.encode(Protocol::Resp3, &mut input);
+    let last = input.split_off(input.len() - 1);
+    assert_eq!(decoder.decode(&mut input), Ok(None));
+    input.unsplit(last);
+    assert_eq!(decoder.decode(&mut input), Ok(Some(reply)));
+    assert!(input.is_empty());
+}
+
+#[test]
 fn a_broken_limit_is_named() {
     for (input, limit) in [
         ("*7\r\n", "max_arguments (6)"),
