@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ring::digest::{SHA256, digest};
-use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
+use rustls::{CipherSuite, RootCertStore};
 use x509_parser::extensions::GeneralName;
 
 use crate::{CA_FILE, CERTIFICATE_FILE, Error, KEY_FILE, MODE_FILE, Mode, files};
@@ -147,7 +147,12 @@ pub fn read_ca_file(path: &Path) -> Result<String, Error> {
 
 /// Makes ring the cryptography of rustls in this process, unless the program has chosen another one.
 pub fn install_provider() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let mut provider = rustls::crypto::ring::default_provider();
+    // Go and browsers prefer it too: it has fewer rounds than AES-256, and is as strong as the key exchange.
+    provider
+        .cipher_suites
+        .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    let _ = provider.install_default();
 }
 
 /// The trust bundle in `pem`, which errors call `name`.
