@@ -11,8 +11,8 @@ use crate::workspace::Workspace;
 /// The variable by which tests find the programs. Without it they print `NOT TESTED`.
 pub(crate) const VARIABLE: &str = "TEST_SERVERS";
 
-/// The packages, each named like its program: a Redis with `HEXPIRE`, and an S3 server.
-const PACKAGES: [(&str, &str); 2] = [("redis-server", ">=7.4"), ("rclone", ">=1.65")];
+/// The packages, each named like its program: the newest Redis whose files Flin reads, and an S3 server.
+const PACKAGES: [(&str, &str); 2] = [("redis-server", "=8.8"), ("rclone", ">=1.65")];
 
 /// The folder of the programs, if they are installed.
 pub(crate) fn programs(workspace: &Workspace) -> Option<PathBuf> {
@@ -27,7 +27,7 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
         return Ok(());
     }
     let Some(micromamba) = find("micromamba") else {
-        step.note("NOT TESTED without micromamba: S3, and HEXPIRE beside Redis");
+        step.note("NOT TESTED without micromamba: S3, and comparisons with Redis 8");
         return Ok(());
     };
     run(micromamba)

@@ -2,8 +2,6 @@
 
 use std::io;
 
-use crate::format::VERSION_MAX;
-
 /// Why data cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -14,7 +12,9 @@ pub enum Error {
     #[error("it is not an RDB file of Redis; if it is compressed, unpack it first")]
     NotRdb,
     /// The format is newer than this crate.
-    #[error("it has RDB version {0}, and the newest known one is {VERSION_MAX} (Redis 7.4)")]
+    #[error(
+        "it has RDB version {0}, which is newer than Redis 8.8 and Valkey 9.1: import from a server that has loaded it"
+    )]
     Version(u16),
     /// The end is missing.
     #[error("it is incomplete")]
@@ -25,7 +25,7 @@ pub enum Error {
     /// This part does not follow the format.
     #[error("it is damaged: {0} is malformed")]
     Malformed(&'static str),
-    /// A type or opcode that no release of Redis up to 7.4 writes.
+    /// A type or opcode that this crate does not know.
     #[error("it is damaged, or has the unknown type {0}")]
     UnknownType(u8),
     /// Decoding would take too much memory.

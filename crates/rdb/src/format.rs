@@ -3,12 +3,15 @@
 use crc_fast::CrcAlgorithm;
 
 pub(crate) const SIGNATURE: &str = "REDIS";
+/// From version 9 on, Valkey has its own signature and versions.
+pub(crate) const VALKEY_SIGNATURE: &str = "VALKEY";
 pub(crate) const CHECKSUM: CrcAlgorithm = CrcAlgorithm::Crc64Redis;
 
 pub(crate) const VERSION_REDIS_5: u16 = 9;
 pub(crate) const VERSION_REDIS_7: u16 = 10;
-/// The version of Redis 7.4.
-pub(crate) const VERSION_MAX: u16 = 12;
+pub(crate) const VERSION_REDIS_7_4: u16 = 12;
+pub(crate) const VERSION_REDIS_8_8: u16 = 14;
+pub(crate) const VERSION_VALKEY_9: u16 = 80;
 
 /// The first bytes of lengths of 32 and of 64 bits.
 pub(crate) const LENGTH_32: u8 = 0x80;
@@ -35,8 +38,12 @@ pub(crate) mod tag {
     pub(crate) const STREAM_2: u8 = 19;
     pub(crate) const SET_LISTPACK: u8 = 20;
     pub(crate) const STREAM_3: u8 = 21;
+    pub(crate) const VALKEY_EXPIRING_HASH: u8 = 22;
     pub(crate) const EXPIRING_HASH: u8 = 24;
     pub(crate) const EXPIRING_HASH_LISTPACK: u8 = 25;
+    pub(crate) const STREAM_4: u8 = 26;
+    pub(crate) const STREAM_5: u8 = 27;
+    pub(crate) const ARRAY: u8 = 28;
 }
 
 /// The records of a file that are not values.

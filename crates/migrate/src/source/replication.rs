@@ -64,7 +64,9 @@ impl Replica {
         read_file(&mut self.connection, emit).map_err(|error| match error {
             Error::Rdb(flin_rdb::Error::Io(error)) => broken(error),
             Error::Rdb(flin_rdb::Error::NotRdb | flin_rdb::Error::Version(_)) => {
-                Error::NoReplication("its snapshots have a newer format than Redis 7.4".to_owned())
+                Error::NoReplication(
+                    "its snapshots have a newer format than Redis 8.8 and Valkey 9.1".to_owned(),
+                )
             }
             other => other,
         })?;
@@ -129,6 +131,8 @@ impl Replica {
 /// Returns the reply to `psync`. Replication also works if the options before it are refused.
 fn handshake(connection: &mut Connection, follows: bool, psync: &Request) -> io::Result<String> {
     connection.call(&request!["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+    // Without it Valkey writes an older format, and fails if fields expire.
+    connection.call(&request!["REPLCONF", "version", "9.0.0"])?;
     if !follows {
         connection.call(&request!["REPLCONF", "rdb-only", "1"])?;
     }

@@ -1,6 +1,7 @@
 //! Reads files and payloads. Their lengths and counts are not trusted: memory grows only with the
 //! data that is really there.
 
+mod array;
 mod input;
 mod module;
 mod packed;
@@ -11,7 +12,9 @@ use std::io::Read;
 
 use crate::element::{Element, Event, Key};
 use crate::error::Error;
-use crate::format::{CHECKSUM, SIGNATURE, VERSION_MAX, opcode, parse, tag};
+use crate::format::{
+    CHECKSUM, SIGNATURE, VALKEY_SIGNATURE, VERSION_REDIS_8_8, VERSION_VALKEY_9, opcode, parse, tag,
+};
 use input::Input;
 
 /// Older files end without a checksum.
@@ -50,7 +53,10 @@ pub fn read_file<E: From<Error>>(
                 emit(Event::Key(Key { database, name, expiry_ms: expiry_ms.take() }))?;
                 match tag {
                     tag::MODULE => emit(module::skip(input)?)?,
-                    _ => value::read(tag, input, &mut |element| emit(Event::Element(element)))?,
+                    tag::ARRAY => emit(array::skip(input)?)?,
+                    _ => value::read(checked(tag, version)?, input, &mut |element| {
+                        emit(Event::Element(element))
+                    })?,
                 }
                 emit(Event::EndOfKey)?;
             }
@@ -60,11 +66,22 @@ pub fn read_file<E: From<Error>>(
 
 fn version(input: &mut Input<'_>) -> Result<u16, Error> {
     let header: [u8; 9] = input.array()?;
-    match header.strip_prefix(SIGNATURE.as_bytes()).and_then(parse) {
-        None | Some(0) => Err(Error::NotRdb),
-        Some(version @ ..=VERSION_MAX) => Ok(version),
-        Some(version) => Err(Error::Version(version)),
+    let digits = |signature: &str| header.strip_prefix(signature.as_bytes());
+    let version = digits(SIGNATURE).or(digits(VALKEY_SIGNATURE)).and_then(parse);
+    known(version.filter(|version| *version > 0).ok_or(Error::NotRdb)?)
+}
+
+fn known(version: u16) -> Result<u16, Error> {
+    match version {
+        ..=VERSION_REDIS_8_8 | VERSION_VALKEY_9 => Ok(version),
+        _ => Err(Error::Version(version)),
     }
+}
+
+/// Refuses the tag of Valkey from Redis, whose release candidates of 7.4 had it for another encoding.
+fn checked(tag: u8, version: u16) -> Result<u8, Error> {
+    let is_foreign = tag == tag::VALKEY_EXPIRING_HASH && version != VERSION_VALKEY_9;
+    if is_foreign { Err(Error::UnknownType(tag)) } else { Ok(tag) }
 }
 
 /// The elements of a payload of `DUMP`; at least one.
@@ -72,10 +89,10 @@ fn version(input: &mut Input<'_>) -> Result<u16, Error> {
 /// # Errors
 /// [`Error::TooLarge`] if the elements have more than `bytes_max`, and those of damaged data.
 pub fn read_payload(payload: &[u8], bytes_max: usize) -> Result<Vec<Element>, Error> {
-    let mut content = verify_payload(payload)?;
+    let (mut content, version) = verify_payload(payload)?;
     let input = &mut Input::new(&mut content, bytes_max as u64);
     let (mut elements, mut bytes_left) = (Vec::new(), bytes_max);
-    value::read(input.byte()?, input, &mut |element| {
+    value::read(checked(input.byte()?, version)?, input, &mut |element| {
         bytes_left = bytes_left.checked_sub(element.bytes()).ok_or(Error::TooLarge)?;
         elements.push(element);
         Ok::<_, Error>(())
@@ -86,15 +103,12 @@ pub fn read_payload(payload: &[u8], bytes_max: usize) -> Result<Vec<Element>, Er
     Ok(elements)
 }
 
-/// Checks version and checksum, and returns what is before them.
-fn verify_payload(payload: &[u8]) -> Result<&[u8], Error> {
-    let (checked, checksum) = payload.split_last_chunk().ok_or(Error::Checksum)?;
-    let (content, version) = checked.split_last_chunk().ok_or(Error::Checksum)?;
-    if u64::from_le_bytes(*checksum) != crc_fast::checksum(CHECKSUM, checked) {
+/// Checks version and checksum, and returns what is before them and the version.
+fn verify_payload(payload: &[u8]) -> Result<(&[u8], u16), Error> {
+    let (covered, checksum) = payload.split_last_chunk().ok_or(Error::Checksum)?;
+    let (content, version) = covered.split_last_chunk().ok_or(Error::Checksum)?;
+    if u64::from_le_bytes(*checksum) != crc_fast::checksum(CHECKSUM, covered) {
         return Err(Error::Checksum);
     }
-    match u16::from_le_bytes(*version) {
-        ..=VERSION_MAX => Ok(content),
-        version => Err(Error::Version(version)),
-    }
+    Ok((content, known(u16::from_le_bytes(*version))?))
 }

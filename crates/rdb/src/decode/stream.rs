@@ -8,7 +8,7 @@ use super::input::Input;
 use super::packed::Packed;
 use crate::element::{Consumer, Element, EntryId, Group, PendingEntry, StreamState};
 use crate::error::Error;
-use crate::format::tag::{STREAM_1, STREAM_3};
+use crate::format::tag::{STREAM_1, STREAM_3, STREAM_4, STREAM_5};
 use crate::format::{ENTRY_DELETED, ENTRY_SAME_FIELDS};
 
 /// The most fields of an entry; each takes far more memory than input.
@@ -26,7 +26,23 @@ pub(super) fn read<E: From<Error>>(
         }
     }
     emit(Element::StreamState(state(tag, input)?))?;
-    (0..input.length()?).try_for_each(|_| emit(Element::Group(group(tag, input)?)))
+    (0..input.length()?).try_for_each(|_| emit(Element::Group(group(tag, input)?)))?;
+    if tag >= STREAM_4 {
+        skip_producers(input)?;
+    }
+    Ok(())
+}
+
+/// Skips what `XADD IDMP` remembers: two limits, the recent entries of each producer, and two counters.
+fn skip_producers(input: &mut Input<'_>) -> Result<(), Error> {
+    input.skip_lengths(2)?;
+    for _ in 0..input.length()? {
+        let _producer = input.string()?;
+        for _ in 0..input.length()? {
+            let (_name, _entry) = (input.string()?, id(input)?);
+        }
+    }
+    input.skip_lengths(2)
 }
 
 /// Entries whose ids and field names are stored relative to those of the first.
@@ -90,15 +106,23 @@ fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
         let (id, delivered_ms, deliveries) = (raw_id(input)?, input.time_ms()?, input.length()?);
         unassigned.insert(id, PendingEntry { id, delivered_ms, deliveries });
     }
+    let mut assign = |input: &mut Input<'_>| {
+        let ids = 0..input.length()?;
+        ids.map(|_| unassigned.remove(&raw_id(input)?).ok_or(MALFORMED))
+            .collect::<Result<Vec<_>, _>>()
+    };
     let mut consumers = Vec::new();
     for _ in 0..input.length()? {
         let (name, seen_ms) = (input.string()?, input.time_ms()?);
-        if tag == STREAM_3 {
+        if tag >= STREAM_3 {
             let _active_ms = input.time_ms()?;
         }
-        let pending =
-            (0..input.length()?).map(|_| unassigned.remove(&raw_id(input)?).ok_or(MALFORMED));
-        consumers.push(Consumer { name, seen_ms, pending: pending.collect::<Result<_, _>>()? });
+        consumers.push(Consumer { name, seen_ms, pending: assign(input)? });
+    }
+    // What `XNACK` has released belongs to a consumer without a name, as `XPENDING` shows it. Any other can claim it at once.
+    let released = if tag >= STREAM_5 { assign(input)? } else { Vec::new() };
+    if !released.is_empty() {
+        consumers.push(Consumer { name: Bytes::new(), seen_ms: 0, pending: released });
     }
     unassigned
         .is_empty()

@@ -45,7 +45,11 @@ pub(super) fn read<E: From<Error>>(
             }
             (0..input.length()?).try_for_each(|_| emit(expiring_field(earliest_ms, input)?))
         }
-        STREAM_1 | STREAM_2 | STREAM_3 => stream::read(tag, input, emit),
+        VALKEY_EXPIRING_HASH => {
+            emit(Element::ExpiringHash)?;
+            (0..input.length()?).try_for_each(|_| emit(valkey_field(input)?))
+        }
+        STREAM_1 | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5 => stream::read(tag, input, emit),
         _ => Err(Error::UnknownType(tag).into()),
     }
 }
@@ -65,6 +69,12 @@ fn plain_element(tag: u8, input: &mut Input<'_>) -> Result<Element, Error> {
 fn expiring_field(earliest_ms: u64, input: &mut Input<'_>) -> Result<Element, Error> {
     let expiry_ms = input.length()?.checked_sub(1).map(|ms| earliest_ms.saturating_add(ms));
     Ok(Element::Field { name: input.string()?, value: input.string()?, expiry_ms })
+}
+
+/// The expiry follows the value; it is -1 for none.
+fn valkey_field(input: &mut Input<'_>) -> Result<Element, Error> {
+    let (name, value, ms) = (input.string()?, input.string()?, input.time_ms()?);
+    Ok(Element::Field { name, value, expiry_ms: (ms != u64::MAX).then_some(ms) })
 }
 
 fn unpack<E: From<Error>>(

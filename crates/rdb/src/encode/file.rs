@@ -1,7 +1,7 @@
 //! Writes a file. The size of a large value and the version of the file are known only afterwards,
-//! so the writer goes back to fill them in, and reads the file once for its checksum.
+//! so the writer goes back to fill them in. The checksum is combined from those of the parts.
 
-use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::mem;
 
 use bytes::BufMut;
@@ -23,11 +23,13 @@ pub struct FileWriter<F: Write> {
     database: Option<u64>,
     key: Key,
     value: ValueEncoder,
-    /// Where the current key begins, if a part of it is written.
-    key_offset: Option<u64>,
+    /// Of all complete records.
+    checksum: Digest,
+    /// If a part of the current key is written: where it begins, and the checksum of what follows its header.
+    partial: Option<(u64, Digest)>,
 }
 
-impl<F: Read + Write + Seek> FileWriter<F> {
+impl<F: Write + Seek> FileWriter<F> {
     /// Begins to write an empty `file`.
     ///
     /// # Errors
@@ -39,9 +41,10 @@ impl<F: Read + Write + Seek> FileWriter<F> {
             database: None,
             key: Key::default(),
             value: ValueEncoder::default(),
-            key_offset: None,
+            checksum: Digest::new(CHECKSUM),
+            partial: None,
         };
-        writer.write_signature()?;
+        writer.file.write_all(&writer.signature())?;
         Ok(writer)
     }
 
@@ -58,7 +61,7 @@ impl<F: Read + Write + Seek> FileWriter<F> {
             Event::EndOfKey if !self.value.is_empty() => self.finish_key()?,
             Event::EndOfKey | Event::Unsupported(_) => {
                 self.value = ValueEncoder::default();
-                if let Some(offset) = self.key_offset.take() {
+                if let Some((offset, _)) = self.partial.take() {
                     self.file.seek(SeekFrom::Start(offset))?;
                 }
             }
@@ -66,7 +69,7 @@ impl<F: Read + Write + Seek> FileWriter<F> {
                 self.version = self.version.max(VERSION_REDIS_7);
                 let mut record = vec![opcode::LIBRARY];
                 put_string(&code, &mut record);
-                self.file.write_all(&record)?;
+                self.append(&record)?;
             }
             Event::Property(..) => {}
         }
@@ -75,46 +78,58 @@ impl<F: Read + Write + Seek> FileWriter<F> {
 
     /// Completes the file, and returns the length to which the caller must truncate it.
     pub fn finish(mut self) -> io::Result<u64> {
-        self.file.write_all(&[opcode::END])?;
-        let length = self.file.stream_position()?;
-        self.write_signature()?;
-        self.file.rewind()?;
-        let (content, mut checksum) = (self.file.get_mut().take(length), Digest::new(CHECKSUM));
-        io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, content), &mut checksum)?;
+        self.append(&[opcode::END])?;
+        let (signature, mut checksum) = (self.signature(), Digest::new(CHECKSUM));
+        checksum.update(&signature);
+        checksum.combine(&self.checksum);
         self.file.write_all(&checksum.finalize().to_le_bytes())?;
-        self.file.flush()?;
-        self.file.stream_position()
+        let length = self.file.stream_position()?;
+        self.file.rewind()?;
+        self.file.write_all(&signature)?;
+        self.file.flush().map(|()| length)
     }
 
-    fn write_signature(&mut self) -> io::Result<()> {
-        self.file.rewind()?;
-        write!(self.file, "{SIGNATURE}{:04}", self.version)
+    fn signature(&self) -> Vec<u8> {
+        format!("{SIGNATURE}{:04}", self.version).into_bytes()
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.checksum.update(bytes);
+        self.file.write_all(bytes)
     }
 
     fn write_part(&mut self) -> io::Result<()> {
-        if self.key_offset.is_none() {
-            self.key_offset = Some(self.file.stream_position()?);
-            self.write_header(put_wide_length)?;
-        }
+        let (offset, mut checksum) = match self.partial.take() {
+            Some(partial) => partial,
+            None => {
+                let offset = self.file.stream_position()?;
+                self.file.write_all(&self.header(put_wide_length))?;
+                (offset, Digest::new(CHECKSUM))
+            }
+        };
+        checksum.update(&self.value.body);
+        self.partial = Some((offset, checksum));
         self.file.write_all(&mem::take(&mut self.value.body))
     }
 
     fn finish_key(&mut self) -> io::Result<()> {
         self.value.finish();
-        if let Some(offset) = self.key_offset.take() {
+        if let Some((offset, checksum)) = self.partial.take() {
             let end = self.file.stream_position()?;
             self.file.seek(SeekFrom::Start(offset))?;
-            self.write_header(put_wide_length)?;
+            self.append(&self.header(put_wide_length))?;
+            self.checksum.combine(&checksum);
             self.file.seek(SeekFrom::Start(end))?;
         } else {
-            self.write_header(put_length)?;
+            self.append(&self.header(put_length))?;
         }
         self.database = Some(self.key.database);
         self.version = self.version.max(self.value.version());
-        self.file.write_all(&mem::take(&mut self.value).body)
+        let value = mem::take(&mut self.value);
+        self.append(&value.body)
     }
 
-    fn write_header(&mut self, put_count: fn(u64, &mut Vec<u8>)) -> io::Result<()> {
+    fn header(&self, put_count: fn(u64, &mut Vec<u8>)) -> Vec<u8> {
         let mut header = Vec::new();
         if self.database != Some(self.key.database) {
             header.put_u8(opcode::DATABASE);
@@ -127,6 +142,6 @@ impl<F: Read + Write + Seek> FileWriter<F> {
         header.put_u8(self.value.tag);
         put_string(&self.key.name, &mut header);
         self.value.put_header(put_count, &mut header);
-        self.file.write_all(&header)
+        header
     }
 }

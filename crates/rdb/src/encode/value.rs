@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes};
 use super::output::{put_length, put_string};
 use super::stream::StreamEncoder;
 use crate::element::Element;
-use crate::format::{CHECKSUM, VERSION_MAX, VERSION_REDIS_5, VERSION_REDIS_7, tag};
+use crate::format::{CHECKSUM, VERSION_REDIS_5, VERSION_REDIS_7, VERSION_REDIS_7_4, tag};
 
 /// Encodes the elements of one value.
 #[derive(Debug, Default)]
@@ -84,7 +84,7 @@ impl ValueEncoder {
 
     pub(super) fn version(&self) -> u16 {
         match self.tag {
-            tag::EXPIRING_HASH => VERSION_MAX,
+            tag::EXPIRING_HASH => VERSION_REDIS_7_4,
             tag::STREAM_2 => VERSION_REDIS_7,
             _ => VERSION_REDIS_5,
         }

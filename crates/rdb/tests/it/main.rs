@@ -1,4 +1,4 @@
-//! Files that releases of Redis saved after `files/commands.txt`, intact and damaged. The tests of
+//! Files that releases of Redis and Valkey saved after `files/commands.txt`, intact and damaged. The tests of
 //! `flin-node` check that Redis loads what this crate writes.
 
 #![allow(clippy::unwrap_used)]
@@ -14,6 +14,8 @@ use flin_rdb::{Element, Error, Event, FileWriter, Key, read_file, read_payload};
 const REDIS_6_2: &[u8] = include_bytes!("files/6.2.rdb");
 const REDIS_7_2: &[u8] = include_bytes!("files/7.2.rdb");
 const REDIS_7_4: &[u8] = include_bytes!("files/7.4.rdb");
+const REDIS_8_8: &[u8] = include_bytes!("files/8.8.rdb");
+const VALKEY_9_1: &[u8] = include_bytes!("files/valkey-9.1.rdb");
 
 const IN_ALL_FILES: &str = "\
 0 HSET hash f 1 g v
@@ -80,10 +82,12 @@ fn files_of_each_release_have_what_was_written() {
         (REDIS_6_2, vec!["0 XSETID stream 3-0 ENTRIESADDED 2 MAXDELETEDID 0-0"]),
         (REDIS_7_2, vec![counters]),
         (REDIS_7_4, vec![counters, packed, plain]),
+        (REDIS_8_8, vec![counters, packed, plain]),
+        (VALKEY_9_1, vec![counters, packed, plain]),
     ] {
-        // Fields that expire are stored first.
-        let common =
-            IN_ALL_FILES.replace("f 1 g v", if file == REDIS_7_4 { "g v f 1" } else { "f 1 g v" });
+        // Redis stores fields that expire first.
+        let fields = if [REDIS_7_4, REDIS_8_8].contains(&file) { "g v f 1" } else { "f 1 g v" };
+        let common = IN_ALL_FILES.replace("f 1 g v", fields);
         let mut expected: Vec<_> = common.lines().chain(more).collect();
         expected.sort_unstable();
         assert_eq!(commands(file), expected);
@@ -101,6 +105,19 @@ fn written_file_has_the_same_content_and_the_oldest_possible_version() {
 }
 
 #[test]
+fn checksum_covers_keys_that_are_written_in_parts() {
+    let list = |name, count| {
+        let items =
+            (0..count).map(|byte| Event::Element(Element::Item(vec![byte; 600_000].into())));
+        [key(0, name)].into_iter().chain(items).chain([Event::EndOfKey])
+    };
+    let file = write(list("a", 1).chain(list("b", 4)).chain(list("c", 5)).collect());
+    let (content, checksum) = file.split_last_chunk().unwrap();
+    let expected = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Redis, content);
+    assert_eq!(u64::from_le_bytes(*checksum), expected);
+}
+
+#[test]
 fn large_key_that_fails_halfway_leaves_no_trace() {
     let items = |count| vec![Event::Element(Element::Item(Bytes::from(vec![7; 600_000]))); count];
     let failure = vec![Event::Unsupported("gone".into()), Event::EndOfKey];
@@ -111,7 +128,7 @@ fn large_key_that_fails_halfway_leaves_no_trace() {
 
 #[test]
 fn every_truncation_and_every_flipped_bit_is_an_error() {
-    for file in [REDIS_6_2, REDIS_7_4] {
+    for file in [REDIS_6_2, REDIS_7_4, REDIS_8_8, VALKEY_9_1] {
         for at in 0..file.len() {
             assert!(matches!(read(&file[..at]), Err(Error::Truncated)), "cut at {at}");
             for bit in 0..8 {
@@ -132,6 +149,7 @@ fn other_files_are_told_from_damaged_ones() {
     assert!(matches!(read(b"\xef\xbb\xbfREDIS0009"), Err(Error::NotRdb)));
     assert!(matches!(read(b"*2\r\n$6\r\nSELECT\r\n"), Err(Error::NotRdb)));
     assert!(matches!(read(b"REDIS0099"), Err(Error::Version(99))));
+    assert!(matches!(read(b"VALKEY081"), Err(Error::Version(81))));
 }
 
 #[test]
@@ -152,6 +170,7 @@ fn malformed_payload_is_refused_despite_its_checksum() {
     assert_eq!(decode(b"\x00\x01a").unwrap(), [Element::String("a".into())]);
     for (mistake, content) in [
         ("missing elements", &b"\x01\x80\xff\xff\xff\xff"[..]),
+        ("a type of Valkey from Redis", b"\x16\x01\x01f\x01v\xff\xff\xff\xff\xff\xff\xff\xff"),
         ("no elements", b"\x02\x00"),
         ("too many elements", b"\x01\x04\x00\x00\x00\x00"),
         ("4 GiB when decompressed", b"\x00\xc3\x02\x80\xff\xff\xff\xff\x00a"),

@@ -34,13 +34,13 @@ impl RedisServer {
         Self::start_program(program(), options).await
     }
 
-    /// Starts Redis 7.4 or later, if it is installed.
-    pub async fn start_recent() -> Option<Self> {
+    /// Starts Redis 8.8, if it is installed.
+    pub async fn start_recent(options: &str) -> Option<Self> {
         let Some(programs) = env::var_os("TEST_SERVERS") else {
             println!("NOT TESTED: TEST_SERVERS names no folder with a recent redis-server");
             return None;
         };
-        Some(Self::start_program(PathBuf::from(programs).join("redis-server"), "").await)
+        Some(Self::start_program(PathBuf::from(programs).join("redis-server"), options).await)
     }
 
     async fn start_program(program: PathBuf, options: &str) -> Self {

@@ -44,6 +44,31 @@ async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
 }
 
 #[tokio::test]
+async fn redis_8_is_followed_with_its_released_entries_but_without_its_arrays() {
+    let Some(mut redis) = Server::recent_redis().await else { return };
+    let mut flin = Server::flin().await;
+    let script = "XADD K 1-1 f 1 | XADD K 2-1 f 2 | XADD K 3-1 f 3 | XADD K IDMP shop order * f 4
+        XGROUP CREATE K g 0 | XREADGROUP GROUP g ada COUNT 3 STREAMS K > | XNACK K g FAIL IDS 1 2-1
+        XNACK K g FATAL IDS 1 3-1 | ARSET K-array 0 text 1 3.5 x100 | ARINSERT K-array x";
+    redis.run(&script.replace(" K", " before")).await;
+    let migration = Migration::follow(&redis, flin.target()).await;
+    redis.run(&script.replace(" K", " after")).await;
+    migration.monitor.cut_over();
+    let omitted = ["after", "before"].map(|key| {
+        format!(
+            "not carried over: key \"{key}-array\" of database 0: the type array has no counterpart"
+        )
+    });
+    assert_eq!(migration.result().await.unwrap(), omitted);
+    for key in ["before", "after"] {
+        let claim = format!("XAUTOCLAIM {key} g bob 3600000 0 JUSTID");
+        for read in [format!("XRANGE {key} - +"), claim, format!("XPENDING {key} g")] {
+            assert_eq!(flin.run(&read).await, redis.run(&read).await, "{read}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn only_the_source_expires_keys_until_the_cut_over() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET old v EX 9000").await;

@@ -47,15 +47,28 @@ impl Server {
     }
 
     async fn redis(options: &str) -> Self {
+        let start = async |options: &str| Some(RedisServer::start_with(options).await);
+        Self::redis_from(start, options).await.unwrap()
+    }
+
+    /// Redis 8.8, if it is installed.
+    async fn recent_redis() -> Option<Self> {
+        Self::redis_from(RedisServer::start_recent, "").await
+    }
+
+    async fn redis_from(
+        start: impl AsyncFn(&str) -> Option<RedisServer>,
+        options: &str,
+    ) -> Option<Self> {
         let [port, bus, ..] = free_ports();
         let options = format!(
             "--bind 127.0.0.1 --port {port} --cluster-port {bus} --enable-debug-command yes --sanitize-dump-payload yes \
              --repl-diskless-sync-delay 0 --proto-max-bulk-len 512mb {options}"
         );
-        let process = RedisServer::start_with(&options).await;
+        let process = start(&options).await?;
         let mut server = Self::at(format!("127.0.0.1:{port}"), Box::new(process)).await;
         server.wait_for("INFO persistence", "\\nloading:0").await;
-        server
+        Some(server)
     }
 
     /// A Redis that loads and saves `dump.rdb` in `folder`.
