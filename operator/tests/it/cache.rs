@@ -75,7 +75,7 @@ async fn changes_of_nodes_and_secrets_need_no_event() {
 }
 
 #[tokio::test]
-async fn nodes_are_not_told_to_leave_while_a_late_event_hides_a_missing_pod() {
+async fn replication_factor_is_not_lowered_while_a_late_event_hides_a_missing_pod() {
     for is_pod_missing in [false, true] {
         let spec = json!({"storage": {"size": "2Gi"}, "replicationFactor": 3});
         let test = TestCluster::with_spec(spec).started().await;
