@@ -263,6 +263,7 @@ fn endpoint(address: &str) -> Result<Endpoint, Failure> {
         return Err(wrong());
     }
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|_| wrong())?;
+    let endpoint = endpoint.max_frame_size(flin_proto::FRAME_BYTES_MAX);
     Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT).tcp_nodelay(true))
 }
 

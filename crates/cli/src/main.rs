@@ -35,6 +35,12 @@ mod watch;
 
 use std::process::ExitCode;
 
+use tikv_jemallocator::Jemalloc;
+
+/// The C library's allocator returns the large buffers of a backup to the system each time, and has to fault them in again (ADR 16).
+#[global_allocator]
+static ALLOCATOR: Jemalloc = Jemalloc;
+
 fn main() -> ExitCode {
     arguments::main()
 }

@@ -77,6 +77,7 @@ fn endpoint(to: SocketAddr, connect_timeout: Duration) -> Result<Endpoint, Error
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(flin_proto::FRAME_BYTES_MAX)
         .tcp_nodelay(true))
 }
 

@@ -81,6 +81,9 @@ fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut file = tempfile::Builder::new().make_in(folder, |path| File::create_new(path))?;
     file.as_file_mut().write_all(content)?;
     file.as_file().sync_all()?;
+    // Nobody reads it soon, and its pages would push out those of a node on the same machine.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
     file.persist(path)?;
     sync_parent(path)
 }

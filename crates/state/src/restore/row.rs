@@ -72,7 +72,8 @@ pub fn read_pages<E>(
         reader.scan(&from, &to, &mut |key, value| {
             Row::put(&mut page, key, value);
             if page.len() >= PAGE_BYTES_MAX {
-                taken = take(mem::take(&mut page).into());
+                let next = Vec::with_capacity(PAGE_BYTES_MAX + PAGE_BYTES_MAX / 16);
+                taken = take(mem::replace(&mut page, next).into());
             }
             if taken.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
