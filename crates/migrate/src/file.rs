@@ -1,7 +1,7 @@
 //! Imports and exports RDB files.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Seek};
+use std::io::{self, BufRead, BufReader, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use flin_rdb::{Event, FileWriter, read_file};
@@ -14,6 +14,8 @@ use crate::monitor::{Monitor, Stage};
 use crate::source::scan;
 
 const BUFFER_BYTES: usize = 1 << 20;
+/// How much of an export is written before the system is told to move it to the disk.
+const WRITEBACK_BYTES: usize = 32 << 20;
 
 /// Copies the content of an RDB file to a server. Nothing is written unless all of the file is intact.
 ///
@@ -65,7 +67,8 @@ pub fn export_file(
 }
 
 fn write(client: &mut Client, file: &File, monitor: &Monitor) -> Result<(), Error> {
-    let (mut writer, mut current) = (FileWriter::new(file).map_err(Error::File)?, None);
+    let output = Uncached { file, bytes: 0 };
+    let (mut writer, mut current) = (FileWriter::new(output).map_err(Error::File)?, None);
     scan::read_all(client, &mut |event| {
         match &event {
             Event::Key(key) => current = Some(key.clone()),
@@ -84,7 +87,36 @@ fn write(client: &mut Client, file: &File, monitor: &Monitor) -> Result<(), Erro
     file.set_len(length).and_then(|()| file.sync_all()).map_err(Error::File)
 }
 
-/// Pipes do not work, because both directions pass over the file twice.
+/// A file that goes to the disk while it is written, and does not fill the page cache.
+struct Uncached<'a> {
+    file: &'a File,
+    /// What was written since the last writeback.
+    bytes: usize,
+}
+
+impl Write for Uncached<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.bytes >= WRITEBACK_BYTES {
+            self.bytes = 0;
+            // This begins to write the dirty pages, and drops the others.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::fs::fadvise(self.file, 0, None, rustix::fs::Advice::DontNeed);
+        }
+        self.file.write(bytes).inspect(|written| self.bytes += written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl Seek for Uncached<'_> {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.file.seek(to)
+    }
+}
+
+/// Pipes do not work: an import reads its file twice, and an export goes back in it.
 fn require_regular_file(path: &Path) -> Result<(), Error> {
     match path.metadata().map_err(Error::File)?.is_file() {
         true => Ok(()),

@@ -78,6 +78,7 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
         delimiter,
         from: request.from.unwrap_or_default().0,
         count: (EXAMINED / u32::from(partitions)).clamp(8, PAGE_ROWS as u32),
+        with_values: false,
     };
     let _turn = call.console.scans.acquire().await;
     let pages = (0..partitions).map(|number| read_page(reader, PartitionId(number), &browse));

@@ -7,6 +7,7 @@ use flin_rdb::commands::{Request, ValueReader, ValueSource, reply};
 use flin_rdb::{Element, Event, Key, read_payload, request};
 use flin_resp::Value;
 
+use super::export;
 use crate::client::Client;
 use crate::error::Error;
 
@@ -16,11 +17,14 @@ const PIPELINE_BYTES: u64 = 4 << 20;
 const UNKNOWN_BYTES: u64 = 256 << 10;
 const DECODED_BYTES_MAX: usize = 64 << 20;
 
-type Emit<'a> = &'a mut dyn FnMut(Event) -> Result<(), Error>;
+pub(super) type Emit<'a> = &'a mut dyn FnMut(Event) -> Result<(), Error>;
 
 /// Emits all libraries and keys.
 pub(crate) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {
     read_libraries(client, emit)?;
+    if export::is_available(client)? {
+        return export::read_all(client, emit);
+    }
     client.scan(|client, database, names| read_keys(client, database, names, emit))
 }
 
@@ -48,22 +52,24 @@ pub(crate) fn read_keys(
     let Some(first) = names.first() else { return Ok(()) };
     let has_expire_time = !client.call(database, request!["PEXPIRETIME", first])?.is_error();
     let mut reader = KeyReader { client, database, has_expire_time, emit };
-    let (mut batch, mut bytes) = (Vec::new(), 0);
-    for key in reader.describe(names)? {
-        bytes += key.bytes;
-        batch.push(key);
-        if bytes >= PIPELINE_BYTES {
-            reader.read(&batch)?;
-            (batch, bytes) = (Vec::new(), 0);
-        }
-    }
-    reader.read(&batch)
+    let keys = reader.describe(names)?;
+    reader.read_in_batches(keys)
 }
 
-struct Description {
-    name: Bytes,
-    kind: String,
-    bytes: u64,
+/// Emits those of the keys of a Flin cluster that still exist.
+pub(super) fn read_described(
+    client: &mut Client,
+    database: u64,
+    keys: Vec<Description>,
+    emit: Emit<'_>,
+) -> Result<(), Error> {
+    KeyReader { client, database, has_expire_time: true, emit }.read_in_batches(keys)
+}
+
+pub(super) struct Description {
+    pub(super) name: Bytes,
+    pub(super) kind: String,
+    pub(super) bytes: u64,
 }
 
 struct KeyReader<'a> {
@@ -96,6 +102,19 @@ impl KeyReader<'_> {
             key.bytes = reply::unsigned(size).unwrap_or(UNKNOWN_BYTES);
         }
         Ok(keys)
+    }
+
+    fn read_in_batches(&mut self, keys: Vec<Description>) -> Result<(), Error> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        for key in keys {
+            bytes += key.bytes;
+            batch.push(key);
+            if bytes >= PIPELINE_BYTES {
+                self.read(&batch)?;
+                (batch, bytes) = (Vec::new(), 0);
+            }
+        }
+        self.read(&batch)
     }
 
     fn read(&mut self, keys: &[Description]) -> Result<(), Error> {

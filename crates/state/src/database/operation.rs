@@ -33,6 +33,7 @@ pub enum DatabaseRead {
     Size(Bytes),
     /// Returns an `Array` of where the next page begins (`Bytes`, or `Nil`) and an `Array` of keys and folders in ascending order.
     /// Each is an `Array` of its name, its `Type` (`None`: a folder), its expiry or 0, and its size in bytes.
+    /// With [`Browse::with_values`] the value follows: `Bytes` for a string, else `Nil`.
     Browse(Box<Browse>),
     /// Finds the queues, streams and topics of all databases, in hash order and without loading other values. Returns an `Array`
     /// of where the next page begins (`Bytes`, or `Nil`), how many keys were examined, and an `Array` of what was found. Each is an
@@ -57,6 +58,8 @@ pub struct Browse {
     pub from: Bytes,
     /// How many keys and folders to examine, clamped to 1 to 500.
     pub count: u32,
+    /// Whether the values of strings are returned.
+    pub with_values: bool,
 }
 
 /// A step of emptying databases.
@@ -109,6 +112,7 @@ impl DatabaseRead {
                 out.extend(browse.delimiter);
                 put_bytes(out, &browse.from);
                 put_varint(out, u64::from(browse.count));
+                out.push(browse.with_values.into());
             }
             DatabaseRead::Catalog { from } => {
                 out.push(6);
@@ -136,6 +140,7 @@ impl DatabaseRead {
                 delimiter: if input.flag()? { Some(input.byte()?) } else { None },
                 from: input.bytes()?,
                 count: input.small()?,
+                with_values: input.flag()?,
             })),
             6 => DatabaseRead::Catalog { from: input.bytes()? },
             _ => return Err(error),

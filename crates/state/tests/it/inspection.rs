@@ -57,7 +57,14 @@ fn browse(partition: &mut Partition, now: u64, mut request: Browse) -> Vec<Vec<B
 
 fn everything(count: u32) -> Browse {
     let (prefix, from) = Default::default();
-    Browse { database: Database::DEFAULT, prefix, delimiter: Some(b':'), from, count }
+    Browse {
+        database: Database::DEFAULT,
+        prefix,
+        delimiter: Some(b':'),
+        from,
+        count,
+        with_values: false,
+    }
 }
 
 fn name(bytes_max: usize) -> impl Strategy<Value = Bytes> {

@@ -22,6 +22,29 @@ async fn the_cluster_port_has_one_database() {
 }
 
 #[tokio::test]
+async fn export_lists_the_keys_of_the_selected_database_in_order() {
+    let (_store, port) = proxy().await;
+    converse(
+        port.address,
+        r#"
+        SET {a}0 zero => OK
+        SELECT 3 => OK
+        SET {a}2 two PXAT 4102444800123 => OK
+        SET {a}1 "" => OK
+        EXPORT 0 => ["1:" []]
+        EXPORT 7: => ["0" [["{a}1" "string" :-1 :0 ""] ["{a}2" "string" :4102444800123 :3 "two"]]]
+        EXPORT 7:{a}2 => ["0" [["{a}2" "string" :4102444800123 :3 "two"]]]
+        EXPORT 8: => -ERR invalid cursor
+        EXPORT 7 => -ERR invalid cursor
+        MULTI => OK
+        EXPORT 0 => QUEUED
+        EXEC => [-ERR EXPORT is not allowed in transactions and scripts]
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
 async fn queues_and_topics_with_shards_belong_to_their_database() {
     let (_store, port) = proxy().await;
     converse(

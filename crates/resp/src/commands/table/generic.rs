@@ -23,6 +23,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("type", 2, &[ReadOnly, Fast], Generic).over(ONE_KEY, Scope::Key).says("key", "Returns what a key holds: string, hash, set, zset, list, queue, stream, topic or none."),
     command("unlink", -2, &[Write, Fast], Generic).over(ALL_KEYS, Scope::PartitionEach).says("key [key ...]", "The same as `DEL`."),
     command("copy", -3, &[Write, DenyOom], Generic).over(TWO_KEYS, Scope::Partition).says("source destination [DB db] [REPLACE]", "Copies a value of at most 64 MiB with its expiry, but no queue or topic; returns 1 or 0."),
+    command("export", 2, &[ReadOnly], Generic).over(Keys::None, Scope::Partitions).says("cursor", "Iterates over all keys in the order in which they are stored, for `flin export`. Each comes with its type, its expiry in Unix milliseconds or -1, its bytes, and the value if it is a string. Needs the right to read all keys."),
     command("keys", 2, &[ReadOnly], Generic).over(Keys::None, Scope::Partitions).says("pattern", "Returns all matching keys, at most 64 MiB of them; prefer `SCAN`."),
     command("memory", -2, &[ReadOnly], Server).over(KEY_OF_SUBCOMMAND, Scope::Key).says("subcommand", "Measures keys.").with(MEMORY),
     command("move", 3, &[Write], Generic).over(ONE_KEY, Scope::Partition).says("key db", "Moves a key to another database unless it exists there, with the limits of `COPY`; returns 1 or 0."),
@@ -33,7 +34,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("sort", -2, &[Write, DenyOom], Generic).over(ONE_KEY, Scope::Partition).says("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]", "Sorts the elements of a list, set or sorted set; `ALPHA` compares bytes."),
     command("sort_ro", -2, &[ReadOnly], Generic).over(ONE_KEY, Scope::Partition).says("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]", "The same as `SORT`, without `STORE`."),
     command("dump", 2, &[ReadOnly], Generic).over(ONE_KEY, Scope::Key).says("key", "Returns any value but a queue or topic in the format of Redis."),
-    command("restore", -4, &[Write, DenyOom], Generic).over(ONE_KEY, Scope::Key).says("key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Creates a key from a `DUMP` of Flin or Redis up to 7.4, without pending ids of deleted stream entries; `IDLETIME` and `FREQ` have no effect."),
+    command("restore", -4, &[Write, DenyOom], Generic).over(ONE_KEY, Scope::Key).says("key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Creates a key from a `DUMP` of Flin, Redis up to 8.8 or Valkey up to 9.1, without pending ids of deleted stream entries; `IDLETIME` and `FREQ` have no effect."),
 ];
 
 #[rustfmt::skip]

@@ -9,7 +9,7 @@ use crate::database::Database;
 use crate::database::operation::Browse;
 use crate::engine::{Result, Visit};
 use crate::keys::{
-    EngineKey, RecordHeader, element_bytes, prefix_end, unreadable_record, user_key_of_data,
+    EngineKey, Kind, RecordHeader, element_bytes, prefix_end, unreadable_record, user_key_of_data,
 };
 use crate::limits::PAGE_BYTES_MAX;
 use crate::read::view::PartitionView;
@@ -30,7 +30,7 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> Result<Reply> 
         scan(view, request, &from, &mut |name, record| {
             (left, bytes) = (left - 1, bytes + name.len() + record.len());
             if let Some(folder) = folder_of(name, request) {
-                found.push(row(folder, None, 0));
+                found.push(row(request, folder, None, &[], 0));
                 next = prefix_end(folder).map(Bytes::from);
                 return ControlFlow::Break(());
             }
@@ -39,7 +39,7 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> Result<Reply> 
                 Some((header, _)) if header.expires.is_some_and(|at| at <= view.now) => {}
                 Some((header, start)) => {
                     let size = (record.len() - start) as u64 + element_bytes(record);
-                    found.push(row(name, Some(header), size));
+                    found.push(row(request, name, Some(header), &record[start..], size));
                 }
             }
             if left > 0 && bytes < PAGE_BYTES_MAX {
@@ -79,11 +79,21 @@ fn folder_of<'n>(name: &'n [u8], request: &Browse) -> Option<&'n [u8]> {
     Some(&name[..=start + at])
 }
 
-fn row(name: &[u8], header: Option<RecordHeader>, bytes: u64) -> Reply {
-    Reply::Array(vec![
+fn row(
+    request: &Browse,
+    name: &[u8],
+    header: Option<RecordHeader>,
+    value: &[u8],
+    bytes: u64,
+) -> Reply {
+    let kind = header.map(|header| header.kind);
+    let string = || (kind == Some(Kind::String)).then(|| Bytes::copy_from_slice(value));
+    let description = [
         Reply::Bytes(Bytes::copy_from_slice(name)),
-        Reply::Type(header.map(|header| header.kind)),
+        Reply::Type(kind),
         Reply::of_count(header.and_then(|header| header.expires).map_or(0, |at| at.0)),
         Reply::of_count(bytes),
-    ])
+    ];
+    let value = request.with_values.then(|| Reply::of_value(string()));
+    Reply::Array(description.into_iter().chain(value).collect())
 }

@@ -1,5 +1,6 @@
 //! Commands on whole databases.
 
+mod export;
 mod flush;
 mod listing;
 mod partitions;
@@ -25,6 +26,7 @@ use partitions::{Filter, InTransaction, Partitions};
 /// A command that visits all partitions.
 pub(in crate::resp) enum DatabaseCommand {
     Count(Database),
+    Export(Database, export::Cursor),
     /// `None`: all databases.
     Flush(Option<Database>),
     /// INFO, with the sections that need no partition.
@@ -49,6 +51,7 @@ impl DatabaseCommand {
         };
         Ok(match name {
             "dbsize" => Self::Count(database),
+            "export" => Self::Export(database, export::Cursor::parse(&arguments[0])?),
             "flushall" | "flushdb" if arguments.len() <= 1 && arguments.iter().all(is_mode) => {
                 Self::Flush((name == "flushdb").then_some(database))
             }
@@ -72,6 +75,7 @@ impl DatabaseCommand {
 
     pub(super) async fn run<R: Requests>(&self, context: &Context<'_, R>) -> Value {
         let result = match self {
+            Self::Export(database, cursor) => export::page(context, *database, cursor).await,
             Self::Flush(database) => flush::run(context, *database).await.map(|()| Value::OK),
             Self::Info(sections) => Ok(statistics::info(context, sections).await),
             _ => self.execute(context, context.keyspace.partitions).await,
@@ -97,6 +101,9 @@ impl DatabaseCommand {
                     .into_iter()
                     .map(|partition| partitions.count(partition, *database));
                 Ok(Value::Integer(try_join_all(counts).await?.into_iter().sum()))
+            }
+            Self::Export(..) => {
+                Ok(constant("ERR EXPORT is not allowed in transactions and scripts"))
             }
             Self::Flush(database) => {
                 flush::key_by_key(partitions, *database).await.map(|()| Value::OK)

@@ -65,6 +65,19 @@ async fn server_is_scanned_if_it_refuses_replication_or_also_dump() {
 }
 
 #[tokio::test]
+async fn export_is_the_same_with_either_of_its_two_ways_to_list_keys() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.fill().await;
+    redis.run("DEBUG POPULATE 5000 | SELECT 7 | DEBUG POPULATE 5000 | SELECT 0").await;
+    Migration::copy(&redis, flin.target(), Method::Snapshot).complete().await;
+    (flin.endpoint.user, flin.endpoint.password) = (Some("reader".into()), Some("secret".into()));
+    for forbidden in ["scan", "export"] {
+        flin.run(&format!("ACL SETUSER reader on >secret ~* +@all -{forbidden}")).await;
+        assert_eq!(flin.exported().await.content().await, redis.content().await);
+    }
+}
+
+#[tokio::test]
 async fn what_does_not_fit_is_named_and_leaves_no_part() {
     let options = "--databases 17 --repl-diskless-sync no --rdbcompression no";
     let (mut redis, mut flin) = tokio::join!(Server::redis(options), Server::flin());

@@ -63,6 +63,15 @@ async fn monitor_needs_its_right_and_is_disconnected_without_it() {
 }
 
 #[tokio::test]
+async fn export_needs_the_right_to_read_all_keys() {
+    let (_cluster, mut admin, mut ada) = with_user("role:read ~a*").await;
+    expect(&mut ada, "EXPORT 0 => -NOPERM EXPORT needs the right to read all keys").await;
+    expect(&mut ada, "EVAL_RO \"return redis.call('export', '0')\" 0 => -ERR").await;
+    set_user(&mut admin, "ada allkeys").await;
+    expect(&mut ada, r#"EXPORT 0 => ["1:" []]"#).await;
+}
+
+#[tokio::test]
 async fn users_are_described_and_bad_changes_refused() {
     let (_cluster, mut admin, _) = with_user("role:read").await;
     let script = r#"ACL SETUSER bob nopass %R~a &b +get (+set ~c) => OK
