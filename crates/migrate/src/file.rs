@@ -11,7 +11,7 @@ use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::load::{Target, load};
 use crate::monitor::{Monitor, Stage};
-use crate::source::scan;
+use crate::source::read_all;
 
 const BUFFER_BYTES: usize = 1 << 20;
 /// How much of an export is written before the system is told to move it to the disk.
@@ -69,7 +69,7 @@ pub fn export_file(
 fn write(client: &mut Client, file: &File, monitor: &Monitor) -> Result<(), Error> {
     let output = Uncached { file, bytes: 0 };
     let (mut writer, mut current) = (FileWriter::new(output).map_err(Error::File)?, None);
-    scan::read_all(client, &mut |event| {
+    read_all(client, &mut |event| {
         match &event {
             Event::Key(key) => current = Some(key.clone()),
             Event::Element(element) => monitor.copied(0, element.bytes()),

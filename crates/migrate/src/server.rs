@@ -8,8 +8,8 @@ use crate::error::{Error, join, root_cause};
 use crate::follow::Followers;
 use crate::load::{Target, load};
 use crate::monitor::{Monitor, Notice, Stage};
+use crate::source::read_all;
 use crate::source::replication::Replica;
-use crate::source::scan;
 use crate::source::shards::shards;
 
 /// How a server is read.
@@ -100,6 +100,6 @@ fn copy_once(
                 result => return result,
             }
         }
-        scan::read_all(&mut Client::lazy(source), &mut emit)
+        read_all(&mut Client::lazy(source), &mut emit)
     })
 }

@@ -7,7 +7,6 @@ use flin_rdb::commands::{Request, ValueReader, ValueSource, reply};
 use flin_rdb::{Element, Event, Key, read_payload, request};
 use flin_resp::Value;
 
-use super::export;
 use crate::client::Client;
 use crate::error::Error;
 
@@ -19,12 +18,8 @@ const DECODED_BYTES_MAX: usize = 64 << 20;
 
 pub(super) type Emit<'a> = &'a mut dyn FnMut(Event) -> Result<(), Error>;
 
-/// Emits all libraries and keys.
-pub(crate) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {
-    read_libraries(client, emit)?;
-    if export::is_available(client)? {
-        return export::read_all(client, emit);
-    }
+/// Emits all keys.
+pub(super) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {
     client.scan(|client, database, names| read_keys(client, database, names, emit))
 }
 
