@@ -270,7 +270,8 @@ mod tests {
                 continue;
             }
             let count = usize::try_from(command.arity.unsigned_abs()).expect("small");
-            let mut arguments = vec![Bytes::from_static(b"1"); count];
+            let argument = if command.name == "export" { "0" } else { "1" };
+            let mut arguments = vec![Bytes::from(argument); count];
             arguments[0] = Bytes::from_static(command.name.as_bytes());
             // Some want a word where others want a number, and say so.
             let error = plan(command, &arguments, 1, Database::DEFAULT).err();
