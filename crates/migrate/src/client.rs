@@ -169,12 +169,24 @@ impl Client {
         &mut self,
         mut visit: impl FnMut(&mut Self, u64, &[Bytes]) -> Result<(), Error>,
     ) -> Result<(), Error> {
+        let request = |cursor: Bytes| request!["SCAN", cursor, "COUNT", SCAN_KEYS];
+        self.walk(request, reply::scan_page, |client, database, names| {
+            visit(client, database, &names)
+        })
+    }
+
+    /// Visits the pages of a command with a cursor, in all databases. `parse` returns the next cursor and the page.
+    pub(crate) fn walk<T>(
+        &mut self,
+        request: impl Fn(Bytes) -> Request,
+        parse: impl Fn(Value) -> Option<(Bytes, T)>,
+        mut visit: impl FnMut(&mut Self, u64, T) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         for database in self.databases()? {
             let mut next = Some(Bytes::from("0"));
             while let Some(cursor) = next {
-                let request = request!["SCAN", cursor, "COUNT", SCAN_KEYS];
-                let (cursor, names) = self.query(database, request, reply::scan_page)?;
-                visit(self, database, &names)?;
+                let (cursor, page) = self.query(database, request(cursor), &parse)?;
+                visit(self, database, page)?;
                 next = Some(cursor).filter(|cursor| cursor != "0");
             }
         }

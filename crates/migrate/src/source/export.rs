@@ -1,6 +1,6 @@
 //! Reads a Flin cluster with `EXPORT`, which lists keys in the order of its disks and includes the values of strings.
 
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::sync_channel;
 use std::thread;
 
 use bytes::Bytes;
@@ -14,8 +14,8 @@ use crate::error::{Error, join, root_cause};
 
 #[derive(Default)]
 struct Page {
-    database: u64,
-    strings: Vec<(Key, Bytes)>,
+    /// Name, expiry and value.
+    strings: Vec<(Bytes, Option<i64>, Bytes)>,
     collections: Vec<Description>,
 }
 
@@ -27,41 +27,36 @@ pub(super) fn is_available(client: &mut Client) -> Result<bool, Error> {
 /// Emits all keys. A thread fetches the next page meanwhile.
 pub(super) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {
     let (sender, pages) = sync_channel(1);
-    let fetching = Client::lazy(&client.endpoint);
+    let mut fetching = Client::lazy(&client.endpoint);
+    let fetch = move || {
+        fetching.walk(
+            |cursor| request!["EXPORT", cursor],
+            parse,
+            |_, database, page| sender.send((database, page)).map_err(|_| Error::Aborted),
+        )
+    };
     thread::scope(|scope| {
-        let fetcher = scope.spawn(|| fetch(fetching, sender));
-        let emitted = pages.into_iter().try_for_each(|page: Page| {
-            for (key, value) in page.strings {
+        let fetcher = scope.spawn(fetch);
+        let emitted = pages.into_iter().try_for_each(|(database, page)| {
+            for (name, expiry_ms, value) in page.strings {
+                let key = Event::Key(Key { database, name, expiry_ms });
                 let value = Event::Element(Element::String(value));
-                [Event::Key(key), value, Event::EndOfKey].into_iter().try_for_each(&mut *emit)?;
+                [key, value, Event::EndOfKey].into_iter().try_for_each(&mut *emit)?;
             }
-            read_described(client, page.database, page.collections, emit)
+            read_described(client, database, page.collections, emit)
         });
         root_cause([join(fetcher), emitted])
     })
 }
 
-fn fetch(mut client: Client, pages: SyncSender<Page>) -> Result<(), Error> {
-    for database in client.databases()? {
-        let mut next = Some(Bytes::from("0"));
-        while let Some(cursor) = next {
-            let parse = |reply| parse(database, reply);
-            let (cursor, page) = client.query(database, request!["EXPORT", cursor], parse)?;
-            pages.send(page).map_err(|_| Error::Aborted)?;
-            next = Some(cursor).filter(|cursor| cursor != "0");
-        }
-    }
-    Ok(())
-}
-
-fn parse(database: u64, reply: Value) -> Option<(Bytes, Page)> {
-    let ([cursor, keys], mut page) = (reply::tuple(reply)?, Page { database, ..Page::default() });
+fn parse(reply: Value) -> Option<(Bytes, Page)> {
+    let ([cursor, keys], mut page) = (reply::tuple(reply)?, Page::default());
     for key in reply::items(keys)? {
         let [name, kind, expiry, bytes, value] = reply::tuple(key)?;
         let name = reply::string(name)?;
         if let Value::Bulk(value) = value {
             let expiry_ms = reply::unsigned(expiry).map(u64::cast_signed);
-            page.strings.push((Key { database, name, expiry_ms }, value));
+            page.strings.push((name, expiry_ms, value));
         } else {
             let kind = reply::string(kind)?.escape_ascii().to_string();
             page.collections.push(Description { name, kind, bytes: reply::unsigned(bytes)? });
