@@ -44,6 +44,11 @@ impl Architecture {
         }
     }
 
+    /// Debian's name for it in the paths of libraries and the names of compilers.
+    pub(crate) fn multiarch(self) -> String {
+        format!("{}-linux-gnu", self.processor())
+    }
+
     /// The target of rustc, unless it is this machine's.
     pub(crate) fn cross_target(self) -> Option<String> {
         (self != Self::HOST).then(|| format!("{}-unknown-linux-gnu", self.processor()))
@@ -54,7 +59,7 @@ impl Architecture {
         if self == Self::HOST {
             return name.to_owned();
         }
-        format!("{}-linux-gnu-{name}", self.processor())
+        format!("{}-{name}", self.multiarch())
     }
 
     /// Checks that this machine can compile for it.
@@ -91,7 +96,7 @@ impl Architecture {
             // A static program makes ldd fail, and needs nothing.
             (PathBuf::from("/"), run("ldd").arg(program).output().unwrap_or_default())
         } else {
-            let root = PathBuf::from(format!("/usr/{}-linux-gnu", self.processor()));
+            let root = Path::new("/usr").join(self.multiarch());
             let ldd = run(self.emulator()).arg("-L").arg(&root);
             (root, ldd.args(["-E", "LD_TRACE_LOADED_OBJECTS=1"]).arg(program).output()?)
         };

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::inputs;
 use super::mounts::WorkDir;
+use crate::architecture::{Architecture, parse_ldd};
 use crate::archive::{self, Config, Image};
 use crate::progress::Step;
 use crate::shell::{Run, run, tail_of_file};
@@ -21,9 +22,6 @@ const IN_CONTAINERS: [&str; 4] =
     ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"];
 /// The programs of a node that are other names of `kube`.
 const ON_THE_NODE: [&str; 3] = ["kubelet", "kubeadm", "kubectl"];
-/// Debian's name of this kind of machine, in the paths of libraries.
-const MACHINE: &str =
-    if cfg!(target_arch = "aarch64") { "aarch64-linux-gnu" } else { "x86_64-linux-gnu" };
 /// The names that the packet filter is called by.
 const PACKET_FILTER_NAMES: [&str; 6] = [
     "iptables",
@@ -236,14 +234,12 @@ fn pack(dir: &Path, names: Vec<String>, entrypoint: &str) -> Result<Image> {
 
 fn copy_packet_filter(root: &Path, dir: &Path) -> Result<()> {
     // The libraries in `xtables` are loaded by name, so no program tells what they need.
-    let filters =
-        ["usr/sbin/nft", "usr/sbin/xtables-nft-multi", &format!("usr/lib/{MACHINE}/xtables")]
-            .map(str::to_owned);
+    let xtables = format!("usr/lib/{}/xtables", Architecture::HOST.multiarch());
+    let filters = ["usr/sbin/nft", "usr/sbin/xtables-nft-multi", &xtables].map(str::to_owned);
     let ask = format!("ldd /{} /{} /{}/*.so", filters[0], filters[1], filters[2]);
     let libraries = chroot(root, "sh").args(["-c", &ask]).output()?;
     let mut files: Vec<String> = filters.to_vec();
-    files
-        .extend(crate::architecture::parse_ldd(&libraries).iter().map(|path| path[1..].to_owned()));
+    files.extend(parse_ldd(&libraries).iter().map(|path| path[1..].to_owned()));
     let archive = dir.with_extension("packet-filter.tar");
     run("tar").arg("-C").arg(root).arg("-chf").arg(&archive).args(files).quiet()?;
     run("tar").arg("-C").arg(dir).arg("-xf").arg(&archive).quiet()?;
