@@ -31,7 +31,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("replica", &["state", "mutant"]),
     ("engine", &["state", "mutant", "powercut"]),
     ("groups", &["state", "replica", "proto", "engine", "mutant", "powercut"]),
-    ("backup", &["state", "engine", "proto"]),
+    ("backup", &["state", "engine", "proto", "tls"]),
     ("flin", &["state", "engine", "backup"]),
     (
         "node",

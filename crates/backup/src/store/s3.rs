@@ -48,8 +48,7 @@ impl S3 {
         let prefix = Path::parse(prefix).map_err(|error| refused(error.to_string()))?;
         let builder = configure(variables).map_err(refused)?.with_bucket_name(bucket);
         check(&builder, ambient_credentials).map_err(refused)?;
-        // An error says that a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        flin_tls::install_provider();
         let client = builder.build().map_err(|error| refused(explain(&error)))?;
         Ok(S3 { client, prefix, runtime })
     }
