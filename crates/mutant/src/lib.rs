@@ -75,6 +75,8 @@ pub enum Bug {
     InquireWithoutFence,
     /// A partition drops the outcome of a transaction before all others have finished it.
     ForgetOutcomeEarly,
+    /// Reads return expired fields of a hash until they are removed.
+    ReadExpiredFields,
 }
 
 #[cfg(feature = "deliberate")]

@@ -29,8 +29,8 @@ pub struct Plan {
     pub clients: u8,
     /// The number of additional clients that read from followers; 0 unless a test sets it.
     pub replica_readers: u8,
-    /// The number of additional workers for the queues, and as many for the stream, the topic and the sorted set; 0 unless
-    /// a test sets it.
+    /// The number of additional workers for the queues, and as many for the stream, the topic, the sorted set and the
+    /// hashes; 0 unless a test sets it.
     pub workers: u8,
     /// The number of operations of all clients together, at least.
     pub operations: u32,

@@ -17,6 +17,7 @@ use crate::simulator::Simulator;
 use crate::trace::Trace;
 use crate::workload::client::{Activity, Client};
 use crate::workload::commit_faults::CommitCoverage;
+use crate::workload::field_expiry::{FieldClient, FieldHistory};
 use crate::workload::keys::{FIRST_REPLICA_READER, KeyClient, KeyHistory, Keyspace};
 use crate::workload::queue::{QueueHistory, QueueWorker};
 use crate::workload::sorted_set::{SortedSetClient, SortedSetHistory};
@@ -60,6 +61,8 @@ pub struct Outcome {
     pub history: Vec<Operation>,
     /// The numbers of delivered messages, stream entries, topic entries and members of the sorted set.
     pub deliveries: [u64; 4],
+    /// The number of fields of hashes that expired or were removed.
+    pub ended_fields: u64,
     /// The virtual duration, in microseconds.
     pub duration_us: u64,
     /// The trace.
@@ -94,6 +97,7 @@ struct Run<'a> {
     stream_history: StreamHistory,
     topic_history: TopicHistory,
     sorted_set_history: SortedSetHistory,
+    field_history: FieldHistory,
     transaction_history: TransactionHistory,
     activity: Activity,
     initial_elections: u64,
@@ -134,6 +138,7 @@ impl<'a> Run<'a> {
             stream_history: StreamHistory::default(),
             topic_history: TopicHistory::default(),
             sorted_set_history: SortedSetHistory::default(),
+            field_history: FieldHistory::default(),
             transaction_history: TransactionHistory::default(),
             activity: Activity::default(),
             initial_elections: 0,
@@ -187,8 +192,8 @@ impl<'a> Run<'a> {
         self.plan.workers > 0 && self.keyspace.clock_error_us.is_some()
     }
 
-    /// Whether the run has a sorted set, which older versions do not know.
-    fn has_sorted_set(&self) -> bool {
+    /// Whether the run has a sorted set and expiring fields, which older versions do not know.
+    fn has_new_types(&self) -> bool {
         self.has_queues() && !self.plan.mixes_versions
     }
 
@@ -213,8 +218,9 @@ impl<'a> Run<'a> {
             spawner.spawn(Owner::External, worker.run());
             spawner.spawn(Owner::External, reader.run());
             spawner.spawn(Owner::External, member.run());
-            if self.has_sorted_set() {
+            if self.has_new_types() {
                 spawner.spawn(Owner::External, self.sorted_set_client().run());
+                spawner.spawn(Owner::External, self.field_client().run());
             }
         }
         spawner.spawn(Owner::External, self.transaction_client().run());
@@ -271,8 +277,9 @@ impl<'a> Run<'a> {
             self.run_to_end("drain the queues", |run| run.worker().drain());
             self.run_to_end("drain the topic", |run| run.member(0).drain());
         }
-        if self.has_sorted_set() {
+        if self.has_new_types() {
             self.run_to_end("read the sorted set", |run| run.sorted_set_client().drain());
+            self.run_to_end("read the hashes", |run| run.field_client().drain());
         }
     }
 
@@ -322,6 +329,11 @@ impl<'a> Run<'a> {
         SortedSetClient { client: self.client(), history: self.sorted_set_history.clone() }
     }
 
+    fn field_client(&mut self) -> FieldClient {
+        let clock_error_us = self.keyspace.clock_error_max_us();
+        FieldClient { client: self.client(), history: self.field_history.clone(), clock_error_us }
+    }
+
     fn transaction_client(&mut self) -> TransactionClient {
         let history = self.transaction_history.clone();
         TransactionClient::new(self.client(), history, self.plan.stalls_coordinators)
@@ -356,10 +368,11 @@ impl<'a> Run<'a> {
             self.topic_history.anomalies(),
             self.sorted_set_history.anomalies(),
         ];
-        // The history of the queues is only complete once they are drained.
+        // The histories of the queues and the hashes are only complete once they are drained.
         let is_drained = !self.simulator.invariants.is_violated() && self.has_queues();
-        let in_queues = if is_drained { self.queue_history.anomalies() } else { Vec::new() };
-        for anomaly in anomalies.into_iter().flatten().chain(in_queues) {
+        let drained =
+            is_drained.then(|| [self.queue_history.anomalies(), self.field_history.anomalies()]);
+        for anomaly in anomalies.into_iter().chain(drained.into_iter().flatten()).flatten() {
             self.report_violation(anomaly);
         }
         let now_us = self.simulator.time.now_us();
@@ -385,6 +398,7 @@ impl<'a> Run<'a> {
                 self.topic_history.deliveries() as u64,
                 self.sorted_set_history.deliveries() as u64,
             ],
+            ended_fields: self.field_history.ended() as u64,
             duration_us: now_us,
             trace: self.simulator.trace,
         }

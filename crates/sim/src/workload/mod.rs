@@ -3,6 +3,7 @@
 pub mod client;
 pub mod commit_faults;
 mod connection;
+pub mod field_expiry;
 pub mod keys;
 pub mod queue;
 pub mod sorted_set;

@@ -63,15 +63,17 @@ fn transactions_stay_serializable_with_every_fault_at_every_step() {
     assert!(is_covered, "{:?}", coverage.keys());
 }
 
-/// Runs the queue, stream, topic and sorted set workloads in this many seeds. Leases need clocks with a bounded error.
+/// Runs the queue, stream, topic, sorted set and hash workloads in this many seeds. Leases need clocks with a bounded error.
 fn run_collections_under_faults(seeds: usize, size: PlanSize) {
-    let mut deliveries = [0; 4];
+    let (mut deliveries, mut ended_fields) = ([0; 4], 0);
     let plans = (1..).map(|seed| Plan { workers: 3, ..Plan::from_seed(seed, size) });
     for plan in plans.filter(|plan| plan.clock_error_ms > 0).take(seeds) {
         let outcome = run(&plan, false);
         assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
         deliveries.iter_mut().zip(outcome.deliveries).for_each(|(sum, count)| *sum += count);
+        ended_fields += outcome.ended_fields;
     }
+    assert!(ended_fields > 20 * seeds as u64, "{ended_fields}");
     assert!(deliveries.iter().all(|count| *count > 20 * seeds as u64), "{deliveries:?}");
 }
 

@@ -14,9 +14,10 @@ const SEEDS: u64 = 150;
 /// Runs seeds with `bug` until one fails.
 fn assert_detected(bug: Bug) {
     panic::set_hook(Box::new(|_| {}));
+    let workers = if bug == Bug::ReadExpiredFields { 3 } else { 0 };
     for seed in 1..=SEEDS {
         activate(Some(bug));
-        let outcome = run(&Plan::from_seed(seed, PlanSize::default()), false);
+        let outcome = run(&Plan { workers, ..Plan::from_seed(seed, PlanSize::default()) }, false);
         activate(None);
         if let Some(violation) = outcome.violations.first() {
             let first_line = violation.lines().next().unwrap_or_default();
@@ -70,4 +71,5 @@ detected! {
     write_that_ignores_locks: WriteThroughLocks,
     prepare_after_an_inquiry: InquireWithoutFence,
     outcome_forgotten_too_early: ForgetOutcomeEarly,
+    read_of_an_expired_field: ReadExpiredFields,
 }

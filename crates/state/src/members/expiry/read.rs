@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use flin_mutant::{Bug, is_active};
 
 use super::layout::{RESERVED, by_time, expiry_of, split_by_time};
 use crate::collection::Elements;
@@ -42,7 +43,8 @@ impl<'a> LiveMembers<'a> {
                 (expired, latest) = (expired + 1, latest.max(expires));
             }
         };
-        if let Some(FieldExpiries { earliest, .. }) = expiries.filter(|it| it.earliest <= now) {
+        let due = expiries.filter(|it| it.earliest <= now && !is_active(Bug::ReadExpiredFields));
+        if let Some(FieldExpiries { earliest, .. }) = due {
             for member in named {
                 count(expiry_of(&stored, &element_of(member))?);
             }

@@ -1,0 +1,247 @@
+//! The workload of hashes with expiring fields: clients add fields, give them a time to live and take it away again, as a
+//! session store does. No field may end early, outlive its time, or come back.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use flin_state::operation::{
+    ExpireCondition, ExpireTime, Kind, MemberPart, MembersRead, MembersWrite, Read, Reply, Write,
+};
+
+use super::client::{Client, Outcome};
+use super::connection::Request;
+
+/// With several hashes, some have only fields that expire, and end with the last one.
+const HASHES: usize = 3;
+/// The longest pause of a client.
+const PAUSE_US: u64 = 300_000;
+const TTL_MS_MAX: u64 = 2_000;
+const NEVER: u64 = u64::MAX;
+
+/// What all clients have observed of the fields, each known by its position. Clones share it.
+#[derive(Clone, Default)]
+pub struct FieldHistory(Rc<RefCell<Vec<Field>>>);
+
+/// The life of a field, in microseconds of the true time.
+#[derive(Clone, Copy)]
+struct Field {
+    /// From when on it is known to have been added.
+    added_us: u64,
+    earliest_end_us: u64,
+    latest_end_us: u64,
+    /// When the last request began that found it.
+    last_seen_us: u64,
+    /// When the first request ended that did not find it, of those that began after it was added.
+    first_missed_us: u64,
+}
+
+impl Field {
+    const SENT: Field = Field {
+        added_us: NEVER,
+        earliest_end_us: NEVER,
+        latest_end_us: NEVER,
+        last_seen_us: 0,
+        first_missed_us: NEVER,
+    };
+
+    fn observe(&mut self, (from_us, to_us): (u64, u64), is_found: bool) {
+        if is_found {
+            self.added_us = self.added_us.min(to_us);
+            self.last_seen_us = self.last_seen_us.max(from_us);
+        } else if from_us > self.added_us {
+            self.first_missed_us = self.first_missed_us.min(to_us);
+        }
+    }
+
+    fn anomaly(&self) -> Option<&'static str> {
+        if self.first_missed_us < self.earliest_end_us {
+            Some("ended early")
+        } else if self.last_seen_us > self.latest_end_us {
+            Some("outlived its time")
+        } else {
+            (self.first_missed_us < self.last_seen_us).then_some("came back")
+        }
+    }
+}
+
+impl FieldHistory {
+    /// The anomalies of all fields. No request may be in flight.
+    pub fn anomalies(&self) -> Vec<String> {
+        let describe = |(number, field): (usize, &Field)| {
+            Some(format!("field {number} of a hash {}", field.anomaly()?))
+        };
+        self.0.borrow().iter().enumerate().filter_map(describe).collect()
+    }
+
+    /// The number of fields that were seen to have ended.
+    pub fn ended(&self) -> usize {
+        self.0.borrow().iter().filter(|field| field.first_missed_us < NEVER).count()
+    }
+
+    fn update(&self, number: usize, change: impl FnOnce(&mut Field)) {
+        change(&mut self.0.borrow_mut()[number]);
+    }
+}
+
+/// A client of the hashes.
+pub struct FieldClient {
+    /// Sends its requests.
+    pub client: Client,
+    /// Records what it observes.
+    pub history: FieldHistory,
+    /// The largest error of a clock.
+    pub clock_error_us: u64,
+}
+
+impl FieldClient {
+    /// Adds one field after the other, until it is stopped.
+    pub async fn run(mut self) {
+        let _active = self.client.activity.start();
+        while !self.client.activity.is_stopped() {
+            let Some(number) = self.add().await else { continue };
+            let expires = self.expire(number).await;
+            self.pause_and_read(number).await;
+            if expires && self.client.prng.percent(30) {
+                self.persist(number).await;
+                self.pause_and_read(number).await;
+                self.remove(number).await;
+            }
+        }
+    }
+
+    /// Reads all hashes, so that lost fields are found.
+    pub async fn drain(mut self) {
+        for hash in 0..HASHES {
+            while !self.read(hash).await {}
+        }
+    }
+
+    /// Returns the number of the new field, if it was acknowledged.
+    async fn add(&mut self) -> Option<usize> {
+        let number = self.history.0.borrow().len();
+        self.history.0.borrow_mut().push(Field::SENT);
+        let members = vec![(name(number), Bytes::from_static(b"session"))];
+        let (outcome, times) =
+            self.write(number, MembersWrite::Put { members, if_absent: false }).await;
+        let is_added = matches!(outcome, Outcome::Ok(Reply::Int(_)));
+        is_added.then(|| self.history.update(number, |field| field.observe(times, true)))?;
+        Some(number)
+    }
+
+    /// Returns whether the field is known to have got a time to live.
+    async fn expire(&mut self, number: usize) -> bool {
+        let ttl_ms = self.client.prng.range(1, TTL_MS_MAX);
+        let (members, at) = (vec![name(number)], ExpireTime::In(ttl_ms.cast_signed()));
+        let write = MembersWrite::Expire { members, at, condition: ExpireCondition::Always };
+        let (outcome, (from_us, to_us)) = self.write(number, write).await;
+        // One clock sets the expiry, and another one may judge it.
+        let (ttl_us, slack_us) = (ttl_ms * 1_000, 2 * self.clock_error_us);
+        let is_set = is_found(&outcome);
+        self.history.update(number, |field| {
+            is_set.inspect(|is_set| field.observe((from_us, to_us), *is_set));
+            if is_set == Some(true) || matches!(outcome, Outcome::Unknown) {
+                field.earliest_end_us = (from_us + ttl_us).saturating_sub(slack_us);
+            }
+            if is_set == Some(true) {
+                field.latest_end_us = to_us + ttl_us + slack_us;
+            }
+        });
+        is_set == Some(true)
+    }
+
+    async fn persist(&mut self, number: usize) {
+        let write = MembersWrite::Persist { members: vec![name(number)] };
+        let (outcome, times) = self.write(number, write).await;
+        let is_kept = is_found(&outcome);
+        self.history.update(number, |field| {
+            is_kept.inspect(|is_kept| field.observe(times, *is_kept));
+            let is_in_time = times.0 <= field.latest_end_us;
+            if is_in_time && is_kept == Some(true) {
+                (field.earliest_end_us, field.latest_end_us) = (NEVER, NEVER);
+            } else if is_in_time && matches!(outcome, Outcome::Unknown) {
+                field.latest_end_us = NEVER;
+            }
+        });
+    }
+
+    async fn remove(&mut self, number: usize) {
+        let write = MembersWrite::Remove { members: vec![name(number)] };
+        let (outcome, (from_us, to_us)) = self.write(number, write).await;
+        self.history.update(number, |field| {
+            if !matches!(outcome, Outcome::Failed) {
+                field.earliest_end_us = field.earliest_end_us.min(from_us);
+            }
+            if matches!(outcome, Outcome::Ok(Reply::Int(_))) {
+                field.latest_end_us = field.latest_end_us.min(to_us);
+            }
+        });
+    }
+
+    async fn pause_and_read(&mut self, number: usize) {
+        self.client.pause(PAUSE_US).await;
+        self.read(number % HASHES).await;
+    }
+
+    /// Returns whether it got a reply.
+    async fn read(&mut self, hash: usize) -> bool {
+        let (key, read) = (key(hash), MembersRead::All { part: MemberPart::Member });
+        let request = Request::Read(Read::Members { key, kind: Kind::Hash, read });
+        let (Outcome::Ok(Reply::Array(found)), times) = self.request(hash, request).await else {
+            return false;
+        };
+        let mut fields = self.history.0.borrow_mut();
+        for (number, field) in fields.iter_mut().enumerate().skip(hash).step_by(HASHES) {
+            field.observe(times, found.contains(&Reply::Bytes(name(number))));
+        }
+        true
+    }
+
+    async fn write(&mut self, number: usize, write: MembersWrite) -> (Outcome, (u64, u64)) {
+        let hash = number % HASHES;
+        let write = Write::Members { key: key(hash), kind: Kind::Hash, write };
+        self.request(hash, Request::Write(write)).await
+    }
+
+    /// The outcome of a request, with the times of its begin and its end.
+    async fn request(&mut self, hash: usize, request: Request) -> (Outcome, (u64, u64)) {
+        let from_us = self.client.time.now_us();
+        let outcome = self.client.request(&key(hash), request).await;
+        (outcome, (from_us, self.client.time.now_us()))
+    }
+}
+
+fn key(hash: usize) -> Bytes {
+    format!("sessions:{hash}").into()
+}
+
+fn name(number: usize) -> Bytes {
+    number.to_string().into()
+}
+
+/// Whether a change of one field's expiry found that field; `None` if it had no such reply.
+fn is_found(outcome: &Outcome) -> Option<bool> {
+    let Outcome::Ok(Reply::Array(replies)) = outcome else { return None };
+    Some(replies[..] != [Reply::Int(-2)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The anomaly of a field that ends between 100 and 200, after reads that began at these times did or did not find it.
+    fn anomaly(reads: &[(u64, bool)]) -> Option<&'static str> {
+        let mut field =
+            Field { added_us: 10, earliest_end_us: 100, latest_end_us: 200, ..Field::SENT };
+        reads.iter().for_each(|(at, is_found)| field.observe((*at, at + 5), *is_found));
+        field.anomaly()
+    }
+
+    #[test]
+    fn planted_anomalies_are_found() {
+        assert_eq!(anomaly(&[(8, false), (50, true), (150, false), (152, true)]), None);
+        assert_eq!(anomaly(&[(50, false)]), Some("ended early"));
+        assert_eq!(anomaly(&[(250, true)]), Some("outlived its time"));
+        assert_eq!(anomaly(&[(120, false), (130, true)]), Some("came back"));
+    }
+}
