@@ -13,7 +13,7 @@ use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memtable::{MemtableEngine, TABLE_BYTES};
 use flin_engine::record_cache::CachedEngine;
-use flin_engine::rocks::{RocksEngine, RocksOptions};
+use flin_engine::rocks::{RocksEngine, RocksOptions, lower_compaction_priority};
 use flin_groups::HostError;
 use flin_groups::hosting::{NewReplica, create_replicas};
 use flin_state::engine::{Engine, EngineError};
@@ -224,6 +224,7 @@ impl LockedDataDir {
             background_bytes_per_second: Some(BACKGROUND_BYTES_PER_SECOND),
             ..RocksOptions::default()
         };
+        lower_compaction_priority(&options);
         let engine = RocksEngine::open(self.directory.state_dir(), options)?;
         let table_bytes = TABLE_BYTES.min(in_memory(memory.write_buffer_bytes / 8));
         let engine = MemtableEngine::with_flusher(engine, table_bytes)

@@ -12,6 +12,7 @@
 
 mod blob_gc;
 mod manifest;
+mod priority;
 mod stage;
 
 use std::cell::Cell;
@@ -33,6 +34,8 @@ use rocksdb::{
 };
 
 use self::blob_gc::{BlobGc, property};
+
+pub use self::priority::lower_compaction_priority;
 
 /// Bits of the bloom filter for each key: one in a hundred reads of an absent key reads a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{Cluster as Answer, ConfirmFormedRequest, GetClusterRequest};
 use redis::aio::MultiplexedConnection;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -269,10 +269,12 @@ impl Cluster {
     }
 
     fn signal(&self, node: usize, signal: Signal) {
-        let process = self.nodes[node].process.as_ref().expect("the node runs");
-        let pid = i32::try_from(process.id()).expect("a process id");
-        let pid = rustix::process::Pid::from_raw(pid).expect("a process id");
-        rustix::process::kill_process(pid, signal).expect("a signal");
+        rustix::process::kill_process(self.pid(node), signal).expect("a signal");
+    }
+
+    /// The process of a node that runs.
+    pub fn pid(&self, node: usize) -> Pid {
+        Pid::from_child(self.nodes[node].process.as_ref().expect("the node runs"))
     }
 
     /// How a node ended by itself, if it did.

@@ -14,6 +14,7 @@ mod pubsub;
 mod recovery;
 mod rejoin;
 mod scale;
+mod scheduling;
 mod snapshots;
 mod soak;
 mod tls;
