@@ -15,7 +15,7 @@ use flin_replica::PeerProgress;
 use flin_state::engine::{Engine, EngineError};
 use flin_state::ids::{GroupId, LogIndex};
 use flin_state::keys::GroupState;
-use flin_state::log::{GroupRecord, Log, LogEdit};
+use flin_state::log::{GroupRecord, Log, LogEdit, compacted_bytes};
 use tracing::info;
 
 use crate::cluster_view::DiskSpace;
@@ -128,7 +128,7 @@ fn limit_bytes(budget: u64, lagging: Option<Lagging>, log_bytes: u64, disk: Disk
 
 /// What a compaction keeps of a log that is over `limit`.
 fn kept_bytes(limit: u64) -> u64 {
-    limit - limit / 4
+    limit - compacted_bytes(limit)
 }
 
 #[cfg(test)]

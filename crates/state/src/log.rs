@@ -158,6 +158,11 @@ pub enum LogError {
     },
 }
 
+/// What a compaction drops of a log that has reached `limit_bytes`: the oldest quarter.
+pub fn compacted_bytes(limit_bytes: u64) -> u64 {
+    limit_bytes / 4
+}
+
 /// The shared log of a node. One thread writes, any thread reads.
 pub trait Log: Send + Sync + 'static {
     /// Writes `edits` as one record, applied in order. Readers see them at once; they are durable after
@@ -190,6 +195,18 @@ pub trait Log: Send + Sync + 'static {
         to: LogIndex,
         bytes_max: u64,
     ) -> Result<Vec<Entry>, LogError>;
+
+    /// As [`Log::entries`], but ends before the first entry for which it would wait for the disk, so there may be none. That
+    /// entry and the next ones are read in the background, for a later call.
+    fn prefetched_entries(
+        &self,
+        group: GroupId,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: u64,
+    ) -> Result<Vec<Entry>, LogError> {
+        self.entries(group, from, to, bytes_max)
+    }
 
     /// Bytes of segment files on disk.
     fn size_bytes(&self) -> u64;

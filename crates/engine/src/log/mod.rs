@@ -28,6 +28,7 @@ mod index;
 mod locations;
 mod metadata;
 mod payload;
+mod prefetch;
 mod read;
 mod reclaim;
 mod recovery;
@@ -45,6 +46,7 @@ use flin_state::ids::{GroupId, LogIndex, Term};
 use flin_state::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
 
 use self::index::Index;
+use self::prefetch::Prefetcher;
 use self::segment::Segment;
 use self::segment_pool::SegmentPool;
 use self::write::Writer;
@@ -66,8 +68,8 @@ pub struct LogOptions {
     /// Memory for the data of recent entries, with 64 bytes added for each. The index takes another
     /// 24 bytes for every entry of the log.
     pub cache_bytes: u64,
-    /// Whether a background thread fills the next segment with zeros before it is needed, and
-    /// removes old segments. Simulations, which have to be deterministic, turn it off.
+    /// Whether background threads fill the next segment with zeros before it is needed, remove old
+    /// segments, and prefetch them. Simulations, which have to be deterministic, turn it off.
     pub prefill: bool,
 }
 
@@ -113,6 +115,8 @@ pub struct SharedLog<D: Disk> {
     /// Held during a sync, because the kernel reports an error to only one of two concurrent callers.
     syncing: Mutex<()>,
     pool: SegmentPool<D>,
+    /// `None` without background threads.
+    prefetcher: Option<Prefetcher<D::File>>,
     /// The first failure, after which the log returns errors only.
     stopped: OnceLock<String>,
 }
@@ -222,6 +226,17 @@ impl<D: Disk> Log for SharedLog<D> {
     ) -> Result<Vec<Entry>, LogError> {
         self.check()?;
         self.read_entries(group, from, to, bytes_max)
+    }
+
+    fn prefetched_entries(
+        &self,
+        group: GroupId,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: u64,
+    ) -> Result<Vec<Entry>, LogError> {
+        self.check()?;
+        self.read_prefetched_entries(group, from, to, bytes_max)
     }
 
     fn size_bytes(&self) -> u64 {

@@ -38,6 +38,33 @@ impl<D: Disk> SharedLog<D> {
         self.fetch(id, &sources)
     }
 
+    pub(super) fn read_prefetched_entries(
+        &self,
+        id: GroupId,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: u64,
+    ) -> Result<Vec<Entry>, LogError> {
+        let index = self.index();
+        let mut sources = index.locate_range(id, from, to, bytes_max)?;
+        if let Some(prefetcher) = &self.prefetcher
+            && let Some((active, _)) = index.segments.last_key_value()
+        {
+            let sealed = sources.iter().enumerate().filter_map(|(at, source)| match source {
+                EntrySource::Stored(_, _, it) if it.sequence < *active => Some((at, it)),
+                _ => None,
+            });
+            let cold = sealed.clone().find(|(_, segment)| !segment.is_prefetched());
+            if let Some((_, next)) = cold.or(sealed.last()) {
+                let following = index.segments.range(next.sequence..*active);
+                prefetcher.request(following.map(|(_, usage)| &usage.segment));
+            }
+            sources.truncate(cold.map_or(usize::MAX, |(at, _)| at));
+        }
+        drop(index);
+        self.fetch(id, &sources)
+    }
+
     /// Returns the entries of `sources`, in order. A segment that is dropped meanwhile stays
     /// readable, because `sources` hold its file open.
     pub(super) fn fetch(

@@ -29,6 +29,7 @@ use super::format::{
 };
 use super::index::{Index, SegmentUsage};
 use super::payload::decode;
+use super::prefetch::Prefetcher;
 use super::replay::Replay;
 use super::segment::{Segment, parse_segment_name, segment_path};
 use super::segment_pool::SegmentPool;
@@ -99,6 +100,7 @@ pub(super) fn open<D: Disk>(
         writer: Mutex::new(Writer::new(active, position)),
         syncing: Mutex::new(()),
         pool,
+        prefetcher: options.prefill.then(Prefetcher::start).transpose().map_err(failed)?,
         stopped: OnceLock::new(),
     })
 }

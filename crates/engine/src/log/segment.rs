@@ -1,7 +1,7 @@
 //! Segment files and their names.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 
 /// An open segment file.
 #[derive(Debug)]
@@ -14,11 +14,34 @@ pub(super) struct Segment<F> {
     pub length: u64,
     /// Everything below this offset is durable.
     synced: AtomicU32,
+    prefetch: AtomicU8,
+}
+
+/// How far a segment is on its way into the page cache.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Prefetch {
+    NotRequested,
+    Queued,
+    Done,
 }
 
 impl<F> Segment<F> {
     pub fn new(sequence: u64, path: PathBuf, file: F, length: u64, synced: u32) -> Self {
-        Segment { sequence, path, file, length, synced: AtomicU32::new(synced) }
+        let prefetch = AtomicU8::new(Prefetch::NotRequested as u8);
+        Segment { sequence, path, file, length, synced: AtomicU32::new(synced), prefetch }
+    }
+
+    pub fn is_prefetched(&self) -> bool {
+        self.prefetch.load(Ordering::Relaxed) == Prefetch::Done as u8
+    }
+
+    /// Returns false if it was that far already.
+    pub fn advance_prefetch(&self, to: Prefetch) -> bool {
+        self.prefetch.fetch_max(to as u8, Ordering::Relaxed) < to as u8
+    }
+
+    pub fn reset_prefetch(&self) {
+        self.prefetch.store(Prefetch::NotRequested as u8, Ordering::Relaxed);
     }
 
     /// The offset below which everything is durable.

@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 
+use flin_state::log::compacted_bytes;
+
 use super::LogOptions;
 use super::segment::Segment;
 use crate::disk::{Disk, DiskFile};
@@ -45,7 +47,7 @@ struct Shared<D: Disk> {
     disk: D,
     dir: PathBuf,
     segment_bytes: u64,
-    /// A quarter of the budget is dropped at once. Each of those files that is not kept has to be filled anew.
+    /// The segments that one compaction drops. Each of their files that is not kept has to be filled anew.
     free_files_max: usize,
     state: Mutex<State<D::File>>,
     /// Tells the thread that there is something to do.
@@ -79,7 +81,7 @@ impl<D: Disk> SegmentPool<D> {
         recycle: bool,
     ) -> io::Result<Self> {
         let LogOptions { segment_bytes, budget_bytes, prefill, .. } = *options;
-        let free_files_max = (budget_bytes / 4 / segment_bytes).max(2) as usize;
+        let free_files_max = (compacted_bytes(budget_bytes) / segment_bytes).max(2) as usize;
         let mut state = State {
             free: Vec::new(),
             next_number: 1,

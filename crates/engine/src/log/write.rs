@@ -25,6 +25,9 @@ use crate::disk::{Disk, DiskFile};
 /// The most bytes that an edit takes besides its entries.
 const EDIT_BYTES: usize = 64;
 
+/// The unit of the page cache.
+const PAGE_BYTES: u64 = 4_096;
+
 /// The record buffer is freed after use if it grew beyond this.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
 
@@ -153,7 +156,14 @@ impl<D: Disk> SharedLog<D> {
         let active = &writer.active;
         let offset = writer.position;
         seal(&mut writer.record, active.sequence, offset, active.synced());
-        active.file.write_at(&writer.record, u64::from(offset)).map_err(|source| {
+        // To write a part of a page that it has not cached, the kernel first reads that page from the disk. So the first
+        // write to a page fills the rest of it with zeros.
+        let page_end = |at: u64| at.next_multiple_of(PAGE_BYTES).min(active.length);
+        let (start, end) = (u64::from(offset), u64::from(offset) + length as u64);
+        if end > page_end(start) {
+            writer.record.resize((page_end(end) - start) as usize, 0);
+        }
+        active.file.write_at(&writer.record, start).map_err(|source| {
             let act = format!("write {length} bytes to the log segment {}", active.path.display());
             self.stop(LogError::Disk { act, source })
         })?;
