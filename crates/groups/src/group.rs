@@ -48,6 +48,8 @@ pub(crate) struct Group {
     pub(crate) freshness_check: FreshnessCheck,
     /// Who waits for entries that were proposed and are not committed yet.
     pub(crate) pending: Pending<Waiter>,
+    /// Since when the first of them waits, by the monotonic clock.
+    pub(crate) pending_since_us: u64,
     pub(crate) catch_up: CatchUp,
     /// While this replica leads: how far the group's job (a move of a replica) is, for the next report.
     pub(crate) job: Option<JobReport>,
@@ -123,7 +125,7 @@ impl Waiter {
 }
 
 /// Whether this replica has caught up with its leader since the node started: it has applied an index that the
-/// leader confirmed since then. Before that its state may be arbitrarily old, and the node does not report
+/// leader confirmed shortly before. Until then its state may be arbitrarily old, and the node does not report
 /// itself ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CatchUp {
@@ -131,8 +133,8 @@ pub(crate) enum CatchUp {
     NotRequested,
     /// A read index was requested with this context, at this tick of the worker.
     Requested { context: u64, since: u64 },
-    /// This index has to be applied.
-    UpTo(LogIndex),
+    /// This index has to be applied. It was requested at this tick.
+    UpTo { index: LogIndex, since: u64 },
     /// It has caught up.
     Done,
 }
@@ -172,6 +174,7 @@ impl Group {
             lease,
             freshness_check: FreshnessCheck::default(),
             pending: Pending::default(),
+            pending_since_us: 0,
             catch_up: CatchUp::NotRequested,
             job: None,
             leadership_check: None,
@@ -192,7 +195,7 @@ impl Group {
     /// The state machine has reached `index`, by entries or by a snapshot.
     pub(crate) fn set_applied(&mut self, index: LogIndex) {
         self.applied = index;
-        if matches!(self.catch_up, CatchUp::UpTo(target) if index >= target) {
+        if matches!(self.catch_up, CatchUp::UpTo { index: target, .. } if index >= target) {
             self.catch_up = CatchUp::Done;
         }
         self.update_freshness();

@@ -28,6 +28,7 @@ mod applier;
 mod apply_progress;
 mod apply_queue;
 mod build;
+mod catch_up_pace;
 mod change_feed;
 pub mod clock;
 pub mod cluster_view;

@@ -10,6 +10,7 @@ use prometheus_client::registry::Registry;
 pub struct RaftMetrics {
     pub(crate) proposals: Counter,
     pub(crate) entries_committed: Counter,
+    pub(crate) commit_seconds: Histogram,
     pub(crate) entries_applied: Counter,
     pub(crate) keys_evicted: Counter,
     pub(crate) log_syncs: Counter,
@@ -39,6 +40,7 @@ impl RaftMetrics {
         let metrics = RaftMetrics {
             proposals: Counter::default(),
             entries_committed: Counter::default(),
+            commit_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 14)),
             entries_applied: Counter::default(),
             keys_evicted: Counter::default(),
             log_syncs: Counter::default(),
@@ -98,6 +100,8 @@ impl RaftMetrics {
         }
         let help = "How long it took to bring the log to stable storage";
         registry.register("log_sync_seconds", help, m.log_sync_seconds.clone());
+        let help = "How long entries that were proposed here waited for a majority";
+        registry.register("raft_commit_seconds", help, m.commit_seconds.clone());
         metrics
     }
 

@@ -26,6 +26,9 @@ const BATCHES_GATHERED_MAX: usize = 256;
 /// when the leader changes.
 pub(crate) const READ_INDEX_TICKS_MAX: u64 = 10;
 
+/// A replica that takes longer to apply a read index is behind again by then, and requests another one.
+const CAUGHT_UP_TICKS_MAX: u64 = 20;
+
 /// For so long after a step of a transaction, a leader tells its followers at once what is committed: coordinators read there.
 pub(crate) const EAGER_COMMIT_MS: u64 = 1_000;
 
@@ -130,7 +133,8 @@ impl Group {
         let is_due = match self.catch_up {
             CatchUp::NotRequested => true,
             CatchUp::Requested { since, .. } => tick.saturating_sub(since) >= READ_INDEX_TICKS_MAX,
-            CatchUp::UpTo(_) | CatchUp::Done => false,
+            CatchUp::UpTo { since, .. } => tick.saturating_sub(since) >= CAUGHT_UP_TICKS_MAX,
+            CatchUp::Done => false,
         };
         if is_due && self.replica.leader().is_some() && self.replica.read_index(context).is_ok() {
             self.catch_up = CatchUp::Requested { context, since: tick };

@@ -76,6 +76,9 @@ impl Worker {
         let has_reads = self.groups.get(&group).is_some_and(|hosted| !hosted.reads.is_empty());
         let context = if has_reads { self.next_context() } else { 0 };
         let Some(hosted) = self.groups.get_mut(&group) else { return };
+        if hosted.pending.is_empty() && !(hosted.writes.is_empty() && hosted.changes.is_empty()) {
+            hosted.pending_since_us = self.deps.clock.monotonic_us();
+        }
         if !hosted.writes.is_empty() && !hosted.gathers_writes() {
             let waiting = hosted.writes.len();
             if !self.apply_progress.backlog.is_full() || !hosted.is_leader() {
@@ -157,6 +160,14 @@ impl Worker {
                 decided.replaced.into_iter().for_each(|waiter| waiter.fail(error.clone()));
             }
         }
+        if !waiters.is_empty() {
+            let now_us = self.deps.clock.monotonic_us();
+            let took_us =
+                now_us.saturating_sub(std::mem::replace(&mut hosted.pending_since_us, now_us));
+            let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
+            self.catch_up_pace.committed(bytes, took_us);
+            self.deps.metrics.commit_seconds.observe(took_us as f64 / 1e6);
+        }
         self.deps.metrics.entries_committed.inc_by(entries.len() as u64);
         self.apply_progress.backlog.add(&entries);
         self.apply_queue.push(ApplyTask::Commit { group, entries, waiters })
@@ -174,9 +185,12 @@ impl Worker {
         self.on_leadership_confirmed(group, context);
         let lease_us = self.lease_us();
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
-        if matches!(hosted.catch_up, CatchUp::Requested { context: own, .. } if own == context) {
+        if let CatchUp::Requested { context: own, since } = hosted.catch_up
+            && own == context
+        {
             let is_applied = hosted.applied >= index;
-            hosted.catch_up = if is_applied { CatchUp::Done } else { CatchUp::UpTo(index) };
+            hosted.catch_up =
+                if is_applied { CatchUp::Done } else { CatchUp::UpTo { index, since } };
         }
         hosted.on_freshness_index(context, index);
         let Some(request) = hosted.read_index_requests.remove(&context) else { return Ok(()) };

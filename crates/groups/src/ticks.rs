@@ -30,6 +30,7 @@ impl Worker {
             hosted.expire_reads(self.tick);
             hosted.request_catch_up(context, self.tick);
         }
+        self.catch_up_pace.tick(&mut self.groups, self.deps.clock.monotonic_us());
         self.renew_leases();
         self.refresh_followers();
         for group in self.groups.keys() {

@@ -30,6 +30,7 @@ use tracing::{debug, info};
 
 use crate::apply_progress::{ApplyProgress, GroupProgress};
 use crate::apply_queue::ApplyQueue;
+use crate::catch_up_pace::CatchUpPace;
 use crate::dependencies::{Dependencies, Timing};
 use crate::error::Fatal;
 use crate::flow_control::DeferredAppends;
@@ -53,6 +54,7 @@ pub(crate) struct Worker {
     /// Groups that wait for the applier; they are not in `groups` meanwhile.
     pub(crate) suspended: BTreeMap<GroupId, Suspended>,
     deferred: DeferredAppends,
+    pub(crate) catch_up_pace: CatchUpPace,
     /// Groups that may have requests or a raft `Ready` for the next round.
     pub(crate) dirty: BTreeSet<GroupId>,
     /// The bytes of writes that were proposed here and are not applied yet.
@@ -100,6 +102,7 @@ impl Worker {
             groups,
             suspended: BTreeMap::new(),
             deferred: DeferredAppends::default(),
+            catch_up_pace: CatchUpPace::new(),
             dirty,
             unapplied_writes,
             throttled: BTreeSet::new(),

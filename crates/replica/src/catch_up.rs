@@ -3,6 +3,8 @@
 //! raft-rs limits messages for each follower of each group, and sends until that window is full. When a node comes
 //! back, all groups would read, copy and encode hundreds of megabytes at once. Here a message with entries that the
 //! leader has applied already counts against one window until it is answered. New entries are never held back.
+//!
+//! The caller may also limit the bytes that a leader sends from one tick to the next.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -31,6 +33,10 @@ impl CatchUpWindow {
 pub(crate) struct CatchUpMessages {
     window: CatchUpWindow,
     in_flight: Vec<InFlight>,
+    /// What is left of the caller's limit.
+    credit_bytes: u64,
+    /// The ticks since raft last asked for old entries.
+    idle_ticks: u32,
 }
 
 struct InFlight {
@@ -51,12 +57,34 @@ impl Drop for InFlight {
 
 impl CatchUpMessages {
     pub fn new(window: CatchUpWindow) -> Self {
-        CatchUpMessages { window, in_flight: Vec::new() }
+        CatchUpMessages {
+            window,
+            in_flight: Vec::new(),
+            credit_bytes: u64::MAX,
+            idle_ticks: u32::MAX,
+        }
+    }
+
+    /// Allows so many bytes until the next call, but at least one small message.
+    pub fn limit(&mut self, bytes: Option<u64>) {
+        self.credit_bytes = bytes.map_or(u64::MAX, |bytes| bytes.max(SMALL_MESSAGE_BYTES));
+    }
+
+    /// Whether raft has asked for old entries in the last `ticks`.
+    pub fn is_active(&self, ticks: u32) -> bool {
+        self.idle_ticks <= ticks
     }
 
     /// How large the next message may be; `None` if it has to wait. Raft tries again at the follower's next response, at
     /// the latest that to a heartbeat.
-    pub fn allowed_bytes(&self) -> Option<u64> {
+    pub fn allowed_bytes(&mut self) -> Option<u64> {
+        self.idle_ticks = 0;
+        // A rest would only be enough for a tiny message.
+        let has_credit = self.credit_bytes >= SMALL_MESSAGE_BYTES;
+        Some(self.room_bytes().filter(|_| has_credit)?.min(self.credit_bytes))
+    }
+
+    fn room_bytes(&self) -> Option<u64> {
         let (used, max) = (self.window.bytes.load(Relaxed), self.window.bytes_max);
         if used < max {
             return Some((max - used).max(SMALL_MESSAGE_BYTES));
@@ -69,6 +97,7 @@ impl CatchUpMessages {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
         self.window.bytes.fetch_add(bytes, Relaxed);
+        self.credit_bytes = self.credit_bytes.saturating_sub(bytes);
         let (previous, last, window) = (first.index - 1, last.index, self.window.clone());
         self.in_flight.push(InFlight { previous, last, age_ticks: 0, bytes, window });
     }
@@ -83,6 +112,7 @@ impl CatchUpMessages {
 
     /// Lets a tick pass. Messages without an answer after `ticks_max` count as lost.
     pub fn tick(&mut self, ticks_max: u32) {
+        self.idle_ticks = self.idle_ticks.saturating_add(1);
         self.in_flight.retain_mut(|message| {
             message.age_ticks += 1;
             message.age_ticks < ticks_max

@@ -211,6 +211,17 @@ impl Replica {
         self.raft.skip_bcast_commit(!is_eager);
     }
 
+    /// Whether this replica sends applied entries to a follower that lacks them, or waits to do so.
+    pub fn sends_old_entries(&self) -> bool {
+        // Without new entries, raft tries again at the response to each heartbeat.
+        self.raft.store().catch_up.borrow().is_active(self.options.heartbeat_ticks + 1)
+    }
+
+    /// Allows about so many bytes of applied entries to be sent until the next call; `None` is no limit.
+    pub fn limit_old_entries(&mut self, bytes: Option<u64>) {
+        self.raft.mut_store().catch_up.get_mut().limit(bytes);
+    }
+
     /// Requests a read index: an index that is at least what was committed when this was called. The leader
     /// confirms its leadership with a round of heartbeats; a follower forwards the request to it.
     ///

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
 
 use flin_state::ids::{GroupId, LogIndex};
-use flin_state::log::{Log, LogError};
+use flin_state::log::{Entry, Log, LogError};
 use flin_state::membership::Configuration;
 use raft::eraftpb;
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
@@ -63,13 +63,23 @@ impl GroupLog {
     /// The entries `low..high` that fit into `bytes_max`, but at least one.
     fn page(&self, low: u64, high: u64, bytes_max: u64) -> Result<Vec<eraftpb::Entry>, LogError> {
         let entries = self.log.entries(self.group, LogIndex(low), LogIndex(high), bytes_max)?;
-        // The log may return one entry more than the limit allows, but a message has a maximum size.
-        let mut bytes = 0;
-        let fits = entries.into_iter().enumerate().take_while(|(position, entry)| {
-            bytes += entry.data.len() as u64;
-            *position == 0 || bytes <= bytes_max
-        });
-        Ok(fits.map(|(_, entry)| convert::entry_to_raft(entry)).collect())
+        Ok(fitting(entries, bytes_max))
+    }
+
+    /// The same for a follower that catches up. There are none if it has to wait for its turn, or for the disk.
+    fn old_page(
+        &self,
+        low: u64,
+        high: u64,
+        bytes_max: u64,
+    ) -> Result<Vec<eraftpb::Entry>, LogError> {
+        let mut catch_up = self.catch_up.borrow_mut();
+        let Some(allowed) = catch_up.allowed_bytes() else { return Ok(Vec::new()) };
+        let (from, to, bytes_max) = (LogIndex(low), LogIndex(high), bytes_max.min(allowed));
+        let page =
+            fitting(self.log.prefetched_entries(self.group, from, to, bytes_max)?, bytes_max);
+        catch_up.sent(&page);
+        Ok(page)
     }
 
     /// The entries `low..high` without their data. Before an election raft-rs 0.7 reads all unapplied entries at once,
@@ -91,6 +101,16 @@ impl GroupLog {
     }
 }
 
+/// The log may return one entry more than the limit allows, but a message has a maximum size.
+fn fitting(entries: Vec<Entry>, bytes_max: u64) -> Vec<eraftpb::Entry> {
+    let mut bytes = 0;
+    let fits = entries.into_iter().enumerate().take_while(|(position, entry)| {
+        bytes += entry.data.len() as u64;
+        *position == 0 || bytes <= bytes_max
+    });
+    fits.map(|(_, entry)| convert::entry_to_raft(entry)).collect()
+}
+
 impl Storage for GroupLog {
     fn initial_state(&self) -> raft::Result<RaftState> {
         Ok(RaftState::new(self.hard_state.clone(), convert::conf_state(&self.configuration)))
@@ -107,13 +127,12 @@ impl Storage for GroupLog {
         let is_catch_up = context.can_async() && low <= self.applied.0;
         let entries = match max_size.into() {
             None => self.headers(low, high),
-            Some(bytes_max) if is_catch_up => {
-                let mut catch_up = self.catch_up.borrow_mut();
-                let allowed =
-                    catch_up.allowed_bytes().ok_or(StorageError::LogTemporarilyUnavailable)?;
-                self.page(low, high, bytes_max.min(allowed))
-                    .inspect(|entries| catch_up.sent(entries))
-            }
+            Some(bytes_max) if is_catch_up => match self.old_page(low, high, bytes_max) {
+                Ok(page) if page.is_empty() => {
+                    return Err(StorageError::LogTemporarilyUnavailable.into());
+                }
+                result => result,
+            },
             Some(bytes_max) => self.page(low, high, bytes_max),
         };
         match entries {

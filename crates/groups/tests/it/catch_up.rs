@@ -1,16 +1,18 @@
 //! A follower that was away catches up.
 
+use std::time::Duration;
+
 use flin_groups::Input;
 use flin_groups::requests::RequestError;
 use flin_groups::snapshot::{Staging, StagingProgress, read_frames, read_head};
 use flin_replica::Message;
-use flin_state::ids::GroupId;
+use flin_state::ids::{GroupId, NodeId};
 use flin_state::operation::{Expiry, Reply, Write};
 use tokio::sync::oneshot;
 
 use crate::GROUP;
-use crate::test_cluster::TestCluster;
-use crate::test_node::{FLOW_CONTROL_BYTES, LOG_BUDGET_BYTES, TestNode};
+use crate::test_cluster::{TICKS_MAX, TestCluster};
+use crate::test_node::{FLOW_CONTROL_BYTES, LOG_BUDGET_BYTES, TestNode, poll};
 
 const VALUE_BYTES: u64 = 60 << 10;
 
@@ -27,18 +29,37 @@ fn write_bytes(cluster: &mut TestCluster, leader: usize, bytes: u64) {
 /// A cluster with its leader, and a follower that was down while so many bytes were written.
 fn cluster_with_lag(bytes: u64) -> (TestCluster, usize, usize) {
     let (mut cluster, leader, follower) = TestCluster::start();
+    fall_behind(&mut cluster, leader, follower, bytes);
+    (cluster, leader, follower)
+}
+
+fn fall_behind(cluster: &mut TestCluster, leader: usize, follower: usize, bytes: u64) {
     cluster.write(leader, "a", "1", Expiry::None);
     cluster.isolated = Some(follower);
     (0..20).for_each(|_| cluster.run_tick());
-    write_bytes(&mut cluster, leader, bytes);
+    write_bytes(cluster, leader, bytes);
     cluster.isolated = None;
-    (cluster, leader, follower)
+}
+
+/// Lets a tick pass, after a write that takes long to commit.
+fn run_slow_tick(cluster: &mut TestCluster, leader: usize, group: GroupId) {
+    let node = &mut cluster.nodes[leader];
+    let written = node.write(group, Write::set("large", vec![b'x'; VALUE_BYTES as usize]));
+    node.turn();
+    node.advance_clock(Duration::from_millis(20));
+    assert_eq!(cluster.wait(written), Ok(Reply::Ok));
+    cluster.run_tick();
+}
+
+/// The number of entries that `follower` lacks.
+fn lag(cluster: &TestCluster, leader: usize, follower: usize) -> u64 {
+    let last = |node: usize| cluster.nodes[node].log.last_index(GROUP).0;
+    last(leader) - last(follower)
 }
 
 fn assert_catches_up(cluster: &mut TestCluster, leader: usize, follower: usize) {
     (0..20).for_each(|_| cluster.run_tick());
-    let last = |node: usize| cluster.nodes[node].log.last_index(GROUP);
-    assert_eq!(last(follower), last(leader));
+    assert_eq!(lag(cluster, leader, follower), 0);
 }
 
 #[test]
@@ -87,6 +108,48 @@ fn follower_takes_entries_no_faster_than_it_applies_them() {
     assert!((FLOW_CONTROL_BYTES..4 * FLOW_CONTROL_BYTES).contains(&taken), "{taken}");
     cluster.nodes[follower].is_applier_paused = false;
     assert_catches_up(&mut cluster, leader, follower);
+}
+
+#[test]
+fn follower_catches_up_slowly_while_commits_are_slow() {
+    let (mut cluster, leader, follower) = cluster_with_lag(10 * FLOW_CONTROL_BYTES);
+    let missed = lag(&cluster, leader, follower);
+    (0..8).for_each(|_| run_slow_tick(&mut cluster, leader, GROUP));
+    assert!((missed / 2..missed).contains(&lag(&cluster, leader, follower)));
+    (0..30).for_each(|_| run_slow_tick(&mut cluster, leader, GROUP));
+    assert_eq!(lag(&cluster, leader, follower), 0);
+}
+
+#[test]
+fn follower_that_a_majority_needs_catches_up_at_full_speed() {
+    let (mut cluster, ..) = TestCluster::with_partitions(6);
+    (0..60).for_each(|_| cluster.run_tick());
+    let leader = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
+    let other = (2..=6).map(GroupId).find(|group| cluster.nodes[leader].leads(*group));
+    let other = other.expect("each node leads two partitions");
+    let follower = (leader + 1) % 3;
+    fall_behind(&mut cluster, leader, follower, 10 * FLOW_CONTROL_BYTES);
+    cluster.starved = Some(((leader + 2) % 3, GROUP));
+    let mut written = cluster.nodes[leader].write(GROUP, Write::set("a", "2"));
+    (0..8).for_each(|_| run_slow_tick(&mut cluster, leader, other));
+    assert_eq!(poll(&mut written), Some(Ok(Reply::Ok)));
+}
+
+#[test]
+fn restarted_node_is_ready_only_once_it_is_close_to_its_leaders() {
+    let (mut cluster, leader, follower) = cluster_with_lag(LOG_BUDGET_BYTES / 2 * 3);
+    let TestNode { log, engine, .. } = &cluster.nodes[follower];
+    let restarted = TestNode::with(NodeId(follower as u64 + 1), 3, log.clone(), engine.clone());
+    restarted.tell(Input::Cluster(restarted.state().into()));
+    cluster.nodes[follower] = restarted;
+    let is_ready = (0..TICKS_MAX).any(|_| {
+        run_slow_tick(&mut cluster, leader, GROUP);
+        cluster.nodes[follower].is_ready()
+    });
+    assert!(is_ready);
+    // What is written while it receives the entries that it missed is more than that.
+    let lag = lag(&cluster, leader, follower);
+    assert!(lag <= 10, "{lag}");
 }
 
 /// Stages the snapshot that `sender` began to send at `receiver`, and returns its message.

@@ -268,6 +268,11 @@ impl TestNode {
         self.outbox.snapshots.lock().expect(ALONE).pop()
     }
 
+    /// Whether it reports itself as ready.
+    pub fn is_ready(&self) -> bool {
+        self.cluster_view.ready().is_ok()
+    }
+
     /// Whether it leads a group.
     pub fn leads(&self, group: GroupId) -> bool {
         self.stepper.replicas().any(|(led, _, _, leads)| led == group && leads)

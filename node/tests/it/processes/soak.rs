@@ -9,6 +9,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::cluster::Cluster;
 
 const AWAY: Duration = Duration::from_secs(30);
+/// Long enough for the log to reach its budget, and for several compactions.
+const MAXIMUM_TIME: Duration = Duration::from_secs(60);
+const LONG_WAIT_NS: u64 = 500_000_000;
 const MEMORY_BYTES: f64 = (1 << 30) as f64;
 
 pub(super) fn plan(cluster: &Cluster, time: Duration, rate: Option<u32>) -> Plan {
@@ -55,7 +58,7 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     let minutes = std::env::var("SOAK_MINUTES").map_or(3, |text| text.parse().expect("minutes"));
     let time = Duration::from_secs(60 * minutes);
     let mut cluster = Cluster::start(3, 64, &[("memory-bytes", "1GiB")]).await;
-    let most = start_load(plan(&cluster, Duration::from_secs(20), None)).await.expect("it ended");
+    let most = start_load(plan(&cluster, MAXIMUM_TIME, None)).await.expect("it ended");
     // At a higher rate a node misses more than a log of the default budget keeps.
     let rate = ((most.per_second() * 0.7) as u32).min(20_000);
     let (begin, load) = (Instant::now(), start_load(plan(&cluster, time, Some(rate))));
@@ -73,11 +76,12 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     let all = measured.all();
     let ms = |quantile| all.latency_ns.value_at_quantile(quantile) / 1_000_000;
     println!(
-        "{} requests at {rate}/s: p50 {} ms, p99 {} ms, the longest {} ms",
+        "{} requests at {rate}/s: p50 {} ms, p99 {} ms, the longest {} ms, {} over 500 ms",
         all.answered,
         ms(0.5),
         ms(0.99),
-        ms(1.0)
+        ms(1.0),
+        all.latency_ns.count_between(LONG_WAIT_NS, u64::MAX)
     );
     assert!(measured.wrong.is_empty(), "{:?}", measured.wrong);
     assert!(measured.errors.is_empty(), "{:?}", measured.errors);
