@@ -51,6 +51,13 @@ fn run_slow_tick(cluster: &mut TestCluster, leader: usize, group: GroupId) {
     cluster.run_tick();
 }
 
+/// Lets the leader notice slow commits before it reaches `follower` again.
+fn slow_down(cluster: &mut TestCluster, leader: usize, follower: usize, group: GroupId) {
+    cluster.isolated = Some(follower);
+    (0..2).for_each(|_| run_slow_tick(cluster, leader, group));
+    cluster.isolated = None;
+}
+
 /// The number of entries that `follower` lacks.
 fn lag(cluster: &TestCluster, leader: usize, follower: usize) -> u64 {
     let last = |node: usize| cluster.nodes[node].log.last_index(GROUP).0;
@@ -113,9 +120,11 @@ fn follower_takes_entries_no_faster_than_it_applies_them() {
 #[test]
 fn follower_catches_up_slowly_while_commits_are_slow() {
     let (mut cluster, leader, follower) = cluster_with_lag(10 * FLOW_CONTROL_BYTES);
+    slow_down(&mut cluster, leader, follower, GROUP);
     let missed = lag(&cluster, leader, follower);
     (0..8).for_each(|_| run_slow_tick(&mut cluster, leader, GROUP));
-    assert!((missed / 2..missed).contains(&lag(&cluster, leader, follower)));
+    let left = lag(&cluster, leader, follower);
+    assert!((missed / 2..missed).contains(&left), "{left} of {missed}");
     (0..30).for_each(|_| run_slow_tick(&mut cluster, leader, GROUP));
     assert_eq!(lag(&cluster, leader, follower), 0);
 }
@@ -129,6 +138,7 @@ fn follower_that_a_majority_needs_catches_up_at_full_speed() {
     let other = other.expect("each node leads two partitions");
     let follower = (leader + 1) % 3;
     fall_behind(&mut cluster, leader, follower, 10 * FLOW_CONTROL_BYTES);
+    slow_down(&mut cluster, leader, follower, other);
     cluster.starved = Some(((leader + 2) % 3, GROUP));
     let mut written = cluster.nodes[leader].write(GROUP, Write::set("a", "2"));
     (0..8).for_each(|_| run_slow_tick(&mut cluster, leader, other));
@@ -138,6 +148,7 @@ fn follower_that_a_majority_needs_catches_up_at_full_speed() {
 #[test]
 fn restarted_node_is_ready_only_once_it_is_close_to_its_leaders() {
     let (mut cluster, leader, follower) = cluster_with_lag(LOG_BUDGET_BYTES / 2 * 3);
+    slow_down(&mut cluster, leader, follower, GROUP);
     let TestNode { log, engine, .. } = &cluster.nodes[follower];
     let restarted = TestNode::with(NodeId(follower as u64 + 1), 3, log.clone(), engine.clone());
     restarted.tell(Input::Cluster(restarted.state().into()));
