@@ -209,7 +209,7 @@ impl<'a> Apply<'a> {
         if let Some(key) = write.string_key() {
             let entry = context.buffer.entry(key, context.state.last_time)?;
             if entry.record().is_some_and(|record| record.kind != Kind::String) {
-                return Ok(Refusal::WrongType.into());
+                return Ok(string::apply::refusal_of_other_type(&write, context.now()).into());
             }
         }
         match write {

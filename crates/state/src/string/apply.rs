@@ -6,10 +6,13 @@ use flin_mutant::{Bug, is_active};
 use crate::apply::context::ApplyContext;
 use crate::apply::expiry::resolve_expiry;
 use crate::engine::Result;
+use crate::ids::Timestamp;
 use crate::keys::{Kind, Record};
 use crate::limits::VALUE_BYTES_MAX;
+use crate::operation::Write;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::string::content::StringWrite;
 use crate::string::operation::{Condition, Expiry};
 
 pub(crate) fn set(
@@ -70,6 +73,17 @@ pub(crate) fn set_many(
         context.buffer.entry_without_value(&key, now)?.set(Record::string(None, value));
     }
     Ok(Reply::Ok)
+}
+
+/// Why a write of a string fails at a key of another type. As in Redis, `SET` checks its expiry first.
+pub(crate) fn refusal_of_other_type(write: &Write, now: Timestamp) -> Refusal {
+    match write {
+        Write::Set { expiry, .. }
+        | Write::String { write: StringWrite::SetIfEqual { expiry, .. }, .. } => {
+            resolve_expiry(*expiry, None, now).err().unwrap_or(Refusal::WrongType)
+        }
+        _ => Refusal::WrongType,
+    }
 }
 
 pub(crate) fn get_del(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Reply> {

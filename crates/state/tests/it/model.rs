@@ -101,8 +101,11 @@ impl Model {
 
     fn single(&mut self, write: &Write) -> Outcome {
         match write {
-            Write::Set { key, return_old: true, .. }
-            | Write::GetDel { key }
+            Write::Set { key, expiry, return_old: true, .. } => {
+                self.positive(*expiry, None)?;
+                self.expects(key, Kind::String)?;
+            }
+            Write::GetDel { key }
             | Write::GetEx { key, .. }
             | Write::Increment { key, .. }
             | Write::Append { key, .. }

@@ -48,8 +48,6 @@ pub(super) fn plan(
 
 /// `key time [NX|XX|GT|LT]`
 fn expire(command: &str, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let ms = milliseconds(&arguments[1], !command.starts_with('p'), command)?;
-    let at = if command.ends_with("at") { ExpireTime::At(ms) } else { ExpireTime::In(ms) };
     let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
     let mut options = Options::new(&arguments[2..]);
     let mut position = 2;
@@ -84,6 +82,8 @@ fn expire(command: &str, arguments: &[Bytes]) -> Result<Plan, Value> {
         (_, false, _, true) => ExpireCondition::Lt,
         (_, true, false, false) => ExpireCondition::Xx,
     };
+    let ms = milliseconds(&arguments[1], !command.starts_with('p'), command)?;
+    let at = if command.ends_with("at") { ExpireTime::At(ms) } else { ExpireTime::In(ms) };
     Ok(write(Write::Expire { key: arguments[0].clone(), at, condition }))
 }
 

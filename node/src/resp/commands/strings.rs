@@ -54,38 +54,29 @@ pub(super) fn write_string(key: &Bytes, write: StringWrite, format: Format) -> P
 /// `key value [NX|XX|IFEQ value] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
 fn set(arguments: &[Bytes]) -> Result<Plan, Value> {
     let (key, value) = (arguments[0].clone(), arguments[1].clone());
-    let mut expiry = None;
-    let mut condition = None;
-    let mut expected = None;
+    let (mut expiry, mut condition) = (Choice::default(), Choice::default());
     let mut return_old = false;
     let mut options = Options::new(&arguments[2..]);
     while let Some(name) = options.name() {
         match name.as_str() {
-            "NX" => once(&mut condition, Condition::IfAbsent)?,
-            "XX" => once(&mut condition, Condition::IfPresent)?,
+            "NX" | "XX" => condition.choose(name, None)?,
+            "IFEQ" => condition.choose(name, Some(options.value()?))?,
             "GET" => return_old = true,
-            "KEEPTTL" => once(&mut expiry, Expiry::Keep)?,
-            "IFEQ" => once(&mut expected, options.value()?.clone())?,
-            name => {
-                let chosen = expiry_option(name, &mut options, "set")?.ok_or(SYNTAX)?;
-                once(&mut expiry, chosen)?;
-            }
+            "KEEPTTL" => expiry.choose(name, None)?,
+            "EX" | "PX" | "EXAT" | "PXAT" => expiry.choose(name, Some(options.value()?))?,
+            _ => return Err(SYNTAX),
         }
     }
-    match (expected, condition) {
-        (Some(_), Some(_)) => return Err(SYNTAX),
-        (Some(expected), None) => {
-            return Ok(set_if_equal(key, expected, value, expiry.unwrap_or_default(), return_old));
+    let expiry = expiry.into_expiry("set")?;
+    let condition = match (condition.name.as_str(), condition.value) {
+        (_, Some(expected)) => {
+            return Ok(set_if_equal(key, expected.clone(), value, expiry, return_old));
         }
-        (None, _) => {}
-    }
-    Ok(write(Write::Set {
-        key,
-        value,
-        expiry: expiry.unwrap_or_default(),
-        condition: condition.unwrap_or_default(),
-        return_old,
-    }))
+        ("NX", _) => Condition::IfAbsent,
+        ("XX", _) => Condition::IfPresent,
+        _ => Condition::Always,
+    };
+    Ok(write(Write::Set { key, value, expiry, condition, return_old }))
 }
 
 fn set_if_equal(
@@ -109,19 +100,18 @@ fn set_if_equal(
 /// `key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]`
 fn get_and_expire(arguments: &[Bytes]) -> Result<Plan, Value> {
     let key = arguments[0].clone();
-    let mut expiry = None;
-    let mut options = Options::new(&arguments[1..]);
-    while let Some(name) = options.name() {
-        let chosen = match name.as_str() {
-            "PERSIST" => Expiry::None,
-            name => expiry_option(name, &mut options, "getex")?.ok_or(SYNTAX)?,
-        };
-        once(&mut expiry, chosen)?;
+    if arguments.len() == 1 {
+        return Ok(read(Read::Get { key }));
     }
-    Ok(match expiry {
-        None => read(Read::Get { key }),
-        Some(expiry) => write(Write::GetEx { key, expiry }),
-    })
+    let (mut expiry, mut options) = (Choice::default(), Options::new(&arguments[1..]));
+    while let Some(name) = options.name() {
+        match name.as_str() {
+            "PERSIST" => expiry.choose(name, None)?,
+            "EX" | "PX" | "EXAT" | "PXAT" => expiry.choose(name, Some(options.value()?))?,
+            _ => return Err(SYNTAX),
+        }
+    }
+    Ok(write(Write::GetEx { key, expiry: expiry.into_expiry("getex")? }))
 }
 
 /// `key seconds value`, or milliseconds for PSETEX
@@ -242,27 +232,29 @@ fn set_range(arguments: &[Bytes]) -> Result<Plan, Value> {
     Ok(write(Write::SetRange { key, offset, value }))
 }
 
-/// The expiry that the option `name` sets; `None` if it is another option.
-fn expiry_option(
-    name: &str,
-    options: &mut Options<'_>,
-    command: &str,
-) -> Result<Option<Expiry>, Value> {
-    let seconds = matches!(name, "EX" | "EXAT");
-    Ok(match name {
-        "EX" | "PX" => Some(Expiry::In(positive_milliseconds(options.value()?, seconds, command)?)),
-        "EXAT" | "PXAT" => {
-            Some(Expiry::At(positive_milliseconds(options.value()?, seconds, command)?))
-        }
-        _ => None,
-    })
+/// One of several options that exclude each other. As in Redis it may be repeated, and its last value is parsed only after all
+/// options are read.
+#[derive(Default)]
+struct Choice<'a> {
+    /// Empty if none is given.
+    name: String,
+    value: Option<&'a Bytes>,
 }
 
-/// Sets one of several options that exclude each other.
-fn once<T>(chosen: &mut Option<T>, choice: T) -> Result<(), Value> {
-    if chosen.is_some() {
-        return Err(SYNTAX);
+impl<'a> Choice<'a> {
+    fn choose(&mut self, name: String, value: Option<&'a Bytes>) -> Result<(), Value> {
+        if !self.name.is_empty() && self.name != name {
+            return Err(SYNTAX);
+        }
+        *self = Choice { name, value };
+        Ok(())
     }
-    *chosen = Some(choice);
-    Ok(())
+
+    fn into_expiry(self, command: &str) -> Result<Expiry, Value> {
+        let Some(time) = self.value else {
+            return Ok(if self.name == "KEEPTTL" { Expiry::Keep } else { Expiry::None });
+        };
+        let ms = positive_milliseconds(time, self.name.starts_with("EX"), command)?;
+        Ok(if self.name.ends_with("AT") { Expiry::At(ms) } else { Expiry::In(ms) })
+    }
 }

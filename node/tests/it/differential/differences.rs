@@ -29,29 +29,14 @@ pub struct Difference {
 /// Every declared difference of requests that are sound RESP.
 pub const REQUESTS: &[Difference] = &[
     Difference {
-        what: "an option that is given twice",
-        reason: "Redis takes it once, or the last value of it (node/src/resp/commands/strings.rs, `once`).",
-        state: State::ToBeFixed,
-        parts: true,
-        request: |request| is(request, &["set", "getex"]) && repeats_an_option(request),
-        replies: |_, flin| flin.is_error(),
-    },
-    Difference {
-        what: "several mistakes in one request: which of them is told",
-        reason: "Redis reads all options before it looks at any number (node/src/resp/commands/strings.rs and \
-                 generic.rs look at them in their order).",
-        state: State::ToBeFixed,
-        parts: false,
-        request: |request| is(request, WITH_OPTIONS) && request.len() > 3,
-        replies: |redis, flin| redis.is_error() && !about_a_number(redis) && about_a_number(flin),
-    },
-    Difference {
-        what: "GETEX of an absent key with a time that cannot be",
+        what: "GETEX of an absent key, or one of another type, with a time that cannot be",
         reason: "Flin refuses what is surely wrong before it asks a partition, so that it never reaches a log.",
         state: State::Intended,
         parts: false,
         request: |request| is(request, &["getex"]),
-        replies: |redis, flin| *redis == Value::Null && flin.is_error(),
+        replies: |redis, flin| {
+            (*redis == Value::Null || begins(redis, "WRONGTYPE ")) && about_a_number(flin)
+        },
     },
     Difference {
         what: "LINDEX and LSET with an index that is no number",
@@ -161,9 +146,6 @@ pub const REQUESTS: &[Difference] = &[
     },
 ];
 
-/// Commands with options behind a number or beside one.
-const WITH_OPTIONS: &[&str] = &["set", "getex", "expire", "pexpire", "expireat", "pexpireat"];
-
 fn is_about_streams(request: &[Bytes]) -> bool {
     commands::find(&request[0]).is_some_and(|command| command.group == commands::Group::Stream)
 }
@@ -187,13 +169,6 @@ fn is_about_the_key(value: &Value) -> bool {
 
 fn about_a_number(value: &Value) -> bool {
     begins(value, "ERR invalid expire time in ") || begins(value, "ERR value is not an integer")
-}
-
-fn repeats_an_option(request: &[Bytes]) -> bool {
-    let options = request.iter().skip(2).filter(|word| word.iter().all(u8::is_ascii_alphabetic));
-    let mut options: Vec<_> = options.map(|word| word.to_ascii_uppercase()).collect();
-    options.sort_unstable();
-    options.windows(2).any(|pair| pair[0] == pair[1])
 }
 
 const ZERO_FIRST: &str = "To be mended: Flin reads 01 as 1 (crates/resp/src/request.rs, `number`), Redis reads \

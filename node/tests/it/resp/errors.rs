@@ -18,6 +18,13 @@ async fn mistakes_are_answered_in_the_words_of_redis() {
         MSET a => -ERR wrong number of arguments for 'mset' command
         SET a b FROB => -ERR syntax error
         SET a b EX 0 => -ERR invalid expire time in 'set' command
+        SET a b EX never FROB => -ERR syntax error
+        EXPIRE a never FROB => -ERR Unsupported option FROB
+        SET a b NX NX PX never PX 100000 => OK
+        PERSIST a => :1
+        RPUSH l x => :1
+        SET l b EX 9223372036854775 GET => -ERR invalid expire time in 'set' command
+        SET l b IFEQ c EX 9223372036854775 => -ERR invalid expire time in 'set' command
         ASKING => -ERR ASKING is not needed: this server never answers ASK
         PING => PONG
         ",
