@@ -47,6 +47,17 @@ pub const REQUESTS: &[Difference] = &[
         replies: |_, flin| says(flin, "ERR value is not an integer or out of range"),
     },
     Difference {
+        what: "XREADGROUP after the greatest id",
+        reason: "Redis takes it for `>`, which it keeps as that id. Flin returns the pending entries after it: none.",
+        state: State::Intended,
+        parts: true,
+        request: |request| {
+            let greatest = format!("{0}-{0}", u64::MAX);
+            is(request, &["xreadgroup"]) && request.iter().any(|word| *word == greatest)
+        },
+        replies: |redis, flin| !redis.is_error() && !flin.is_error(),
+    },
+    Difference {
         what: "a random member",
         reason: "The choice is random.",
         state: State::Intended,
