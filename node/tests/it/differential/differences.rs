@@ -101,8 +101,8 @@ pub const REQUESTS: &[Difference] = &[
         parts: false,
         request: |request| request.iter().skip(3).any(|option| option.contains(&0)),
         replies: |redis, flin| {
-            let words = "ERR Unsupported option ";
-            begins(redis, words) && begins(flin, words)
+            let words = ["ERR Unsupported option ", "ERR Unrecognized XCLAIM option "];
+            words.iter().any(|words| begins(redis, words) && begins(flin, words))
         },
     },
     Difference {

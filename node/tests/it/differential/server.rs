@@ -52,6 +52,8 @@ impl RedisServer {
             .args(["--port", "0", "--unixsocket"])
             .arg(directory.path().join("socket"))
             .args(["--save", "", "--appendonly", "no", "--daemonize", "no"])
+            // `MAXLEN ~` then trims 100 entries at a time, as Flin does, also if they are large.
+            .args(["--stream-node-max-bytes", "0"])
             .args(["--proto-max-bulk-len", &VALUE_BYTES_MAX.to_string(), "--dir"])
             .arg(directory.path())
             .arg("--logfile")
