@@ -6,8 +6,8 @@ use rocksdb::Env;
 
 use super::RocksOptions;
 
-/// Such a thread gets a ninth of the processor time of a normal one. RocksDB itself offers only 19, with which compactions
-/// starve until writes are stopped.
+/// Such a thread gets a ninth of the processor time of a normal one. RocksDB itself offers only 19, which gives it a
+/// seventieth.
 const NICE: i32 = 10;
 
 /// Makes compactions give way to other threads, in all engines of this process. It has an effect only before the first one is

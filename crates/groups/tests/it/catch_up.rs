@@ -158,7 +158,7 @@ fn restarted_node_is_ready_only_once_it_is_close_to_its_leaders() {
         cluster.nodes[follower].is_ready()
     });
     assert!(is_ready);
-    // What is written while it receives the entries that it missed is more than that.
+    // About 25 entries are written while it receives those that it missed.
     let lag = lag(&cluster, leader, follower);
     assert!(lag <= 10, "{lag}");
 }
