@@ -4,9 +4,8 @@
 //! random reads, and the Raft thread would send no heartbeat meanwhile. A whole segment is one sequential read, and has
 //! the entries of all groups.
 
-use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{Builder, JoinHandle};
 
 use super::segment::{Prefetch, Segment};
@@ -20,8 +19,8 @@ const READ_BYTES: usize = 1 << 20;
 /// The thread, and its queue. Each segment is read once: if the page cache drops it again, readers wait for the disk.
 #[derive(Debug)]
 pub(super) struct Prefetcher<F> {
-    /// `None` only while this is dropped.
-    running: Option<Running<F>>,
+    /// Started by the first request, which a log without followers never makes. `None` if that failed.
+    running: OnceLock<Option<Running<F>>>,
 }
 
 #[derive(Debug)]
@@ -30,16 +29,28 @@ struct Running<F> {
     thread: JoinHandle<()>,
 }
 
-impl<F: DiskFile> Prefetcher<F> {
-    pub fn start() -> io::Result<Self> {
+impl<F: DiskFile> Running<F> {
+    fn start() -> Option<Self> {
         let (queue, queued) = sync_channel(QUEUED_MAX);
-        let thread = Builder::new().name("log-prefetch".to_owned()).spawn(move || run(&queued))?;
-        Ok(Prefetcher { running: Some(Running { queue, thread }) })
+        let thread = Builder::new().name("log-prefetch".to_owned()).spawn(move || run(&queued));
+        Some(Running { queue, thread: thread.ok()? })
+    }
+}
+
+impl<F: DiskFile> Prefetcher<F> {
+    pub fn new() -> Self {
+        Prefetcher { running: OnceLock::new() }
     }
 
     /// Queues the first of `segments`, and those that follow it closely.
     pub fn request<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment<F>>>) {
-        let Some(Running { queue, .. }) = &self.running else { return };
+        let Some(Running { queue, .. }) = self.running.get_or_init(Running::start) else {
+            // Without a thread readers wait for the disk.
+            for segment in segments {
+                segment.advance_prefetch(Prefetch::Done);
+            }
+            return;
+        };
         let mut bytes = 0;
         for segment in segments {
             if segment.advance_prefetch(Prefetch::Queued)
@@ -57,7 +68,7 @@ impl<F: DiskFile> Prefetcher<F> {
 
 impl<F> Drop for Prefetcher<F> {
     fn drop(&mut self) {
-        if let Some(Running { queue, thread }) = self.running.take() {
+        if let Some(Running { queue, thread }) = self.running.take().flatten() {
             drop(queue);
             let _ = thread.join();
         }

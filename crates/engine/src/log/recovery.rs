@@ -100,7 +100,7 @@ pub(super) fn open<D: Disk>(
         writer: Mutex::new(Writer::new(active, position)),
         syncing: Mutex::new(()),
         pool,
-        prefetcher: options.prefill.then(Prefetcher::start).transpose().map_err(failed)?,
+        prefetcher: options.prefill.then(Prefetcher::new),
         stopped: OnceLock::new(),
     })
 }
