@@ -309,11 +309,16 @@ impl Cluster {
 
     /// Waits until every node that runs says that it is ready.
     pub async fn ready(&self) {
+        self.ready_within(TIMEOUT).await;
+    }
+
+    /// As [`Self::ready`], where a node may take this long.
+    pub async fn ready_within(&self, time: Duration) {
         for node in 0..self.nodes.len() {
             if self.nodes[node].process.is_none() {
                 continue;
             }
-            let deadline = Instant::now() + TIMEOUT;
+            let deadline = Instant::now() + time;
             loop {
                 let answer = self.http(node, "/readyz").await;
                 if answer.starts_with("HTTP/1.1 200") {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use flin_load::{End, KeyDistribution, Outcome, Plan};
+use flin_load::{End, KeyDistribution, Outcome, Plan, Progress, Stage};
+use redis::aio::MultiplexedConnection;
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -11,6 +13,11 @@ use super::cluster::Cluster;
 const AWAY: Duration = Duration::from_secs(30);
 /// Long enough for the log to reach its budget, and for several compactions.
 const MAXIMUM_TIME: Duration = Duration::from_secs(60);
+/// Catching up gives way to clients, so it takes longer while the machine is slow.
+const CATCH_UP_TIME: Duration = Duration::from_secs(300);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const PROBE_PAUSE: Duration = Duration::from_millis(20);
+const PROBE_KEYS: u32 = 8;
 const LONG_WAIT_NS: u64 = 500_000_000;
 const MEMORY_BYTES: f64 = (1 << 30) as f64;
 
@@ -39,8 +46,55 @@ pub(super) fn plan(cluster: &Cluster, time: Duration, rate: Option<u32>) -> Plan
     }
 }
 
-fn start_load(plan: Plan) -> JoinHandle<Outcome> {
-    spawn_blocking(move || flin_load::run(&plan, |_| {}).expect("the load starts"))
+/// Starts the load. The receiver has its progress once the keys are filled.
+fn start_load(plan: Plan) -> (JoinHandle<Outcome>, watch::Receiver<Option<Progress>>) {
+    let (sender, progress) = watch::channel(None);
+    let publish = move |now: Progress| {
+        sender.send_replace(Some(now).filter(|now| now.stage == Stage::Measure));
+    };
+    (spawn_blocking(move || flin_load::run(&plan, publish).expect("the load starts")), progress)
+}
+
+/// The longest time that one more client waits for a few writes, within the next report interval.
+async fn longest_wait(probe: &mut MultiplexedConnection) -> Duration {
+    let (end, mut longest) = (Instant::now() + REPORT_INTERVAL, Duration::ZERO);
+    for round in (0_u32..).take_while(|_| Instant::now() < end) {
+        let mut writes = redis::pipe();
+        for key in 0..PROBE_KEYS {
+            writes.set(format!("probe:{}", round * PROBE_KEYS + key), round);
+        }
+        let sent = Instant::now();
+        writes.exec_async(probe).await.expect("the probe writes");
+        longest = longest.max(sent.elapsed());
+        sleep(PROBE_PAUSE).await;
+    }
+    longest
+}
+
+/// Prints a line for each interval until the load ends, and returns the probe's longest wait.
+///
+/// A stall of the cluster shows in the wait. A machine that has become too slow for the rate shows only in the backlog:
+/// the time by which the load is behind its schedule.
+async fn report(
+    mut probe: MultiplexedConnection,
+    progress: watch::Receiver<Option<Progress>>,
+    rate: u32,
+) -> Duration {
+    let (mut longest, mut before) = (Duration::ZERO, (0.0, 0.0));
+    while progress.has_changed().is_ok() {
+        let wait = longest_wait(&mut probe).await;
+        longest = longest.max(wait);
+        let Some(Progress { elapsed, answered, .. }) = *progress.borrow() else { continue };
+        let (seconds, answered) = (elapsed.as_secs_f64(), answered as f64);
+        println!(
+            "{seconds:5.0} s: {:6.0} requests/s, backlog {:5.1} s, longest wait {:4} ms",
+            (answered - before.1) / (seconds - before.0),
+            seconds - answered / f64::from(rate),
+            wait.as_millis()
+        );
+        before = (seconds, answered);
+    }
+    longest
 }
 
 async fn assert_steady(cluster: &Cluster) {
@@ -58,18 +112,20 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     let minutes = std::env::var("SOAK_MINUTES").map_or(3, |text| text.parse().expect("minutes"));
     let time = Duration::from_secs(60 * minutes);
     let mut cluster = Cluster::start(3, 64, &[("memory-bytes", "1GiB")]).await;
-    let most = start_load(plan(&cluster, MAXIMUM_TIME, None)).await.expect("it ended");
+    let most = start_load(plan(&cluster, MAXIMUM_TIME, None)).0.await.expect("it ended");
     // At a higher rate a node misses more than a log of the default budget keeps.
     let rate = ((most.per_second() * 0.7) as u32).min(20_000);
-    let (begin, load) = (Instant::now(), start_load(plan(&cluster, time, Some(rate))));
+    let (begin, (load, progress)) = (Instant::now(), start_load(plan(&cluster, time, Some(rate))));
+    let report = tokio::spawn(report(cluster.redis(0).await, progress, rate));
     for (minute, node) in (1..minutes).step_by(10).zip([1, 2].into_iter().cycle()) {
         sleep_until(begin + Duration::from_secs(60 * minute)).await;
         assert_steady(&cluster).await;
+        println!("node {node} stops");
         cluster.terminate(node).await;
         sleep(AWAY).await;
         let back = Instant::now();
         cluster.launch(node);
-        cluster.ready().await;
+        cluster.ready_within(CATCH_UP_TIME).await;
         println!("node {node} was ready after {:.1?}", back.elapsed());
     }
     let measured = load.await.expect("it ended").measurements;
@@ -83,6 +139,7 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
         ms(1.0),
         all.latency_ns.count_between(LONG_WAIT_NS, u64::MAX)
     );
+    println!("the probe waited at most {:.0?}", report.await.expect("it ended"));
     assert!(measured.wrong.is_empty(), "{:?}", measured.wrong);
     assert!(measured.errors.is_empty(), "{:?}", measured.errors);
     assert_steady(&cluster).await;
