@@ -18,7 +18,7 @@ pub struct RocksBaseline {
 impl RocksBaseline {
     /// Opens the database in `path`, or creates it.
     pub fn open(path: &Path, options: &RocksOptions, sync: bool) -> Result<Self> {
-        let db = DB::open(&db_options(options), path);
+        let db = db_options(options).and_then(|options| DB::open(&options, path));
         Ok(RocksBaseline { db: db.map_err(|error| EngineError::new("open RocksDB", error))?, sync })
     }
 

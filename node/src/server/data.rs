@@ -27,7 +27,7 @@ use crate::cluster::{Joined, load_cached, store_cached};
 use crate::recovery::{ForceRecoverError, force_recover};
 use crate::settings::Settings;
 
-/// What flushes and compactions of the engine may write in a second. More, or one burst, would delay the log, for which every
+/// What flushes and compactions of the engine may write, and delete, in a second. More, or one burst, would delay the log, for which every
 /// write waits.
 const BACKGROUND_BYTES_PER_SECOND: u64 = 256 << 20;
 

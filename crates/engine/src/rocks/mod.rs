@@ -11,6 +11,7 @@
 //! ```
 
 mod blob_gc;
+mod deletion;
 mod manifest;
 mod priority;
 mod stage;
@@ -92,7 +93,7 @@ pub struct RocksOptions {
     /// Values of at least this many bytes are stored in blob files, which compactions do not copy
     /// each time (ADR 22).
     pub blob_bytes_min: u64,
-    /// The most bytes that flushes and compactions write in a second. `None` is no limit: the log then
+    /// The most bytes that flushes and compactions write, and delete, in a second. `None` is no limit: the log then
     /// waits for the disk. RocksDB can also adjust the limit by itself, but begins so low that a burst
     /// of writes stops for seconds.
     pub background_bytes_per_second: Option<u64>,
@@ -137,7 +138,7 @@ impl RocksEngine {
         let act = || format!("open the engine {}", path.display());
         let stages = path.join("stages");
         fs::create_dir_all(&stages).map_err(|e| EngineError::new(act(), e))?;
-        let options = db_options(&options);
+        let options = db_options(&options).map_err(|e| EngineError::new(act(), e))?;
         let db = path.join("db");
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
         let db = DB::open(&options, db).map_err(|e| EngineError::new(act(), e))?;
@@ -158,7 +159,7 @@ impl RocksEngine {
     }
 }
 
-pub(crate) fn db_options(options: &RocksOptions) -> Options {
+pub(crate) fn db_options(options: &RocksOptions) -> std::result::Result<Options, rocksdb::Error> {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&Cache::new_lru_cache(options.block_cache_bytes));
     blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
@@ -189,6 +190,7 @@ pub(crate) fn db_options(options: &RocksOptions) -> Options {
     if let Some(bytes) = options.background_bytes_per_second {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         db.set_ratelimiter(bytes, RATE_LIMIT_REFILL_US, RATE_LIMIT_FAIRNESS);
+        deletion::pace_deletions(&mut db, bytes)?;
     }
     db.set_enable_blob_files(true);
     db.set_min_blob_size(options.blob_bytes_min);
@@ -202,7 +204,7 @@ pub(crate) fn db_options(options: &RocksOptions) -> Options {
     db.set_keep_log_file_num(INFO_LOGS_MAX);
     db.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     db.set_max_manifest_file_size(MANIFEST_BYTES_MAX);
-    db
+    Ok(db)
 }
 
 /// Writes do not go to RocksDB's write-ahead log.

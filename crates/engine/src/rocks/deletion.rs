@@ -1,0 +1,68 @@
+//! The pace at which RocksDB deletes its obsolete files.
+//!
+//! A compaction ends by deleting all its inputs. On a file system that discards freed blocks, a gigabyte at once holds up
+//! the syncs of the log for most of a second. RocksDB's `SstFileManager` renames the files to `*.trash` and deletes them
+//! one by one. The crate `rocksdb` does not offer it, so this module calls the C API.
+
+use librocksdb_sys as ffi;
+use rocksdb::{AsRawPtr, Env, Error, Options};
+
+/// Files are deleted at once while more than this part of all bytes is trash. With the default, a quarter, that would be
+/// every compaction of a small database.
+const TRASH_RATIO_MAX: f64 = 0.9;
+
+/// Limits how many bytes a database that is opened with `options` deletes in a second.
+#[expect(unsafe_code, reason = "the C API has no safe binding")]
+pub(super) fn pace_deletions(options: &mut Options, bytes_per_second: i64) -> Result<(), Error> {
+    let env = Env::new()?;
+    // SAFETY: `env` and `options` are alive during all calls, and `options` is borrowed exclusively. The manager keeps a
+    // pointer to RocksDB's default environment, which is static. The handle is used only before it is destroyed, and
+    // `options` then has its own reference to the manager.
+    unsafe {
+        let manager = ffi::rocksdb_sst_file_manager_create(env.as_raw_ptr());
+        ffi::rocksdb_sst_file_manager_set_delete_rate_bytes_per_second(manager, bytes_per_second);
+        ffi::rocksdb_sst_file_manager_set_max_trash_db_ratio(manager, TRASH_RATIO_MAX);
+        ffi::rocksdb_options_set_sst_file_manager(options.as_raw_ptr(), manager);
+        ffi::rocksdb_sst_file_manager_destroy(manager);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use rocksdb::DB;
+
+    use super::*;
+    use crate::rocks::without_wal;
+
+    fn trash(dir: &Path) -> usize {
+        let files = dir.read_dir().expect("a directory").map(|file| file.expect("a file").path());
+        files.filter(|path| path.extension().is_some_and(|it| it == "trash")).count()
+    }
+
+    #[test]
+    fn inputs_of_a_compaction_wait_for_their_turn_and_do_not_outlast_a_restart() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut options = Options::default();
+        options.create_if_missing(true);
+        options.set_disable_auto_compactions(true);
+        pace_deletions(&mut options, 1).expect("an environment");
+        let db = DB::open(&options, dir.path()).expect("open");
+        for version in 0..5 {
+            // With one key the files would not overlap, and be moved instead of merged.
+            for key in ["key", "other"] {
+                db.put_opt(key, [version], &without_wal()).expect("write");
+            }
+            db.flush().expect("flush");
+        }
+        db.compact_range(None::<&str>, None::<&str>);
+        drop((db, options));
+        assert!(trash(dir.path()) >= 4, "{}", trash(dir.path()));
+
+        let db = DB::open_default(dir.path()).expect("open");
+        assert_eq!(trash(dir.path()), 0);
+        assert_eq!(db.get("key").expect("read"), Some(vec![4]));
+    }
+}
