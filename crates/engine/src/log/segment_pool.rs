@@ -5,8 +5,9 @@
 //!   because the file system does not have to commit its journal with every sync. So the files of
 //!   dropped segments are recycled, and a background thread fills new files with zeros before they
 //!   are needed.
-//! - The same thread removes the files that are not recycled. A file system that discards freed
-//!   blocks takes tens of milliseconds for each.
+//! - The same thread removes the files that are not recycled, with a pause after each. A file system
+//!   that discards freed blocks takes tens of milliseconds for one, and holds up syncs meanwhile.
+//!   When a follower has caught up, the log drops a gigabyte at once.
 //!
 //! A free file is called `spare-<number>`; it is renamed when it becomes a segment. Recycled files
 //! are not erased: the checksum of a record covers the sequence number of its segment, so old
@@ -16,6 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use flin_state::log::compacted_bytes;
 
@@ -26,6 +28,9 @@ use crate::disk::{Disk, DiskFile};
 /// Zeros written between two syncs of a new file. It is small, so that the log's own syncs do not
 /// wait long for these.
 const FILL_BYTES: usize = 128 << 10;
+
+/// The pace at which the thread removes segments, unless the log grows faster.
+const REMOVED_BYTES_PER_SECOND: f64 = (128 << 20) as f64;
 
 /// A file that can become a segment. What is in it does not matter.
 #[derive(Debug)]
@@ -61,9 +66,9 @@ struct State<F> {
     next_number: u64,
     /// Whether the thread should fill a file if none is free.
     refill: bool,
-    /// Dropped segments whose files the thread has to recycle or remove.
+    /// Dropped segments whose files the thread has to recycle or remove, oldest first.
     retired: Vec<Arc<Segment<F>>>,
-    /// The most bytes that free files may take.
+    /// The most bytes that free files may take: what the segments leave of the budget.
     free_bytes_max: u64,
     /// An error of the thread, to be returned to the next caller of [`SegmentPool::retire`].
     failed: Option<io::Error>,
@@ -132,6 +137,7 @@ impl<D: Disk> SegmentPool<D> {
         let free = {
             let mut state = self.shared.state();
             state.refill = true;
+            state.free_bytes_max = state.free_bytes_max.saturating_sub(length);
             self.shared.changed.notify_all();
             state.free.pop()
         };
@@ -206,12 +212,14 @@ impl<D: Disk> Shared<D> {
                 while !state.has_work() {
                     state = self.changed.wait(state).expect("as in `state`");
                 }
-                std::mem::take(&mut state.retired)
+                let due = self.due(&state);
+                state.retired.drain(..due).collect::<Vec<_>>()
             };
             if !retired.is_empty() {
                 if let Err(error) = self.recycle_or_remove(retired) {
                     self.state().failed = Some(error);
                 }
+                self.pause();
                 continue;
             }
             if self.state().closed {
@@ -228,6 +236,26 @@ impl<D: Disk> Shared<D> {
         }
     }
 
+    /// How many of the retired segments to take now: those that can be recycled, and one more. Segments of another length
+    /// do not count. They are never recycled, so that a pace would let them pile up.
+    fn due(&self, state: &State<D::File>) -> usize {
+        let lengths = state.retired.iter().map(|segment| segment.length).enumerate();
+        let mut usual = lengths.filter(|(_, length)| *length == self.segment_bytes);
+        match usual.nth(self.room(state) + 1) {
+            Some((at, _)) if !state.closed => at,
+            _ => state.retired.len(),
+        }
+    }
+
+    /// Waits before the next removal, or until the writer takes a file.
+    fn pause(&self) {
+        let state = self.state();
+        if !state.retired.is_empty() && !state.closed {
+            let seconds = self.segment_bytes as f64 / REMOVED_BYTES_PER_SECOND;
+            drop(self.changed.wait_timeout(state, Duration::from_secs_f64(seconds)));
+        }
+    }
+
     /// Renames the files of dropped segments to free files if they are needed and fit, and removes
     /// the others.
     fn recycle_or_remove(&self, dropped: Vec<Arc<Segment<D::File>>>) -> io::Result<()> {
@@ -237,7 +265,8 @@ impl<D: Disk> Shared<D> {
             // A reader may still hold the segment; its file must not be overwritten then.
             match Arc::into_inner(segment) {
                 Some(segment)
-                    if length == self.segment_bytes && self.has_room_for(recycled.len() + 1) =>
+                    if length == self.segment_bytes
+                        && recycled.len() < self.room(&self.state()) =>
                 {
                     let free_path = self.next_path(&mut self.state());
                     self.disk.rename(&path, &free_path)?;
@@ -253,11 +282,10 @@ impl<D: Disk> Shared<D> {
         Ok(())
     }
 
-    /// Whether the pool can keep so many more files.
-    fn has_room_for(&self, more: usize) -> bool {
-        let state = self.state();
-        let count = state.free.len() + more;
-        count <= self.free_files_max && count as u64 * self.segment_bytes <= state.free_bytes_max
+    /// How many more files the pool can keep.
+    fn room(&self, state: &State<D::File>) -> usize {
+        let fitting = usize::try_from(state.free_bytes_max / self.segment_bytes);
+        self.free_files_max.min(fitting.unwrap_or(usize::MAX)).saturating_sub(state.free.len())
     }
 
     /// Writes zeros over the whole file. Returns false if the pool was closed before the end.
@@ -289,4 +317,46 @@ fn spawn<D: Disk>(shared: Arc<Shared<D>>) -> io::Result<JoinHandle<()>> {
 
 fn parse_free_file_name(name: &str) -> Option<u64> {
     name.strip_prefix("spare-")?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::MemoryDisk;
+
+    const USUAL: u64 = 4_096;
+    const OTHER: u64 = 2 * USUAL;
+
+    /// How many of the segments with these lengths are due, where the pool has room for two.
+    fn due(lengths: &[u64], closed: bool) -> usize {
+        let (disk, dir) = (MemoryDisk::new(), Path::new("/log"));
+        disk.create_dir(dir).expect("a directory");
+        let options = LogOptions { segment_bytes: USUAL, prefill: false, ..LogOptions::default() };
+        let pool = SegmentPool::open(&disk, dir, &options, &[], true).expect("open");
+        let segments = lengths.iter().zip(1..).map(|(&length, sequence)| {
+            let FreeFile { path, file } = pool.take(length).expect("a file");
+            Arc::new(Segment::new(sequence, path, file, length, 0))
+        });
+        let retired = segments.collect();
+        let mut state = pool.shared.state();
+        (state.retired, state.free_bytes_max, state.closed) = (retired, 2 * USUAL, closed);
+        pool.shared.due(&state)
+    }
+
+    #[test]
+    fn one_segment_is_removed_at_a_time() {
+        assert_eq!(due(&[USUAL; 10], false), 3);
+        assert_eq!(due(&[USUAL; 2], false), 2);
+    }
+
+    #[test]
+    fn segments_that_cannot_be_recycled_do_not_pile_up() {
+        assert_eq!(due(&[OTHER; 10], false), 10);
+        assert_eq!(due(&[USUAL, OTHER, USUAL, USUAL, OTHER, USUAL, OTHER], false), 5);
+    }
+
+    #[test]
+    fn closed_pool_leaves_no_segment_behind() {
+        assert_eq!(due(&[USUAL; 10], true), 10);
+    }
 }
