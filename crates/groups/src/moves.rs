@@ -13,8 +13,8 @@
 //! early, hence the rule: **a finished job is reported only after a read index has confirmed the leadership.**
 
 use flin_proto::peer::JobReport;
-use flin_replica::{MoveStep, next_move_step};
-use flin_state::cluster::Job;
+use flin_replica::{MoveStep, next_cleanup_step, next_move_step};
+use flin_state::cluster::ClusterState;
 use flin_state::ids::GroupId;
 use tracing::{debug, info};
 
@@ -24,24 +24,29 @@ use crate::proposals::READ_INDEX_TICKS_MAX;
 use crate::worker::Worker;
 
 impl Worker {
-    /// Takes the next step in every group that is led here and has a job, or a joint configuration to leave.
+    /// Takes the next step in every group that is led here and has a job, a joint configuration to leave, or a learner.
     pub(crate) fn drive_moves(&mut self) {
         let Some(cluster) = self.cluster.clone() else { return };
         let groups: Vec<GroupId> = self.groups.keys().copied().collect();
         for group in groups {
-            self.drive_move(group, cluster.jobs.get(&group));
+            self.drive_move(group, &cluster);
         }
     }
 
-    fn drive_move(&mut self, group: GroupId, job: Option<&Job>) {
+    fn drive_move(&mut self, group: GroupId, cluster: &ClusterState) {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
-        let is_idle = job.is_none() && !hosted.configuration.is_joint();
+        let job = cluster.jobs.get(&group);
+        let is_moving = job.is_some() || hosted.configuration.is_joint();
+        let is_idle = !is_moving && hosted.configuration.learners.is_empty();
         if is_idle || !hosted.is_leader() {
             (hosted.job, hosted.leadership_check) = (None, None);
             return;
         }
         let status = hosted.replica.status();
-        let step = next_move_step(&status, &hosted.configuration, hosted.id, job);
+        let step = match is_moving {
+            true => next_move_step(&status, &hosted.configuration, hosted.id, job),
+            false => next_cleanup_step(&status, &hosted.configuration, cluster.next_replica_id),
+        };
         let report = |finished, undone| job.map(|job| JobReport { job: job.id, finished, undone });
         if let MoveStep::Finished { undone } = step {
             if let Some(report) = report(true, undone) {

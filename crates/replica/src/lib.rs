@@ -100,7 +100,7 @@ pub use catch_up::CatchUpWindow;
 pub use conf_change::configuration_change;
 pub use error::{Error, Malformed, ProposeError, ReadIndexError, StepError};
 pub use message::{Message, SnapshotHead, snapshot_message};
-pub use moves::{MoveStep, next_move_step};
+pub use moves::{MoveStep, next_cleanup_step, next_move_step};
 pub use options::{CAUGHT_UP_LAG_MAX, INDEX_MAX, Options, READS_PENDING_MAX, TERM_MAX};
 pub use ready::{Advanced, ReadState, Ready, RoleChange};
 pub use replica::Replica;

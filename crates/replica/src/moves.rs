@@ -53,6 +53,27 @@ pub fn next_move_step(
     }
 }
 
+/// Returns the next step of the leader of a group that has no job and no joint configuration: it removes learners whose
+/// job has ended. A leader adds one if it has not heard yet that the job was undone.
+///
+/// `next_replica_id` is from the same meta state that has no job. A learner with that id or a later one belongs to a job
+/// that this leader has yet to hear of.
+pub fn next_cleanup_step(
+    status: &Status,
+    configuration: &Configuration,
+    next_replica_id: ReplicaId,
+) -> MoveStep {
+    let may_propose = status.role == Role::Leader
+        && status.transferring_to.is_none()
+        && status.configuration_settled;
+    match configuration.learners.range(..next_replica_id).next() {
+        Some(&replica) if may_propose => {
+            MoveStep::Propose(ConfigurationChange::RemoveLearner { replica })
+        }
+        _ => MoveStep::Wait,
+    }
+}
+
 /// A leader that may propose the next configuration change.
 struct Reconfiguration<'a> {
     status: &'a Status,
@@ -283,6 +304,16 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn learner_without_a_job_is_removed_only_if_its_job_is_known_to_have_ended() {
+        let configuration = configuration(&[1, 2, 3], &[], &[7]);
+        let well = leader(&configuration, &[7]);
+        assert_eq!(next_cleanup_step(&well, &configuration, ReplicaId(8)), remove(7));
+        assert_eq!(next_cleanup_step(&well, &configuration, ReplicaId(7)), MoveStep::Wait);
+        let unsettled = Status { configuration_settled: false, ..well };
+        assert_eq!(next_cleanup_step(&unsettled, &configuration, ReplicaId(8)), MoveStep::Wait);
     }
 
     #[test]

@@ -127,8 +127,9 @@ impl Simulator {
                 continue;
             }
             if process.stepper.configuration(group) != Some(&placed) {
+                let views = self.replica_views(group).collect::<Vec<_>>().join("\n");
                 return Some(format!(
-                    "the configuration of group {group} on machine {} differs from its placement",
+                    "the configuration of group {group} on machine {} differs from its placement {placed:?}\n{views}",
                     machine_id.0
                 ));
             }
