@@ -37,7 +37,7 @@ pub fn next_move_step(
     own: ReplicaId,
     job: Option<&Job>,
 ) -> MoveStep {
-    if status.role != Role::Leader || status.transferring_to.is_some() {
+    if !keeps_leading(status) {
         return MoveStep::Wait;
     }
     if configuration.is_joint() && !configuration.voters.contains(&own) {
@@ -63,15 +63,23 @@ pub fn next_cleanup_step(
     configuration: &Configuration,
     next_replica_id: ReplicaId,
 ) -> MoveStep {
-    let may_propose = status.role == Role::Leader
-        && status.transferring_to.is_none()
-        && status.configuration_settled;
-    match configuration.learners.range(..next_replica_id).next() {
-        Some(&replica) if may_propose => {
-            MoveStep::Propose(ConfigurationChange::RemoveLearner { replica })
-        }
-        _ => MoveStep::Wait,
+    if !keeps_leading(status) || !status.configuration_settled {
+        return MoveStep::Wait;
     }
+    remove_leftover_learner(configuration, next_replica_id).unwrap_or(MoveStep::Wait)
+}
+
+fn keeps_leading(status: &Status) -> bool {
+    status.role == Role::Leader && status.transferring_to.is_none()
+}
+
+/// Removes a learner with an id below `first_in_use`. Ids ascend and a group has one job at a time, so its job has ended.
+fn remove_leftover_learner(
+    configuration: &Configuration,
+    first_in_use: ReplicaId,
+) -> Option<MoveStep> {
+    let &replica = configuration.learners.range(..first_in_use).next()?;
+    Some(MoveStep::Propose(ConfigurationChange::RemoveLearner { replica }))
 }
 
 /// A leader that may propose the next configuration change.
@@ -101,13 +109,10 @@ impl Reconfiguration<'_> {
 
     fn add(&self, new: Placement, removed: BTreeSet<ReplicaId>) -> MoveStep {
         let Placement { replica, node } = new;
-        // Ids ascend, and a group has one job at a time. So a learner with a lower id belongs to an earlier
-        // job, and was added by a leader that did not know yet that the job was undone.
-        let learners = &self.configuration.learners;
-        if let Some(left) = learners.iter().copied().find(|learner| *learner < replica) {
-            return MoveStep::Propose(ConfigurationChange::RemoveLearner { replica: left });
+        if let Some(step) = remove_leftover_learner(self.configuration, replica) {
+            return step;
         }
-        if !learners.contains(&replica) {
+        if !self.configuration.learners.contains(&replica) {
             return MoveStep::Propose(ConfigurationChange::AddLearner { replica, node });
         }
         if !self.is_ready(replica) {

@@ -24,12 +24,11 @@ impl Simulator {
             return Some("no node knows the meta state".into());
         };
         if let Some(group) = state.groups().find(|group| self.leader_of(*group).is_none()) {
-            let views: Vec<_> = self.replica_views(group).collect();
-            return Some(format!("group {group} has no leader\n{}", views.join("\n")));
+            return Some(format!("group {group} has no leader\n{}", self.replica_views(group)));
         }
         if let Some((group, job)) = state.jobs.first_key_value() {
-            let views: Vec<_> = self.replica_views(*group).collect();
-            return Some(format!("group {group} still has a job: {job:?}\n{}", views.join("\n")));
+            let views = self.replica_views(*group);
+            return Some(format!("group {group} still has a job: {job:?}\n{views}"));
         }
         if state.feature_level < FeatureLevel::NEWEST {
             return Some(format!("the feature level is still {}", state.feature_level));
@@ -62,9 +61,9 @@ impl Simulator {
         })
     }
 
-    /// The state of a group as each of its replicas sees it.
-    fn replica_views(&self, group: GroupId) -> impl Iterator<Item = String> {
-        self.machines.iter().filter_map(move |(machine_id, machine)| {
+    /// The state of a group as each of its replicas sees it, a line for each.
+    fn replica_views(&self, group: GroupId) -> String {
+        let views = self.machines.iter().filter_map(|(machine_id, machine)| {
             let process = machine.process.as_ref()?;
             let (_, replica, term, leads) =
                 process.stepper.replicas().find(|(hosted, ..)| *hosted == group)?;
@@ -80,7 +79,8 @@ impl Simulator {
                 process.node,
                 process.stepper.describe(group)
             ))
-        })
+        });
+        views.collect::<Vec<_>>().join("\n")
     }
 
     fn membership_error(&self, state: &ClusterState) -> Option<String> {
@@ -116,8 +116,7 @@ impl Simulator {
             let belongs = placed.replica_on(process.node).is_some();
             if hosts != belongs {
                 let has = if hosts { "still has" } else { "lacks" };
-                let views: Vec<_> = self.replica_views(group).collect();
-                let views = views.join("\n");
+                let views = self.replica_views(group);
                 return Some(format!(
                     "machine {} {has} a replica of group {group}\n{views}",
                     machine_id.0
@@ -127,7 +126,7 @@ impl Simulator {
                 continue;
             }
             if process.stepper.configuration(group) != Some(&placed) {
-                let views = self.replica_views(group).collect::<Vec<_>>().join("\n");
+                let views = self.replica_views(group);
                 return Some(format!(
                     "the configuration of group {group} on machine {} differs from its placement {placed:?}\n{views}",
                     machine_id.0
