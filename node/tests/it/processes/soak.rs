@@ -12,7 +12,7 @@ use super::cluster::Cluster;
 
 const AWAY: Duration = Duration::from_secs(30);
 /// Long enough for the log to reach its budget, and for several compactions.
-const MAXIMUM_TIME: Duration = Duration::from_secs(60);
+const MAXIMUM_TIME_MIN: Duration = Duration::from_secs(60);
 /// Catching up gives way to clients, so it takes longer while the machine is slow.
 const CATCH_UP_TIME: Duration = Duration::from_secs(300);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -53,6 +53,15 @@ fn start_load(plan: Plan) -> (JoinHandle<Outcome>, watch::Receiver<Option<Progre
         sender.send_replace(Some(now).filter(|now| now.stage == Stage::Measure));
     };
     (spawn_blocking(move || flin_load::run(&plan, publish).expect("the load starts")), progress)
+}
+
+/// The highest rate that the cluster sustains. A new one is faster for a minute or two, so a long soak waits for that to end.
+async fn maximum_rate(cluster: &Cluster, soak_time: Duration) -> f64 {
+    let time = (soak_time / 20).max(MAXIMUM_TIME_MIN);
+    let plan = Plan { warm_up: soak_time / 30, ..plan(cluster, time, None) };
+    let rate = start_load(plan).0.await.expect("it ended").per_second();
+    println!("the maximum is {rate:.0} requests/s");
+    rate
 }
 
 /// The longest time that one more client waits for a few writes, within the next report interval.
@@ -112,9 +121,8 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     let minutes = std::env::var("SOAK_MINUTES").map_or(3, |text| text.parse().expect("minutes"));
     let time = Duration::from_secs(60 * minutes);
     let mut cluster = Cluster::start(3, 64, &[("memory-bytes", "1GiB")]).await;
-    let most = start_load(plan(&cluster, MAXIMUM_TIME, None)).0.await.expect("it ended");
     // At a higher rate a node misses more than a log of the default budget keeps.
-    let rate = ((most.per_second() * 0.7) as u32).min(20_000);
+    let rate = ((maximum_rate(&cluster, time).await * 0.7) as u32).min(20_000);
     let (begin, (load, progress)) = (Instant::now(), start_load(plan(&cluster, time, Some(rate))));
     let report = tokio::spawn(report(cluster.redis(0).await, progress, rate));
     for (minute, node) in (1..minutes).step_by(10).zip([1, 2].into_iter().cycle()) {
