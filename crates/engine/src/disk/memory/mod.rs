@@ -5,15 +5,15 @@
 //! the page cache still has bytes that will never be on the disk. Only directories themselves are
 //! durable at once.
 
+mod inode;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use self::inode::{Inode, SplitMix64};
 use super::{Disk, DiskFile};
-
-/// The unit that is written atomically.
-const SECTOR_BYTES: usize = 512;
 
 /// A [`Disk`] in memory. Clones are handles to the same disk.
 #[derive(Clone, Debug, Default)]
@@ -57,19 +57,6 @@ struct State {
     names: BTreeMap<PathBuf, usize>,
     durable_names: BTreeMap<PathBuf, usize>,
     pending_names: Vec<NameChange>,
-}
-
-#[derive(Debug, Default)]
-struct Inode {
-    bytes: Vec<u8>,
-    durable: Vec<u8>,
-    pending: Vec<Pending>,
-}
-
-#[derive(Debug)]
-enum Pending {
-    Write { offset: usize, bytes: Vec<u8> },
-    Grow { len: usize },
 }
 
 #[derive(Debug)]
@@ -237,69 +224,6 @@ impl NameChange {
     }
 }
 
-impl Inode {
-    fn sync(&mut self) {
-        for pending in self.pending.drain(..) {
-            pending.apply(&mut self.durable, |_| true);
-        }
-    }
-
-    fn crash(&mut self, random: Option<&mut SplitMix64>) {
-        if let Some(random) = random {
-            for pending in self.pending.drain(..) {
-                pending.apply(&mut self.durable, |_| random.below(2) == 0);
-            }
-        }
-        self.pending.clear();
-        self.bytes = self.durable.clone();
-    }
-}
-
-impl Pending {
-    /// Applies the change to the sectors for which `keep` returns true.
-    fn apply(&self, target: &mut Vec<u8>, mut keep: impl FnMut(usize) -> bool) {
-        match self {
-            Pending::Grow { len } => {
-                if keep(0) && target.len() < *len {
-                    target.resize(*len, 0);
-                }
-            }
-            Pending::Write { offset, bytes } => {
-                let mut start = 0;
-                while start < bytes.len() {
-                    let sector = (offset + start) / SECTOR_BYTES;
-                    let end = ((sector + 1) * SECTOR_BYTES - offset).min(bytes.len());
-                    if keep(sector) {
-                        write_into(target, offset + start, &bytes[start..end]);
-                    }
-                    start = end;
-                }
-            }
-        }
-    }
-}
-
-fn write_into(target: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
-    let end = offset + bytes.len();
-    if target.len() < end {
-        target.resize(end, 0);
-    }
-    target[offset..end].copy_from_slice(bytes);
-}
-
-/// A random number generator, good enough to choose sectors.
-#[derive(Debug)]
-struct SplitMix64(u64);
-
-impl SplitMix64 {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
-    }
-}
-
 impl Disk for MemoryDisk {
     type File = MemoryFile;
 
@@ -407,8 +331,7 @@ impl DiskFile for MemoryFile {
         if full && offset + bytes.len() > inode.bytes.len() {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        write_into(&mut inode.bytes, offset, bytes);
-        inode.pending.push(Pending::Write { offset, bytes: bytes.to_vec() });
+        inode.write(offset, bytes);
         Ok(())
     }
 
@@ -419,8 +342,7 @@ impl DiskFile for MemoryFile {
         let inode = &mut state.inodes[self.inode];
         match result {
             Ok(()) => inode.sync(),
-            // The kernel marks the pages clean: they will never be written again.
-            Err(_) => inode.pending.clear(),
+            Err(_) => inode.fail_sync(),
         }
         result
     }
@@ -430,11 +352,7 @@ impl DiskFile for MemoryFile {
         state.change()?;
         state.check_space()?;
         let len = usize::try_from(len).map_err(io::Error::other)?;
-        let inode = &mut state.inodes[self.inode];
-        if inode.bytes.len() < len {
-            inode.bytes.resize(len, 0);
-            inode.pending.push(Pending::Grow { len });
-        }
+        state.inodes[self.inode].grow(len);
         Ok(())
     }
 

@@ -1,0 +1,100 @@
+//! The content of a file, and which of its sectors survive a power failure.
+
+/// The unit that is written atomically.
+const SECTOR_BYTES: usize = 512;
+
+#[derive(Debug, Default)]
+pub(super) struct Inode {
+    /// What the page cache has.
+    pub bytes: Vec<u8>,
+    /// What the disk has.
+    pub durable: Vec<u8>,
+    pending: Vec<Pending>,
+}
+
+#[derive(Debug)]
+enum Pending {
+    Write { offset: usize, bytes: Vec<u8> },
+    Grow { len: usize },
+}
+
+impl Inode {
+    pub fn write(&mut self, offset: usize, bytes: &[u8]) {
+        write_into(&mut self.bytes, offset, bytes);
+        self.pending.push(Pending::Write { offset, bytes: bytes.to_vec() });
+    }
+
+    /// Fills the file with zeros up to `len`, if it is shorter.
+    pub fn grow(&mut self, len: usize) {
+        if self.bytes.len() < len {
+            self.bytes.resize(len, 0);
+            self.pending.push(Pending::Grow { len });
+        }
+    }
+
+    /// The kernel marks the unsynced pages clean: they stay in the page cache, and are never written.
+    pub fn fail_sync(&mut self) {
+        self.pending.clear();
+    }
+
+    pub fn sync(&mut self) {
+        for pending in self.pending.drain(..) {
+            pending.apply(&mut self.durable, |_| true);
+        }
+    }
+
+    pub fn crash(&mut self, random: Option<&mut SplitMix64>) {
+        if let Some(random) = random {
+            for pending in self.pending.drain(..) {
+                pending.apply(&mut self.durable, |_| random.below(2) == 0);
+            }
+        }
+        self.pending.clear();
+        self.bytes = self.durable.clone();
+    }
+}
+
+impl Pending {
+    /// Applies the change to the sectors for which `keep` returns true.
+    fn apply(&self, target: &mut Vec<u8>, mut keep: impl FnMut(usize) -> bool) {
+        match self {
+            Pending::Grow { len } => {
+                if keep(0) && target.len() < *len {
+                    target.resize(*len, 0);
+                }
+            }
+            Pending::Write { offset, bytes } => {
+                let mut start = 0;
+                while start < bytes.len() {
+                    let sector = (offset + start) / SECTOR_BYTES;
+                    let end = ((sector + 1) * SECTOR_BYTES - offset).min(bytes.len());
+                    if keep(sector) {
+                        write_into(target, offset + start, &bytes[start..end]);
+                    }
+                    start = end;
+                }
+            }
+        }
+    }
+}
+
+fn write_into(target: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
+    let end = offset + bytes.len();
+    if target.len() < end {
+        target.resize(end, 0);
+    }
+    target[offset..end].copy_from_slice(bytes);
+}
+
+/// A random number generator, good enough to choose sectors.
+#[derive(Debug)]
+pub(super) struct SplitMix64(pub u64);
+
+impl SplitMix64 {
+    pub fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let mut mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
+    }
+}
