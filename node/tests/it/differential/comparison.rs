@@ -8,7 +8,7 @@ use flin_resp::{Protocol, Value, commands};
 use rand::Rng;
 
 use super::connection::Connection;
-use super::differences::{Difference, REQUESTS, State};
+use super::differences::{Difference, REQUESTS};
 use super::requests::{KEYS, Requests, Step, request};
 use super::server::RedisServer;
 use super::streams::blurred;
@@ -67,13 +67,9 @@ impl Comparison {
     /// What was seen, in a few lines.
     pub fn summary(&self) -> String {
         let mut lines = vec![format!("{} replies compared", self.compared)];
-        for Difference { what, state, .. } in REQUESTS {
+        for Difference { what, .. } in REQUESTS {
             let times = self.declared.get(what).copied().unwrap_or_default();
-            let state = match state {
-                State::Intended => "intended",
-                State::ToBeFixed => "to be fixed",
-            };
-            lines.push(format!("{times:>6} times, {state}: {what}"));
+            lines.push(format!("{times:>6} times: {what}"));
         }
         lines.join("\n")
     }

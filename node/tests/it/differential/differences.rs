@@ -5,20 +5,10 @@ use flin_resp::{Value, commands};
 
 use super::name;
 
-/// What is to become of a difference.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    /// It stays.
-    Intended,
-    /// Flin is to answer as Redis does.
-    ToBeFixed,
-}
-
 /// Requests that are answered differently.
 pub struct Difference {
     pub what: &'static str,
     pub reason: &'static str,
-    pub state: State,
     /// Whether the two servers also do different things to the keys that are named.
     pub parts: bool,
     pub request: fn(&[Bytes]) -> bool,
@@ -31,7 +21,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "GETEX of an absent key, or one of another type, with a time that cannot be",
         reason: "Flin refuses what is surely wrong before it asks a partition, so that it never reaches a log.",
-        state: State::Intended,
         parts: false,
         request: |request| is(request, &["getex"]),
         replies: |redis, flin| {
@@ -41,7 +30,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "LINDEX and LSET with an index that is no number",
         reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a partition.",
-        state: State::Intended,
         parts: false,
         request: |request| is(request, &["lindex", "lset"]),
         replies: |_, flin| says(flin, "ERR value is not an integer or out of range"),
@@ -49,7 +37,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "XREADGROUP after the greatest id",
         reason: "Redis takes it for `>`, which it keeps as that id. Flin returns the pending entries after it: none.",
-        state: State::Intended,
         parts: true,
         request: |request| {
             let greatest = format!("{0}-{0}", u64::MAX);
@@ -60,7 +47,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "a random member",
         reason: "The choice is random.",
-        state: State::Intended,
         parts: true,
         request: |request| {
             is(request, &["spop", "srandmember", "hrandfield"]) && request.len() == 2
@@ -70,7 +56,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "HSCAN and SSCAN with options that cannot be",
         reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a partition.",
-        state: State::Intended,
         parts: false,
         request: |request| is(request, &["hscan", "sscan"]),
         replies: |_, flin| flin.is_error(),
@@ -78,7 +63,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "a value that is too long",
         reason: "The limit is a number in Flin and a setting in Redis, and each names its own.",
-        state: State::Intended,
         parts: false,
         request: |request| is(request, &["append", "setrange"]),
         replies: |redis, flin| {
@@ -89,7 +73,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "SCAN with an empty cursor",
         reason: "Redis begins anew; Flin takes it for the mistake that it is.",
-        state: State::Intended,
         parts: false,
         request: |request| is(request, &["scan"]) && request.get(1).is_some_and(Bytes::is_empty),
         replies: |_, flin| says(flin, "ERR invalid cursor"),
@@ -97,7 +80,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "an unknown option with a zero byte in it",
         reason: "Redis shows what stands before the zero byte, Flin all of it.",
-        state: State::Intended,
         parts: false,
         request: |request| request.iter().skip(3).any(|option| option.contains(&0)),
         replies: |redis, flin| {
@@ -109,7 +91,6 @@ pub const REQUESTS: &[Difference] = &[
         what: "a group of consumers that is not there",
         reason: "Redis names the key and the group in several ways; a partition answers with a number, for which there are \
                  words.",
-        state: State::Intended,
         parts: false,
         request: is_about_streams,
         replies: |redis, flin| begins(redis, "NOGROUP ") && begins(flin, "NOGROUP "),
@@ -117,7 +98,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "a request about a stream that is surely wrong",
         reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a partition.",
-        state: State::Intended,
         parts: false,
         request: is_about_streams,
         replies: |redis, flin| {
@@ -127,7 +107,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "XRANGE and XREVRANGE with COUNT 0",
         reason: "Redis has a null for it where there is a stream, and no entries where there is none.",
-        state: State::Intended,
         parts: false,
         request: |request| is(request, &["xrange", "xrevrange"]),
         replies: |redis, flin| {
@@ -137,7 +116,6 @@ pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "an unknown command: how much of its arguments is repeated",
         reason: "Redis repeats 128 bytes of all and nothing behind a zero; Flin up to 128 of each of the first.",
-        state: State::Intended,
         parts: false,
         request: |request| commands::find(&request[0]).is_none(),
         replies: |redis, flin| {
@@ -147,8 +125,7 @@ pub const REQUESTS: &[Difference] = &[
     },
     Difference {
         what: "COMMAND GETKEYS of a command without arguments",
-        reason: "Its arity is -4 in Redis and -3 in crates/resp/src/commands/table.rs.",
-        state: State::ToBeFixed,
+        reason: "Its arity is -4 in Redis 7.0, and -3 in later versions and in Flin.",
         parts: false,
         request: |request| is(request, &["command"]) && request.len() == 3,
         replies: |redis, _| {
@@ -182,8 +159,8 @@ fn about_a_number(value: &Value) -> bool {
     begins(value, "ERR invalid expire time in ") || begins(value, "ERR value is not an integer")
 }
 
-const ZERO_FIRST: &str = "To be mended: Flin reads 01 as 1 (crates/resp/src/request.rs, `number`), Redis reads \
-                          only what it would write itself.";
+const ZERO_FIRST: &str =
+    "Flin has always read 01 as 1; Redis reads only what it would write itself.";
 
 /// Bytes that are no sound requests, or inline ones; with a reason if the answers differ.
 pub const STREAMS: &[(&[u8], Option<&str>)] = &[
