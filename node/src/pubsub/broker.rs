@@ -1,9 +1,11 @@
 //! Delivers messages to the subscribers of this node, and passes them on to all others.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use flin_proto::peer::{BrokerRequest, BrokerResponse, Publication};
+use flin_proto::peer::{BrokerBatch, BrokerRequest, BrokerResponse, BrokerResponses, Publication};
+use flin_state::ids::NodeId;
 use futures::future::join_all;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::mpsc;
@@ -18,6 +20,8 @@ use super::subscriptions::Subscriptions;
 pub struct Broker {
     subscriptions: Mutex<Subscriptions>,
     links: Mutex<Vec<Arc<Link>>>,
+    /// The sender and the sequence number of the last batch from each node.
+    last_batches: Mutex<HashMap<NodeId, (u64, u64)>>,
     pub(crate) monitors: Monitors,
     pub(crate) event_setting: EventSetting,
     /// Messages that were published on this node, and that were queued for its subscribers.
@@ -31,12 +35,25 @@ impl Broker {
     }
 
     /// Adds another node, until the receiver is dropped.
-    pub(crate) fn add_link(&self) -> (Arc<Link>, mpsc::Receiver<QueuedRequest>) {
+    pub(super) fn add_link(&self) -> (Arc<Link>, mpsc::Receiver<QueuedRequest>) {
         let (link, requests) = Link::new();
         let mut links = self.links.lock().expect(POISON);
         links.retain(|link| !link.is_closed());
         links.push(link.clone());
         (link, requests)
+    }
+
+    /// Executes a batch of another node, unless a later one has overtaken it: TCP may still deliver what was sent over a
+    /// connection that the sender has given up.
+    pub(crate) fn receive(&self, from: NodeId, batch: &BrokerBatch) -> BrokerResponses {
+        let mut last_batches = self.last_batches.lock().expect(POISON);
+        let (sender, sequence) = last_batches.entry(from).or_default();
+        if batch.sender == *sender && batch.sequence < *sequence {
+            return BrokerResponses::default();
+        }
+        (*sender, *sequence) = (batch.sender, batch.sequence);
+        let responses = batch.requests.iter().map(|request| self.execute(request));
+        BrokerResponses { responses: responses.collect() }
     }
 
     /// Executes a request on this node.

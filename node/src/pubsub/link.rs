@@ -13,20 +13,20 @@ use tokio::time::timeout;
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 const QUEUE_REQUESTS_MAX: usize = 1 << 16;
 /// Nobody waits for a node that has taken longer, until it has caught up.
-const RESPONSE_TIME: Duration = Duration::from_millis(500);
+pub(super) const RESPONSE_TIME: Duration = Duration::from_millis(500);
 
 /// The sending end of the queue.
-pub(crate) struct Link {
+pub(super) struct Link {
     queue: mpsc::Sender<QueuedRequest>,
     room: Arc<Semaphore>,
     is_responsive: AtomicBool,
 }
 
 /// A request and its share of the queue.
-pub(crate) struct QueuedRequest {
-    pub(crate) request: BrokerRequest,
-    pub(crate) response: oneshot::Sender<BrokerResponse>,
-    pub(crate) room: OwnedSemaphorePermit,
+pub(super) struct QueuedRequest {
+    pub(super) request: BrokerRequest,
+    pub(super) response: oneshot::Sender<BrokerResponse>,
+    pub(super) room: OwnedSemaphorePermit,
 }
 
 impl Link {
@@ -47,7 +47,7 @@ impl Link {
     }
 
     /// Sets whether clients wait for the node's responses.
-    pub(crate) fn set_responsive(&self, is_responsive: bool) {
+    pub(super) fn set_responsive(&self, is_responsive: bool) {
         self.is_responsive.store(is_responsive, Relaxed);
     }
 

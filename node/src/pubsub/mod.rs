@@ -6,8 +6,11 @@ mod broker;
 pub(crate) mod event_filter;
 pub(crate) mod events;
 pub(crate) mod inbox;
-pub(crate) mod link;
+mod link;
 pub(crate) mod monitors;
+pub(crate) mod sender;
+#[cfg(test)]
+mod simulation;
 mod subscriptions;
 
 pub use broker::Broker;

@@ -107,10 +107,8 @@ impl Peer for PeerService {
         &self,
         request: Request<BrokerBatch>,
     ) -> Result<Response<BrokerResponses>, Status> {
-        self.credentials.check(request.metadata())?;
-        let responses =
-            request.get_ref().requests.iter().map(|request| self.broker.execute(request));
-        Ok(Response::new(BrokerResponses { responses: responses.collect() }))
+        let from = self.credentials.check(request.metadata())?;
+        Ok(Response::new(self.broker.receive(from, request.get_ref())))
     }
 
     async fn diagnose(
