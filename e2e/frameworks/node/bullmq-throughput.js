@@ -1,8 +1,9 @@
 // Prints how many BullMQ jobs are added and completed per second.
 //
-//     node bullmq-throughput.js PORT [SECONDS] [CONCURRENCY]
+//     node bullmq-throughput.js PORT [SECONDS] [CONCURRENCY] [PREFIX]
 //
 // CONCURRENCY producers add jobs of 100 bytes, each its next one when its last one is completed, so no backlog grows.
+// A PREFIX with a hash tag, such as {bull}, puts all keys into one partition.
 
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Queue, Worker } = require("bullmq");
@@ -14,14 +15,14 @@ function fail(error) {
   process.exit(1);
 }
 
-async function measure(port, seconds = 10, concurrency = 64) {
+async function measure(port, seconds = 10, concurrency = 64, prefix = "bull") {
   if (![port, seconds, concurrency].every((number) => number > 0)) {
-    fail("usage: node bullmq-throughput.js PORT [SECONDS] [CONCURRENCY]");
+    fail("usage: node bullmq-throughput.js PORT [SECONDS] [CONCURRENCY] [PREFIX]");
   }
   const connection = { host: "127.0.0.1", port };
-  const queue = new Queue(`throughput-${process.pid}`, { connection }).on("error", fail);
+  const queue = new Queue(`throughput-${process.pid}`, { connection, prefix }).on("error", fail);
   const add = () => queue.add("job", { text: "x".repeat(100) }, { removeOnComplete: true }).catch(fail);
-  const worker = new Worker(queue.name, async () => {}, { connection, concurrency }).on("error", fail);
+  const worker = new Worker(queue.name, async () => {}, { connection, prefix, concurrency }).on("error", fail);
   worker.on("completed", add);
   await Promise.all(Array.from({ length: concurrency }, add));
   await sleep(WARM_UP_MS);
@@ -34,4 +35,4 @@ async function measure(port, seconds = 10, concurrency = 64) {
   process.exit(0);
 }
 
-measure(...process.argv.slice(2).map(Number));
+measure(...process.argv.slice(2, 5).map(Number), ...process.argv.slice(5));
