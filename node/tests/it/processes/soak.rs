@@ -55,7 +55,7 @@ fn start_load(plan: Plan) -> (JoinHandle<Outcome>, watch::Receiver<Option<Progre
     (spawn_blocking(move || flin_load::run(&plan, publish).expect("the load starts")), progress)
 }
 
-/// The highest rate that the cluster sustains. A new one is faster for a minute or two, so a long soak waits for that to end.
+/// The highest rate that the cluster sustains. A longer soak measures it for longer, after a longer warm-up.
 async fn maximum_rate(cluster: &Cluster, soak_time: Duration) -> f64 {
     let time = (soak_time / 20).max(MAXIMUM_TIME_MIN);
     let plan = Plan { warm_up: soak_time / 30, ..plan(cluster, time, None) };
