@@ -7,12 +7,12 @@ use bytes::Bytes;
 
 use crate::apply::collection::Collection;
 use crate::apply::context::ApplyContext;
-use crate::collection::Elements;
 use crate::engine::Result;
 use crate::keys::Kind;
 use crate::limits::{COMMAND_BYTES_MAX, REPLY_BYTES_MAX};
-use crate::list::layout::{FIRST_POSITION, element, index_range, values};
+use crate::list::layout::{FIRST_POSITION, element, index_range, values, visit_values};
 use crate::list::operation::{End, ListWrite};
+use crate::list::search::indexes_of;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 
@@ -60,14 +60,14 @@ fn move_value(
     let value = source.pop(from)?.unwrap_or_default();
     if to == key {
         // A rotated list keeps its expiry, even if it has one value only.
-        source.push(value.clone(), into)?;
+        source.push(value.clone(), into);
         source.finish();
     } else {
         source.finish();
         let Some(mut target) = context.collection(to, Kind::List)? else {
             return wrong_type();
         };
-        target.push(value.clone(), into)?;
+        target.push(value.clone(), into);
         target.finish();
     }
     context.count_value_bytes(value.len());
@@ -87,7 +87,7 @@ impl Collection<'_> {
         Bytes::copy_from_slice(&element(self, index))
     }
 
-    fn push(&mut self, value: Bytes, end: End) -> Result<()> {
+    fn push(&mut self, value: Bytes, end: End) {
         if self.extent.count == 0 {
             self.extent.first = FIRST_POSITION;
         }
@@ -98,7 +98,7 @@ impl Collection<'_> {
                 self.list_element(0)
             }
         };
-        self.put(element, value).map(drop)
+        self.insert_new(element, value);
     }
 
     fn pop(&mut self, end: End) -> Result<Option<Bytes>> {
@@ -108,6 +108,23 @@ impl Collection<'_> {
             self.extent.first = self.extent.first.wrapping_add(1);
         }
         Ok(value)
+    }
+
+    /// Removes `count` values, which exist, at an end.
+    fn discard(&mut self, count: u64, end: End) -> Result<()> {
+        let start = if end == End::Front { 0 } else { self.extent.count - count };
+        let mut lengths = Vec::new();
+        visit_values(self, start..start + count, |_, value| {
+            lengths.push(value.len());
+            ControlFlow::Continue(())
+        })?;
+        for (index, bytes) in (start..).zip(lengths) {
+            self.remove_existing(self.list_element(index), bytes);
+        }
+        if end == End::Front {
+            self.extent.first = self.extent.first.wrapping_add(count);
+        }
+        Ok(())
     }
 
     /// Replaces the values at `old` by `new`. The values on the shorter side of them are moved.
@@ -121,17 +138,11 @@ impl Collection<'_> {
         let Some(moved) = values(self, moved, COMMAND_BYTES_MAX)? else {
             return Ok(Err(Refusal::BatchTooLarge));
         };
-        let removed = (old.end - old.start) + moved.len() as u64;
-        for _ in 0..removed {
-            self.pop(end)?;
-        }
+        self.discard((old.end - old.start) + moved.len() as u64, end)?;
         match end {
-            End::Back => {
-                new.into_iter().chain(moved).try_for_each(|value| self.push(value, end))?;
-            }
+            End::Back => new.into_iter().chain(moved).for_each(|value| self.push(value, end)),
             End::Front => {
-                let mut outwards = moved.into_iter().chain(new).rev();
-                outwards.try_for_each(|value| self.push(value, end))?;
+                moved.into_iter().chain(new).rev().for_each(|value| self.push(value, end))
             }
         }
         Ok(Ok(()))
@@ -143,7 +154,7 @@ fn change(list: &mut Collection<'_>, write: ListWrite) -> WriteResult {
     Ok(Ok(match write {
         ListWrite::Push { values, end, if_present } => {
             if !(if_present && count == 0) {
-                values.into_iter().try_for_each(|value| list.push(value, end))?;
+                values.into_iter().for_each(|value| list.push(value, end));
             }
             Reply::of_count(list.extent.count)
         }
@@ -170,7 +181,7 @@ fn change(list: &mut Collection<'_>, write: ListWrite) -> WriteResult {
         }
         ListWrite::Insert { .. } if count == 0 => Reply::Int(0),
         ListWrite::Insert { pivot, value, before } => {
-            let Some(found) = indexes_of(list, &pivot, 1)?.first().copied() else {
+            let Some(found) = indexes_of(list, &pivot, End::Front, 1)?.first().copied() else {
                 return Ok(Ok(Reply::Int(-1)));
             };
             let index = if before { found } else { found + 1 };
@@ -185,29 +196,12 @@ fn change(list: &mut Collection<'_>, write: ListWrite) -> WriteResult {
                 list.clear();
                 return Ok(Ok(Reply::Ok));
             }
-            for _ in kept.end..count {
-                list.pop(End::Back)?;
-            }
-            for _ in 0..kept.start {
-                list.pop(End::Front)?;
-            }
+            list.discard(count - kept.end, End::Back)?;
+            list.discard(kept.start, End::Front)?;
             Reply::Ok
         }
         ListWrite::Move { .. } => return Ok(Err(Refusal::WrongType)),
     }))
-}
-
-/// The indexes of the first `limit` values that are equal to `value`.
-fn indexes_of(list: &Collection<'_>, value: &Bytes, limit: usize) -> Result<Vec<u64>> {
-    let (mut found, mut index) = (Vec::new(), 0);
-    list.visit(&element(list, 0), &mut |_, other| {
-        if other == &value[..] {
-            found.push(index);
-        }
-        index += 1;
-        if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    Ok(found)
 }
 
 fn remove(list: &mut Collection<'_>, wanted: i64, value: &Bytes) -> WriteResult {
@@ -215,10 +209,7 @@ fn remove(list: &mut Collection<'_>, wanted: i64, value: &Bytes) -> WriteResult 
         0 => usize::MAX,
         _ => usize::try_from(wanted.unsigned_abs()).unwrap_or(usize::MAX),
     };
-    let mut found = indexes_of(list, value, if wanted < 0 { usize::MAX } else { limit })?;
-    if wanted < 0 {
-        found.drain(..found.len().saturating_sub(limit));
-    }
+    let found = indexes_of(list, value, if wanted < 0 { End::Back } else { End::Front }, limit)?;
     let (Some(first), Some(last)) = (found.first().copied(), found.last().copied()) else {
         return Ok(Ok(Reply::Int(0)));
     };

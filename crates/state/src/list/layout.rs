@@ -10,6 +10,9 @@ use crate::engine::{EngineError, Result};
 /// The position of the first value of a new list: there is as much room before it as behind.
 pub(super) const FIRST_POSITION: u64 = 1 << 63;
 
+/// So many values are read one by one: that costs less than a scan.
+const POINT_READS_MAX: u64 = 4;
+
 /// The element of the value at an index, counted from the first at 0.
 pub(super) fn element(list: &dyn Elements, index: u64) -> [u8; 8] {
     list.extent().first.wrapping_add(index).to_be_bytes()
@@ -25,27 +28,42 @@ pub(super) fn index_range(list: &dyn Elements, start: i64, stop: i64) -> Range<u
     start.unsigned_abs()..end.max(start).unsigned_abs()
 }
 
+/// Visits the values at `indexes`, which exist, in ascending order. It never looks beyond them, where an engine may hold the
+/// tombstones of all values that were ever popped.
+pub(super) fn visit_values(
+    list: &dyn Elements,
+    mut indexes: Range<u64>,
+    mut visit: impl FnMut(u64, &[u8]) -> ControlFlow<()>,
+) -> Result<()> {
+    let missing = || EngineError::new("read a list", "some of its values are missing");
+    if indexes.end.saturating_sub(indexes.start) <= POINT_READS_MAX {
+        for index in indexes {
+            if visit(index, &list.get(&element(list, index))?.ok_or_else(missing)?).is_break() {
+                break;
+            }
+        }
+        return Ok(());
+    }
+    let (start, end) = (element(list, indexes.start), element(list, indexes.end));
+    let mut flow = ControlFlow::Continue(());
+    list.visit_range(&start, Some(&end), &mut |_, value| {
+        flow = indexes.next().map_or(ControlFlow::Break(()), |index| visit(index, value));
+        flow
+    })?;
+    if flow.is_break() || indexes.is_empty() { Ok(()) } else { Err(missing()) }
+}
+
 /// The values at `indexes`, which exist; `None` if they have more than `bytes_max` bytes.
 pub(super) fn values(
     list: &dyn Elements,
     indexes: Range<u64>,
     bytes_max: usize,
 ) -> Result<Option<Vec<Bytes>>> {
-    let count = indexes.end.saturating_sub(indexes.start);
     let (mut values, mut bytes) = (Vec::new(), 0);
-    if count > 0 {
-        list.visit(&element(list, indexes.start), &mut |_, value| {
-            bytes += value.len();
-            values.push(Bytes::copy_from_slice(value));
-            let enough = values.len() as u64 == count || bytes > bytes_max;
-            if enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
-    }
-    if bytes > bytes_max {
-        return Ok(None);
-    }
-    if values.len() as u64 != count {
-        return Err(EngineError::new("read a list", "some of its values are missing"));
-    }
-    Ok(Some(values))
+    visit_values(list, indexes, |_, value| {
+        bytes += value.len();
+        values.push(Bytes::copy_from_slice(value));
+        if bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok((bytes <= bytes_max).then_some(values))
 }

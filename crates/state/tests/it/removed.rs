@@ -21,13 +21,14 @@ use crate::partition::{GROUP, Store};
 
 /// How many messages and entries are worked on.
 const ROUNDS: u64 = 300;
-/// How many marks one round may pass, whatever went before it.
+/// How many marks and elements one round may pass, whatever went before it.
 const PASSED_MAX: usize = 20;
 
 #[derive(Default)]
 struct Marked {
     store: Store,
     removed: BTreeSet<Vec<u8>>,
+    /// The marks that scans have passed, and the elements that they have visited.
     passed: Cell<usize>,
 }
 
@@ -52,6 +53,7 @@ impl Reader for Marked {
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
         let mut end = to.to_vec();
         self.store.scan(from, to, &mut |key, value| {
+            self.passed.set(self.passed.get() + 1);
             let flow = visit(key, value);
             if flow == ControlFlow::Break(()) {
                 end = key.to_vec();
@@ -180,6 +182,42 @@ fn list_costs_the_same_however_many_values_went_through_it() {
             let missing = leftovers + 1 - there;
             there = leftovers;
             (0..missing).map(|_| list(push())).chain([list(pop())]).collect()
+        });
+    }
+}
+
+#[test]
+fn search_does_not_pass_what_was_popped_behind_the_end_of_a_list() {
+    let list = |write| Write::List { key: "active".into(), write };
+    let mut there = 0;
+    play(|_| {
+        let mut values = vec![Bytes::from("running"); 6 - there];
+        values.push("done".into());
+        there = 5;
+        let round = [
+            ListWrite::Push { end: End::Front, values, if_present: false },
+            ListWrite::Remove { count: 0, value: "done".into() },
+            ListWrite::Pop { end: End::Back, count: 1 },
+        ];
+        round.map(list).into()
+    });
+}
+
+#[test]
+fn value_at_an_end_is_removed_without_a_scan_of_the_list() {
+    let list = |write| Write::List { key: "active".into(), write };
+    for (end, count) in [(End::Back, -1), (End::Front, 1)] {
+        let mut last = None;
+        play(|entry| {
+            let value = Bytes::from(entry.to_string());
+            let remove =
+                last.replace(value.clone()).map(|value| ListWrite::Remove { count, value });
+            let values = vec!["stays".into(), value];
+            remove
+                .into_iter()
+                .chain([ListWrite::Push { end, values, if_present: false }])
+                .map(list)
+                .collect()
         });
     }
 }
