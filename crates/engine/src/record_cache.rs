@@ -10,7 +10,7 @@
 //! **How.** While the engine applies a batch, the records that the batch changes are invalid in the
 //! cache, and readers go to the engine, where the whole batch becomes visible at once. What a
 //! reader found in the engine is added to the cache only if no write to the same shard began or
-//! ended since before it looked.
+//! ended since before it looked. On the same condition a snapshot is read from the cache.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -105,6 +105,21 @@ enum Invalidated {
 }
 
 impl Shard {
+    /// Whether its records are the same now as at the version `since`, and at every moment between.
+    fn is_unchanged(&self, since: u64) -> bool {
+        self.writes_in_progress == 0 && self.changed_at <= since
+    }
+
+    fn get(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
+        let slot = self.slots.get_mut(key)?;
+        slot.was_read = true;
+        match &slot.record {
+            CachedRecord::Invalid => None,
+            CachedRecord::Absent => Some(None),
+            CachedRecord::Present(bytes) => Some(Some(bytes.clone())),
+        }
+    }
+
     fn begin_write(&mut self, key: &[u8], version: u64) {
         self.writes_in_progress += 1;
         self.changed_at = version;
@@ -170,14 +185,13 @@ impl RecordCache {
 
     /// Returns the record of `key`, which may be none; `None` if the cache does not know it.
     fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.shard(self.shard_of(key)).get(key)
+    }
+
+    /// The same for a snapshot that was taken after `since`.
+    fn get_unchanged(&self, key: &[u8], since: u64) -> Option<Option<Bytes>> {
         let mut shard = self.shard(self.shard_of(key));
-        let slot = shard.slots.get_mut(key)?;
-        slot.was_read = true;
-        match &slot.record {
-            CachedRecord::Invalid => None,
-            CachedRecord::Absent => Some(None),
-            CachedRecord::Present(bytes) => Some(Some(bytes.clone())),
-        }
+        shard.get(key).filter(|_| shard.is_unchanged(since))
     }
 
     /// The version to pass to [`Self::fill`] with what is read from the engine from now on.
@@ -192,9 +206,14 @@ impl RecordCache {
     /// Adds a record that was read from the engine after `since`, unless it may have changed.
     fn fill(&self, key: &[u8], record: Option<Bytes>, since: u64) {
         let mut shard = self.shard(self.shard_of(key));
-        if shard.writes_in_progress == 0 && shard.changed_at <= since {
+        if shard.is_unchanged(since) {
             shard.insert(key, CachedRecord::new(record), self.shard_bytes_max);
         }
+    }
+
+    /// Reads a record from the engine after `since`, and adds it.
+    fn load(&self, reader: &dyn Reader, key: &[u8], since: u64) -> Result<Option<Bytes>> {
+        reader.get(key).inspect(|record| self.fill(key, record.clone(), since))
     }
 
     /// Invalidates the records that `batch` is about to change.
@@ -252,21 +271,21 @@ impl RecordCache {
     }
 }
 
-/// A reader of the engine that fills the cache.
-struct CacheFiller<'a> {
+/// A snapshot of the engine with the cache in front of it.
+struct CachedSnapshot<'a> {
     reader: &'a dyn Reader,
     cache: &'a RecordCache,
     /// The version of the cache before `reader` was created.
     since: u64,
 }
 
-impl Reader for CacheFiller<'_> {
+impl Reader for CachedSnapshot<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let record = self.reader.get(key)?;
-        if is_user_record(key) {
-            self.cache.fill(key, record.clone(), self.since);
+        if !is_user_record(key) {
+            return self.reader.get(key);
         }
-        Ok(record)
+        let cached = self.cache.get_unchanged(key, self.since);
+        cached.map_or_else(|| self.cache.load(self.reader, key, self.since), Ok)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
@@ -297,11 +316,9 @@ impl<E: Engine> Reader for CachedEngine<E> {
         if !is_user_record(key) {
             return self.engine.get(key);
         }
-        if let Some(record) = self.cache.get(key) {
-            return Ok(record);
-        }
-        let since = self.cache.version();
-        CacheFiller { reader: &self.engine, cache: &self.cache, since }.get(key)
+        self.cache
+            .get(key)
+            .map_or_else(|| self.cache.load(&self.engine, key, self.cache.version()), Ok)
     }
 
     fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
@@ -337,14 +354,15 @@ impl<E: Engine> Engine for CachedEngine<E> {
 
     fn with_snapshot(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<()> {
         let since = self.cache.version();
-        self.engine
-            .with_snapshot(&mut |reader| read(&CacheFiller { reader, cache: &self.cache, since }))
+        self.engine.with_snapshot(&mut |reader| {
+            read(&CachedSnapshot { reader, cache: &self.cache, since })
+        })
     }
 
     fn with_memory(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<bool> {
         let since = self.cache.version();
         self.engine
-            .with_memory(&mut |reader| read(&CacheFiller { reader, cache: &self.cache, since }))
+            .with_memory(&mut |reader| read(&CachedSnapshot { reader, cache: &self.cache, since }))
     }
 
     fn reclaim(&self, from: &[u8], to: &[u8]) {
@@ -433,6 +451,21 @@ mod tests {
     }
 
     #[test]
+    fn snapshot_reads_from_the_cache_what_has_not_changed_since_it_was_taken() {
+        let engine = CachedEngine::new(MemoryEngine::new(), 1 << 20);
+        write(&engine, vec![put("a", "cached")]);
+        write(&engine.engine, vec![put("a", "stored")]);
+        let mut read = |view: &dyn Reader| {
+            assert_eq!(view.get(&key("a"))?, text("cached"));
+            assert!(engine.was_read(&key("a")));
+            write(&engine, vec![put("a", "later")]);
+            assert_eq!(view.get(&key("a"))?, text("stored"));
+            Ok(())
+        };
+        engine.with_snapshot(&mut read).expect("an engine in memory answers");
+    }
+
+    #[test]
     fn was_read_tells_of_reads_since_the_last_call() {
         let engine = CachedEngine::new(MemoryEngine::new(), 1 << 20);
         write(&engine, vec![put("a", "1")]);
@@ -470,6 +503,17 @@ mod tests {
                 for at in 1..=WRITES {
                     let at = at.to_string();
                     write(&engine, vec![put("a", &at), put("b", &at)]);
+                }
+            });
+            scope.spawn(|| {
+                let mut last = None;
+                while last != text(&WRITES.to_string()) {
+                    let mut read = |view: &dyn Reader| {
+                        last = view.get(&key("a"))?;
+                        assert_eq!(view.get(&key("b"))?, last);
+                        Ok(())
+                    };
+                    engine.with_snapshot(&mut read).expect("an engine in memory answers");
                 }
             });
             for names in [["a", "b"], ["b", "a"]] {
