@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use flin_resp::{Protocol, Value as Reply};
 use mlua::{IntoLua, Lua, LuaString, Nil, Result, Table, Value};
 
-use crate::limits::Meter;
+use crate::limits::{self, Meter};
 
 /// Replies are encoded and dropped recursively, so their depth is limited.
 const DEPTH_MAX: usize = 128;
@@ -43,6 +43,12 @@ fn double_text(number: f64) -> Bytes {
 
 /// A reply as a script sees it.
 pub(crate) struct Received(pub(crate) Reply, pub(crate) Protocol);
+
+impl Received {
+    pub(crate) fn into_value(self, lua: &Lua) -> Result<Value> {
+        limits::build_values(lua, self.0.approximate_bytes(), || self.into_lua(lua))
+    }
+}
 
 impl IntoLua for Received {
     fn into_lua(self, lua: &Lua) -> Result<Value> {

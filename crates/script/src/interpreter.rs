@@ -139,6 +139,8 @@ impl Interpreter {
     }
 
     fn strings(&self, strings: &[Bytes]) -> mlua::Result<Value> {
-        self.lua.create_sequence_from(strings.iter().map(mlua::LuaString::wrap)).map(Value::Table)
+        let build = || self.lua.create_sequence_from(strings.iter().map(mlua::LuaString::wrap));
+        let bytes = strings.iter().map(|string| 1 + string.len()).sum();
+        limits::build_values(&self.lua, bytes, build).map(Value::Table)
     }
 }

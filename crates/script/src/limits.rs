@@ -13,6 +13,8 @@ pub const MEMORY_BYTES_MAX: usize = 128 << 20;
 /// Few, because one instruction can copy megabytes.
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
 const STEPS_PER_CHECK: usize = 4_096;
+/// More than the memory that Lua needs for one byte of input: in MessagePack that can be a table, with its slot in another one.
+const EXPANSION_MAX: usize = 512;
 
 /// Why a script did not run to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +53,24 @@ pub(crate) fn watch<T>(
         (None, Err(Error::MemoryError(_))) => Err(Stopped::OutOfMemory),
         (None, result) => Ok(result),
     }
+}
+
+/// Calls `build`, which makes values of `input_bytes` of data and runs no Lua code.
+///
+/// With a limit on memory, mlua creates each string and sets each slot in a protected call, which takes longer than the work.
+/// So there is none meanwhile if the values cannot reach it.
+pub(crate) fn build_values<T>(
+    lua: &Lua,
+    input_bytes: usize,
+    build: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    if input_bytes >= MEMORY_BYTES_MAX.saturating_sub(lua.used_memory()) / EXPANSION_MAX {
+        return build();
+    }
+    let limit = lua.set_memory_limit(0)?;
+    let values = build();
+    lua.set_memory_limit(limit)?;
+    values
 }
 
 /// Fails if the script has to stop.
