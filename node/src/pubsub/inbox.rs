@@ -2,10 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use flin_resp::Protocol;
 use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
 
 use crate::client_memory::{ClientMemory, MemoryReservation};
 
@@ -14,19 +16,33 @@ const BYTES_MAX: usize = 32 << 20;
 /// Memory is reserved in steps, since all threads share its counter.
 const STEP_BYTES: u64 = 16 << 10;
 
+/// A write to a socket costs as much as hundreds of messages, and a busy channel would spend all processor time on small writes
+/// to its subscribers. So after a write of so many messages, each for so many subscribers, the next ones are gathered for a while.
+const BUSY_MESSAGES: usize = 4;
+const BUSY_SUBSCRIBERS: usize = 10;
+const GATHER_TIME: Duration = Duration::from_millis(2);
+
 /// Encoded messages, which a connection sends with one write.
 pub(crate) struct Inbox {
-    /// `None` once a message did not fit.
-    buffer: Mutex<Option<BytesMut>>,
+    state: Mutex<State>,
     reservation: MemoryReservation,
     is_resp3: AtomicBool,
     filled: Notify,
 }
 
+#[derive(Default)]
+struct State {
+    /// `None` once a message did not fit.
+    buffer: Option<BytesMut>,
+    /// How many of its messages went to [`BUSY_SUBSCRIBERS`].
+    shared_messages: usize,
+    gathers_until: Option<Instant>,
+}
+
 impl Inbox {
     pub(crate) fn new(memory: &Arc<ClientMemory>) -> Self {
         Inbox {
-            buffer: Mutex::new(Some(BytesMut::new())),
+            state: Mutex::new(State { buffer: Some(BytesMut::new()), ..State::default() }),
             reservation: memory.reservation_above(STEP_BYTES),
             is_resp3: AtomicBool::new(false),
             filled: Notify::new(),
@@ -37,19 +53,20 @@ impl Inbox {
         self.is_resp3.store(protocol == Protocol::Resp3, Relaxed);
     }
 
-    /// Adds an encoded message without its first byte, the only one in which the protocols differ.
-    pub(super) fn push(&self, message: &[u8]) {
-        self.append(if self.is_resp3.load(Relaxed) { b'>' } else { b'*' }, message);
+    /// Adds an encoded message without its first byte, the only one in which the protocols differ. So many `subscribers` get it.
+    pub(super) fn push(&self, message: &[u8], subscribers: usize) {
+        let mut state = self.state();
+        state.shared_messages += usize::from(subscribers >= BUSY_SUBSCRIBERS);
+        self.append(&mut state, if self.is_resp3.load(Relaxed) { b'>' } else { b'*' }, message);
     }
 
     /// Adds a line that ends with CRLF as a simple string.
     pub(super) fn push_line(&self, line: &[u8]) {
-        self.append(b'+', line);
+        self.append(&mut self.state(), b'+', line);
     }
 
-    fn append(&self, marker: u8, message: &[u8]) {
-        let mut guard = self.buffer();
-        let Some(buffer) = guard.as_mut() else { return };
+    fn append(&self, state: &mut State, marker: u8, message: &[u8]) {
+        let Some(buffer) = &mut state.buffer else { return };
         if buffer.is_empty() {
             self.filled.notify_one();
         }
@@ -60,24 +77,54 @@ impl Inbox {
             buffer.put_u8(marker);
             buffer.put_slice(message);
         } else {
-            *guard = None;
+            state.buffer = None;
             self.reservation.resize(0);
         }
     }
 
     /// Waits until there may be something to take.
     pub(crate) async fn filled(&self) {
+        let gathers_until = self.state().gathers_until;
+        if let Some(until) = gathers_until {
+            sleep_until(until).await;
+        }
         self.filled.notified().await;
     }
 
     /// Takes all messages; `None` if some were lost, which the client learns by being disconnected.
     pub(crate) fn take(&self) -> Option<BytesMut> {
-        let mut buffer = self.buffer();
+        let mut state = self.state();
+        let is_busy = std::mem::take(&mut state.shared_messages) >= BUSY_MESSAGES;
+        state.gathers_until = is_busy.then(|| Instant::now() + GATHER_TIME);
         self.reservation.resize(0);
-        buffer.as_mut().map(std::mem::take)
+        state.buffer.as_mut().map(std::mem::take)
     }
 
-    fn buffer(&self) -> MutexGuard<'_, Option<BytesMut>> {
-        self.buffer.lock().expect("no thread panics while it holds an inbox")
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no thread panics while it holds an inbox")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_busy_channel_with_many_subscribers_delays_the_next_write() {
+        let inbox = Inbox::new(&ClientMemory::new(1 << 20));
+        for (messages, subscribers, delay) in [
+            (1, 100, Duration::ZERO),
+            (100, 1, Duration::ZERO),
+            (100, 100, GATHER_TIME),
+            (1, 100, Duration::ZERO),
+        ] {
+            (0..messages).for_each(|_| inbox.push(b"old", subscribers));
+            inbox.take();
+            inbox.push(b"new", subscribers);
+            let began = Instant::now();
+            inbox.filled().await;
+            assert_eq!(began.elapsed(), delay, "{messages} messages to {subscribers}");
+            assert_eq!(inbox.take().unwrap(), "*new");
+        }
     }
 }

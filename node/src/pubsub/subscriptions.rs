@@ -52,7 +52,7 @@ impl Subscriptions {
         let mut count = 0;
         for (pattern, subscribers) in self.receivers(publication) {
             let encoded = encode(publication, pattern);
-            subscribers.values().for_each(|inbox| inbox.push(&encoded[1..]));
+            subscribers.values().for_each(|inbox| inbox.push(&encoded[1..], subscribers.len()));
             count += subscribers.len() as u64;
         }
         count
