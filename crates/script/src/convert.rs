@@ -103,7 +103,10 @@ fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> Result<Value> {
 
 /// The reply for the `value` that a script has returned.
 pub(crate) fn to_reply(lua: &Lua, value: &Value, protocol: Protocol) -> Result<Reply> {
-    ReplyBuilder { meter: Meter::new(lua), protocol }.value(value, 0)
+    // The only values that it makes are the names of tags.
+    limits::build_values(lua, 1, || {
+        ReplyBuilder { meter: Meter::new(lua), protocol }.value(value, 0)
+    })
 }
 
 /// A small table can hold the same large one many times, so replies are metered.
