@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use flin_resp::{Protocol, Value as Reply};
-use mlua::{AppDataRefMut, Function, Lua, Result, Value};
+use mlua::{AppDataRefMut, Function, Lua, Result};
 
 use super::arguments::Arguments;
 use crate::convert::{self, Received};
@@ -66,15 +66,15 @@ pub(super) fn setresp(lua: &Lua, arguments: &Arguments<'_>) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn call(lua: &Lua, arguments: &Arguments<'_>) -> Result<Value> {
-    match send(lua, arguments, false)? {
+pub(super) fn call(lua: &Lua, arguments: &Arguments<'_>) -> Result<Received> {
+    match pcall(lua, arguments)? {
         Received(Reply::Error(text), _) => Err(errors::reply(text)),
-        received => received.into_value(lua),
+        received => Ok(received),
     }
 }
 
-pub(super) fn pcall(lua: &Lua, arguments: &Arguments<'_>) -> Result<Value> {
-    send(lua, arguments, false)?.into_value(lua)
+pub(super) fn pcall(lua: &Lua, arguments: &Arguments<'_>) -> Result<Received> {
+    send(lua, arguments, false)
 }
 
 pub(super) fn is_allowed(lua: &Lua, arguments: &Arguments<'_>) -> Result<bool> {

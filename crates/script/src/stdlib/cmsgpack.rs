@@ -4,7 +4,7 @@ use mlua::{Lua, LuaString, MultiValue, Nil, Result, Table, Value};
 
 use super::arguments::{Arguments, define, push_result};
 use crate::errors::message;
-use crate::limits::{Buffer, Meter, build_values};
+use crate::limits::{Buffer, Meter};
 
 /// Deeper tables are packed as nil, which also ends cycles.
 const PACK_DEPTH_MAX: usize = 16;
@@ -48,7 +48,7 @@ fn unpack(lua: &Lua, arguments: &Arguments<'_>, limit: i64, offset: i64) -> Resu
         (Decoder { lua, rest, meter: Meter::new(lua) }, MultiValue::new());
     let all = most == 0 && start == 0;
     while !decoder.rest.is_empty() && (all || results.len() < most) {
-        push_result(&mut results, build_values(lua, decoder.rest.len(), || decoder.value(0))?)?;
+        push_result(&mut results, decoder.value(0)?)?;
     }
     if !all {
         let next =

@@ -10,9 +10,6 @@ use crate::engine::{EngineError, Result};
 /// The position of the first value of a new list: there is as much room before it as behind.
 pub(super) const FIRST_POSITION: u64 = 1 << 63;
 
-/// So many values are read one by one: that costs less than a scan.
-const POINT_READS_MAX: u64 = 4;
-
 /// The element of the value at an index, counted from the first at 0.
 pub(super) fn element(list: &dyn Elements, index: u64) -> [u8; 8] {
     list.extent().first.wrapping_add(index).to_be_bytes()
@@ -36,21 +33,21 @@ pub(super) fn visit_values(
     mut visit: impl FnMut(u64, &[u8]) -> ControlFlow<()>,
 ) -> Result<()> {
     let missing = || EngineError::new("read a list", "some of its values are missing");
-    if indexes.end.saturating_sub(indexes.start) <= POINT_READS_MAX {
-        for index in indexes {
-            if visit(index, &list.get(&element(list, index))?.ok_or_else(missing)?).is_break() {
-                break;
-            }
-        }
+    if indexes.is_empty() {
         return Ok(());
     }
     let (start, end) = (element(list, indexes.start), element(list, indexes.end));
-    let mut flow = ControlFlow::Continue(());
+    if indexes.start + 1 == indexes.end {
+        let _ = visit(indexes.start, &list.get(&start)?.ok_or_else(missing)?);
+        return Ok(());
+    }
+    let mut is_done = false;
     list.visit_range(&start, Some(&end), &mut |_, value| {
-        flow = indexes.next().map_or(ControlFlow::Break(()), |index| visit(index, value));
-        flow
+        is_done = visit(indexes.start, value).is_break() || indexes.start + 1 == indexes.end;
+        indexes.start += 1;
+        if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
-    if flow.is_break() || indexes.is_empty() { Ok(()) } else { Err(missing()) }
+    if is_done { Ok(()) } else { Err(missing()) }
 }
 
 /// The values at `indexes`, which exist; `None` if they have more than `bytes_max` bytes.

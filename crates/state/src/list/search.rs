@@ -8,7 +8,8 @@ use crate::engine::Result;
 use crate::list::layout::visit_values;
 use crate::list::operation::End;
 
-/// Job queues look for a value at or near an end. So the first chunk is one value, and each further one is so many times as long.
+/// A search from the back reads chunks. Job queues look for the last value or one near it, so the first chunk is one value, and
+/// each further one is so many times as long.
 const CHUNK_GROWTH: u64 = 8;
 const CHUNK_VALUES_MAX: u64 = 1 << 15;
 
@@ -19,16 +20,19 @@ pub(super) fn visit_matches(
     (from, within): (End, u64),
     mut visit: impl FnMut(u64) -> ControlFlow<()>,
 ) -> Result<()> {
-    for chunk in chunks(list.extent().count, from, within) {
+    let length = list.extent().count;
+    if from == End::Front {
+        return visit_values(list, 0..within.min(length), |index, other| {
+            if other == value { visit(index) } else { ControlFlow::Continue(()) }
+        });
+    }
+    for chunk in chunks(length.saturating_sub(within)..length) {
         let mut found = Vec::new();
         visit_values(list, chunk, |index, other| {
             found.extend((other == value).then_some(index));
             ControlFlow::Continue(())
         })?;
-        if from == End::Back {
-            found.reverse();
-        }
-        if found.into_iter().try_for_each(&mut visit).is_break() {
+        if found.into_iter().rev().try_for_each(&mut visit).is_break() {
             break;
         }
     }
@@ -51,16 +55,13 @@ pub(super) fn indexes_of(
     Ok(found)
 }
 
-/// The indexes of at most `count` values at an end of a list of this `length`, the outermost chunk first.
-fn chunks(length: u64, from: End, count: u64) -> impl Iterator<Item = Range<u64>> {
-    let (count, mut start, mut values) = (count.min(length), 0, 1);
+/// Divides `indexes`, the last chunk first.
+fn chunks(mut indexes: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let mut values = 1;
     iter::from_fn(move || {
-        let chunk = start..count.min(start + values);
-        (start, values) = (chunk.end, CHUNK_VALUES_MAX.min(values * CHUNK_GROWTH));
-        (!chunk.is_empty()).then(|| match from {
-            End::Front => chunk,
-            End::Back => length - chunk.end..length - chunk.start,
-        })
+        let chunk = indexes.start.max(indexes.end.saturating_sub(values))..indexes.end;
+        (indexes.end, values) = (chunk.start, CHUNK_VALUES_MAX.min(values * CHUNK_GROWTH));
+        (!chunk.is_empty()).then_some(chunk)
     })
 }
 
@@ -69,10 +70,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chunks_grow_from_either_end_and_stop_at_the_count() {
-        let all = |from, count| Vec::from_iter(chunks(100, from, count));
-        assert_eq!(all(End::Front, u64::MAX), [0..1, 1..9, 9..73, 73..100]);
-        assert_eq!(all(End::Back, 20), [99..100, 91..99, 80..91]);
-        assert_eq!(all(End::Back, 0), []);
+    fn chunks_grow_towards_the_front() {
+        assert_eq!(Vec::from_iter(chunks(0..100)), [99..100, 91..99, 27..91, 0..27]);
+        assert_eq!(Vec::from_iter(chunks(80..100)), [99..100, 91..99, 80..91]);
+        assert_eq!(chunks(100..100).next(), None);
     }
 }

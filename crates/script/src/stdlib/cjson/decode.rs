@@ -4,7 +4,7 @@ use mlua::{Error, Lua, Result, Table, Value};
 
 use super::{DEPTH_MAX, Settings};
 use crate::errors::message;
-use crate::limits::{Meter, build_values};
+use crate::limits::Meter;
 
 pub(super) fn decode(lua: &Lua, text: &[u8], settings: &Settings) -> Result<Value> {
     if matches!(text, [0, _, ..] | [_, 0, ..]) {
@@ -13,7 +13,7 @@ pub(super) fn decode(lua: &Lua, text: &[u8], settings: &Settings) -> Result<Valu
     let mut lexer = Lexer { text, at: 0, start: 0, lenient: settings.decode_invalid_numbers };
     let depth_max = settings.decode_depth.min(DEPTH_MAX);
     let mut parser = Parser { lua, token: lexer.token(), lexer, depth_max, meter: Meter::new(lua) };
-    let value = build_values(lua, text.len(), || parser.value(1))?;
+    let value = parser.value(1)?;
     if parser.token == Token::End { Ok(value) } else { Err(parser.expected("the end")) }
 }
 
