@@ -62,7 +62,7 @@ struct Shard {
     bytes: usize,
     /// Writes to this shard that the engine is applying.
     writes_in_progress: usize,
-    /// The version at which the last write to this shard began or ended.
+    /// The greatest version at which a write to this shard began or ended.
     changed_at: u64,
 }
 
@@ -105,6 +105,11 @@ enum Invalidated {
 }
 
 impl Shard {
+    /// Writers take their versions before they lock the shard, so these may come in any order.
+    fn note_change(&mut self, version: u64) {
+        self.changed_at = self.changed_at.max(version);
+    }
+
     /// Whether its records are the same now as at the version `since`, and at every moment between.
     fn is_unchanged(&self, since: u64) -> bool {
         self.writes_in_progress == 0 && self.changed_at <= since
@@ -122,7 +127,7 @@ impl Shard {
 
     fn begin_write(&mut self, key: &[u8], version: u64) {
         self.writes_in_progress += 1;
-        self.changed_at = version;
+        self.note_change(version);
         if let Some(slot) = self.slots.get_mut(key) {
             self.bytes -= slot.record.size_bytes();
             slot.record = CachedRecord::Invalid;
@@ -131,7 +136,7 @@ impl Shard {
 
     fn end_write(&mut self, key: &[u8], record: CachedRecord, version: u64, bytes_max: usize) {
         self.writes_in_progress -= 1;
-        self.changed_at = version;
+        self.note_change(version);
         self.insert(key, record, bytes_max);
     }
 
@@ -245,15 +250,15 @@ impl RecordCache {
     fn invalidate_all(&self, version: u64) -> Invalidated {
         for number in 0..SHARDS {
             let mut shard = self.shard(number);
-            let writes_in_progress = shard.writes_in_progress + 1;
-            *shard = Shard { writes_in_progress, changed_at: version, ..Shard::default() };
+            let (writes_in_progress, changed_at) = (shard.writes_in_progress + 1, shard.changed_at);
+            *shard = Shard { writes_in_progress, changed_at, ..Shard::default() };
+            shard.note_change(version);
         }
         Invalidated::All
     }
 
-    /// Makes records valid again after the engine has applied the write.
-    fn end_write(&self, invalidated: Invalidated) {
-        let version = self.next_version();
+    /// Makes records valid again after the engine has applied the write, and `version` was taken.
+    fn end_write(&self, invalidated: Invalidated, version: u64) {
         match invalidated {
             Invalidated::Records(records) => {
                 for (shard, key, record) in records {
@@ -264,7 +269,7 @@ impl RecordCache {
                 for number in 0..SHARDS {
                     let mut shard = self.shard(number);
                     shard.writes_in_progress -= 1;
-                    shard.changed_at = version;
+                    shard.note_change(version);
                 }
             }
         }
@@ -306,7 +311,7 @@ impl<E: Engine> CachedEngine<E> {
     ) -> Result<()> {
         // After an error it is unknown what the engine has, so the records stay invalid.
         write(&self.engine)?;
-        self.cache.end_write(invalidated);
+        self.cache.end_write(invalidated, self.cache.next_version());
         Ok(())
     }
 }
@@ -463,6 +468,24 @@ mod tests {
             Ok(())
         };
         engine.with_snapshot(&mut read).expect("an engine in memory answers");
+    }
+
+    #[test]
+    fn slow_writer_does_not_hide_a_later_write_from_a_reader() {
+        let engine = CachedEngine::new(MemoryEngine::new(), 1 << 20);
+        write(&engine, vec![put("a", "old")]);
+        // Another thread has deleted a range, and is about to tell the shards.
+        let invalidated = engine.cache.invalidate_all(engine.cache.next_version());
+        let mut slow = Some((invalidated, engine.cache.next_version()));
+        let mut read = |view: &dyn Reader| {
+            write(&engine, vec![put("a", "new")]);
+            let (invalidated, version) = slow.take().expect("there is one view");
+            engine.cache.end_write(invalidated, version);
+            assert_eq!(view.get(&key("a"))?, text("old"));
+            Ok(())
+        };
+        engine.with_snapshot(&mut read).expect("an engine in memory answers");
+        assert_eq!(get(&engine, "a"), text("new"));
     }
 
     #[test]
