@@ -44,12 +44,6 @@ fn double_text(number: f64) -> Bytes {
 /// A reply as a script sees it.
 pub(crate) struct Received(pub(crate) Reply, pub(crate) Protocol);
 
-impl Received {
-    pub(crate) fn into_value(self, lua: &Lua) -> Result<Value> {
-        limits::build_values(lua, self.0.approximate_bytes(), || self.into_lua(lua))
-    }
-}
-
 impl IntoLua for Received {
     fn into_lua(self, lua: &Lua) -> Result<Value> {
         let Received(reply, protocol) = self;
@@ -103,8 +97,8 @@ fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> Result<Value> {
 
 /// The reply for the `value` that a script has returned.
 pub(crate) fn to_reply(lua: &Lua, value: &Value, protocol: Protocol) -> Result<Reply> {
-    // The only values that it makes are the names of tags.
-    limits::build_values(lua, 1, || {
+    // The only strings that it makes are the names of tags.
+    limits::build_strings(lua, 1, || {
         ReplyBuilder { meter: Meter::new(lua), protocol }.value(value, 0)
     })
 }

@@ -40,9 +40,22 @@ pub(crate) fn table(lua: &Lua, text: &str) -> Result<Value> {
     lua.create_table_from([("err", text)]).map(Value::Table)
 }
 
-/// What a script sees of an `error` that it has caught. Fails if the script has to stop.
+/// What a script sees of an `error` that it has caught. Fails if the script has to stop, or if its stack has overflowed.
 pub(crate) fn caught(lua: &Lua, error: Value) -> Result<Value> {
+    match convert(lua, error)? {
+        Value::String(text) if limits::has_overflowed(lua) => Err(Error::runtime(text.display())),
+        error => Ok(error),
+    }
+}
+
+/// Makes a string or a table of an error. Fails if the script has to stop.
+fn convert(lua: &Lua, error: Value) -> Result<Value> {
     limits::check(lua)?;
+    match &error {
+        Value::String(text) => limits::note_error(lua, &text.as_bytes()),
+        Value::Error(error) => limits::note_error(lua, describe(error).as_bytes()),
+        _ => {}
+    }
     let text = match &error {
         Value::String(text) if *text == "not enough memory" => {
             return Err(limits::stop(lua, Stopped::OutOfMemory));
@@ -66,7 +79,7 @@ pub(crate) fn caught(lua: &Lua, error: Value) -> Result<Value> {
 
 /// The text of the error reply for an `error` that a script has not caught.
 pub(crate) fn uncaught(lua: &Lua, error: Value) -> Result<String> {
-    Ok(match caught(lua, error)? {
+    Ok(match convert(lua, error)? {
         Value::Table(table) => match table.raw_get("err")? {
             Value::String(text) => text.to_string_lossy(),
             _ => "ERR unknown error".to_owned(),

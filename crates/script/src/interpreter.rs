@@ -34,8 +34,8 @@ impl Interpreter {
         Ok(Interpreter { sandbox, scripts: HashMap::new(), libraries: HashMap::new(), lua })
     }
 
-    pub(crate) fn is_small(&self) -> bool {
-        self.lua.used_memory() <= REUSED_BYTES_MAX
+    pub(crate) fn is_reusable(&self) -> bool {
+        self.lua.used_memory() <= REUSED_BYTES_MAX && !limits::has_overflowed(&self.lua)
     }
 
     /// Compiles `script` unless that has been done. The error is the text of a reply.
@@ -141,6 +141,6 @@ impl Interpreter {
     fn strings(&self, strings: &[Bytes]) -> mlua::Result<Value> {
         let build = || self.lua.create_sequence_from(strings.iter().map(mlua::LuaString::wrap));
         let bytes = strings.iter().map(|string| 1 + string.len()).sum();
-        limits::build_values(&self.lua, bytes, build).map(Value::Table)
+        limits::build_strings(&self.lua, bytes, build).map(Value::Table)
     }
 }

@@ -3,6 +3,8 @@
 //! Lua can only be interrupted with an error, and scripts can catch errors. So the reason is also kept outside of Lua, and every
 //! function that catches errors calls [`check`].
 
+use std::cell::Cell;
+
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 
 use crate::host::StopCheck;
@@ -13,8 +15,8 @@ pub const MEMORY_BYTES_MAX: usize = 128 << 20;
 /// Few, because one instruction can copy megabytes.
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
 const STEPS_PER_CHECK: usize = 4_096;
-/// More than the memory that Lua needs for one byte of input: in MessagePack that can be a table, with its slot in another one.
-const EXPANSION_MAX: usize = 512;
+/// More than the memory that Lua needs for one byte of a list of strings.
+const EXPANSION_MAX: usize = 128;
 
 /// Why a script did not run to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +37,7 @@ struct Watchdog {
 pub(crate) fn install(lua: &Lua) -> Result<()> {
     lua.set_memory_limit(MEMORY_BYTES_MAX)?;
     lua.set_app_data(Reserved::default());
+    lua.set_app_data(Overflowed::default());
     let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
     // Coroutines inherit only the global hook.
     lua.set_global_hook(triggers, |lua, _| check(lua).map(|()| VmState::Continue))
@@ -55,11 +58,12 @@ pub(crate) fn watch<T>(
     }
 }
 
-/// Calls `build`, which makes values of `input_bytes` of data and runs no Lua code.
+/// Calls `build`, which makes strings of `input_bytes`, before or after a script runs.
 ///
 /// With a limit on memory, mlua creates each string and sets each slot in a protected call, which takes longer than the work.
-/// So there is none meanwhile if the values cannot reach it.
-pub(crate) fn build_values<T>(
+/// So there is none meanwhile if the strings cannot reach it. Never call this while a script runs: an allocation may call a
+/// finalizer, which raises an error if the script has filled the stack.
+pub(crate) fn build_strings<T>(
     lua: &Lua,
     input_bytes: usize,
     build: impl FnOnce() -> Result<T>,
@@ -88,6 +92,26 @@ pub(crate) fn stop(lua: &Lua, reason: Stopped) -> Error {
         watchdog.stopped.get_or_insert(reason);
     }
     Error::external(reason)
+}
+
+/// Whether the stack of an interpreter has overflowed. That ends the script, and the interpreter is not used again.
+///
+/// Any allocation may call a finalizer, and on a full stack that raises an error where mlua expects none. Lua then jumps over the
+/// frames of Rust, whose locks are never released.
+#[derive(Default)]
+struct Overflowed(Cell<bool>);
+
+/// Notes whether `text`, that of an error, tells of a stack overflow.
+pub(crate) fn note_error(lua: &Lua, text: &[u8]) {
+    if (text.ends_with(b"stack overflow") || text == b"error in error handling")
+        && let Some(overflowed) = lua.app_data_ref::<Overflowed>()
+    {
+        overflowed.0.set(true);
+    }
+}
+
+pub(crate) fn has_overflowed(lua: &Lua) -> bool {
+    lua.app_data_ref::<Overflowed>().is_some_and(|overflowed| overflowed.0.get())
 }
 
 /// The bytes that all [`Meter`]s of an interpreter have reserved. Callbacks of `gsub` nest them.

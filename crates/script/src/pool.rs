@@ -81,7 +81,7 @@ impl Pool {
             idle.unwrap_or_else(|| Interpreter::new().expect("the sandbox is valid Lua"));
         let result = work(&mut interpreter);
         let mut idle = self.idle();
-        if idle.len() < IDLE_MAX && interpreter.is_small() {
+        if idle.len() < IDLE_MAX && interpreter.is_reusable() {
             idle.push(interpreter);
         }
         result

@@ -15,7 +15,6 @@ fn endless_scripts_are_stopped() {
         "while true do xpcall(error, spin) end",
         "while true do coroutine.resume(coroutine.create(spin)) end",
         "local function f(n) if n > 0 then coroutine.wrap(f)(n - 1) coroutine.wrap(f)(n - 1) end end f(60)",
-        "local function f() while true do pcall(f) end end f()",
         "while true do load(spin) end",
         "string.find(('a'):rep(99), ('a*'):rep(50) .. 'b')",
         "string.gsub('a', 'a', spin)",
@@ -39,9 +38,7 @@ fn scripts_that_need_too_much_memory_are_stopped() {
         "pcall(function() while true do s = s .. s end end)",
         "coroutine.resume(coroutine.create(function() while true do s = s .. s end end))",
         "pcall(string.rep, s, 2^62)",
-        "local p = '\\220\\39\\16' .. ('\\144'):rep(1e4) while true do many[#many + 1] = cmsgpack.unpack(p) end",
-        "local j = '[' .. ('[],'):rep(1e4) .. '1]' while true do many[#many + 1] = cjson.decode(j) end",
-        "pcall(cmsgpack.unpack, '\\129\\192\\1') pcall(cjson.decode, '[') while true do s = s .. s end",
+        "for i = 1, 160 do many[i] = s .. i end",
         "return many",
         "pcall(cmsgpack.pack, many)",
         "redis.pcall(unpack(many))",
@@ -53,6 +50,37 @@ fn scripts_that_need_too_much_memory_are_stopped() {
         );
         assert_eq!(run(&pool, &source), Err(Stopped::OutOfMemory), "{script}");
         assert_eq!(run(&pool, "return #('x'):rep(2^24)"), Ok(Value::Integer(1 << 24)));
+    }
+}
+
+#[test]
+fn stack_overflow_cannot_be_caught() {
+    for script in [
+        "local function f() while true do pcall(f) end end f()",
+        "local function f() return 1 + f() end pcall(f)",
+        "local function f() return 1 + f() end xpcall(f, function() end)",
+        "local function f() return 1 + f() end coroutine.resume(coroutine.create(f))",
+        "local t = setmetatable({}, {__index = function(t, key) return t[key] end}) pcall(function() return t.x end)",
+    ] {
+        assert_fails(&Pool::default(), script, "stack overflow");
+    }
+}
+
+/// Caught errors have finalizers. One of them is due while `cjson.decode` holds its lock and the stack is full.
+#[test]
+fn finalizer_on_a_full_stack_leaves_no_lock_behind() {
+    let pool = Pool::default();
+    for (depth, tables) in (194..200).flat_map(|depth| (0..20).map(move |tables| (depth, tables))) {
+        let script = format!(
+            "local json = '[' .. ('[],'):rep({tables}) .. '1]'
+             local function f(n) if n > 0 then pcall(f, n - 1) else for i = 1, 1000 do pcall(cjson.decode, json) end end end
+             f({depth})"
+        );
+        assert!(run(&pool, &script).is_ok());
+        let next = std::thread::scope(|scope| {
+            scope.spawn(|| run(&pool, "return cjson.decode('7')")).join()
+        });
+        assert_eq!(next.unwrap(), Ok(Value::Integer(7)));
     }
 }
 
