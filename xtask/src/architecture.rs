@@ -85,11 +85,6 @@ impl Architecture {
         build.args(["--target", &target, "--config", &linker])
     }
 
-    /// The folder that such a build puts programs in.
-    pub(crate) fn programs(self, target_dir: &Path) -> PathBuf {
-        target_dir.join(self.cross_target().unwrap_or_default()).join("release")
-    }
-
     /// The shared libraries of a program, with the dynamic linker.
     pub(crate) fn libraries(self, program: &Path) -> Result<Vec<Library>> {
         let (root, listed) = if self == Self::HOST {

@@ -1,4 +1,6 @@
-//! Runs cargo, always with the same folders, profile and RocksDB, so that nothing is compiled twice.
+//! Runs cargo with the same folders, profile and RocksDB, so that nothing is compiled twice. Only a release has its own profile.
+
+use std::path::PathBuf;
 
 use anyhow::Result;
 
@@ -49,26 +51,27 @@ pub(crate) fn build(workspace: &Workspace, step: &Step, programs: &[&str]) -> Re
     build_targets(workspace, step, programs.iter().flat_map(|program| ["--bin", program]))
 }
 
-/// As [`build`], for any architecture.
-pub(crate) fn build_for(
+/// The profile of the programs in a release.
+const OPTIMIZED: &str = "optimized";
+
+/// Builds programs for a release, for any architecture, and returns their folder.
+pub(crate) fn build_optimized(
     workspace: &Workspace,
     step: &Step,
     programs: &[&str],
     architecture: Architecture,
-) -> Result<()> {
-    if architecture == Architecture::HOST {
-        return build(workspace, step, programs);
-    }
-    // No test is built for it, so nothing is gained by [`SELECTION`].
+) -> Result<PathBuf> {
+    // No test is built with this profile, so nothing is gained by [`SELECTION`].
     let build = cargo(workspace)?
         .env("ROCKSDB_LIB_DIR", rocksdb::folder(workspace, architecture)?)
-        .args(["build", "--release"])
+        .args(["build", "--profile", OPTIMIZED])
         .args(
             programs
                 .iter()
                 .flat_map(|program| ["--package", package_of(program), "--bin", program]),
         );
-    architecture.select(build).logged(step.log())
+    architecture.select(build).logged(step.log())?;
+    Ok(workspace.target().join(architecture.cross_target().unwrap_or_default()).join(OPTIMIZED))
 }
 
 /// The package that has a program.

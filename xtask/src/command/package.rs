@@ -63,10 +63,10 @@ fn compile(
         progress.step(&format!("compile RocksDB for {name}"), |step| {
             rocksdb::ensure_for(workspace, step, architecture)
         })?;
-        progress.step(&format!("compile for {name}"), |step| {
-            cargo::build_for(workspace, step, &programs, architecture)
+        let folder = progress.step(&format!("compile for {name}"), |step| {
+            cargo::build_optimized(workspace, step, &programs, architecture)
         })?;
-        Ok(Build { architecture, folder: architecture.programs(&workspace.target()) })
+        Ok(Build { architecture, folder })
     };
     architectures.iter().map(build).collect()
 }
