@@ -60,6 +60,8 @@ enum Command {
     Bench(bench::Options),
     /// Measures Flin beside Redis, etcd and NATS on loopback, without Kubernetes.
     BenchLocal(bench::local::Options),
+    /// Measures scripts, transactions, messages and BullMQ beside Redis on loopback.
+    BenchRedis(bench::local::redis::Options),
     /// Recorded traffic; runs in a pod inside the cluster.
     #[command(subcommand)]
     Traffic(traffic::Command),
@@ -96,6 +98,7 @@ async fn run(place: Place, command: Command) -> Result<()> {
         Command::Run(options) => scenario::run(&place.connect().await?, &options).await,
         Command::Bench(options) => bench::run(&place.connect().await?, &options).await,
         Command::BenchLocal(options) => bench::local::run(&options),
+        Command::BenchRedis(options) => bench::local::redis::run(&options).await,
         Command::Traffic(command) => traffic::run(command).await,
         Command::Load(command) => load::run(command).await,
         Command::Credentials(login) => Ok(serde_json::to_writer(std::io::stdout(), &login.read())?),

@@ -78,6 +78,11 @@ impl<'a> Programs<'a> {
         Ok(is_new)
     }
 
+    /// Where Node.js finds their packages.
+    pub(crate) fn node_modules(&self) -> PathBuf {
+        self.installed.join("node_modules")
+    }
+
     /// Runs a script, a Java class, or the executable of a Go module or a Rust package.
     pub(crate) fn command(&self, name: &str) -> Run {
         let script = self.source.join(name);
@@ -88,9 +93,7 @@ impl<'a> Programs<'a> {
                 .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
                 .arg(format!("{0}/classes:{0}/jars/*", self.installed.display()))
                 .arg(name),
-            Language::Node => {
-                run("node").env("NODE_PATH", self.installed.join("node_modules")).arg(script)
-            }
+            Language::Node => run("node").env("NODE_PATH", self.node_modules()).arg(script),
             Language::Php => run("php").arg(script),
             Language::Python => self.python().arg(script),
             Language::Ruby => run("ruby").arg(script),

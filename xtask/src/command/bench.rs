@@ -13,9 +13,11 @@ use crate::images;
 use crate::nodeimage;
 use crate::packages::{self, Purpose};
 use crate::peers;
+use crate::programs::{Language, Programs};
 use crate::progress::{Progress, Step};
 use crate::rocksdb;
 use crate::shell::{Run, run};
+use crate::test_servers;
 use crate::versions::{self, Versions};
 use crate::workspace::Workspace;
 
@@ -24,7 +26,7 @@ const ETCD: &str = "go.etcd.io/etcd/server/v3";
 
 /// Options of `bench`.
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("place").required(true).args(["kind", "local", "embedded"]))]
+#[command(group = clap::ArgGroup::new("place").required(true).args(["kind", "local", "redis", "embedded"]))]
 pub(crate) struct Options {
     /// Measure in the kind cluster
     #[arg(long)]
@@ -32,22 +34,25 @@ pub(crate) struct Options {
     /// Measure nodes and a Redis on loopback, without Kubernetes
     #[arg(long)]
     local: bool,
+    /// Measure scripts, transactions, messages and BullMQ beside Redis 8, on loopback
+    #[arg(long, conflicts_with = "peers")]
+    redis: bool,
     /// Measure the embedded library beside RocksDB; there is nothing else to choose but --rounds
     #[arg(long, conflicts_with_all = ["peers", "only", "seconds", "out"])]
     embedded: bool,
     /// Also measure clusters of these in the same run: etcd, nats, and with --local also rabbitmq (Q1) and kafka (T1, T2)
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
-    /// Only this subject (`flin-e2e bench --help` names them), or with --local this workload: S1 to S3, C1 to C3, Q1, T1 or T2
+    /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1, T1 or T2 with --local, R1 to R6 with --redis
     #[arg(long)]
     only: Option<String>,
-    /// Length of each measurement; 20, or 10 with --local
+    /// Length of each measurement; 20, or 10 with --local, or 3 with --redis
     #[arg(long)]
     seconds: Option<u32>,
     /// How often everything is measured, in alternation
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// Where the figures go, as JSON; `kind.json` or `local.json` in docs/benchmarks
+    /// Where the figures go, as JSON; `kind.json`, `local.json` or `redis.json` in docs/benchmarks
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -60,6 +65,9 @@ pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
     }
     if options.local {
         return on_loopback(workspace, &progress, &options);
+    }
+    if options.redis {
+        return beside_redis(workspace, &progress, &options);
     }
     super::up::bring_up_for_tests(workspace, &progress)?;
     run_in(workspace, &progress, &options)
@@ -141,6 +149,28 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     bench.shown()
 }
 
+/// Measures what programs written for Redis send.
+fn beside_redis(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<()> {
+    progress.step("packages", |step| packages::ensure(step, Purpose::Frameworks))?;
+    progress.step("Redis 8", |step| test_servers::ensure(workspace, step))?;
+    let servers = test_servers::programs(workspace)
+        .context("Debian's Redis has no WAITAOF: install micromamba, which fetches a newer one")?;
+    let bullmq = Programs::new(workspace, "frameworks", Language::Node)?;
+    progress.step("BullMQ", |step| bullmq.install(step))?;
+    progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
+    progress.step("compile programs", |step| {
+        cargo::build(workspace, step, &["flin-node", "flin-e2e"])
+    })?;
+    println!();
+    (options.program(workspace, "bench-redis", 3, "redis.json"))
+        .env("NODE_PATH", bullmq.node_modules())
+        .arg("--data")
+        .arg(workspace.cache.join("bench"))
+        .arg("--redis")
+        .arg(servers.join("redis-server"))
+        .shown()
+}
+
 /// Measures in a cluster that is up.
 pub(crate) fn run_in(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<()> {
     let mut bench = options.program(workspace, "bench", 20, "kind.json").arg("--kind");
@@ -180,6 +210,7 @@ impl Options {
         Self {
             kind: true,
             local: false,
+            redis: false,
             embedded: false,
             peers: vec!["etcd".to_owned(), "nats".to_owned()],
             only: None,

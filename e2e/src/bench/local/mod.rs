@@ -10,6 +10,7 @@ mod messaging;
 mod plot;
 mod process;
 mod program;
+pub(crate) mod redis;
 mod report;
 mod store;
 mod system;
@@ -31,10 +32,10 @@ use super::environment::Host;
 use super::write;
 use crate::load::report::Load;
 
-/// Options of `bench-local`.
+/// Options of `bench-local` and `bench-redis`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Only this workload: S1, S2, S3, C1, C2, C3, Q1, T1 or T2. Page and file then stay as they are.
+    /// Only this workload, such as S1 or R2. Page and file then stay as they are.
     #[arg(long)]
     only: Option<String>,
     /// How long each run is measured.
@@ -56,16 +57,22 @@ pub(crate) struct Options {
     page: PathBuf,
 }
 
+impl Options {
+    /// Checks them, and makes the folder for the data.
+    fn prepare(&self) -> Result<()> {
+        ensure!(self.rounds > 0 && self.seconds > 0, "nothing to measure in no time");
+        std::fs::create_dir_all(&self.data).with_context(|| format!("make {}", self.data.display()))
+    }
+}
+
 /// Measures, prints the table and writes the files.
 ///
 /// # Errors
 /// When something could not be measured.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    ensure!(options.rounds > 0 && options.seconds > 0, "nothing to measure in no time");
+    options.prepare()?;
     let peers = options.programs.peers();
     let plan = plan(options.only.as_deref(), &peers)?;
-    std::fs::create_dir_all(&options.data)
-        .with_context(|| format!("make {}", options.data.display()))?;
     let mut report = Report {
         host: Host::read()?,
         flin: env!("CARGO_PKG_VERSION").to_owned(),

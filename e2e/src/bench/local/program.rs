@@ -95,8 +95,20 @@ impl Programs {
                 command.arg(ports.client(0).to_string()).arg("--data").arg(folder.join("nodes"));
                 Ok(vec![command])
             }
-            System::RedisAlways => Ok(vec![self.redis(ports, folder, "always")]),
-            System::RedisEverySecond => Ok(vec![self.redis(ports, folder, "everysec")]),
+            System::RedisAlways => Ok(vec![self.redis(ports.client(0), folder, "always")]),
+            System::RedisEverySecond => Ok(vec![self.redis(ports.client(0), folder, "everysec")]),
+            System::RedisThree => {
+                let server = |node: u16| {
+                    let data = folder.join(node.to_string());
+                    fs::create_dir(&data).with_context(|| format!("make {}", data.display()))?;
+                    let mut command = self.redis(ports.client(node), &data, "always");
+                    if node > 0 {
+                        command.args(["--replicaof", "127.0.0.1", &ports.client(0).to_string()]);
+                    }
+                    Ok(command)
+                };
+                (0..system.nodes()).map(server).collect()
+            }
             System::EtcdThree => {
                 let program = self.etcd.as_ref().context("no program of etcd was named")?;
                 let member = |node: u16| {
@@ -132,9 +144,9 @@ impl Programs {
         }
     }
 
-    fn redis(&self, ports: Ports, folder: &Path, sync: &str) -> Command {
+    fn redis(&self, port: u16, folder: &Path, sync: &str) -> Command {
         let mut command = redis_server(&self.redis);
-        command.args(["--port", &ports.client(0).to_string(), "--bind", "127.0.0.1"]);
+        command.args(["--port", &port.to_string(), "--bind", "127.0.0.1"]);
         command.args(["--save", "", "--appendonly", "yes", "--appendfsync", sync, "--dir"]);
         command.arg(folder);
         command

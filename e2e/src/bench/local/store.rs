@@ -81,6 +81,11 @@ impl Store {
         Ok(store)
     }
 
+    /// The port for clients on its first node.
+    pub(super) fn port(&self) -> u16 {
+        self.ports.client(0)
+    }
+
     /// The load generator for it, with the addresses of the nodes: in a cluster of Flin to the leaders. Queues and
     /// topics have one and the same for all.
     ///
@@ -102,7 +107,8 @@ impl Store {
             System::FlinOne
             | System::FlinThree
             | System::RedisAlways
-            | System::RedisEverySecond => {
+            | System::RedisEverySecond
+            | System::RedisThree => {
                 let mut command = Command::new(beside("flin")?);
                 command.args(["bench", "-o", "json", &address(0)]);
                 if self.system == System::FlinThree {
@@ -194,8 +200,10 @@ impl Store {
             // Said once all nodes have caught up.
             System::FlinOne | System::FlinThree => self.said().contains("Ready: "),
             System::RedisAlways | System::RedisEverySecond => {
-                ask(self.ports.client(0), "PING\r\n", "+PONG").is_ok()
+                ask(self.port(), "PING\r\n", "+PONG").is_ok()
             }
+            System::RedisThree => ask(self.port(), "INFO replication\r\n", "master_replid")
+                .is_ok_and(|info| info.matches("state=online").count() == nodes.len() - 1),
             // Both say so once there is a leader that they follow.
             System::EtcdThree => nodes
                 .all(|node| get(self.ports.client(node), "/health", "\"health\":\"true\"").is_ok()),

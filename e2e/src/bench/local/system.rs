@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const PORTS_PER_NODE: u16 = 10;
 
 /// A store that is measured.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum System {
     /// One node of Flin.
@@ -17,6 +17,8 @@ pub(super) enum System {
     RedisAlways,
     /// A Redis that syncs every second: what it acknowledged last may be lost.
     RedisEverySecond,
+    /// A Redis with two replicas, all of which sync at once.
+    RedisThree,
     /// Three members of etcd.
     EtcdThree,
     /// Three servers of NATS that sync before they answer, each key on all of them.
@@ -28,11 +30,12 @@ pub(super) enum System {
 }
 
 impl System {
-    pub(super) const ALL: [System; 8] = [
+    pub(super) const ALL: [System; 9] = [
         System::FlinOne,
         System::FlinThree,
         System::RedisAlways,
         System::RedisEverySecond,
+        System::RedisThree,
         System::EtcdThree,
         System::NatsThree,
         System::RabbitmqThree,
@@ -50,6 +53,7 @@ impl System {
             System::FlinThree => "Flin, three nodes",
             System::RedisAlways => "Redis, fsync always",
             System::RedisEverySecond => "Redis, fsync every second",
+            System::RedisThree => "Redis, two replicas",
             System::EtcdThree => "etcd, three members",
             System::NatsThree => "NATS, three servers",
             System::RabbitmqThree => "RabbitMQ, three servers",
@@ -61,6 +65,7 @@ impl System {
         match self {
             System::FlinOne | System::RedisAlways | System::RedisEverySecond => 1,
             System::FlinThree
+            | System::RedisThree
             | System::EtcdThree
             | System::NatsThree
             | System::RabbitmqThree
