@@ -17,7 +17,7 @@ const HISTORIES: u32 = 3_000;
 pub(crate) fn compare(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let judge = workspace.tool("porcupine-judge");
     go(workspace)
-        .dir(workspace.root.join("crates/check/porcupine"))
+        .dir(workspace.root.join("testing/check/porcupine"))
         .arg("build")
         .args(GO_FLAGS)
         .arg("-o")

@@ -1,6 +1,6 @@
 //! `cargo xtask fuzz`: runs the fuzz targets of all decoders.
 //!
-//! The targets are in `fuzz/`, a package outside of the workspace, because everything below them is compiled
+//! The targets are in `testing/fuzz/`, a package outside of the workspace, because everything below them is compiled
 //! with the counters that guide the fuzzer. That needs neither nightly Rust nor cargo-fuzz: the flags are those
 //! that cargo-fuzz passes for a build without a sanitizer, and `libfuzzer-sys` brings libFuzzer.
 
@@ -44,7 +44,7 @@ const GRACE: Duration = Duration::from_secs(120);
 /// What to fuzz, and for how long.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Only this target, one of the files in fuzz/fuzz_targets
+    /// Only this target, one of the files in testing/fuzz/fuzz_targets
     target: Option<String>,
     /// How long each target runs
     #[arg(long, default_value_t = 10)]
@@ -104,7 +104,7 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step, all: bool, seconds: u32)
 
 /// The names of all targets.
 fn targets(workspace: &Workspace) -> Result<Vec<String>> {
-    let folder = workspace.root.join("fuzz/fuzz_targets");
+    let folder = workspace.root.join("testing/fuzz/fuzz_targets");
     let mut names = Vec::new();
     for entry in std::fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))? {
         let path = entry?.path();
@@ -123,7 +123,7 @@ fn build(workspace: &Workspace, step: &Step, chosen: &[String]) -> Result<PathBu
     // Only with a named target are build scripts and macros compiled without the counters, which they could
     // not be linked with.
     let mut cargo = cargo_without_rocksdb(workspace)
-        .dir(workspace.root.join("fuzz"))
+        .dir(workspace.root.join("testing/fuzz"))
         .env("CARGO_TARGET_DIR", &target)
         .env("CARGO_ENCODED_RUSTFLAGS", RUSTFLAGS.join("\x1F"))
         .args(["build", "--release", "--target", &host]);
@@ -174,7 +174,7 @@ fn run_target(
     seconds: u32,
     log: &Path,
 ) -> Result<FuzzStats> {
-    let (program, own) = (folder.join(target), workspace.root.join("fuzz"));
+    let (program, own) = (folder.join(target), workspace.root.join("testing/fuzz"));
     let kept = workspace.cache.join("fuzz").join(target);
     std::fs::create_dir_all(&kept).with_context(|| format!("make {}", kept.display()))?;
     std::fs::remove_file(log).ok();
@@ -313,7 +313,7 @@ artifact_prefix='/c/key-'; Test unit written to /c/key-crash-0a1b\nBase64: AA==\
         let targets = targets(&workspace).unwrap();
         assert!(targets.len() > 10);
         for target in targets {
-            let folder = workspace.root.join("fuzz/corpus").join(&target);
+            let folder = workspace.root.join("testing/fuzz/corpus").join(&target);
             assert!(folder.read_dir().is_ok_and(|mut files| files.next().is_some()), "{target}");
         }
     }

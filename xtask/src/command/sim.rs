@@ -18,7 +18,7 @@ use crate::workspace::Workspace;
 const MUTANT: &str = "MUTANT ";
 
 /// Seeds that failed once.
-const RECORDED: &str = "crates/sim/seeds.txt";
+const RECORDED: &str = "testing/sim/seeds.txt";
 
 /// Options of `sim`.
 #[derive(Debug, Args)]

@@ -215,7 +215,7 @@ fn prepare_cluster(workspace: &Workspace, progress: &Progress) -> Result<()> {
 fn format(workspace: &Workspace, step: &Step) -> Result<()> {
     run("cargo").dir(&workspace.root).args(["fmt", "--all", "--check"]).logged(step.log())?;
     // The fuzz targets are a workspace of their own.
-    run("cargo").dir(workspace.root.join("fuzz")).args(["fmt", "--check"]).logged(step.log())
+    run("cargo").dir(workspace.root.join("testing/fuzz")).args(["fmt", "--check"]).logged(step.log())
 }
 
 fn clippy(workspace: &Workspace, step: &Step) -> Result<()> {

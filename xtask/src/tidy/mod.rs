@@ -83,7 +83,7 @@ fn source_files(root: &Path) -> Result<Vec<SourceFile>> {
 /// Every package of the workspace, by the name of its folder.
 fn parts(root: &Path) -> Result<Vec<(String, std::path::PathBuf)>> {
     let mut folders = Vec::new();
-    for parent in [root.to_owned(), root.join("crates")] {
+    for parent in ["", "crates", "tools", "testing"].map(|folder| root.join(folder)) {
         for entry in std::fs::read_dir(&parent)? {
             let folder = entry?.path();
             if folder.join("Cargo.toml").is_file() {

@@ -13,7 +13,7 @@ use flin_state::cluster::ClusterState;
 use libfuzzer_sys::fuzz_target;
 
 #[allow(dead_code, missing_docs, unused_imports, reason = "the node uses all of it")]
-#[path = "../../node/src/bootstrap.rs"]
+#[path = "../../../node/src/bootstrap.rs"]
 mod bootstrap;
 
 thread_local! {

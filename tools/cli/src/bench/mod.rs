@@ -1,4 +1,4 @@
-//! `flin bench`: runs the load generator (`crates/load`) and prints its report.
+//! `flin bench`: runs the load generator (`tools/load`) and prints its report.
 
 mod report;
 

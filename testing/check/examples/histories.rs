@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo run --release -p flin-check --example histories -- --seed 1 --count 5000 |
-//!     (cd crates/check/porcupine && go run .)
+//!     (cd testing/check/porcupine && go run .)
 //! ```
 //! The histories have no TTLs and every operation has a client of its own, because Porcupine knows neither TTLs
 //! nor the order of one client's requests.

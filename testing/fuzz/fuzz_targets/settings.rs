@@ -15,7 +15,7 @@ use libfuzzer_sys::fuzz_target;
 use settings::{Given, Settings, SettingsError, effective, flags};
 
 #[allow(dead_code, missing_docs, unused_imports, reason = "the node uses all of it")]
-#[path = "../../node/src/settings/mod.rs"]
+#[path = "../../../node/src/settings/mod.rs"]
 mod settings;
 
 /// The settings whose files are read. They are emptied: a path could be a device without an end, and a default one is
