@@ -6,15 +6,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flin_groups::clock::Clock;
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::rebalance::RebalanceMetrics;
-use flin_groups::router::Router;
+use flin_groups::membership::rebalance::RebalanceMetrics;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::router::Router;
 use flin_groups::{Groups, Input};
+use flin_meta::{Change, ClusterState};
 use flin_proto::admin::{Cluster, ListPartitionsResponse, Node, RecoverResponse};
-use flin_state::cluster::{Change, ClusterState};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{ClusterId, NodeId};
-use flin_state::log::Log;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, NodeId};
+use flin_storage::log::Log;
 
 use crate::cluster::UpgradeCoordinator;
 use crate::grpc::admin::{AdminError, Administration, ConfigUpdate};
@@ -162,7 +162,7 @@ impl AdminHandler {
 
 #[cfg(test)]
 mod tests {
-    use flin_state::cluster::{Genesis, GenesisMember};
+    use flin_meta::{Genesis, GenesisMember};
 
     use super::*;
 

@@ -7,8 +7,8 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use flin_state::cluster::{BadGenesis, Genesis, GenesisMember};
-use flin_state::ids::{ClusterId, NodeId};
+use flin_meta::{BadGenesis, Genesis, GenesisMember};
+use flin_storage::ids::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// The longest bootstrap file that is read; a thousand members need less than half of it.

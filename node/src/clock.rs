@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use flin_groups::clock::{Clock, Sleep};
-use flin_state::ids::Timestamp;
+use flin_storage::ids::Timestamp;
 use rustix::time::{ClockId, clock_gettime};
 
 /// The clocks of the operating system. [`Clock::sleep`] needs tokio's runtime.

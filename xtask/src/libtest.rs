@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     const LOG: &str = "\
-     Running unittests src/lib.rs (target/release/deps/flin_state-1)
+     Running unittests src/lib.rs (target/release/deps/flin_data-1)
 
 running 3 tests
 test slot::braces_choose_the_slot ... ok
@@ -156,7 +156,7 @@ test apply::slow ... ignored
 
 test result: FAILED. 1 passed; 1 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.00s
 
-   Doc-tests flin_state
+   Doc-tests flin_data
 
 test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.10s
 ";
@@ -198,6 +198,6 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
 
     #[test]
     fn log_without_results_has_no_programs() {
-        assert_eq!(read("error: could not compile `flin-state`").programs, 0);
+        assert_eq!(read("error: could not compile `flin-data`").programs, 0);
     }
 }

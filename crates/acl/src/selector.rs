@@ -1,8 +1,8 @@
 //! A set of commands with the keys and channels that they may use.
 
 use bytes::Bytes;
+use flin_data::read::matches;
 use flin_resp::commands::{Flag, Group};
-use flin_state::read::matches;
 
 use crate::catalog::CommandInfo;
 use crate::command_rules::CommandRules;

@@ -1,6 +1,6 @@
 //! Lists the backups of a store, and finds the one to restore.
 
-use flin_state::ids::ClusterId;
+use flin_storage::ids::ClusterId;
 
 use crate::error::{Error, Result};
 use crate::format::manifest::{EMBEDDED, Manifest};

@@ -1,8 +1,8 @@
 //! What a backup reads from, and what a restore writes to.
 
 use bytes::Bytes;
-use flin_state::ids::{FeatureLevel, PartitionId};
-use flin_state::operation::{Reply, Write};
+use flin_data::operation::{Reply, Write};
+use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use crate::error::Result;
 use crate::format::payload::Position;

@@ -7,11 +7,11 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_state::database::Database;
-use flin_state::engine::Reader;
-use flin_state::ids::{FeatureLevel, PartitionId};
-use flin_state::keys::GroupState;
-use flin_state::restore::read_pages;
+use flin_data::database::Database;
+use flin_data::keys::GroupState;
+use flin_data::restore::read_pages;
+use flin_storage::engine::Reader;
+use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use crate::cluster::{Positions, Source};
 use crate::error::{Error, Result};

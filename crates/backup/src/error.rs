@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 
-use flin_state::engine::EngineError;
-use flin_state::ids::PartitionId;
+use flin_storage::engine::EngineError;
+use flin_storage::ids::PartitionId;
 
 /// The result of everything in this crate.
 pub type Result<T> = std::result::Result<T, Error>;

@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use flin_data::operation::{Reply, Write};
 use flin_proto::admin::backup_client::BackupClient;
 use flin_proto::admin::{
     GetPositionsRequest, LogPosition, ReadLogRequest, ReadSnapshotRequest, RestoreRequest,
 };
-use flin_state::ids::{ClusterId, FeatureLevel, PartitionId};
-use flin_state::operation::{Reply, Write};
+use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
 use tokio::runtime::Handle;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;

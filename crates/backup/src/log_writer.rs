@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use flin_state::ids::PartitionId;
+use flin_storage::ids::PartitionId;
 
 use crate::cluster::{Positions, Source};
 use crate::error::{Error, Result};

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
-use flin_state::ids::PartitionId;
+use flin_storage::ids::PartitionId;
 use prost::Message;
 
 use crate::error::{Error, Result};

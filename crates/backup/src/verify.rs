@@ -1,6 +1,6 @@
 //! Reads a backup back.
 
-use flin_state::restore::Row;
+use flin_data::restore::Row;
 
 use crate::catalog::{Selection, Until};
 use crate::error::{Error, Result};

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use flin_state::engine::{EngineError, Result};
+use flin_storage::engine::{EngineError, Result};
 use rocksdb::{DB, WriteBatch, WriteOptions};
 
 use crate::rocks::{RocksOptions, db_options};

@@ -21,8 +21,8 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{ClusterId, NodeId};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, NodeId};
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 

@@ -1,9 +1,9 @@
 //! Storage of a node: the log that all its groups share, the engine with the state of all groups,
 //! and the data directory that holds both.
 //!
-//! - [`log::SharedLog`] implements [`flin_state::log::Log`] over segment files on a [`disk::Disk`].
+//! - [`log::SharedLog`] implements [`flin_storage::log::Log`] over segment files on a [`disk::Disk`].
 //! - [`memory::MemoryEngine`] and, with the feature `rocksdb`, `rocks::RocksEngine` implement
-//!   [`flin_state::engine::Engine`].
+//!   [`flin_storage::engine::Engine`].
 //! - [`record_cache::CachedEngine`] caches user records in front of either.
 //! - [`data_dir::DataDir`] makes sure that the directory belongs to this node and that no other
 //!   process uses it.

@@ -6,7 +6,7 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use flin_state::engine::{Edit, Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch};
+use flin_storage::engine::{Edit, Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch};
 
 /// Above so many unflushed batches a write flushes, as a real engine does when its memtable is full.
 const UNFLUSHED_BATCHES_MAX: usize = 4_096;

@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
-use flin_state::engine::{Edit, Engine, Reader, Result, Stage, Visit, WriteBatch};
-use flin_state::keys::{is_user_record, may_hold_user_records};
+use flin_data::keys::{is_user_record, may_hold_user_records};
+use flin_storage::engine::{Edit, Engine, Reader, Result, Stage, Visit, WriteBatch};
 
 /// Parts of the cache, each with its own lock.
 const SHARDS: usize = 64;
@@ -396,8 +396,8 @@ impl<E: Engine> Engine for CachedEngine<E> {
 mod tests {
     use std::thread;
 
-    use flin_state::ids::GroupId;
-    use flin_state::keys::EngineKey;
+    use flin_data::keys::EngineKey;
+    use flin_storage::ids::GroupId;
 
     use super::*;
     use crate::memory::MemoryEngine;

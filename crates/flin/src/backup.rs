@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use flin_backup::{Folder, Passphrase, Repository, Selection, Target, Until};
-use flin_state::operation::{Reply, Write};
-use flin_state::restore::RestoreWrite;
+use flin_data::operation::{Reply, Write};
+use flin_data::restore::RestoreWrite;
 
 use crate::database::Database;
 use crate::error::{Error, Result};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_state::operation::{Condition, Expiry, Write};
+use flin_data::operation::{Condition, Expiry, Write};
 
 /// The longest time to live, about 146 million years. Longer ones are shortened to it.
 const TTL_MS_MAX: u128 = i64::MAX as u128 / 2;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use flin_state::ids::Timestamp;
+use flin_storage::ids::Timestamp;
 
 /// The system clock, made monotonic: if it is set back, a key that has expired does not come back.
 pub(crate) struct Clock {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use flin_data::operation::{Condition, Read, Reply, Write};
 use flin_engine::disk::{Crash, MemoryDisk};
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memory::MemoryEngine;
 use flin_engine::memtable::MemtableEngine;
-use flin_state::engine::Reader as _;
-use flin_state::ids::Timestamp;
-use flin_state::operation::{Condition, Read, Reply, Write};
+use flin_storage::engine::Reader as _;
+use flin_storage::ids::Timestamp;
 use proptest::prelude::*;
 
 use crate::batch::{bytes, set};

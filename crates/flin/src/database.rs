@@ -7,16 +7,16 @@
 use std::mem;
 use std::sync::Mutex;
 
+use flin_data::apply::Apply;
+use flin_data::command::{Command, Committed, Content};
+use flin_data::keys::GroupState;
+use flin_data::operation::{Read, Reply, Write};
+use flin_data::read::{ReadOutcome, first_due, read_partition};
 use flin_engine::data_dir::EmbeddedDir;
-use flin_state::apply::Apply;
-use flin_state::command::{Command, Committed, Content};
-use flin_state::engine::{self, Engine, Reader, WriteBatch};
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Timestamp};
-use flin_state::keys::GroupState;
-use flin_state::log::{Entry, EntryKind, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError};
-use flin_state::membership::Configuration;
-use flin_state::operation::{Read, Reply, Write};
-use flin_state::read::{ReadOutcome, first_due, read_partition};
+use flin_storage::engine::{self, Engine, Reader, WriteBatch};
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Timestamp};
+use flin_storage::log::{Entry, EntryKind, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError};
+use flin_storage::membership::Configuration;
 
 use crate::clock::Clock;
 use crate::error::{Error, Result};

@@ -3,10 +3,10 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
+use flin_data::operation::Refusal;
 use flin_engine::data_dir::DataDirError;
-use flin_state::engine::EngineError;
-use flin_state::log::LogError;
-use flin_state::operation::Refusal;
+use flin_storage::engine::EngineError;
+use flin_storage::log::LogError;
 
 /// The cause of an error, with its own causes.
 pub type Cause = Arc<dyn std::error::Error + Send + Sync>;

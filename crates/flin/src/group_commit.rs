@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Mutex, MutexGuard};
 
-use flin_state::operation::{Reply, Write};
+use flin_data::operation::{Reply, Write};
 
 use crate::error::{Error, Result};
 

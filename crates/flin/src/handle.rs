@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_state::operation::{
+use flin_data::operation::{
     COMMAND_BYTES_MAX, Condition, ExpireCondition, ExpireTime, Read, Refusal, Reply, TtlUnit, Write,
 };
 

@@ -47,7 +47,7 @@ pub use backup::Backups;
 pub use batch::Batch;
 pub use bytes::Bytes;
 pub use error::{Cause, Error, Result};
-pub use flin_state::operation::{
+pub use flin_data::operation::{
     COMMAND_BYTES_MAX as BATCH_BYTES_MAX, EntryId, KEY_BYTES_MAX, Refusal, VALUE_BYTES_MAX,
 };
 pub use handle::{Flin, Swap, Ttl};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_state::operation::{
+use flin_data::operation::{
     Message as Pushed, QueueRead, QueueSetting, QueueWrite, Read, Receipt, Reply, Write,
 };
 

@@ -4,7 +4,7 @@ use std::ops::{Bound, RangeBounds};
 use std::vec;
 
 use bytes::Bytes;
-use flin_state::operation::{KEY_BYTES_MAX, Read, Reply};
+use flin_data::operation::{KEY_BYTES_MAX, Read, Reply};
 
 use crate::error::Result;
 use crate::handle::Flin;

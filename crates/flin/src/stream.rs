@@ -1,7 +1,7 @@
 //! Streams: entries in the order in which they were added, for any number of readers.
 
 use bytes::Bytes;
-use flin_state::operation::{
+use flin_data::operation::{
     EntryId, NewEntryId, Read, Reply, StreamRead, StreamWrite, Trim, TrimStrategy, Write,
 };
 

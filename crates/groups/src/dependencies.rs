@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_replica::{CatchUpWindow, Message};
-use flin_state::engine::Engine;
-use flin_state::ids::NodeId;
-use flin_state::log::Log;
+use flin_storage::engine::Engine;
+use flin_storage::ids::NodeId;
+use flin_storage::log::Log;
 
-use crate::build::Build;
 use crate::clock::Clock;
-use crate::cluster_view::ClusterView;
+use crate::membership::build::Build;
 use crate::metrics::RaftMetrics;
+use crate::routing::cluster_view::ClusterView;
 
 /// What the raft store of a node is given.
 pub struct Dependencies {

@@ -1,9 +1,9 @@
 //! Failures after which a node must stop, and why a replica could not be restored or created.
 
 use flin_replica::StepError;
-use flin_state::engine::EngineError;
-use flin_state::ids::{GroupId, LogIndex, ReplicaId};
-use flin_state::log::LogError;
+use flin_storage::engine::EngineError;
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId};
+use flin_storage::log::LogError;
 
 /// A failure that stops the node: it can no longer keep what it has acknowledged, or cannot know whether it does.
 #[derive(Debug, thiserror::Error)]

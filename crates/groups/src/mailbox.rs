@@ -7,20 +7,20 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::event::{Changes, ChangesRequest};
+use flin_data::operation::{QueueWrite, Read, Refusal, Reply, WaitFor, Write};
+use flin_meta::{Change, ClusterState};
 use flin_replica::Message;
-use flin_state::cluster::{Change, ClusterState};
-use flin_state::event::{Changes, ChangesRequest};
-use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId};
-use flin_state::operation::{QueueWrite, Read, Refusal, Reply, WaitFor, Write};
+use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
 use tokio::sync::oneshot;
 
-use crate::change_feed::ChangeFeeds;
+use crate::apply::change_feed::ChangeFeeds;
+use crate::apply::event_sink::EventSink;
 use crate::clock::within;
-use crate::completion::{Completion, ReplySender, completion};
-use crate::event_sink::EventSink;
-use crate::key_notifier::KeyNotifier;
-use crate::lease::Leases;
-use crate::requests::{BatchResult, Operations, RequestError};
+use crate::read::lease::Leases;
+use crate::routing::completion::{Completion, ReplySender, completion};
+use crate::routing::requests::{BatchResult, Operations, RequestError};
+use crate::wait::key_notifier::KeyNotifier;
 
 /// Inputs that may wait for the worker; beyond it requests are refused and raft messages dropped.
 pub const INPUTS_MAX: usize = 16_384;

@@ -5,22 +5,22 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use flin_state::cluster::ClusterState;
-use flin_state::ids::{GroupId, ReplicaId, Term};
-use flin_state::log::Entry;
-use flin_state::membership::Configuration;
+use flin_meta::ClusterState;
+use flin_storage::ids::{GroupId, ReplicaId, Term};
+use flin_storage::log::Entry;
+use flin_storage::membership::Configuration;
 
-use crate::applier::{APPLY_TASKS_MAX, Applier, StateMachine};
-use crate::apply_progress::ApplyProgress;
-use crate::apply_queue::{ApplyQueue, LocalApplyQueue};
+use crate::apply::applier::{APPLY_TASKS_MAX, Applier, StateMachine};
+use crate::apply::progress::ApplyProgress;
+use crate::apply::queue::{ApplyQueue, LocalApplyQueue};
 use crate::dependencies::Dependencies;
 use crate::error::Fatal;
-use crate::group::Group;
-use crate::hosting;
-use crate::in_flight::InFlightBytes;
-use crate::local_reads::{LocalReader, disk_read_permits};
 use crate::mailbox::{Groups, Input, Mailbox};
-use crate::worker::Worker;
+use crate::membership::hosting;
+use crate::raft::group::Group;
+use crate::raft::worker::Worker;
+use crate::read::local::{LocalReader, disk_read_permits};
+use crate::routing::in_flight::InFlightBytes;
 
 /// The raft groups of a node, restored and not running yet.
 pub struct RaftStore {

@@ -1,5 +1,5 @@
 //! The encoding of configuration changes, the data of entries of kind
-//! [`flin_state::log::EntryKind::Configuration`].
+//! [`flin_storage::log::EntryKind::Configuration`].
 //!
 //! raft-rs has to be able to read such an entry, so the data is raft's own message `ConfChangeV2` (Protocol
 //! Buffers). That cannot say everything, for example not which node a replica is on. So the whole change is in
@@ -16,8 +16,8 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut, Bytes};
-use flin_state::ids::{NodeId, ReplicaId};
-use flin_state::membership::ConfigurationChange;
+use flin_storage::ids::{NodeId, ReplicaId};
+use flin_storage::membership::ConfigurationChange;
 use prost::Message as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2};
 
@@ -30,7 +30,7 @@ const EXCHANGE: u8 = 3;
 const LEAVE_JOINT: u8 = 4;
 const NUMBER_BYTES: usize = 8;
 
-/// Decodes the data of an entry of kind [`flin_state::log::EntryKind::Configuration`].
+/// Decodes the data of an entry of kind [`flin_storage::log::EntryKind::Configuration`].
 ///
 /// # Errors
 /// [`Malformed::Change`] for an unknown version or kind, and if raft would understand the entry differently.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use flin_state::ids::LogIndex;
+use flin_storage::ids::LogIndex;
 
 /// The configuration changes in one log.
 #[derive(Clone, Debug, PartialEq, Eq)]

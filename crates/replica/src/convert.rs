@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_state::ids::{LogIndex, ReplicaId, Term};
-use flin_state::log::{Entry, EntryKind, HardState};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{LogIndex, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind, HardState};
+use flin_storage::membership::Configuration;
 use raft::eraftpb;
 
 pub(crate) fn entry_from_raft(entry: eraftpb::Entry) -> Entry {

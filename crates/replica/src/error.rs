@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use flin_state::ids::{GroupId, LogIndex, ReplicaId};
-use flin_state::log::LogError;
-use flin_state::membership::ImpossibleChange;
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId};
+use flin_storage::log::LogError;
+use flin_storage::membership::ImpossibleChange;
 
 /// The replica cannot start, or cannot go on. The node has to stop.
 #[derive(Debug, thiserror::Error)]

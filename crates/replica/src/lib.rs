@@ -34,7 +34,7 @@
 //! # Configuration changes
 //!
 //! The configuration (voters, learners, and their nodes) is part of the replicated state. A
-//! [`flin_state::membership::ConfigurationChange`] is proposed as an entry
+//! [`flin_storage::membership::ConfigurationChange`] is proposed as an entry
 //! ([`Replica::propose_configuration`]). The state machine computes the new configuration, and the caller
 //! reports it ([`Replica::apply_configuration`]). After a restart the configuration is that of the durable
 //! state, and the entries after it are applied again. [`next_move_step`] decides which change is next.
@@ -45,7 +45,7 @@
 //! others can elect a leader without a replica that was removed, so that one may be shut down.
 //!
 //! A new replica starts with an empty log and no configuration, and accepts any leader. It gets a snapshot,
-//! because every log begins after [`flin_state::log::INITIAL_INDEX`]. A replica that was removed may not know
+//! because every log begins after [`flin_storage::log::INITIAL_INDEX`]. A replica that was removed may not know
 //! it, so the meta state decides when it is deleted.
 //!
 //! # Messages are not trusted

@@ -8,8 +8,8 @@
 //! A snapshot message has no data, only a head with index, term and configuration. The node transfers the data.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::membership::Configuration;
 use prost::Message as _;
 use raft::eraftpb::{self, MessageType};
 

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use flin_state::cluster::{Job, Placement};
-use flin_state::ids::ReplicaId;
-use flin_state::membership::{Configuration, ConfigurationChange};
+use flin_meta::{Job, Placement};
+use flin_storage::ids::ReplicaId;
+use flin_storage::membership::{Configuration, ConfigurationChange};
 
 use crate::status::{Role, Status};
 
@@ -153,7 +153,7 @@ impl Reconfiguration<'_> {
 
 #[cfg(test)]
 mod tests {
-    use flin_state::ids::{LogIndex, NodeId, Term};
+    use flin_storage::ids::{LogIndex, NodeId, Term};
 
     use super::*;
     use crate::status::PeerProgress;

@@ -1,6 +1,6 @@
 //! Timeouts and limits of a replica.
 
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 
 use crate::catch_up::CatchUpWindow;
 

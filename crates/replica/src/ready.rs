@@ -1,7 +1,7 @@
 //! What a replica has for its caller to persist, send and apply.
 
-use flin_state::ids::{LogIndex, ReplicaId, Term};
-use flin_state::log::{Entry, LogEdit};
+use flin_storage::ids::{LogIndex, ReplicaId, Term};
+use flin_storage::log::{Entry, LogEdit};
 
 use crate::message::{Message, SnapshotHead};
 use crate::status::Role;

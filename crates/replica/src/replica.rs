@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_state::ids::{LogIndex, ReplicaId};
-use flin_state::log::{HardState, Log};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{LogIndex, ReplicaId};
+use flin_storage::log::{HardState, Log};
+use flin_storage::membership::Configuration;
 use raft::eraftpb::{self, MessageType};
 use raft::{ProgressState, RawNode, SnapshotStatus};
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use flin_state::ids::{LogIndex, ReplicaId, Term};
+use flin_storage::ids::{LogIndex, ReplicaId, Term};
 
 /// The role of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

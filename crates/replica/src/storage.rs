@@ -6,9 +6,9 @@
 use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
 
-use flin_state::ids::{GroupId, LogIndex};
-use flin_state::log::{Entry, Log, LogError};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::log::{Entry, Log, LogError};
+use flin_storage::membership::Configuration;
 use raft::eraftpb;
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 

@@ -1,7 +1,7 @@
 //! Validates messages of peers before raft-rs sees them. Without any of these checks raft-rs 0.7 would panic on
 //! such a message, or get into a state that it cannot leave.
 
-use flin_state::ids::{GroupId, LogIndex, ReplicaId};
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId};
 use raft::eraftpb::{self, EntryType, MessageType};
 
 use crate::conf_change;

@@ -1,13 +1,13 @@
 //! The cluster as this node sees it: the cluster state, and the latest reports of leaders and nodes.
 
-use flin_groups::cluster_view::{ClusterView, Leadership};
-use flin_groups::rebalance::RebalanceMetrics;
-use flin_groups::rebalance::reported_sizes;
+use flin_data::slot::slots_of;
+use flin_groups::membership::rebalance::RebalanceMetrics;
+use flin_groups::membership::rebalance::reported_sizes;
+use flin_groups::routing::cluster_view::{ClusterView, Leadership};
+use flin_meta::{ClusterState, MemberState, plan_moves};
 use flin_proto::admin::member::State;
 use flin_proto::admin::{Cluster, Member, Partition, Rebalance, RebalanceSettings};
-use flin_state::cluster::{self, ClusterState, MemberState, plan_moves};
-use flin_state::ids::{GroupId, NodeId, PartitionId};
-use flin_state::slot::slots_of;
+use flin_storage::ids::{GroupId, NodeId, PartitionId};
 
 use crate::cluster::has_leader;
 
@@ -51,7 +51,7 @@ impl Overview<'_> {
         count(self.groups().filter(|group| !self.is_led(&self.cluster_view.leadership(*group))))
     }
 
-    fn member(&self, node: NodeId, member: &cluster::Member) -> Member {
+    fn member(&self, node: NodeId, member: &flin_meta::Member) -> Member {
         let holds = |group: &GroupId| self.state.replicas_of(*group).iter().any(|p| p.node == node);
         let leads = |group: &GroupId| {
             let known = self.cluster_view.leadership(*group);
@@ -96,7 +96,7 @@ impl Overview<'_> {
         let slots = slots_of(partition, self.state.partitions);
         let led = self.is_led(&known);
         let job = self.state.jobs.get(&group);
-        let node = |end: Option<cluster::Placement>| end.map_or(0, |placement| placement.node.0);
+        let node = |end: Option<flin_meta::Placement>| end.map_or(0, |placement| placement.node.0);
         Partition {
             partition: u32::from(partition.0),
             first_slot: u32::from(slots.start),
@@ -160,10 +160,10 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
 mod tests {
     use std::sync::Arc;
 
-    use flin_groups::cluster_view::LIVENESS_TIMEOUT_MS;
+    use flin_groups::routing::cluster_view::LIVENESS_TIMEOUT_MS;
+    use flin_meta::{Genesis, GenesisMember, Job, Placement};
     use flin_proto::peer::{LeaderReport, LedGroup};
-    use flin_state::cluster::{Genesis, GenesisMember, Job, Placement};
-    use flin_state::ids::{ClusterId, ReplicaId};
+    use flin_storage::ids::{ClusterId, ReplicaId};
 
     use super::*;
     use crate::metrics::Metrics;

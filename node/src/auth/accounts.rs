@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flin_acl::{PasswordHash, User};
-use flin_state::cluster::{ClusterState, StoredUser};
+use flin_meta::{ClusterState, StoredUser};
 use tracing::error;
 
 use crate::settings::{Secret, Secrets};

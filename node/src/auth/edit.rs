@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_acl::{RuleError, User};
-use flin_groups::requests::RequestError;
-use flin_state::cluster::{Change, ClusterState, Rejected, StoredUser};
-use flin_state::ids::FeatureLevel;
+use flin_groups::routing::requests::RequestError;
+use flin_meta::{Change, ClusterState, Rejected, StoredUser};
+use flin_storage::ids::FeatureLevel;
 
 use super::accounts::{Account, RESERVED_USERS};
 use super::audit::Kind;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::clock::Clock;
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::requests::RequestError;
-use flin_groups::router::Router;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::requests::RequestError;
+use flin_groups::routing::router::Router;
+use flin_meta::{Change, ClusterState, MemberState};
 use flin_proto::peer::WatchClusterRequest;
-use flin_state::cluster::{Change, ClusterState, MemberState};
-use flin_state::ids::{GroupId, NodeId};
+use flin_storage::ids::{GroupId, NodeId};
 use futures::future::join_all;
 use tokio::time::timeout;
 

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_state::engine::{self, Engine, Reader};
-use flin_state::ids::GroupId;
-use flin_state::keys::GroupState;
-use flin_state::restore::read_pages;
+use flin_data::keys::GroupState;
+use flin_data::restore::read_pages;
+use flin_storage::engine::{self, Engine, Reader};
+use flin_storage::ids::GroupId;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

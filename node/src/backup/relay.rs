@@ -10,7 +10,7 @@ use flin_proto::admin::{
     GetPositionRequest, LogPosition, ReadLogRequest, ReadLogResponse, ReadSnapshotRequest,
     ReadSnapshotResponse,
 };
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 use tokio::sync::OnceCell;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};

@@ -4,19 +4,19 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_groups::requests::{Operations, Requests, Route};
-use flin_groups::router::Router;
+use flin_data::keys::GroupState;
+use flin_data::operation::Read;
+use flin_data::slot::PARTITIONS_MAX;
+use flin_groups::routing::requests::{Operations, Requests, Route};
+use flin_groups::routing::router::Router;
 use flin_proto::admin::backup_replica_server::{BackupReplica, BackupReplicaServer};
 use flin_proto::admin::{
     GetPositionRequest, LogPosition, ReadLogRequest, ReadLogResponse, ReadSnapshotRequest,
     ReadSnapshotResponse, SnapshotCursor,
 };
-use flin_state::engine::Engine;
-use flin_state::ids::{GroupId, LogIndex, PartitionId};
-use flin_state::keys::GroupState;
-use flin_state::log::{Entry, EntryKind, Log, LogError};
-use flin_state::operation::Read;
-use flin_state::slot::PARTITIONS_MAX;
+use flin_storage::engine::Engine;
+use flin_storage::ids::{GroupId, LogIndex, PartitionId};
+use flin_storage::log::{Entry, EntryKind, Log, LogError};
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

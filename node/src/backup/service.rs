@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use flin_data::operation::{Reply, Write};
+use flin_data::restore::{RestoreWrite, Row};
+use flin_data::slot::partition_of_key;
 use flin_groups::clock::Clock;
-use flin_groups::requests::{Batch, Operations, Requests, Route};
-use flin_groups::router::Router;
+use flin_groups::routing::requests::{Batch, Operations, Requests, Route};
+use flin_groups::routing::router::Router;
+use flin_meta::ClusterState;
 use flin_proto::admin::backup_server::{Backup, BackupServer};
 use flin_proto::admin::{
     GetPositionRequest, GetPositionsRequest, GetPositionsResponse, ReadLogRequest, ReadLogResponse,
     ReadSnapshotRequest, ReadSnapshotResponse, RestoreRequest, RestoreResponse,
 };
-use flin_state::cluster::ClusterState;
-use flin_state::ids::{NodeId, PartitionId};
-use flin_state::operation::{Reply, Write};
-use flin_state::restore::{RestoreWrite, Row};
-use flin_state::slot::partition_of_key;
+use flin_storage::ids::{NodeId, PartitionId};
 use futures::{StreamExt, TryStreamExt, stream};
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::router::Router;
-use flin_state::cluster::{Change, ClusterState};
-use flin_state::ids::NodeId;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::router::Router;
+use flin_meta::{Change, ClusterState};
+use flin_storage::ids::NodeId;
 use serde::Deserialize;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
@@ -129,8 +129,8 @@ pub(crate) async fn advertise(
 
 #[cfg(test)]
 mod tests {
-    use flin_state::cluster::{Genesis, GenesisMember};
-    use flin_state::ids::ClusterId;
+    use flin_meta::{Genesis, GenesisMember};
+    use flin_storage::ids::ClusterId;
 
     use super::*;
 

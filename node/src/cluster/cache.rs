@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-use flin_state::cluster::ClusterState;
+use flin_meta::ClusterState;
 
 /// The state in `path`; `None` if there is no file or it is damaged, for it is only a hint.
 pub(crate) fn load(path: &Path) -> Option<ClusterState> {

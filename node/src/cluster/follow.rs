@@ -9,10 +9,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_groups::cluster_view::ClusterView;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_meta::{ClusterState, Genesis, MemberState};
 use flin_proto::peer::WatchClusterRequest;
-use flin_state::cluster::{ClusterState, Genesis, MemberState};
-use flin_state::ids::{GroupId, NodeId};
+use flin_storage::ids::{GroupId, NodeId};
 use futures::StreamExt as _;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -143,8 +143,8 @@ fn addresses(genesis: &Genesis, state: Option<&ClusterState>, own: NodeId) -> Ve
 
 #[cfg(test)]
 mod tests {
-    use flin_state::cluster::GenesisMember;
-    use flin_state::ids::ClusterId;
+    use flin_meta::GenesisMember;
+    use flin_storage::ids::ClusterId;
 
     use super::*;
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use flin_meta::ClusterState;
 use flin_proto::peer::{JoinRequest, JoinResponse};
-use flin_state::cluster::ClusterState;
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::NodeId;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
 use futures::future::join_all;
 use tokio::time::Instant;
 use tonic::Status;
@@ -208,8 +208,8 @@ pub(crate) fn random_nonce() -> String {
 
 #[cfg(test)]
 mod tests {
-    use flin_state::cluster::{Genesis, GenesisMember};
-    use flin_state::ids::ClusterId;
+    use flin_meta::{Genesis, GenesisMember};
+    use flin_storage::ids::ClusterId;
 
     use super::*;
     use crate::bootstrap::Phase;

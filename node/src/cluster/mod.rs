@@ -15,10 +15,10 @@ mod upgrade;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use flin_groups::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS, Leadership};
+use flin_groups::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS, Leadership};
 use flin_groups::{Groups, Input};
-use flin_state::cluster::{ClusterState, Genesis, RemovalReason};
-use flin_state::ids::NodeId;
+use flin_meta::{ClusterState, Genesis, RemovalReason};
+use flin_storage::ids::NodeId;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_state::database::Database;
-use flin_state::feature_level::FeatureLevel;
+use flin_data::database::Database;
+use flin_storage::feature_level::FeatureLevel;
 use serde::Deserialize;
 
 use super::Console;

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use flin_meta::MemberState;
 use flin_proto::peer::{DiagnoseRequest, Diagnostics};
-use flin_state::cluster::MemberState;
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::timeout;

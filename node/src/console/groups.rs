@@ -1,7 +1,7 @@
 //! The consumer groups of a topic or stream, and how far behind they are.
 
 use bytes::Bytes;
-use flin_state::operation::{EntryId, GROUPS_MAX, Read, Reply, StreamRead, shard_key};
+use flin_data::operation::{EntryId, GROUPS_MAX, Read, Reply, StreamRead, shard_key};
 
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 use crate::keyspace::reply::{array, number, numbers, parts, unexpected};

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use flin_groups::cluster_view::ClusterView;
-use flin_state::ids::PartitionId;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_storage::ids::PartitionId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};

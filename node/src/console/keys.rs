@@ -2,11 +2,11 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Browse, DatabaseRead, Kind, Read, Reply};
 use flin_resp::Value as Resp;
 use flin_resp::commands::Flag;
-use flin_state::database::Database;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Browse, DatabaseRead, Kind, Read, Reply};
+use flin_storage::ids::PartitionId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -34,7 +34,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
 use flin_proto::admin::catalog_server::CatalogServer;
-use flin_state::ids::ClusterId;
+use flin_storage::ids::ClusterId;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;

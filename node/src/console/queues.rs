@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_state::operation::{
+use flin_data::operation::{
     Inspection, Kind, MessagePosition, MessageState, QUEUE_SHARDS_MAX, QueueRead, QueueSetting,
     QueueWrite, Read, Reply, Write,
 };

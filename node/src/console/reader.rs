@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::operation::{Read, Reply};
+use flin_data::slot::partition_of_key;
 use flin_groups::clock::Clock;
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::requests::{RequestError, Requests};
-use flin_groups::router::Router;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Reply};
-use flin_state::slot::partition_of_key;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::requests::{RequestError, Requests};
+use flin_groups::routing::router::Router;
+use flin_storage::ids::PartitionId;
 use futures::{StreamExt as _, stream};
 use tokio::time::timeout;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_state::database::Database;
-use flin_state::operation::{
+use flin_data::database::Database;
+use flin_data::operation::{
     ExpireCondition, ExpireTime, MESSAGES_MAX, NAME_BYTES_MAX, Read, Reply, Write,
 };
 use serde::{Deserialize, Serialize};

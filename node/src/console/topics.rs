@@ -1,7 +1,7 @@
 //! Calls about topics and streams. A stream is shown as a topic with one shard.
 
 use bytes::Bytes;
-use flin_state::operation::{EntryId, Kind, Read, Refusal, Reply, STREAM_LIMITS, StreamRead};
+use flin_data::operation::{EntryId, Kind, Read, Refusal, Reply, STREAM_LIMITS, StreamRead};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

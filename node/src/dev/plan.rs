@@ -7,8 +7,8 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use flin_state::cluster::{Genesis, GenesisMember};
-use flin_state::ids::{ClusterId, NodeId};
+use flin_meta::{Genesis, GenesisMember};
+use flin_storage::ids::{ClusterId, NodeId};
 use flin_tls::{Authority, CA_FILE, Connector, Mode, valid_for};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;

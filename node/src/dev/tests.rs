@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use flin_proto::admin::{Cluster, ListPartitionsResponse, Node, Partition, RecoverResponse};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{ClusterId, NodeId};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, NodeId};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;

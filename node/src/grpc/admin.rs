@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 
-use flin_groups::requests::RequestError;
+use flin_groups::routing::requests::RequestError;
+use flin_meta::{ClusterState, MOVES_MAX, RebalanceSettings};
 use flin_proto::admin::admin_server::Admin;
 use flin_proto::admin::{
     Cluster, ConfigureRequest, ConfigureResponse, ConfirmFormedRequest, ConfirmFormedResponse,
@@ -13,9 +14,8 @@ use flin_proto::admin::{
     RemoveMemberRequest, RemoveMemberResponse, SetDrainingRequest, SetDrainingResponse,
     StepDownRequest, StepDownResponse,
 };
-use flin_state::cluster::{ClusterState, MOVES_MAX, RebalanceSettings};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{BadClusterId, ClusterId, NodeId};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{BadClusterId, ClusterId, NodeId};
 use tonic::{Request, Response, Status};
 
 /// The settings of a cluster to change; `None` leaves one as it is.

@@ -17,7 +17,7 @@ mod users;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_groups::requests::Requests;
+use flin_groups::routing::requests::Requests;
 use flin_proto::admin::admin_server::AdminServer;
 use flin_proto::admin::users_server::UsersServer;
 use flin_proto::keys::keys_server::KeysServer;

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_data::operation::{Message, QueueRead, QueueSetting, QueueWrite, Receipt, Reply};
+use flin_groups::routing::requests::Requests;
 use flin_proto::keys::messages_response::Message as Told;
 use flin_proto::keys::queues_server::Queues;
 use flin_proto::keys::{
@@ -12,7 +13,6 @@ use flin_proto::keys::{
     MessagesResponse, PeekRequest, PushRequest, PushResponse, QueueRequest, QueueSettings,
     ReceiptsResponse, RedriveRequest, RedriveResponse, ReturnRequest, TakeRequest,
 };
-use flin_state::operation::{Message, QueueRead, QueueSetting, QueueWrite, Receipt, Reply};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_batch::Batch;
-use flin_groups::requests::Requests;
+use flin_data::operation::{
+    EntryId, Position, Producer, Read, Reply, StartPosition, StreamRead, TopicGroupWrite, WaitFor,
+};
+use flin_groups::routing::requests::Requests;
 use flin_proto::keys::fetch_response::Entry as Fetched;
 use flin_proto::keys::join_response::Share;
 use flin_proto::keys::publish_response::Place;
@@ -15,9 +18,6 @@ use flin_proto::keys::{
     DeleteGroupResponse, DeleteTopicResponse, FetchRequest, FetchResponse, Field, JoinRequest,
     JoinResponse, LeaveRequest, LeaveResponse, ListGroupsResponse, PublishRequest, PublishResponse,
     SeekGroupRequest, StreamSettings, Topic, TopicGroup, TopicRequest, topic_group,
-};
-use flin_state::operation::{
-    EntryId, Position, Producer, Read, Reply, StartPosition, StreamRead, TopicGroupWrite, WaitFor,
 };
 use prost::Message as _;
 use tonic::{Request, Response, Status};

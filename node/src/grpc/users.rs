@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_groups::requests::RequestError;
+use flin_groups::routing::requests::RequestError;
 use flin_proto::admin::users_server::Users;
 use flin_proto::admin::{
     DeleteUserRequest, DeleteUserResponse, ListUsersRequest, ListUsersResponse, PutUserRequest,

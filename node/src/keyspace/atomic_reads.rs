@@ -5,11 +5,11 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use flin_groups::requests::{Batch, Operations, Requests};
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Reply};
-use flin_state::slot::PARTITIONS_MAX;
-use flin_state::transaction::TransactionRead;
+use flin_data::operation::{Read, Reply};
+use flin_data::slot::PARTITIONS_MAX;
+use flin_data::transaction::TransactionRead;
+use flin_groups::routing::requests::{Batch, Operations, Requests};
+use flin_storage::ids::PartitionId;
 
 use super::{Keyspace, OperationError, checked, only, reply};
 

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::transaction::{Abort, Transaction};
 use flin_groups::clock::Clock;
-use flin_groups::requests::{RequestError, Requests};
+use flin_groups::routing::requests::{RequestError, Requests};
 use flin_groups::transaction::Coordinator;
-use flin_state::transaction::{Abort, Transaction};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;

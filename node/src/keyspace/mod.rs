@@ -11,11 +11,11 @@ mod wait;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_groups::requests::{Batch, Operations, RequestError, Requests, Route};
-use flin_state::database::Database;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Refusal, Reply, Write};
-use flin_state::slot::partition_of_key;
+use flin_data::database::Database;
+use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::slot::partition_of_key;
+use flin_groups::routing::requests::{Batch, Operations, RequestError, Requests, Route};
+use flin_storage::ids::PartitionId;
 
 pub(crate) use wait::Deadline;
 

@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::{RequestError, Requests};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::operation::{
+use flin_data::operation::{
     MESSAGES_MAX, Message, QUEUE_SHARDS_MAX, QueueRead, QueueSetting, QueueWrite, RUN_REPLY_BYTES,
     Read, Receipt, Refusal, Reply, TtlUnit, WaitFor, Write, shard_key,
 };
+use flin_groups::routing::requests::{RequestError, Requests};
+use flin_storage::feature_level::FeatureLevel;
 use futures::future::{FutureExt as _, join_all, try_join_all};
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,8 +1,8 @@
 //! What is inside a [`Reply`] whose form follows from the operation.
 
-use flin_groups::requests::RequestError;
-use flin_state::UnexpectedReply;
-use flin_state::operation::Reply;
+use flin_data::UnexpectedReply;
+use flin_data::operation::Reply;
+use flin_groups::routing::requests::RequestError;
 
 use super::OperationError;
 

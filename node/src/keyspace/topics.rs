@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use flin_batch::Batch;
-use flin_groups::requests::Requests;
-use flin_state::operation::{
+use flin_data::operation::{
     EntryId, Producer, Read, Refusal, Reply, STREAM_LIMITS, Start, StartPosition, StreamRead,
     StreamWrite, TopicGroupWrite, TopicRead, TopicWrite, Write, shard_key,
 };
+use flin_groups::routing::requests::Requests;
 use futures::future::{join_all, try_join_all};
 use xxhash_rust::xxh3::xxh3_64;
 

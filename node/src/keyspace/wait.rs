@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
-use flin_state::operation::{Read, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep};
+use flin_data::operation::{Read, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep};
+use flin_groups::routing::requests::Requests;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_groups::cluster_view::ClusterView;
+use flin_groups::routing::cluster_view::ClusterView;
 use flin_proto::peer::NodeLoad;
 use flin_resp::commands::{self, Flag};
 use tokio::time::{Instant, sleep};

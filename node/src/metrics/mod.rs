@@ -10,8 +10,8 @@ mod running;
 
 use std::sync::Arc;
 
+use flin_groups::membership::rebalance::RebalanceMetrics;
 use flin_groups::metrics::RaftMetrics;
-use flin_groups::rebalance::RebalanceMetrics;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;

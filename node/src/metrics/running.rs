@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use flin_groups::cluster_view::{ClusterView, DiskSpace};
+use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;

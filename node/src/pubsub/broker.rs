@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use flin_proto::peer::{BrokerBatch, BrokerRequest, BrokerResponse, BrokerResponses, Publication};
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 use futures::future::join_all;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::mpsc;

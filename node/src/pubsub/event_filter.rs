@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
-use flin_state::database::Database;
-use flin_state::operation::{Read, Reply};
+use flin_data::database::Database;
+use flin_data::operation::{Read, Reply};
+use flin_groups::routing::requests::Requests;
 
 use crate::keyspace::Keyspace;
 

@@ -1,10 +1,10 @@
 //! Publishes keyspace events on the channels that Redis has for them.
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::event::KeyEvent;
 use flin_groups::EventSink;
 use flin_proto::peer::Publication;
-use flin_state::database::Database;
-use flin_state::event::KeyEvent;
 
 use super::broker::Broker;
 use super::event_filter::EventFilter;

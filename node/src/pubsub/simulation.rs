@@ -7,7 +7,7 @@ use std::time::Duration;
 use flin_proto::peer::{
     BrokerBatch, BrokerRequest, BrokerResponses, Publication, SubscriptionKind,
 };
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 use futures::future::join_all;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use flin_data::read::matches;
 use flin_proto::peer::{BrokerResponse, Publication, SubscriptionKind, SubscriptionQuery};
 use flin_resp::{Protocol, Value};
-use flin_state::read::matches;
 
 use super::inbox::Inbox;
 

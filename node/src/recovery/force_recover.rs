@@ -10,17 +10,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_data::keys::{GroupState, group_deletion};
 use flin_groups::Fatal;
-use flin_groups::replay::replay;
+use flin_groups::apply::replay::replay;
+use flin_meta::{ClusterState, Placement};
 use flin_replica::repair_log;
-use flin_state::cluster::{ClusterState, Placement};
-use flin_state::engine::{Edit, Engine, EngineError, WriteBatch};
-use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
-use flin_state::keys::{GroupState, group_deletion};
-use flin_state::log::{
+use flin_storage::engine::{Edit, Engine, EngineError, WriteBatch};
+use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::log::{
     GroupRecord, HardState, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError,
 };
-use flin_state::membership::Configuration;
+use flin_storage::membership::Configuration;
 use tracing::{info, warn};
 
 use super::{ForcedReplica, load, remove};
@@ -223,17 +223,17 @@ fn hosted(log: &dyn Log, group: GroupId) -> Option<ReplicaId> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use flin_data::command::Command;
+    use flin_data::operation::Write;
     use flin_engine::disk::MemoryDisk;
     use flin_engine::log::{LogOptions, SharedLog};
     use flin_engine::memory::MemoryEngine;
-    use flin_groups::hosting::{NewReplica, create_replicas};
+    use flin_groups::membership::hosting::{NewReplica, create_replicas};
+    use flin_meta::{Genesis, GenesisMember};
     use flin_replica::{Options, Replica};
-    use flin_state::cluster::{Genesis, GenesisMember};
-    use flin_state::command::Command;
-    use flin_state::engine::Reader as _;
-    use flin_state::ids::{ClusterId, Timestamp};
-    use flin_state::log::{Entry, EntryKind};
-    use flin_state::operation::Write;
+    use flin_storage::engine::Reader as _;
+    use flin_storage::ids::{ClusterId, Timestamp};
+    use flin_storage::log::{Entry, EntryKind};
 
     use super::*;
     use crate::recovery::{Order, store};

@@ -2,7 +2,7 @@
 //!
 //! A group without a majority of its voters commits nothing any more. Only people can know that the lost nodes never come
 //! back, so nothing here happens by itself. The node that is asked to recover surveys every other node that is left
-//! ([`survey`]), judges each group (`flin_state::cluster::judge`), and if data loss is accepted sends each node an [`Order`]:
+//! ([`survey`]), judges each group (`flin_meta::judge`), and if data loss is accepted sends each node an [`Order`]:
 //! the groups whose only voter its replica becomes ([`coordinator`]). A node writes the order to disk and restarts; the order
 //! is carried out before any replica runs ([`force_recover`]).
 
@@ -16,8 +16,8 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use flin_engine::data_dir::RECOVERY_FILE;
-use flin_state::cluster::ClusterState;
-use flin_state::ids::{ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Term};
+use flin_meta::ClusterState;
+use flin_storage::ids::{ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Term};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use coordinator::RecoveryCoordinator;

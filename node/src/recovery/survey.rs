@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use flin_groups::cluster_view::ClusterView;
+use flin_data::Malformed;
+use flin_data::keys::GroupState;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_meta::{ClusterState, Sighting};
 use flin_proto::peer::{Sighting as WireSighting, SurveyResponse};
-use flin_state::Malformed;
-use flin_state::cluster::{ClusterState, Sighting};
-use flin_state::engine::{Engine, EngineError};
-use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
-use flin_state::keys::GroupState;
-use flin_state::log::{GroupRecord, Log, LogError};
+use flin_storage::engine::{Engine, EngineError};
+use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::log::{GroupRecord, Log, LogError};
 
 use crate::transport::joining::wire_state;
 
@@ -90,7 +90,7 @@ pub(super) fn decode(
 
 #[cfg(test)]
 mod tests {
-    use flin_state::membership::Configuration;
+    use flin_storage::membership::Configuration;
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_groups::requests::Topology;
+use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 use flin_resp::commands::{Command, Flag};
 use futures::StreamExt as _;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::transaction::{Abort, Transaction};
 use flin_groups::EventSink;
-use flin_groups::requests::RequestError;
+use flin_groups::routing::requests::RequestError;
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::database::Database;
-use flin_state::operation::{Read, Refusal, Reply, Write};
-use flin_state::transaction::{Abort, Transaction};
 
 use super::operation::Operation;
 use super::{Services, errors, monitor};

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::{RequestError, Requests, Route, Topology};
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::database::Database;
-use flin_state::ids::FeatureLevel;
-use flin_state::operation::{
+use flin_data::database::Database;
+use flin_data::operation::{
     EntryId, Read, Refusal, Reply, StreamRead, WaitFor, WaiterId, WaiterRequest, WaiterStep,
 };
+use flin_groups::routing::requests::{RequestError, Requests, Route, Topology};
+use flin_resp::Value;
+use flin_resp::commands::Command;
+use flin_storage::ids::FeatureLevel;
 use futures::future::{FutureExt as _, join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{sleep, timeout};
@@ -399,6 +399,6 @@ impl<R: Requests> Run<'_, R> {
 
     fn error(&self, key: &[u8], error: &OperationError) -> Value {
         let Context { command, mode, topology, .. } = self.context;
-        errors::operation(error, command, Some(flin_state::slot::slot_of(key)), *mode, topology)
+        errors::operation(error, command, Some(flin_data::slot::slot_of(key)), *mode, topology)
     }
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use bytes::{Bytes, BytesMut};
-use flin_groups::requests::Requests;
+use flin_groups::routing::requests::Requests;
 use flin_groups::snapshot::ProgressTimeout;
 use flin_proto::peer::Publication;
 use flin_resp::{RequestDecoder, Value};

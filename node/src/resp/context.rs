@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::Topology;
+use flin_groups::routing::requests::Topology;
 use flin_resp::commands::Command;
 use futures::future::OptionFuture;
 use tokio::io::Interest;

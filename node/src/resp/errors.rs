@@ -6,10 +6,10 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use flin_groups::requests::{RequestError, Topology};
+use flin_data::operation::Refusal;
+use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::commands::Command;
 use flin_resp::{ProtocolError, Value};
-use flin_state::operation::Refusal;
 
 use super::Mode;
 use crate::client_memory::Exhausted;

@@ -1,10 +1,10 @@
 //! What EXEC does with the queued requests: one write where one partition suffices, else a transaction.
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Read, Reply, Write};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::database::Database;
-use flin_state::operation::{Read, Reply, Write};
 
 use super::atomic::{Atomic, Stop};
 use super::commands::{self, Plan, Procedure, in_database};

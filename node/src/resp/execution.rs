@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use flin_groups::requests::{Batch, BatchResult, Operations, RequestError, Requests, Route};
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Refusal, Reply};
+use flin_data::operation::{Read, Refusal, Reply};
+use flin_groups::routing::requests::{
+    Batch, BatchResult, Operations, RequestError, Requests, Route,
+};
+use flin_storage::ids::PartitionId;
 use futures::future::{join, join_all};
 
 use crate::client_memory::MemoryReservation;

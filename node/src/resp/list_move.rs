@@ -1,9 +1,9 @@
 //! Moving a value between lists of two partitions, as a transaction.
 
 use bytes::Bytes;
-use flin_state::operation::{End, ListRead, ListWrite, Read, Reply, Write};
-use flin_state::slot::partition_of_key;
-use flin_state::transaction::{Abort, Transaction};
+use flin_data::operation::{End, ListRead, ListWrite, Read, Reply, Write};
+use flin_data::slot::partition_of_key;
+use flin_data::transaction::{Abort, Transaction};
 
 use super::operation::Operation;
 

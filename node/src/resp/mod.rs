@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::clock::Clock;
-use flin_groups::requests::Requests;
+use flin_groups::routing::requests::Requests;
 use flin_resp::Limits;
 use rustix::net::sockopt;
 use tokio::io::AsyncWriteExt;

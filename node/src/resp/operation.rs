@@ -1,6 +1,6 @@
 //! One operation of a command.
 
-use flin_state::operation::{Read, Refusal, Write};
+use flin_data::operation::{Read, Refusal, Write};
 
 /// One operation on one partition.
 #[derive(Clone, Debug, PartialEq)]

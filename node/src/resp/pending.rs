@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use flin_groups::requests::Topology;
+use flin_data::operation::Reply;
+use flin_groups::routing::requests::Topology;
 use flin_resp::commands::{self, Command};
 use flin_resp::{Protocol, Value};
-use flin_state::operation::Reply;
 
 use super::Mode;
 use super::atomic::AtomicRequest;

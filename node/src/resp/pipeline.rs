@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_groups::requests::{Operations, RequestError, Requests, Route, Topology};
+use flin_data::database::Database;
+use flin_data::operation::{Read, Reply};
+use flin_data::slot::{partition_of, partition_of_key, slot_of};
+use flin_groups::routing::requests::{Operations, RequestError, Requests, Route, Topology};
 use flin_resp::commands::{Command, Scope};
 use flin_resp::{Protocol, Value};
-use flin_state::database::Database;
-use flin_state::ids::{FeatureLevel, PartitionId};
-use flin_state::operation::{Read, Reply};
-use flin_state::slot::{partition_of, partition_of_key, slot_of};
+use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use super::atomic::{self, AtomicRequest, Body};
 use super::commands::multi_read::MultiRead;

@@ -1,9 +1,9 @@
 //! How the reply to an operation is written in RESP.
 
 use bytes::Bytes;
+use flin_data::operation::{Kind, Reply};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{Kind, Reply};
 
 use super::errors;
 

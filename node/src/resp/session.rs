@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use flin_data::database::Database;
 use flin_resp::commands::Flag;
 use flin_resp::{Limits, Protocol, Value};
-use flin_state::database::Database;
 
 use super::clients::{ConnectionInfo, Labels};
 use super::errors::{self, WRONGPASS};

@@ -1,11 +1,11 @@
 //! Redis commands on one key without a connection, for the console.
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_data::database::Database;
+use flin_data::operation::{Reply, Write};
+use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_resp::commands::{self, Command, Flag, Group};
-use flin_state::database::Database;
-use flin_state::operation::{Reply, Write};
 
 use super::exec::{Exec, Step, StepReply};
 use super::operation::Operation;

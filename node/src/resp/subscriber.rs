@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_data::operation::{KEY_BYTES_MAX, PATTERN_BYTES_MAX};
 use flin_proto::peer::SubscriptionKind;
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{KEY_BYTES_MAX, PATTERN_BYTES_MAX};
 
 use super::{INPUT_BYTES_MIN, RespOptions, errors};
 use crate::client_memory::MemoryReservation;

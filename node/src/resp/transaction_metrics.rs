@@ -1,6 +1,6 @@
 //! The metrics of requests that run as transactions.
 
-use flin_groups::requests::RequestError;
+use flin_groups::routing::requests::RequestError;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 

@@ -15,11 +15,11 @@ use flin_engine::memtable::{MemtableEngine, TABLE_BYTES};
 use flin_engine::record_cache::CachedEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions, lower_compaction_priority};
 use flin_groups::HostError;
-use flin_groups::hosting::{NewReplica, create_replicas};
-use flin_state::engine::{Engine, EngineError};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{ClusterId, GroupId, NodeId};
-use flin_state::log::{GroupRecord, Log, LogError};
+use flin_groups::membership::hosting::{NewReplica, create_replicas};
+use flin_storage::engine::{Engine, EngineError};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, GroupId, NodeId};
+use flin_storage::log::{GroupRecord, Log, LogError};
 use tracing::info;
 
 use crate::bootstrap::Bootstrap;

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_groups::cluster_view::{ClusterView, DiskSpace};
-use flin_state::engine::Engine;
-use flin_state::ids::GroupId;
-use flin_state::keys::group_range;
-use flin_state::log::{GroupRecord, Log};
+use flin_data::keys::group_range;
+use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
+use flin_storage::engine::Engine;
+use flin_storage::ids::GroupId;
+use flin_storage::log::{GroupRecord, Log};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 

@@ -1,6 +1,6 @@
 //! Determines which node this is: the one on its disk, a first member of a new cluster, or a new member of one.
 
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 use tracing::warn;
 
 use super::ServerError;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::clock::Clock;
-use flin_groups::cluster_view::ClusterView;
-use flin_state::cluster::ClusterState;
-use flin_state::ids::PartitionId;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_meta::ClusterState;
+use flin_storage::ids::PartitionId;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_groups::log_compaction::flush;
+use flin_groups::raft::log_compaction::flush;
 use flin_groups::{Groups, Input};
-use flin_state::engine::{Engine, EngineError};
-use flin_state::log::Log;
+use flin_storage::engine::{Engine, EngineError};
+use flin_storage::log::Log;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 

@@ -16,17 +16,17 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use flin_groups::clock::Clock;
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::form::form;
-use flin_groups::rebalance::rebalance;
-use flin_groups::router::Router;
+use flin_groups::membership::form::form;
+use flin_groups::membership::rebalance::rebalance;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::router::Router;
 use flin_groups::transaction::resolve_abandoned;
 use flin_groups::{
     Build, CatchUpWindow, Dependencies, Fatal, Groups, Input, Mailbox, RaftStore, Timing,
 };
-use flin_state::cluster::RemovalReason;
-use flin_state::engine::EngineError;
-use flin_state::ids::NodeId;
+use flin_meta::RemovalReason;
+use flin_storage::engine::EngineError;
+use flin_storage::ids::NodeId;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

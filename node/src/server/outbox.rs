@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use flin_groups::Outbox;
 use flin_replica::Message;
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_groups::in_flight::InFlightBytes;
+use flin_data::operation::VALUE_BYTES_MAX;
+use flin_groups::routing::in_flight::InFlightBytes;
 use flin_proto::peer::peer_server::PeerServer;
 use flin_resp::Limits;
-use flin_state::operation::VALUE_BYTES_MAX;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, RwLock};
 
-use flin_groups::cluster_view::ClusterView;
+use flin_groups::routing::cluster_view::ClusterView;
 
 use crate::http::Health;
 

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use flin_groups::clock::Clock;
-use flin_groups::cluster_view::ClusterView;
+use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::{Groups, Input};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;

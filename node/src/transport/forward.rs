@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use flin_groups::forward::{Forwarded, Lost};
+use flin_groups::routing::forward::{Forwarded, Lost};
 use flin_proto::peer::forward_result::Result as Outcome;
 use flin_proto::peer::{ForwardBatch, ForwardRequest, ForwardResults};
 use tokio::sync::{mpsc, oneshot};
@@ -185,8 +185,8 @@ mod tests {
     use std::time::Duration;
 
     use bytes::Bytes;
-    use flin_groups::forward::Run;
-    use flin_state::ids::GroupId;
+    use flin_groups::routing::forward::Run;
+    use flin_storage::ids::GroupId;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use flin_state::ids::{ClusterId, NodeId};
+use flin_storage::ids::{ClusterId, NodeId};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::requests::RequestError;
-use flin_groups::router::Router;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::requests::RequestError;
+use flin_groups::routing::router::Router;
+use flin_meta::{Change, ClusterState};
 use flin_proto::peer::{ClusterState as WireState, JoinRequest, JoinResponse};
-use flin_state::cluster::{Change, ClusterState};
-use flin_state::feature_level::FeatureLevel;
+use flin_storage::feature_level::FeatureLevel;
 use tonic::Status;
 use tracing::info;
 
@@ -77,8 +77,8 @@ pub(crate) fn wire_state(state: &ClusterState) -> WireState {
 
 #[cfg(test)]
 mod tests {
-    use flin_state::cluster::{Genesis, GenesisMember};
-    use flin_state::ids::{ClusterId, NodeId};
+    use flin_meta::{Genesis, GenesisMember};
+    use flin_storage::ids::{ClusterId, NodeId};
 
     use super::*;
 

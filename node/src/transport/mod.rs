@@ -23,7 +23,7 @@ pub(crate) mod snapshot;
 
 use std::time::Duration;
 
-use flin_state::operation::{REPLY_BYTES_MAX, RUN_REPLY_BYTES};
+use flin_data::operation::{REPLY_BYTES_MAX, RUN_REPLY_BYTES};
 
 /// The largest gRPC message between nodes. It has to hold the replies to a run of reads, of which the last may have
 /// [`REPLY_BYTES_MAX`] after [`RUN_REPLY_BYTES`] of others, and other results of the same batch.

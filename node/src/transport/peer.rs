@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use flin_groups::Groups;
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::forward::Forwarded;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::forward::Forwarded;
 use flin_replica::Message;
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
 
 use flin_groups::Groups;
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::forward::{Forward, Forwarded};
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::forward::{Forward, Forwarded};
+use flin_meta::{ClusterState, MemberState};
 use flin_proto::peer::peer_client::PeerClient;
 use flin_replica::Message;
-use flin_state::cluster::{ClusterState, MemberState};
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use flin_groups::Input;
-use flin_groups::wire::wire;
+use flin_groups::raft::wire::wire;
 use flin_proto::peer::{LeaderReport, RaftBatch};
 use futures::StreamExt;
 use tokio::sync::{mpsc, watch};

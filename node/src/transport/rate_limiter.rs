@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use flin_groups::cluster_view::ClusterView;
+use flin_groups::routing::cluster_view::ClusterView;
 use tokio::time::Instant;
 
 /// How often a waiting sender checks the rate: it may have changed.

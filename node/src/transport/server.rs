@@ -4,11 +4,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use flin_groups::clock::Clock;
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::in_flight::InFlightBytes;
-use flin_groups::router::Router;
-use flin_groups::wire::unwire;
-use flin_groups::{Groups, Input, forward};
+use flin_groups::raft::wire::unwire;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::in_flight::InFlightBytes;
+use flin_groups::routing::router::Router;
+use flin_groups::{Groups, Input, routing::forward};
 use flin_proto::peer::peer_server::Peer;
 use flin_proto::peer::{
     BrokerBatch, BrokerResponses, ClusterState as WireState, DiagnoseRequest, Diagnostics,
@@ -18,8 +18,8 @@ use flin_proto::peer::{
     WatchClusterRequest,
 };
 use flin_replica::Message;
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::NodeId;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt};
 use prost::Message as _;

@@ -11,7 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::RequestError;
+use flin_data::slot::partition_of_key;
+use flin_groups::routing::requests::RequestError;
 use flin_node::auth::Auth;
 use flin_node::client_memory::ClientMemory;
 use flin_node::grpc::admin::ConfigUpdate;
@@ -30,8 +31,7 @@ use flin_proto::keys::{
     BatchRequest, CompareAndSetRequest, Consistency, DeleteRequest, GetRequest, IncrementRequest,
     ScanRequest, SetRequest,
 };
-use flin_state::ids::ClusterId;
-use flin_state::slot::partition_of_key;
+use flin_storage::ids::ClusterId;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

@@ -2,17 +2,19 @@
 
 use std::sync::{Arc, Mutex};
 
+use flin_data::apply::apply_partition;
+use flin_data::command::{Command, Committed, Content};
+use flin_data::keys::GroupState;
+use flin_data::operation::{Reply, Write};
+use flin_data::read::{ReadOutcome, read_all};
 use flin_engine::memory::MemoryEngine;
-use flin_groups::requests::{BatchResult, Operations, RequestError, Requests, Route, Topology};
-use flin_state::apply::apply_partition;
-use flin_state::cluster::{Genesis, GenesisMember};
-use flin_state::command::{Command, Committed, Content};
-use flin_state::engine::{Engine, WriteBatch};
-use flin_state::ids::{ClusterId, GroupId, NodeId, PartitionId, Timestamp};
-use flin_state::keys::GroupState;
-use flin_state::membership::Configuration;
-use flin_state::operation::{Reply, Write};
-use flin_state::read::{ReadOutcome, read_all};
+use flin_groups::routing::requests::{
+    BatchResult, Operations, RequestError, Requests, Route, Topology,
+};
+use flin_meta::{Genesis, GenesisMember};
+use flin_storage::engine::{Engine, WriteBatch};
+use flin_storage::ids::{ClusterId, GroupId, NodeId, PartitionId, Timestamp};
+use flin_storage::membership::Configuration;
 
 /// The cluster. Clones are the same one.
 #[derive(Clone)]

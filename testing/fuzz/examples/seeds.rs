@@ -9,20 +9,18 @@ use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
 use flin_batch::{Batch, Entry, Field};
-use flin_fuzz::raft::{RaftEntry, RaftMessage, configuration_change, kind};
-use flin_resp::{Protocol, Value};
-use flin_state::cluster::{
-    Change, Genesis, GenesisMember, Move, Placement, Position, RebalanceSettings,
-};
-use flin_state::command::Command;
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Term, Timestamp};
-use flin_state::keys::{EngineKey, GroupState, Record};
-use flin_state::membership::Configuration;
-use flin_state::operation::{
+use flin_data::command::Command;
+use flin_data::keys::{EngineKey, GroupState, Record};
+use flin_data::operation::{
     Condition, ExpireCondition, ExpireTime, Expiry, KeyPage, Kind, PairPage, Read, Refusal, Reply,
     TtlUnit, Write,
 };
+use flin_fuzz::raft::{RaftEntry, RaftMessage, configuration_change, kind};
+use flin_meta::{Change, Genesis, GenesisMember, Move, Placement, Position, RebalanceSettings};
+use flin_resp::{Protocol, Value};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Term, Timestamp};
+use flin_storage::membership::Configuration;
 use lz4_flex::frame::FrameDecoder;
 
 fn main() -> std::io::Result<()> {

@@ -9,7 +9,7 @@ use std::error::Error;
 
 use bootstrap::{Bootstrap, BootstrapError};
 use flin_fuzz::file::MemoryFile;
-use flin_state::cluster::ClusterState;
+use flin_meta::ClusterState;
 use libfuzzer_sys::fuzz_target;
 
 #[allow(dead_code, missing_docs, unused_imports, reason = "the node uses all of it")]

@@ -5,13 +5,13 @@
 #![no_main]
 
 use bytes::Bytes;
+use flin_data::command::{Committed, Content};
+use flin_data::keys::GroupState;
 use flin_fuzz::memory;
-use flin_state::cluster::{Change, ClusterState, apply_cluster};
-use flin_state::command::{Committed, Content};
-use flin_state::engine::WriteBatch;
-use flin_state::ids::{LogIndex, Term};
-use flin_state::keys::GroupState;
-use flin_state::membership::Configuration;
+use flin_meta::{Change, ClusterState, apply_cluster};
+use flin_storage::engine::WriteBatch;
+use flin_storage::ids::{LogIndex, Term};
+use flin_storage::membership::Configuration;
 use libfuzzer_sys::fuzz_target;
 
 /// The smallest element of a list of members or moves is some bytes of JSON.

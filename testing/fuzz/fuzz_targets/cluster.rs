@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flin_data::command::{Committed, Content};
+use flin_data::keys::GroupState;
 use flin_fuzz::input::Input;
-use flin_state::cluster::{
+use flin_meta::{
     BalancerInput, Change, ClusterState, Genesis, GenesisMember, Job, Move, Placement, Plan,
     Position, RebalanceSettings, apply_cluster, plan_moves,
 };
-use flin_state::command::{Committed, Content};
-use flin_state::engine::WriteBatch;
-use flin_state::ids::{ClusterId, GroupId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
-use flin_state::keys::GroupState;
-use flin_state::membership::Configuration;
+use flin_storage::engine::WriteBatch;
+use flin_storage::ids::{ClusterId, GroupId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
+use flin_storage::membership::Configuration;
 use libfuzzer_sys::fuzz_target;
 
 const ZONES: [&str; 4] = ["", "a", "b", "c"];

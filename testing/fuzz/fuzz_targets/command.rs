@@ -7,10 +7,10 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use flin_data::Malformed;
+use flin_data::command::Command;
+use flin_data::operation::{Read, Reply, Write};
 use flin_fuzz::memory;
-use flin_state::Malformed;
-use flin_state::command::Command;
-use flin_state::operation::{Read, Reply, Write};
 use libfuzzer_sys::fuzz_target;
 
 /// The smallest operation is one byte, and the capacity of a list doubles as it grows.

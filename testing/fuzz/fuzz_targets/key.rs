@@ -5,14 +5,14 @@
 #![no_main]
 
 use bytes::Bytes;
-use flin_fuzz::input::Input;
-use flin_fuzz::memory;
-use flin_state::database::Database;
-use flin_state::ids::{GroupId, PartitionId, Timestamp};
-use flin_state::keys::{
+use flin_data::database::Database;
+use flin_data::keys::{
     EngineKey, GroupState, HASH_BITS, Record, Space, group_range, hash_of, space_range,
 };
-use flin_state::slot::{PARTITIONS_MAX, SLOTS, partition_of_key, slot_of, slots_of};
+use flin_data::slot::{PARTITIONS_MAX, SLOTS, partition_of_key, slot_of, slots_of};
+use flin_fuzz::input::Input;
+use flin_fuzz::memory;
+use flin_storage::ids::{GroupId, PartitionId, Timestamp};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use flin_engine::disk::{Crash, Disk, MemoryDisk};
 use flin_fuzz::input::Input;
 use flin_fuzz::log::{Model, SEGMENT_BYTES, log_dir, open, segment_path};
-use flin_state::log::{Log, LogError};
+use flin_storage::log::{Log, LogError};
 use libfuzzer_sys::fuzz_target;
 
 /// The unit that a disk writes atomically.

@@ -10,8 +10,8 @@ use flin_fuzz::input::Input;
 use flin_fuzz::memory;
 use flin_fuzz::raft::{RaftMessage, kind};
 use flin_replica::{Message, SnapshotHead, configuration_change, snapshot_message};
-use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::membership::Configuration;
 use libfuzzer_sys::fuzz_target;
 
 const GROUP: GroupId = GroupId(1);

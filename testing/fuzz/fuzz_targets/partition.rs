@@ -7,19 +7,19 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use flin_engine::memory::MemoryEngine;
-use flin_fuzz::input::Input;
-use flin_state::apply::{Apply, apply_partition};
-use flin_state::command::{Command, Committed, Content};
-use flin_state::engine::{Engine, Reader, WriteBatch};
-use flin_state::ids::{GroupId, Term, Timestamp};
-use flin_state::keys::{EngineKey, Extent, GroupState, Record, group_range, hash_of};
-use flin_state::membership::Configuration;
-use flin_state::operation::{
+use flin_data::apply::{Apply, apply_partition};
+use flin_data::command::{Command, Committed, Content};
+use flin_data::keys::{EngineKey, Extent, GroupState, Record, group_range, hash_of};
+use flin_data::operation::{
     Condition, End, ExpireCondition, ExpireTime, Expiry, Kind, ListWrite, MembersWrite, Message,
     QueueWrite, Read, Refusal, Reply, TtlUnit, Write,
 };
-use flin_state::read::{ReadOutcome, read_partition};
+use flin_data::read::{ReadOutcome, read_partition};
+use flin_engine::memory::MemoryEngine;
+use flin_fuzz::input::Input;
+use flin_storage::engine::{Engine, Reader, WriteBatch};
+use flin_storage::ids::{GroupId, Term, Timestamp};
+use flin_storage::membership::Configuration;
 use libfuzzer_sys::fuzz_target;
 
 const GROUP: GroupId = GroupId(7);

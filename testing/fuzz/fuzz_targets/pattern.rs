@@ -4,8 +4,8 @@
 
 #![no_main]
 
+use flin_data::read::matches;
 use flin_fuzz::input::Input;
-use flin_state::read::matches;
 use libfuzzer_sys::fuzz_target;
 
 /// The trivial matcher is exponential in the number of stars.

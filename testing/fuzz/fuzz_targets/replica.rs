@@ -13,9 +13,9 @@ use flin_fuzz::input::Input;
 use flin_fuzz::log::open;
 use flin_fuzz::raft::{RaftEntry, RaftMessage, configuration_change, kind};
 use flin_replica::{Message, Options, Replica, SnapshotHead, Status, repair_log, snapshot_message};
-use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
-use flin_state::log::{Entry, EntryKind, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit};
-use flin_state::membership::{Configuration, ConfigurationChange};
+use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit};
+use flin_storage::membership::{Configuration, ConfigurationChange};
 use libfuzzer_sys::fuzz_target;
 
 const GROUP: GroupId = GroupId(1);

@@ -10,8 +10,8 @@ use flin_engine::disk::{Crash, Disk, DiskFile, MemoryDisk};
 use flin_fuzz::input::Input;
 use flin_fuzz::log::{Model, SEGMENT_BYTES, log_dir, open, segment_path};
 use flin_fuzz::memory;
-use flin_state::ids::{LogIndex, Term};
-use flin_state::log::{Entry, EntryKind, GroupRecord, Log, LogEdit, LogError};
+use flin_storage::ids::{LogIndex, Term};
+use flin_storage::log::{Entry, EntryKind, GroupRecord, Log, LogEdit, LogError};
 use libfuzzer_sys::fuzz_target;
 
 /// Larger indexes do not occur, and cannot be continued.

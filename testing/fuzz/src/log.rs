@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_state::log::{Entry, EntryKind, GroupRecord, HardState, Log, LogEdit, LogError};
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind, GroupRecord, HardState, Log, LogEdit, LogError};
 
 use crate::input::Input;
 

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use flin_replica::Message;
-use flin_state::ids::{GroupId, ReplicaId};
+use flin_storage::ids::{GroupId, ReplicaId};
 
 /// The version of the envelope.
 const ENVELOPE: u8 = 1;

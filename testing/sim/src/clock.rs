@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use flin_groups::clock::{Clock, Sleep};
-use flin_state::ids::Timestamp;
+use flin_storage::ids::Timestamp;
 
 use crate::runtime::Time;
 

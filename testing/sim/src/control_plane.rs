@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::NodeId;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
 
 use crate::ids::MachineId;
 

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flin_groups::rebalance::reported_sizes;
-use flin_state::cluster::{ClusterState, MemberState, plan_moves};
-use flin_state::engine::Reader;
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{GroupId, LogIndex, NodeId};
-use flin_state::keys::{GroupState, Space, group_range, space_range};
-use flin_state::membership::Configuration;
+use flin_data::keys::{GroupState, Space, group_range, space_range};
+use flin_groups::membership::rebalance::reported_sizes;
+use flin_meta::{ClusterState, MemberState, plan_moves};
+use flin_storage::engine::Reader;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{GroupId, LogIndex, NodeId};
+use flin_storage::membership::Configuration;
 
 use crate::ids::MachineId;
 use crate::older_version::drop_new_fields;

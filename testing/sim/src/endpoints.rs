@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::router::Router;
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::NodeId;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::router::Router;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
 
 use crate::clock::MachineClock;
 use crate::ids::MachineId;

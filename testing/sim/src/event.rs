@@ -1,7 +1,7 @@
 //! The events of a simulation.
 
 use flin_replica::Message;
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 
 use crate::fault::FaultEnd;
 use crate::ids::{MachineId, ProcessId};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use flin_replica::Message;
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_state::log::Entry;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::log::Entry;
 
 use crate::ids::MachineId;
 use crate::network::{Packet, Payload};

@@ -11,22 +11,22 @@ use flin_engine::memory::MemoryEngine;
 use flin_engine::memtable::MemtableEngine;
 use flin_engine::record_cache::CachedEngine;
 use flin_groups::clock::Clock;
-use flin_groups::cluster_view::ClusterView;
-use flin_groups::hosting::{NewReplica, create_replicas};
+use flin_groups::membership::hosting::{NewReplica, create_replicas};
 use flin_groups::metrics::RaftMetrics;
-use flin_groups::router::Router;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::router::Router;
 use flin_groups::snapshot::Staging;
 use flin_groups::{
     Build, CatchUpWindow, Dependencies, Fatal, Groups, HostError, Mailbox, RaftStore, Stepper,
     Timing,
 };
+use flin_meta::{ClusterState, Genesis};
 use flin_proto::peer::{LeaderReport, SnapshotFrame};
 use flin_replica::Message;
-use flin_state::cluster::{ClusterState, Genesis};
-use flin_state::engine::Engine;
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId};
-use flin_state::log::{GroupRecord, Log, LogError};
+use flin_storage::engine::Engine;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
+use flin_storage::log::{GroupRecord, Log, LogError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

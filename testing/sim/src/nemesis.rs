@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use flin_engine::disk::Crash;
 use flin_groups::Input;
-use flin_state::feature_level::FeatureLevel;
+use flin_storage::feature_level::FeatureLevel;
 
 use crate::event::Event;
 use crate::fault::{Fault, FaultEnd, Role};

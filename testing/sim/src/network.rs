@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use flin_meta::ClusterState;
 use flin_proto::peer::forward_request::Request as Operations;
 use flin_proto::peer::forward_result::Result as Outcome;
 use flin_proto::peer::{LeaderReport, SnapshotFrame};
 use flin_replica::Message;
-use flin_state::cluster::ClusterState;
-use flin_state::ids::{GroupId, NodeId};
+use flin_storage::ids::{GroupId, NodeId};
 
 use crate::ids::MachineId;
 use crate::prng::Prng;

@@ -3,13 +3,13 @@
 //! Their processes run the current code. What an earlier version would do differently is checked or done here.
 
 use bytes::Bytes;
-use flin_state::cluster::{Change, ClusterState};
-use flin_state::command::Command;
-use flin_state::engine::{Edit, Engine, WriteBatch};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::GroupId;
-use flin_state::log::{Entry, EntryKind};
-use flin_state::operation::Write;
+use flin_data::command::Command;
+use flin_data::operation::Write;
+use flin_meta::{Change, ClusterState};
+use flin_storage::engine::{Edit, Engine, WriteBatch};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::GroupId;
+use flin_storage::log::{Entry, EntryKind};
 
 /// The feature level that a node needs to read a committed entry; one that does not know it stops there.
 pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use flin_groups::clock::Clock;
-use flin_groups::feature_level::next_raise;
-use flin_groups::requests::{RequestError, Requests};
-use flin_state::cluster::{Change, ClusterState, MemberState};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{ClusterId, NodeId};
+use flin_groups::membership::feature_level::next_raise;
+use flin_groups::routing::requests::{RequestError, Requests};
+use flin_meta::{Change, ClusterState, MemberState};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, NodeId};
 use tokio::sync::oneshot;
 
 use crate::control_plane::{ControlPlane, DiskStatus, StartRequest};

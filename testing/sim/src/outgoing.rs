@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use flin_groups::Outbox;
-use flin_groups::forward::{Forward, Forwarded, Lost};
+use flin_groups::routing::forward::{Forward, Forwarded, Lost};
 use flin_proto::peer::forward_result::Result as Outcome;
 use flin_replica::Message;
-use flin_state::ids::{GroupId, LogIndex, NodeId, Term};
-use flin_state::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
+use flin_storage::ids::{GroupId, LogIndex, NodeId, Term};
+use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
 
 use crate::network::{Packet, Payload};
 

@@ -1,7 +1,7 @@
 //! Plans of runs: the cluster, its clients and the faults, all derived from a seed.
 
-use flin_state::cluster::{Genesis, GenesisMember};
-use flin_state::ids::{ClusterId, NodeId};
+use flin_meta::{Genesis, GenesisMember};
+use flin_storage::ids::{ClusterId, NodeId};
 
 use crate::fault::{Fault, Role};
 use crate::ids::MachineId;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use flin_engine::disk::Crash;
 use flin_groups::Fatal;
 use flin_groups::clock::Clock;
-use flin_groups::form::form;
-use flin_groups::rebalance::{RebalanceMetrics, rebalance};
+use flin_groups::membership::form::form;
+use flin_groups::membership::rebalance::{RebalanceMetrics, rebalance};
 use flin_groups::transaction::resolve_abandoned;
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::NodeId;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
 use prometheus_client::registry::Registry;
 
 use crate::endpoints::Endpoint;

@@ -2,10 +2,10 @@
 //! process has sent, and schedules the next one.
 
 use flin_groups::clock::Clock;
-use flin_groups::forward::Lost;
+use flin_groups::routing::forward::Lost;
 use flin_groups::{Fatal, Input};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::NodeId;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
 
 use crate::event::Event;
 use crate::ids::{MachineId, ProcessId};
@@ -173,7 +173,11 @@ impl Simulator {
         let Some(process) = machine.process.as_mut().filter(|process| process.id == id) else {
             return;
         };
-        match flin_groups::log_compaction::flush(&*process.engine, &*process.log, budget_bytes) {
+        match flin_groups::raft::log_compaction::flush(
+            &*process.engine,
+            &*process.log,
+            budget_bytes,
+        ) {
             Ok(None) => {}
             Ok(Some(durable)) => drop(process.groups.tell(Input::Durable(durable))),
             Err(error) => return self.fail(id.machine, &Fatal::Engine(error)),

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flin_state::cluster::{ClusterState, Genesis};
-use flin_state::ids::{GroupId, NodeId};
+use flin_meta::{ClusterState, Genesis};
+use flin_storage::ids::{GroupId, NodeId};
 
 use crate::control_plane::{ControlPlane, DiskStatus, StartRequest};
 use crate::coverage::Coverage;

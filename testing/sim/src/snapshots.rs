@@ -5,7 +5,7 @@ use flin_groups::{Fatal, Input};
 use flin_proto::peer::SnapshotFrame;
 use flin_proto::peer::snapshot_frame::Frame;
 use flin_replica::Message;
-use flin_state::ids::{GroupId, NodeId};
+use flin_storage::ids::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
 use crate::event::Event;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use flin_state::cluster::ClusterState;
-use flin_state::ids::{GroupId, NodeId, ReplicaId};
+use flin_meta::ClusterState;
+use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 
 use crate::fault::Role;
 use crate::ids::MachineId;

@@ -3,10 +3,10 @@
 use flin_engine::disk::Crash;
 use flin_groups::Input;
 use flin_groups::clock::Clock;
-use flin_groups::forward::{self, Lost};
+use flin_groups::routing::forward::{self, Lost};
+use flin_meta::{ClusterState, MemberState, RemovalReason};
 use flin_proto::peer::LeaderReport;
-use flin_state::cluster::{ClusterState, MemberState, RemovalReason};
-use flin_state::ids::NodeId;
+use flin_storage::ids::NodeId;
 
 use crate::ids::{MachineId, ProcessId};
 use crate::network::{Packet, Payload};

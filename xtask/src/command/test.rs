@@ -30,7 +30,7 @@ use crate::workspace::Workspace;
 /// The packages that need neither RocksDB nor Kubernetes.
 const PURE: [&str; 7] = [
     "flin-batch",
-    "flin-state",
+    "flin-data",
     "flin-replica",
     "flin-resp",
     "flin-check",
@@ -215,7 +215,10 @@ fn prepare_cluster(workspace: &Workspace, progress: &Progress) -> Result<()> {
 fn format(workspace: &Workspace, step: &Step) -> Result<()> {
     run("cargo").dir(&workspace.root).args(["fmt", "--all", "--check"]).logged(step.log())?;
     // The fuzz targets are a workspace of their own.
-    run("cargo").dir(workspace.root.join("testing/fuzz")).args(["fmt", "--check"]).logged(step.log())
+    run("cargo")
+        .dir(workspace.root.join("testing/fuzz"))
+        .args(["fmt", "--check"])
+        .logged(step.log())
 }
 
 fn clippy(workspace: &Workspace, step: &Step) -> Result<()> {

@@ -11,9 +11,11 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("mutant", &[]),
     ("powercut", &[]),
     ("batch", &[]),
-    ("state", &["mutant", "batch"]),
+    ("storage", &[]),
+    ("data", &["storage", "mutant", "batch"]),
+    ("meta", &["storage", "data", "mutant"]),
     ("resp", &[]),
-    ("acl", &["resp", "state"]),
+    ("acl", &["resp", "data"]),
     ("script", &["resp"]),
     ("rdb", &["resp"]),
     ("migrate", &["rdb", "resp", "tls"]),
@@ -26,21 +28,31 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("kubectl-flin", &[]),
     (
         "fuzz",
-        &["acl", "batch", "state", "replica", "engine", "resp", "check", "crds", "settings", "tls"],
+        &[
+            "acl", "batch", "storage", "data", "meta", "replica", "engine", "resp", "check",
+            "crds", "settings", "tls",
+        ],
     ),
-    ("replica", &["state", "mutant"]),
-    ("engine", &["state", "mutant", "powercut"]),
-    ("groups", &["state", "replica", "proto", "engine", "mutant", "powercut"]),
-    ("backup", &["state", "engine", "proto", "tls"]),
-    ("flin", &["state", "engine", "backup"]),
+    ("replica", &["storage", "meta", "mutant"]),
+    ("engine", &["storage", "data", "mutant", "powercut"]),
+    ("groups", &["storage", "data", "meta", "replica", "proto", "engine", "mutant", "powercut"]),
+    ("backup", &["storage", "data", "engine", "proto", "tls"]),
+    ("flin", &["storage", "data", "engine", "backup"]),
     (
         "node",
         &[
-            "state", "replica", "groups", "engine", "proto", "resp", "check", "client", "batch",
-            "settings", "load", "rdb", "migrate", "script", "backup", "acl", "tls",
+            "storage", "data", "meta", "replica", "groups", "engine", "proto", "resp", "check",
+            "client", "batch", "settings", "load", "rdb", "migrate", "script", "backup", "acl",
+            "tls",
         ],
     ),
-    ("sim", &["state", "replica", "groups", "engine", "proto", "check", "mutant", "batch"]),
+    (
+        "sim",
+        &[
+            "storage", "data", "meta", "replica", "groups", "engine", "proto", "check", "mutant",
+            "batch",
+        ],
+    ),
     ("operator", &["crds", "proto", "settings", "tls"]),
     ("load", &["resp", "tls"]),
     ("cli", &["backup", "migrate", "proto", "load", "resp", "tls"]),
@@ -121,16 +133,16 @@ mod tests {
     }
 
     #[test]
-    fn state_imports_none_of_ours_that_knows_more_than_bytes() {
-        assert_eq!(check_manifest("state", &manifest("bytes")).unwrap(), [""; 0]);
-        assert_eq!(check_manifest("state", &manifest("flin-mutant")).unwrap(), [""; 0]);
-        let problems = check_manifest("state", &manifest("flin-engine")).unwrap();
-        assert_eq!(problems, ["state/Cargo.toml: state must not depend on engine"]);
+    fn data_imports_none_of_ours_that_knows_more_than_bytes() {
+        assert_eq!(check_manifest("data", &manifest("bytes")).unwrap(), [""; 0]);
+        assert_eq!(check_manifest("data", &manifest("flin-mutant")).unwrap(), [""; 0]);
+        let problems = check_manifest("data", &manifest("flin-engine")).unwrap();
+        assert_eq!(problems, ["data/Cargo.toml: data must not depend on engine"]);
     }
 
     #[test]
     fn operator_never_imports_the_data_plane() {
-        for part in ["node", "state", "replica", "engine"] {
+        for part in ["node", "data", "replica", "engine"] {
             let dependency = format!("flin-{part}");
             assert_eq!(check_manifest("operator", &manifest(&dependency)).unwrap().len(), 1);
         }

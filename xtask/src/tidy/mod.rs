@@ -16,13 +16,14 @@ use anyhow::{Result, bail};
 use crate::workspace::files_below;
 
 /// The crates that use no clock, no randomness, no input or output and no unordered map.
-const PURE: [&str; 8] = ["rdb", "acl", "batch", "state", "replica", "resp", "check", "settings"];
+const PURE: [&str; 10] =
+    ["rdb", "acl", "batch", "storage", "data", "meta", "replica", "resp", "check", "settings"];
 
 /// One file of Rust, with its place in the tree.
 pub(crate) struct SourceFile {
     /// From the root, with `/` between the parts.
     path: String,
-    /// The part of the tree it belongs to: `state`, `node`, `xtask`.
+    /// The part of the tree it belongs to: `data`, `node`, `xtask`.
     part: String,
     text: String,
 }

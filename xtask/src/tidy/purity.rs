@@ -75,9 +75,9 @@ mod tests {
 
     #[test]
     fn clock_in_pure_code_is_found() {
-        assert!(!problems("state", "use std::time::Instant;\n").is_empty());
+        assert!(!problems("data", "use std::time::Instant;\n").is_empty());
         assert!(!problems("resp", "let now = std::time::SystemTime::now();\n").is_empty());
-        assert!(problems("state", "use std::time::Duration;\n").is_empty());
+        assert!(problems("data", "use std::time::Duration;\n").is_empty());
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
         let found = problems("check", "\nuse std::collections::{BTreeMap, HashMap};\n");
         assert_eq!(found.len(), 1);
         assert!(found[0].starts_with("crates/check/src/a.rs:2:"), "{found:?}");
-        assert_eq!(problems("state", "let a = std::collections::HashMap::new();\n").len(), 1);
+        assert_eq!(problems("data", "let a = std::collections::HashMap::new();\n").len(), 1);
     }
 
     #[test]
@@ -96,6 +96,6 @@ mod tests {
     #[test]
     fn tests_of_pure_code_are_free() {
         let text = "fn a() {}\n\n#[cfg(test)]\nmod tests {\n    use std::fs;\n}\n";
-        assert!(problems("state", text).is_empty());
+        assert!(problems("data", text).is_empty());
     }
 }

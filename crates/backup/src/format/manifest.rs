@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
-use flin_state::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::{FeatureLevel, PartitionId};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use xxhash_rust::xxh3::xxh3_64;
@@ -47,7 +47,7 @@ pub(crate) struct Snapshot {
     pub partition: PartitionId,
     /// The last entry that it includes.
     pub index: u64,
-    /// See [`flin_state::restore::RestoreState::index_offset`].
+    /// See [`flin_data::restore::RestoreState::index_offset`].
     pub index_offset: u64,
     pub keys: u64,
     pub parts: u32,

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use flin_state::ids::PartitionId;
-use flin_state::keys::GroupState;
-use flin_state::transaction::{Phase, TransactionId};
+use flin_data::keys::GroupState;
+use flin_data::transaction::{Phase, TransactionId};
+use flin_storage::ids::PartitionId;
 
 use crate::error::Result;
 use crate::restore::log::{Log, Table};

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use flin_state::database::Database;
-use flin_state::keys::is_user_record;
-use flin_state::operation::Write;
-use flin_state::restore::RestoreStatus::{self, Finished, FinishedEmpty, Free, Occupied, Running};
-use flin_state::restore::{RestoreWrite, Row};
+use flin_data::database::Database;
+use flin_data::keys::is_user_record;
+use flin_data::operation::Write;
+use flin_data::restore::RestoreStatus::{self, Finished, FinishedEmpty, Free, Occupied, Running};
+use flin_data::restore::{RestoreWrite, Row};
 
 use crate::cluster::Target;
 use crate::error::{Error, Result};

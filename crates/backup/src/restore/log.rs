@@ -3,11 +3,11 @@
 use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
-use flin_state::command::Command;
-use flin_state::ids::{PartitionId, Timestamp};
-use flin_state::operation::Write;
-use flin_state::restore::RestoreWrite;
-use flin_state::transaction::{TransactionId, TransactionWrite};
+use flin_data::command::Command;
+use flin_data::operation::Write;
+use flin_data::restore::RestoreWrite;
+use flin_data::transaction::{TransactionId, TransactionWrite};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;

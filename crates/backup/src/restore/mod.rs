@@ -16,8 +16,8 @@ mod touched;
 
 use std::path::Path;
 
-use flin_state::keys::GroupState;
-use flin_state::transaction::Phase;
+use flin_data::keys::GroupState;
+use flin_data::transaction::Phase;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::catalog::{Selection, Until};

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use bytes::Bytes;
-use flin_state::command::Command;
-use flin_state::engine::Engine;
-use flin_state::ids::{GroupId, PartitionId, Timestamp};
-use flin_state::keys::{EngineKey, GroupState, group_deletion};
-use flin_state::operation::Write;
-use flin_state::restore::{RestoreState, RestoreWrite, Row, read_pages};
-use flin_state::transaction::{TransactionId, TransactionWrite};
+use flin_data::command::Command;
+use flin_data::keys::{EngineKey, GroupState, group_deletion};
+use flin_data::operation::Write;
+use flin_data::restore::{RestoreState, RestoreWrite, Row, read_pages};
+use flin_data::transaction::{TransactionId, TransactionWrite};
+use flin_storage::engine::Engine;
+use flin_storage::ids::{GroupId, PartitionId, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Snapshot;

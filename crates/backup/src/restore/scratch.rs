@@ -5,12 +5,12 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use bytes::Bytes;
+use flin_data::apply::Apply;
+use flin_data::command::{Command, Committed, Content};
+use flin_data::keys::GroupState;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
-use flin_state::apply::Apply;
-use flin_state::command::{Command, Committed, Content};
-use flin_state::engine::{Edit, Engine, Reader, WriteBatch};
-use flin_state::ids::GroupId;
-use flin_state::keys::GroupState;
+use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
+use flin_storage::ids::GroupId;
 use tempfile::TempDir;
 
 use crate::error::{Error, Result};

@@ -1,7 +1,7 @@
 //! The keys that the replay of a partition's log may read or change.
 
-use flin_state::operation::Write;
-use flin_state::transaction::TransactionWrite;
+use flin_data::operation::Write;
+use flin_data::transaction::TransactionWrite;
 use xxhash_rust::xxh3::xxh3_64;
 
 const BITS: u64 = 1 << 23;

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use flin_backup::{Archiver, Error, Repository, Retention, Selection, Store, Until};
-use flin_state::ids::PartitionId;
-use flin_state::operation::Write;
+use flin_data::operation::Write;
+use flin_storage::ids::PartitionId;
 
 use crate::cluster::Cluster;
 use crate::store::MemoryStore;

@@ -6,19 +6,19 @@ use bytes::Bytes;
 use flin_backup::{
     Error, Position, Positions, Repository, Restored, Result, Selection, Source, Target, Until,
 };
-use flin_engine::memory::MemoryEngine;
-use flin_state::apply::apply_partition;
-use flin_state::command::{Command, Committed, Content};
-use flin_state::engine::{Engine, WriteBatch};
-use flin_state::ids::{ClusterId, FeatureLevel, PartitionId, Term, Timestamp};
-use flin_state::keys::{GroupState, Kind};
-use flin_state::operation::{MembersWrite, Read, Reply, Write};
-use flin_state::read::{ReadOutcome, read_partition};
-use flin_state::restore::{RestoreWrite, Row, read_pages};
-use flin_state::slot::partition_of_key;
-use flin_state::transaction::{
+use flin_data::apply::apply_partition;
+use flin_data::command::{Command, Committed, Content};
+use flin_data::keys::{GroupState, Kind};
+use flin_data::operation::{MembersWrite, Read, Reply, Write};
+use flin_data::read::{ReadOutcome, read_partition};
+use flin_data::restore::{RestoreWrite, Row, read_pages};
+use flin_data::slot::partition_of_key;
+use flin_data::transaction::{
     self, Abort, Fetch, Rows, TransactionRead, TransactionWrite, Workspace,
 };
+use flin_engine::memory::MemoryEngine;
+use flin_storage::engine::{Engine, WriteBatch};
+use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId, Term, Timestamp};
 
 pub struct Cluster {
     partitions: u16,

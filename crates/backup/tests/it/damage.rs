@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use flin_backup::{Archiver, Error, Passphrase, Repository, Selection, Store, Until};
-use flin_state::operation::Write;
+use flin_data::operation::Write;
 
 use crate::cluster::Cluster;
 use crate::store::MemoryStore;

@@ -1,8 +1,8 @@
 //! What a restore does to its target.
 
 use flin_backup::{Error, Repository, Until};
-use flin_state::ids::PartitionId;
-use flin_state::operation::{ExpireCondition, ExpireTime, Refusal, Reply, Write};
+use flin_data::operation::{ExpireCondition, ExpireTime, Refusal, Reply, Write};
+use flin_storage::ids::PartitionId;
 
 use crate::cluster::{Cluster, put_field};
 use crate::store::MemoryStore;

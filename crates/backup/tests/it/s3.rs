@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use flin_backup::{Archiver, Error, Passphrase, Repository, S3, Store, Until};
-use flin_state::operation::Write;
+use flin_data::operation::Write;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 

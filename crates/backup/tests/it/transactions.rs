@@ -1,10 +1,10 @@
 //! Transactions stay whole wherever the logs are cut, and whatever the clocks of their partitions say.
 
 use flin_backup::{Archiver, Repository, Until};
-use flin_state::ids::{PartitionId, Timestamp};
-use flin_state::keys::Kind;
-use flin_state::operation::{ExpireCondition, ExpireTime, MembersWrite, Write};
-use flin_state::transaction::{TransactionId, TransactionWrite};
+use flin_data::keys::Kind;
+use flin_data::operation::{ExpireCondition, ExpireTime, MembersWrite, Write};
+use flin_data::transaction::{TransactionId, TransactionWrite};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 use crate::cluster::{Cluster, put_field};
 use crate::store::MemoryStore;

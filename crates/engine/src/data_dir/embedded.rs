@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use flin_state::feature_level::FeatureLevel;
+use flin_storage::feature_level::FeatureLevel;
 
 use super::{
     DataDirError, IDENTITY, IDENTITY_UNFINISHED, JOINING, LOG, Lock, Owner, RETIRED, STATE, TITLE,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use flin_state::ids::{GroupId, LogIndex};
+use flin_storage::ids::{GroupId, LogIndex};
 
 use super::group::GroupLog;
 
@@ -78,8 +78,8 @@ fn size_bytes(data: &Bytes) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use flin_state::ids::{ReplicaId, Term};
-    use flin_state::log::{EntryKind, GroupRecord, HardState};
+    use flin_storage::ids::{ReplicaId, Term};
+    use flin_storage::log::{EntryKind, GroupRecord, HardState};
 
     use super::*;
     use crate::log::locations::EntryLocations;

@@ -23,7 +23,7 @@ pub(super) const FRAME_BYTES: usize = 16;
 /// Records begin at multiples of this offset.
 pub(super) const ALIGNMENT: usize = 8;
 
-/// The longest payload of a record. It limits what one [`flin_state::log::Log::write`] can write,
+/// The longest payload of a record. It limits what one [`flin_storage::log::Log::write`] can write,
 /// and the memory that reading a segment takes.
 pub const RECORD_BYTES_MAX: usize = 256 << 20;
 

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use flin_state::ids::{LogIndex, Term};
-use flin_state::log::{Entry, EntryKind};
+use flin_storage::ids::{LogIndex, Term};
+use flin_storage::log::{Entry, EntryKind};
 
 use super::locations::{EntryLocation, EntryLocations};
 use super::metadata::GroupMetadata;

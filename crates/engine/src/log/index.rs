@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_state::ids::{GroupId, LogIndex};
-use flin_state::log::{Entry, EntryKind, LogError};
+use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::log::{Entry, EntryKind, LogError};
 
 use super::cache::CacheEviction;
 use super::group::GroupLog;

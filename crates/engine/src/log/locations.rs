@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use flin_state::ids::{LogIndex, Term};
+use flin_storage::ids::{LogIndex, Term};
 
 use super::payload::ENTRY_HEADER_BYTES;
 

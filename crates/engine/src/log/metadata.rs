@@ -3,8 +3,8 @@
 //! [`apply`] is pure. It validates an edit before the edit reaches the disk, and again when the log
 //! is replayed: so a log that opens without an error is one that could have been written.
 
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_state::log::{GroupRecord, HardState, LogEdit};
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::log::{GroupRecord, HardState, LogEdit};
 
 /// The last index that an entry can have, so that `last.next()` never overflows. Replicas stop long before.
 const INDEX_MAX: LogIndex = LogIndex(u64::MAX - 1);

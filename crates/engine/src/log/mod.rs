@@ -42,8 +42,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use flin_mutant::{Bug, is_active};
-use flin_state::ids::{GroupId, LogIndex, Term};
-use flin_state::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
+use flin_storage::ids::{GroupId, LogIndex, Term};
+use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
 
 use self::index::Index;
 use self::prefetch::Prefetcher;

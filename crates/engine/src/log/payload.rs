@@ -6,8 +6,8 @@
 //! verified without the rest of the record.
 
 use bytes::Bytes;
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_state::log::{Entry, EntryKind, GroupRecord, HardState, LogEdit};
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind, GroupRecord, HardState, LogEdit};
 
 use super::metadata::GroupMetadata;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_state::ids::{GroupId, LogIndex, Term};
-use flin_state::log::{Entry, LogError};
+use flin_storage::ids::{GroupId, LogIndex, Term};
+use flin_storage::log::{Entry, LogError};
 
 use super::SharedLog;
 use super::index::EntrySource;

@@ -15,8 +15,8 @@
 
 use std::sync::Arc;
 
-use flin_state::ids::{GroupId, LogIndex};
-use flin_state::log::LogError;
+use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::log::LogError;
 
 use super::SharedLog;
 use super::index::{EntrySource, Index};

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
 use flin_mutant::{Bug, is_active};
-use flin_state::log::LogError;
+use flin_storage::log::LogError;
 
 use super::format::{
     BadHeader, FORMAT, HEADER_BYTES, Header, find_proof_of_sync, frame_at, payload,
@@ -276,8 +276,8 @@ fn next_header<F: DiskFile>(
 
 #[cfg(test)]
 mod tests {
-    use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-    use flin_state::log::{Entry, EntryKind, GroupRecord, HardState, Log, LogEdit};
+    use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+    use flin_storage::log::{Entry, EntryKind, GroupRecord, HardState, Log, LogEdit};
 
     use super::*;
     use crate::disk::MemoryDisk;

@@ -1,7 +1,7 @@
 //! Replaying the records of the log into its index. Every operation is validated as it was when it
 //! was written.
 
-use flin_state::ids::{GroupId, LogIndex};
+use flin_storage::ids::{GroupId, LogIndex};
 
 use super::format::FRAME_BYTES;
 use super::index::Index;

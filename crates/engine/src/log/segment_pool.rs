@@ -19,7 +19,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use flin_state::log::compacted_bytes;
+use flin_storage::log::compacted_bytes;
 
 use super::LogOptions;
 use super::segment::Segment;

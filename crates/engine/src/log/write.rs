@@ -9,8 +9,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use flin_state::ids::{GroupId, LogIndex, Term};
-use flin_state::log::{LogEdit, LogError};
+use flin_storage::ids::{GroupId, LogIndex, Term};
+use flin_storage::log::{LogEdit, LogError};
 
 use super::SharedLog;
 use super::format::{FRAME_BYTES, HEADER_BYTES, Header, RECORD_BYTES_MAX, record_bytes, seal};

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use std::{io, mem};
 
 use bytes::Bytes;
-use flin_state::engine::{Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch};
+use flin_storage::engine::{Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch};
 
 use self::overlay::Overlay;
 use self::table::{POISONED, Sequence, Table};
@@ -287,8 +287,8 @@ impl<E: Engine> Engine for MemtableEngine<E> {
 mod tests {
     use std::ops::ControlFlow;
 
-    use flin_state::engine::Edit;
-    use flin_state::merge::Direction;
+    use flin_storage::engine::Edit;
+    use flin_storage::merge::Direction;
     use proptest::prelude::*;
 
     use super::*;

@@ -3,8 +3,8 @@
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
-use flin_state::engine::{Reader, Result, Visit};
-use flin_state::merge::{Direction, merge};
+use flin_storage::engine::{Reader, Result, Visit};
+use flin_storage::merge::{Direction, merge};
 
 use super::table::{Sequence, Table};
 

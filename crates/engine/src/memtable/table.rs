@@ -10,10 +10,10 @@ use std::ops::{Bound, Range};
 use std::sync::{Mutex, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
+use flin_data::keys::EngineKey;
 use flin_mutant::{Bug, is_active};
-use flin_state::engine::{Edit, WriteBatch};
-use flin_state::keys::EngineKey;
-use flin_state::merge::Direction;
+use flin_storage::engine::{Edit, WriteBatch};
+use flin_storage::merge::Direction;
 
 /// About what an edit takes besides its key and its value.
 const EDIT_BYTES: usize = 160;

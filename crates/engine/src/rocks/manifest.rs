@@ -120,7 +120,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use flin_state::engine::{Edit, Engine, Reader, WriteBatch};
+    use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
 
     use super::*;
     use crate::rocks::{RocksEngine, RocksOptions};

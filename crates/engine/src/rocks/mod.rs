@@ -24,10 +24,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_state::engine::{
+use flin_storage::engine::{
     Edit, Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch as Batch,
 };
-use flin_state::merge::Direction;
+use flin_storage::merge::Direction;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB,
     DBCompressionType, DBRawIterator, ErrorKind, LogLevel, Options, ReadOptions, ReadTier,

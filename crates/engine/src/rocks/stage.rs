@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
-use flin_state::engine::{EngineError, Result, Stage};
+use flin_storage::engine::{EngineError, Result, Stage};
 use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
 
 use super::RocksEngine;
@@ -302,7 +302,7 @@ fn decode_range(bytes: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
 
 #[cfg(test)]
 mod tests {
-    use flin_state::engine::{Edit, Engine, Reader, WriteBatch};
+    use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
 
     use super::*;
     use crate::rocks::RocksOptions;

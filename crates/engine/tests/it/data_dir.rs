@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use flin_engine::data_dir::{DataDir, DataDirError, Identity};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{ClusterId, NodeId};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, NodeId};
 
 const CLUSTER: ClusterId = ClusterId(0xABCD);
 

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_engine::memory::MemoryEngine;
 use flin_engine::memtable::MemtableEngine;
-use flin_state::engine::{Edit, Engine, Reader, WriteBatch};
+use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
 
 fn put(key: &str, value: &str) -> Edit {
     Edit::Put { key: Bytes::from(key.to_owned()), value: Bytes::from(value.to_owned()) }

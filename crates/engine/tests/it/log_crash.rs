@@ -3,7 +3,7 @@
 
 use flin_engine::disk::{Crash, MemoryDisk};
 use flin_engine::log::SharedLog;
-use flin_state::log::{Log, LogError};
+use flin_storage::log::{Log, LogError};
 use proptest::prelude::*;
 
 use crate::model::{Model, Random, all_entries, append, create, entry, open};
@@ -175,7 +175,7 @@ fn truncated_records_do_not_come_back_behind_new_ones() {
         }
         disk.crash(Crash::Torn { seed });
         let log = open(&disk).expect("open");
-        let kept = log.last_index(flin_state::ids::GroupId(1)).0;
+        let kept = log.last_index(flin_storage::ids::GroupId(1)).0;
         let next = kept + 1;
         log.write(&[append(1, vec![entry(next, 7, vec![b'y'; 600])])]).expect("write");
         log.sync().expect("sync");

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use flin_engine::disk::{Crash, Disk, MemoryDisk};
-use flin_state::ids::GroupId;
-use flin_state::log::{Log, LogError};
+use flin_storage::ids::GroupId;
+use flin_storage::log::{Log, LogError};
 
 use crate::model::{all_entries, append, compact, create, entry, log_dir, open};
 

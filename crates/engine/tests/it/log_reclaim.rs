@@ -2,8 +2,8 @@
 
 use flin_engine::disk::{Crash, MemoryDisk};
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_state::ids::GroupId;
-use flin_state::log::{Log, LogError};
+use flin_storage::ids::GroupId;
+use flin_storage::log::{Log, LogError};
 
 use crate::model::{
     Model, all_entries, append, compact, create, entry, log_dir, open, small_options,

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use flin_engine::disk::{MemoryDisk, RealDisk};
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_state::log::{GroupRecord, HardState, Log, LogEdit, LogError};
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::log::{GroupRecord, HardState, Log, LogEdit, LogError};
 
 use crate::model::{
     Model, all_entries, append, compact, create, entry, log_dir, open, small_options,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use flin_engine::memory::MemoryEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
-use flin_state::engine::{Edit, Engine, EngineError, Reader, WriteBatch};
+use flin_storage::engine::{Edit, Engine, EngineError, Reader, WriteBatch};
 
 /// The steps of the recorded process.
 const STEPS: usize = 300;

@@ -4,8 +4,8 @@ use std::fs;
 
 use flin::{Error, Flin};
 use flin_engine::data_dir::{DataDir, DataDirError};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{ClusterId, NodeId};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, NodeId};
 
 #[test]
 fn database_can_be_open_only_once() {

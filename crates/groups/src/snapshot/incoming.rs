@@ -3,8 +3,8 @@
 use flin_proto::peer::SnapshotFrame;
 use flin_proto::peer::snapshot_frame::Frame;
 use flin_replica::Message;
-use flin_state::engine::Engine;
-use flin_state::ids::{GroupId, NodeId};
+use flin_storage::engine::Engine;
+use flin_storage::ids::{GroupId, NodeId};
 
 use super::outgoing::TransferId;
 use super::staging::{StageError, Staging, StagingProgress, read_head, stage_name};
@@ -110,9 +110,9 @@ pub fn discard(engine: &dyn Engine, group: GroupId) -> Result<(), StageError> {
 
 #[cfg(test)]
 mod tests {
+    use flin_data::keys::group_range;
     use flin_engine::memory::MemoryEngine;
-    use flin_state::engine::Reader;
-    use flin_state::keys::group_range;
+    use flin_storage::engine::Reader;
 
     use super::super::tests::{GROUP, frames, key, message};
     use super::*;
@@ -137,7 +137,7 @@ mod tests {
         Ok(TransferProgress::More(incoming))
     }
 
-    fn install(engine: &MemoryEngine) -> flin_state::engine::Result<()> {
+    fn install(engine: &MemoryEngine) -> flin_storage::engine::Result<()> {
         let (from, to) = group_range(GROUP);
         engine.install(&stage_name(GROUP), &from, &to)
     }

@@ -42,7 +42,7 @@ pub(crate) use staging::stage_name;
 pub use staging::{StageError, Staging, StagingProgress, read_head};
 
 /// The newest version of the frames. A receiver reads it and every older one; a sender uses it from its
-/// [feature level](flin_state::feature_level) on.
+/// [feature level](flin_storage::feature_level) on.
 pub const FORMAT: u32 = 1;
 
 #[cfg(test)]
@@ -50,10 +50,10 @@ mod tests {
     //! Messages and frames for the tests of both ends.
 
     use bytes::Bytes;
+    use flin_data::keys::group_range;
     use flin_proto::peer::SnapshotFrame;
     use flin_replica::Message;
-    use flin_state::ids::{GroupId, ReplicaId};
-    use flin_state::keys::group_range;
+    use flin_storage::ids::{GroupId, ReplicaId};
 
     use super::read::FrameEncoder;
 

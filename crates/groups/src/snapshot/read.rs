@@ -3,16 +3,16 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use flin_data::keys::{GroupState, group_range};
 use flin_proto::peer::snapshot_frame::Frame;
 use flin_proto::peer::{SnapshotEnd, SnapshotFrame, SnapshotHead, SnapshotPairs};
 use flin_replica::{Message, snapshot_message};
-use flin_state::engine::{Engine, EngineError, Reader};
-use flin_state::ids::GroupId;
-use flin_state::keys::{GroupState, group_range};
+use flin_storage::engine::{Engine, EngineError, Reader};
+use flin_storage::ids::GroupId;
 
 use super::FORMAT;
 use super::staging::Checksum;
-use crate::wire::wire;
+use crate::raft::wire::wire;
 
 /// The size at which a frame of keys and values is complete.
 const FRAME_BYTES: usize = 256 << 10;

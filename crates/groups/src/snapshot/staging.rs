@@ -1,16 +1,16 @@
 //! Writes a received snapshot to a staging area of the engine. It can only be installed when it is complete,
 //! checked and durable.
 
+use flin_data::keys::group_range;
 use flin_mutant::{Bug, is_active};
 use flin_proto::peer::snapshot_frame::Frame;
 use flin_proto::peer::{SnapshotEnd, SnapshotFrame, SnapshotPairs};
 use flin_replica::Message;
-use flin_state::engine::{Engine, EngineError, Stage};
-use flin_state::ids::GroupId;
-use flin_state::keys::group_range;
+use flin_storage::engine::{Engine, EngineError, Stage};
+use flin_storage::ids::GroupId;
 
 use super::FORMAT;
-use crate::wire::unwire;
+use crate::raft::wire::unwire;
 
 /// Why a snapshot could not be staged.
 #[derive(Debug, thiserror::Error)]

@@ -6,18 +6,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{KEY_BYTES_MAX, Read, Reply};
-use flin_state::slot::partition_of_key;
-use flin_state::transaction::{
+use flin_data::operation::{KEY_BYTES_MAX, Read, Reply};
+use flin_data::slot::partition_of_key;
+use flin_data::transaction::{
     Abort, Fetch, Prepare, Status, Transaction, TransactionId, TransactionWrite, Workspace,
 };
+use flin_storage::ids::PartitionId;
 use futures::future::join_all;
 
 use super::participants::{Participants, Statuses, has_committed};
 use super::source::Replicas;
 use crate::clock::Clock;
-use crate::requests::{RequestError, Requests};
+use crate::routing::requests::{RequestError, Requests};
 
 /// For so long a transaction is tried again after conflicts.
 const CONFLICTS_TIME_MS: u64 = 10_000;

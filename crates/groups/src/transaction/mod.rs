@@ -1,4 +1,4 @@
-//! The coordinator's side of transactions; [`flin_state::transaction`] has the participants' side and the invariant.
+//! The coordinator's side of transactions; [`flin_data::transaction`] has the participants' side and the invariant.
 //!
 //! ```text
 //! run on fetched rows -> Prepare in all partitions -> reply to the client -> Finish -> Forget, with a later step

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use flin_state::ids::{LogIndex, PartitionId};
-use flin_state::operation::Write;
-use flin_state::transaction::{Status, TransactionId, TransactionWrite, Vote};
+use flin_data::operation::Write;
+use flin_data::transaction::{Status, TransactionId, TransactionWrite, Vote};
+use flin_storage::ids::{LogIndex, PartitionId};
 
 use crate::clock::Clock;
-use crate::proposals::EAGER_COMMIT_MS;
-use crate::requests::{Batch, Operations, RequestError, Requests, Route};
+use crate::raft::proposals::EAGER_COMMIT_MS;
+use crate::routing::requests::{Batch, Operations, RequestError, Requests, Route};
 
 /// How long a step that may be repeated is sent again, and how often.
 const RETRY_TIME_MS: u64 = 8_000;

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_state::ids::{LogIndex, PartitionId};
-use flin_state::transaction::{Participation, Phase, Status, TransactionId, TransactionWrite};
+use flin_data::transaction::{Participation, Phase, Status, TransactionId, TransactionWrite};
+use flin_storage::ids::{LogIndex, PartitionId};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::participants::{Participants, for_all, has_committed};
 use crate::clock::Clock;
-use crate::router::Router;
+use crate::routing::router::Router;
 
 /// How often the partitions are looked at.
 const INTERVAL: Duration = Duration::from_millis(250);

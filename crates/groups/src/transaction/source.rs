@@ -3,13 +3,13 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Reply};
-use flin_state::slot::partition_of_key;
-use flin_state::transaction::{Abort, Fetch, Rows, Source, TransactionRead};
+use flin_data::operation::{Read, Reply};
+use flin_data::slot::partition_of_key;
+use flin_data::transaction::{Abort, Fetch, Rows, Source, TransactionRead};
+use flin_storage::ids::PartitionId;
 
 use super::participants::Participants;
-use crate::requests::{RequestError, Requests};
+use crate::routing::requests::{RequestError, Requests};
 
 /// The replicas that one attempt reads.
 pub(super) struct Replicas<'a, R> {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use flin_data::operation::{Expiry, Reply, Write};
 use flin_groups::Input;
-use flin_groups::requests::RequestError;
+use flin_groups::routing::requests::RequestError;
 use flin_groups::snapshot::{Staging, StagingProgress, read_frames, read_head};
 use flin_replica::Message;
-use flin_state::ids::{GroupId, NodeId};
-use flin_state::operation::{Expiry, Reply, Write};
+use flin_storage::ids::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
 use crate::GROUP;

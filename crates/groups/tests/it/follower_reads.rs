@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::operation::{Expiry, Reply};
 use flin_groups::STALENESS_MAX;
-use flin_state::operation::{Expiry, Reply};
 
 use crate::test_cluster::{TICKS_MAX, TestCluster};
 

@@ -10,13 +10,13 @@ mod test_node;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use flin_data::operation::{Condition, Expiry, QueueWrite, Reply, Write};
 use flin_groups::Input;
-use flin_groups::cluster_view::DiskSpace;
-use flin_groups::requests::RequestError;
+use flin_groups::routing::cluster_view::DiskSpace;
+use flin_groups::routing::requests::RequestError;
+use flin_meta::{Job, Placement};
 use flin_proto::peer::{GroupMember, LeaderReport, LedGroup};
-use flin_state::cluster::{Job, Placement};
-use flin_state::ids::{GroupId, NodeId, ReplicaId, Term};
-use flin_state::operation::{Condition, Expiry, QueueWrite, Reply, Write};
+use flin_storage::ids::{GroupId, NodeId, ReplicaId, Term};
 use test_node::{TestNode, poll};
 
 const GROUP: GroupId = GroupId(1);

@@ -5,17 +5,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_data::operation::{Read, Reply, Write};
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memtable::MemtableEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_groups::Input;
-use flin_groups::completion::{ReplySender, completion};
+use flin_groups::routing::completion::{ReplySender, completion};
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
-use flin_state::engine::Engine;
-use flin_state::ids::{GroupId, NodeId};
-use flin_state::log::Log;
-use flin_state::operation::{Read, Reply, Write};
+use flin_storage::engine::Engine;
+use flin_storage::ids::{GroupId, NodeId};
+use flin_storage::log::Log;
 
 use crate::test_node::TestNode;
 

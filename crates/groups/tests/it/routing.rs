@@ -1,10 +1,10 @@
 //! Requests that do not find their leader at once.
 
+use flin_data::operation::{Expiry, Write};
 use flin_groups::Input;
-use flin_groups::requests::{BatchResult, Operations, RequestError, Requests, Route};
-use flin_groups::router::Router;
-use flin_state::ids::{NodeId, PartitionId};
-use flin_state::operation::{Expiry, Write};
+use flin_groups::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
+use flin_groups::routing::router::Router;
+use flin_storage::ids::{NodeId, PartitionId};
 
 use crate::GROUP;
 use crate::test_cluster::TestCluster;

@@ -5,9 +5,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
 use flin_groups::Input;
-use flin_state::ids::{GroupId, NodeId};
-use flin_state::operation::{Condition, Expiry, Read, Reply, Write};
+use flin_storage::ids::{GroupId, NodeId};
 
 use crate::GROUP;
 use crate::test_node::TestNode;

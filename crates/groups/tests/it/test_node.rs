@@ -8,27 +8,27 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::operation::{Read, Reply, Write};
 use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memory::MemoryEngine;
 use flin_engine::record_cache::CachedEngine;
 use flin_groups::clock::{Clock, Sleep};
-use flin_groups::cluster_view::{ClusterView, DiskSpace};
-use flin_groups::forward::{Forward, Forwarded};
-use flin_groups::log_compaction::flush;
 use flin_groups::metrics::RaftMetrics;
-use flin_groups::requests::RequestError;
-use flin_groups::router::Router;
+use flin_groups::raft::log_compaction::flush;
+use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
+use flin_groups::routing::forward::{Forward, Forwarded};
+use flin_groups::routing::requests::RequestError;
+use flin_groups::routing::router::Router;
 use flin_groups::{
     Build, CatchUpWindow, Dependencies, Groups, Input, Mailbox, Outbox, RaftStore, Stepper, Timing,
 };
+use flin_meta::{ClusterState, Genesis, GenesisMember};
 use flin_proto::peer::LeaderReport;
 use flin_replica::Message;
-use flin_state::cluster::{ClusterState, Genesis, GenesisMember};
-use flin_state::engine::Engine;
-use flin_state::ids::{ClusterId, GroupId, NodeId, ReplicaId, Term, Timestamp};
-use flin_state::log::Log;
-use flin_state::operation::{Read, Reply, Write};
+use flin_storage::engine::Engine;
+use flin_storage::ids::{ClusterId, GroupId, NodeId, ReplicaId, Term, Timestamp};
+use flin_storage::log::Log;
 
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };

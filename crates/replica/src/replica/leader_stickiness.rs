@@ -8,8 +8,8 @@
 //! raft-rs has such a rule too, but forgets the last contact when a message of a later term comes, and at a
 //! restart. So the replica keeps track of it itself.
 
-use flin_state::ids::Term;
-use flin_state::log::INITIAL_TERM;
+use flin_storage::ids::Term;
+use flin_storage::log::INITIAL_TERM;
 use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{self, MessageType};
 

@@ -15,8 +15,8 @@
 
 use std::collections::BTreeSet;
 
-use flin_state::ids::{LogIndex, ReplicaId};
-use flin_state::membership::{Configuration, ConfigurationChange};
+use flin_storage::ids::{LogIndex, ReplicaId};
+use flin_storage::membership::{Configuration, ConfigurationChange};
 use raft::StateRole;
 
 use super::Replica;
@@ -58,7 +58,7 @@ impl Replica {
     /// `next`. That is the result of [`Configuration::after`], or the unchanged configuration if the change was
     /// not possible.
     ///
-    /// Has to be called for each committed entry of kind [`flin_state::log::EntryKind::Configuration`], in
+    /// Has to be called for each committed entry of kind [`flin_storage::log::EntryKind::Configuration`], in
     /// order, and before [`Replica::applied`] with its index. Entries that a snapshot has replaced meanwhile
     /// are ignored.
     ///

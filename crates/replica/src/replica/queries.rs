@@ -1,7 +1,7 @@
 //! What a replica tells about itself and its peers.
 
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::membership::Configuration;
 use raft::StateRole;
 
 use super::Replica;

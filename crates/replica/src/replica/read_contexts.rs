@@ -11,7 +11,7 @@
 //! ```
 //! All big-endian.
 
-use flin_state::ids::{LogIndex, ReplicaId};
+use flin_storage::ids::{LogIndex, ReplicaId};
 
 use crate::error::ReadIndexError;
 use crate::ready::ReadState;

@@ -2,8 +2,8 @@
 //! back.
 
 use flin_mutant::{Bug, is_active};
-use flin_state::ids::{LogIndex, Term};
-use flin_state::log::{Entry, EntryKind, LogEdit};
+use flin_storage::ids::{LogIndex, Term};
+use flin_storage::log::{Entry, EntryKind, LogEdit};
 use raft::eraftpb;
 
 use super::queries::replica_id;

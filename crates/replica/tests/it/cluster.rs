@@ -9,9 +9,9 @@ use flin_replica::{
     Message, Options, ReadState, Ready, Replica, Role, RoleChange, SnapshotHead, StepError,
     configuration_change, repair_log, snapshot_message,
 };
-use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
-use flin_state::log::{Entry, EntryKind, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit};
+use flin_storage::membership::Configuration;
 use prost::Message as _;
 use raft::eraftpb::{self, MessageType};
 

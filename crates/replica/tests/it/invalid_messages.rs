@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use flin_replica::{Error, Malformed, Message, StepError, TERM_MAX, snapshot_message};
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::membership::Configuration;
 use proptest::prelude::*;
 use prost::Message as _;
 use raft::eraftpb::{self, ConfChangeSingle, ConfChangeV2, MessageType};
@@ -86,8 +86,9 @@ fn message_for_another_group_or_replica_is_dropped() {
 #[test]
 fn message_of_a_removed_replica_is_dropped_and_a_newer_one_may_lead() {
     let mut cluster = Cluster::new(0, 0);
-    let configuration =
-        Configuration::of_voters([4, 6, 8].map(|id| (ReplicaId(id), flin_state::ids::NodeId(id))));
+    let configuration = Configuration::of_voters(
+        [4, 6, 8].map(|id| (ReplicaId(id), flin_storage::ids::NodeId(id))),
+    );
     cluster.add(ReplicaId(6), LogIndex(5), Term(5), configuration);
     let stranger = message(MessageType::MsgRequestVote, 5, 6);
     assert_eq!(step(&mut cluster, &stranger), Err(StepError::NotMember(ReplicaId(5))));

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_replica::{ProposeError, Replica, Role};
-use flin_state::ids::{LogIndex, NodeId, ReplicaId, Term};
-use flin_state::log::{Entry, EntryKind, HardState, Log, LogEdit};
-use flin_state::membership::{Configuration, ConfigurationChange, ImpossibleChange};
+use flin_storage::ids::{LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind, HardState, Log, LogEdit};
+use flin_storage::membership::{Configuration, ConfigurationChange, ImpossibleChange};
 use prost::Message as _;
 use raft::eraftpb::{self, MessageType};
 

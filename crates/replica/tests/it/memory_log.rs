@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use flin_state::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_state::log::{Entry, EntryKind, GroupRecord, HardState, Log, LogEdit, LogError};
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind, GroupRecord, HardState, Log, LogEdit, LogError};
 
 #[derive(Default)]
 pub struct MemoryLog {

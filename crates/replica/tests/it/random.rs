@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use flin_replica::Role;
-use flin_state::ids::{LogIndex, ReplicaId, Term};
+use flin_storage::ids::{LogIndex, ReplicaId, Term};
 
 use crate::cluster::{Cluster, CrashPoint, Event, InFlight};
 use crate::rng::{Rng, Seeds};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_replica::{Error, Options, Replica, Role, repair_log};
-use flin_state::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
-use flin_state::log::{Entry, EntryKind, HardState, Log, LogEdit};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind, HardState, Log, LogEdit};
+use flin_storage::membership::Configuration;
 
 use crate::cluster::{Cluster, GROUP, options};
 use crate::memory_log::MemoryLog;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_replica::{ReadIndexError, Replica};
-use flin_state::ids::{LogIndex, NodeId, ReplicaId, Term};
-use flin_state::log::{Log, LogEdit};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::log::{Log, LogEdit};
+use flin_storage::membership::Configuration;
 use raft::eraftpb::{self, MessageType};
 
 use crate::cluster::{GROUP, options, wait_out_leader_stickiness};

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use flin_replica::RoleChange;
-use flin_state::ids::{LogIndex, ReplicaId, Term};
-use flin_state::log::{Entry, EntryKind, INITIAL_INDEX, Log};
-use flin_state::membership::Configuration;
+use flin_storage::ids::{LogIndex, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind, INITIAL_INDEX, Log};
+use flin_storage::membership::Configuration;
 
 use crate::cluster::{Cluster, GROUP, State};
 use crate::memory_log::MemoryLog;

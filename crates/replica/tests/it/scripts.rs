@@ -5,11 +5,11 @@ use std::error::Error;
 use std::fmt::Write as _;
 
 use bytes::Bytes;
+use flin_meta::{Job, Placement};
 use flin_replica::{MoveStep, next_move_step};
-use flin_state::cluster::{Job, Placement};
-use flin_state::ids::{LogIndex, NodeId, ReplicaId, Term};
-use flin_state::log::{EntryKind, INITIAL_INDEX, Log};
-use flin_state::membership::{Configuration, ConfigurationChange};
+use flin_storage::ids::{LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::log::{EntryKind, INITIAL_INDEX, Log};
+use flin_storage::membership::{Configuration, ConfigurationChange};
 use prost::Message as _;
 use raft::eraftpb;
 

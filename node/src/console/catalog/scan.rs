@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{DatabaseRead, Kind, QueueRead, Read, Reply};
+use flin_data::operation::{DatabaseRead, Kind, QueueRead, Read, Reply};
+use flin_storage::ids::PartitionId;
 use tokio::time::sleep;
 
 use crate::console::reader::{Gaps, ReadResult, Reader, few_at_a_time};

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::Kind;
 use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
-use flin_state::database::Database;
-use flin_state::operation::Kind;
 
 use super::scan::{Found, Inventory};
 use crate::auth::Login;

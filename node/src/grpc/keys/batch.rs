@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_data::database::Database;
+use flin_data::operation::{Read, Reply, Write};
+use flin_data::slot::partition_of_key;
+use flin_data::transaction::Transaction;
+use flin_groups::routing::requests::Requests;
 use flin_proto::keys::batch_request::Write as WireWrite;
 use flin_proto::keys::batch_request::write::Write as Body;
 use flin_proto::keys::batch_response::Result as WireResult;
@@ -12,11 +16,7 @@ use flin_proto::keys::batch_response::result::Result as Outcome;
 use flin_proto::keys::{
     DeleteResponse, IncrementRequest, IncrementResponse, SetResponse, TransactionRequest,
 };
-use flin_state::database::Database;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Reply, Write};
-use flin_state::slot::partition_of_key;
-use flin_state::transaction::Transaction;
+use flin_storage::ids::PartitionId;
 use tonic::Status;
 
 use super::{KeysService, WRITES_MAX, convert};

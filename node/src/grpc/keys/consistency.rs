@@ -1,6 +1,6 @@
 //! How fresh the replies to reads have to be.
 
-use flin_groups::requests::Route;
+use flin_groups::routing::requests::Route;
 use flin_proto::keys::Consistency;
 use tonic::Status;
 

@@ -1,10 +1,10 @@
 //! Between the messages of `keys.proto` and the operations of a partition.
 
-use flin_groups::requests::RequestError;
+use flin_data::UnexpectedReply;
+use flin_data::operation::{Condition, Expiry, Refusal, Reply, Write};
+use flin_groups::routing::requests::RequestError;
 use flin_proto::keys::set_request::Condition as WireCondition;
 use flin_proto::keys::{GetResponse, SetRequest};
-use flin_state::UnexpectedReply;
-use flin_state::operation::{Condition, Expiry, Refusal, Reply, Write};
 use tonic::{Code, Status};
 
 use crate::keyspace::OperationError;

@@ -8,15 +8,15 @@ mod scan;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_data::database::Database;
+use flin_data::operation::{Read, Reply, Write};
+use flin_groups::routing::requests::Requests;
 use flin_proto::keys::keys_server::Keys;
 use flin_proto::keys::{
     BatchRequest, BatchResponse, CompareAndSetRequest, CompareAndSetResponse, DeleteRequest,
     DeleteResponse, GetRequest, GetResponse, IncrementRequest, IncrementResponse, ScanRequest,
     ScanResponse, SetRequest, SetResponse, TransactionRequest, TransactionResponse,
 };
-use flin_state::database::Database;
-use flin_state::operation::{Read, Reply, Write};
 use prost::Message;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};

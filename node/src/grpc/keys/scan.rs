@@ -8,11 +8,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_groups::requests::{Operations, Requests};
+use flin_data::operation::{PairPage, Read, Reply};
+use flin_groups::routing::requests::{Operations, Requests};
 use flin_proto::keys::scan_response::Pair;
 use flin_proto::keys::{Consistency, ScanRequest, ScanResponse};
-use flin_state::ids::PartitionId;
-use flin_state::operation::{PairPage, Read, Reply};
+use flin_storage::ids::PartitionId;
 use futures::{StreamExt, TryStreamExt};
 use tonic::Status;
 

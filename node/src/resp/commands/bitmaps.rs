@@ -1,12 +1,12 @@
 //! Commands on the bits of strings.
 
 use bytes::Bytes;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::operation::{
+use flin_data::operation::{
     BitField, BitFieldAction, BitRange, BitmapRead, Overflow, Read, Reply, StringWrite,
     VALUE_BYTES_MAX, Write,
 };
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::arguments::{Options, integer};
 use super::strings::write_string;

@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use bytes::Bytes;
-use flin_groups::requests::Topology;
+use flin_data::slot::{SLOTS, slot_of, slots_of};
+use flin_groups::routing::requests::Topology;
+use flin_meta::{ClusterState, Member};
 use flin_resp::Value;
-use flin_state::cluster::{ClusterState, Member};
-use flin_state::ids::{NodeId, PartitionId};
-use flin_state::slot::{SLOTS, slot_of, slots_of};
+use flin_storage::ids::{NodeId, PartitionId};
 
 use crate::resp::Mode;
 use crate::resp::errors::{self, SYNTAX};

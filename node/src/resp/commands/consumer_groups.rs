@@ -1,11 +1,11 @@
 //! Commands on the consumer groups of streams.
 
 use bytes::Bytes;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::operation::{
+use flin_data::operation::{
     Claim, ConsumerGroupWrite, Delivered, EntryId, StartPosition, StreamRead, StreamWrite,
 };
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::Plan;
 use super::arguments::integer;

@@ -1,9 +1,9 @@
 //! RENAME, COPY and MOVE. The other key is usually in another partition, so all of them copy the value.
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Kind, Refusal, Write};
 use flin_resp::Value;
-use flin_state::database::Database;
-use flin_state::operation::{Kind, Refusal, Write};
 
 use super::arguments::Options;
 use super::databases::numbered;

@@ -1,11 +1,11 @@
 //! DUMP and RESTORE, with payloads that Redis reads and writes too.
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal};
 use flin_rdb::commands::{Request, ValueReader, ValueSource, ValueWriter};
 use flin_rdb::{Element, Error, ValueEncoder, read_payload};
 use flin_resp::{Value, commands};
-use flin_state::database::Database;
-use flin_state::operation::{Kind, REPLY_BYTES_MAX, Refusal};
 
 use super::arguments::{Options, integer};
 use super::steps::{call, kind_of, rename_events};

@@ -1,9 +1,9 @@
 //! HEXPIRE and its kin: the expiries of the fields of a hash.
 
 use bytes::Bytes;
+use flin_data::operation::{ExpireCondition, ExpireTime, MembersWrite, Reply};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{ExpireCondition, ExpireTime, MembersWrite, Reply};
 
 use super::arguments::{integer, milliseconds};
 use crate::resp::errors;

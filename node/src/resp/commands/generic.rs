@@ -1,12 +1,12 @@
 //! Commands on keys of any type: deleting, counting, expiry.
 
 use bytes::Bytes;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::database::Database;
-use flin_state::operation::{
+use flin_data::database::Database;
+use flin_data::operation::{
     DatabaseRead, ExpireCondition, ExpireTime, Read, Reply, TtlUnit, Write,
 };
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::arguments::{Options, integer, milliseconds};
 use super::databases::DatabaseCommand;

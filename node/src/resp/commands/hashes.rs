@@ -1,11 +1,11 @@
 //! Commands on hashes, and what they share with those on sets: both are members under one key.
 
 use bytes::Bytes;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::operation::{
+use flin_data::operation::{
     Kind, MemberPart, MembersRead, MembersWrite, Read, SCAN_COUNT_MAX, Write,
 };
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::Plan;
 use super::arguments::{Options, integer};

@@ -1,9 +1,9 @@
 //! Commands on HyperLogLogs.
 
 use bytes::Bytes;
+use flin_data::operation::{Condition, Expiry, HyperLogLog, Read, Reply, StringWrite, Write};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{Condition, Expiry, HyperLogLog, Read, Reply, StringWrite, Write};
 
 use super::strings::write_string;
 use super::{Plan, atomic};

@@ -1,8 +1,8 @@
 //! LCS: the longest common subsequence of two strings.
 
 use bytes::Bytes;
+use flin_data::operation::{Read, Refusal, Reply};
 use flin_resp::Value;
-use flin_state::operation::{Read, Refusal, Reply};
 
 use super::arguments::{Options, integer};
 use super::{Plan, atomic};

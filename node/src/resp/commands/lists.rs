@@ -1,9 +1,9 @@
 //! Commands on lists, blocking ones included.
 
 use bytes::Bytes;
+use flin_data::operation::{End, ListRead, ListWrite, Read, WaitFor, Write};
 use flin_resp::Value;
 use flin_resp::commands::{Command, Flag};
-use flin_state::operation::{End, ListRead, ListWrite, Read, WaitFor, Write};
 
 use super::Plan;
 use super::arguments::{Options, integer, natural};

@@ -1,7 +1,7 @@
 //! Commands that need no partition: on the connection, the node and the topology.
 
 use bytes::Bytes;
-use flin_groups::requests::Topology;
+use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 use flin_resp::commands::Command;
 

@@ -47,13 +47,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_data::database::Database;
+use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::slot::partition_of_key;
+use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_resp::commands::{Command, Group};
-use flin_state::database::Database;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Refusal, Reply, Write};
-use flin_state::slot::partition_of_key;
+use flin_storage::ids::PartitionId;
 
 use super::atomic::{Atomic, Body, Stop};
 use super::blocking::BlockingCommand;
@@ -234,8 +234,8 @@ fn all_ok() -> Merge {
 
 #[cfg(test)]
 mod tests {
+    use flin_data::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
     use flin_resp::commands::{self, Scope};
-    use flin_state::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 
     use super::*;
 

@@ -1,10 +1,10 @@
 //! MGET over several partitions.
 
-use flin_groups::requests::Requests;
+use flin_data::operation::{Read, Reply};
+use flin_data::transaction::Transaction;
+use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Reply};
-use flin_state::transaction::Transaction;
+use flin_storage::ids::PartitionId;
 
 use super::Merge;
 use crate::keyspace::OperationError;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::operation::{WaitFor, Write};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{WaitFor, Write};
 
 use super::arguments::integer;
 use super::{Plan, Procedure};

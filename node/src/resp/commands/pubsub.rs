@@ -1,12 +1,12 @@
 //! PUBSUB, the setting for keyspace events, and PUBLISH in transactions. The connection executes the rest of the family.
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_data::operation::Write;
+use flin_groups::routing::requests::Requests;
 use flin_proto::peer::{BrokerRequest, Publication, SubscriptionKind, SubscriptionQuery};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::ids::FeatureLevel;
-use flin_state::operation::Write;
+use flin_storage::ids::FeatureLevel;
 
 use super::{Plan, Procedure, atomic};
 use crate::pubsub::event_filter::{self, EventFilter, EventSetting};

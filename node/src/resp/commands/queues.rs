@@ -5,14 +5,14 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::{RequestError, Requests};
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::operation::{
+use flin_data::operation::{
     Message, PRIORITY_MAX, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueSetting, QueueWrite,
     Read, Receipt, Reply, Write,
 };
-use flin_state::slot::{partition_of, slot_of};
+use flin_data::slot::{partition_of, slot_of};
+use flin_groups::routing::requests::{RequestError, Requests};
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::arguments::{NOT_NEGATIVE, Options, named_natural, number_in};
 use super::{Plan, Procedure};

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use flin_groups::requests::Topology;
+use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
 use super::arguments::integer;
@@ -12,9 +12,9 @@ use crate::resp::clients::Blocking;
 use crate::resp::errors;
 use crate::resp::session::REDIS_VERSION;
 use crate::resp::{Mode, Port, RespOptions};
-use flin_state::database::Database;
-use flin_state::ids::PartitionId;
-use flin_state::read::matches;
+use flin_data::database::Database;
+use flin_data::read::matches;
+use flin_storage::ids::PartitionId;
 
 /// Answers `CONFIG name`; `arguments` begin with the subcommand's name, their number is right.
 pub(super) fn config(options: &RespOptions, name: &str, arguments: &[Bytes]) -> Value {

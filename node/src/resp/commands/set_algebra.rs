@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::operation::{
+use flin_data::operation::{
     Kind, MemberPart, MembersRead, MembersWrite, REPLY_BYTES_MAX, Read, Refusal, Reply, Write,
 };
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::arguments::{Options, integer};
 use super::{Plan, atomic};

@@ -1,9 +1,9 @@
 //! Commands on sets.
 
 use bytes::Bytes;
+use flin_data::operation::{Kind, MemberPart, MembersRead, MembersWrite};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{Kind, MemberPart, MembersRead, MembersWrite};
 
 use super::arguments::natural;
 use super::hashes::{one_or_count, read_members, scan, write_members};

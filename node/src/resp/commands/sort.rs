@@ -3,9 +3,9 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal};
 use flin_resp::Value;
-use flin_state::database::Database;
-use flin_state::operation::{Kind, REPLY_BYTES_MAX, Refusal};
 
 use super::arguments::{Options, integer};
 use super::steps::{call, kind_of, rename_events, strings};

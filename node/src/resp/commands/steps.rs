@@ -1,8 +1,8 @@
 //! The steps of commands that work on keys of any type.
 
 use bytes::Bytes;
+use flin_data::operation::{Kind, Read, Reply};
 use flin_resp::{Value, commands};
-use flin_state::operation::{Kind, Read, Reply};
 
 use crate::resp::atomic::{Atomic, Stop};
 

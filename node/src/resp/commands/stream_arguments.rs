@@ -1,8 +1,8 @@
 //! Arguments and operations that the commands on streams share.
 
 use bytes::Bytes;
+use flin_data::operation::{EntryId, Read, StreamRead, StreamWrite, Write};
 use flin_resp::Value;
-use flin_state::operation::{EntryId, Read, StreamRead, StreamWrite, Write};
 
 use super::Plan;
 use super::arguments::integer;

@@ -1,9 +1,9 @@
 //! XINFO STREAM FULL: a stream with its entries, groups and consumers, all at one moment.
 
 use bytes::Bytes;
+use flin_data::operation::{EntryId, Read, Reply, StreamRead};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{EntryId, Read, Reply, StreamRead};
 
 use super::{Plan, atomic};
 use crate::resp::atomic::{Atomic, Stop};

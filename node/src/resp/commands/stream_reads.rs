@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::operation::{
+use flin_data::operation::{
     ConsumerGroupWrite, EntryId, Read, StreamRead, StreamWrite, WaitFor, Write,
 };
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::arguments::integer;
 use super::stream_arguments::{count, id};

@@ -1,9 +1,9 @@
 //! Commands on streams.
 
 use bytes::Bytes;
+use flin_data::operation::{EntryId, NewEntryId, StreamRead, StreamWrite, Trim, TrimStrategy};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::operation::{EntryId, NewEntryId, StreamRead, StreamWrite, Trim, TrimStrategy};
 
 use super::arguments::integer;
 use super::stream_arguments::{count, end, id, ids, read_stream, start, write_stream};

@@ -1,11 +1,11 @@
 //! Commands on strings: values, counters, parts of values.
 
 use bytes::Bytes;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::operation::{
+use flin_data::operation::{
     Condition, Expiry, REPLY_BYTES_MAX, Read, Refusal, Reply, StringWrite, Write,
 };
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::arguments::{Options, integer, positive_milliseconds};
 use super::{Merge, Plan, all_ok, atomic, by_partition, lcs, operations, read, write};

@@ -6,7 +6,7 @@ use flin_resp::Value;
 use flin_resp::commands::{self, Argument, ArgumentKind, Command, Flag, Keys};
 
 use crate::resp::errors::{self, SYNTAX};
-use flin_state::read::matches;
+use flin_data::read::matches;
 
 /// Answers `COMMAND` by itself.
 pub(super) fn all() -> Value {

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use flin_batch::Batch;
-use flin_groups::requests::Requests;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::database::Database;
-use flin_state::operation::{
+use flin_data::database::Database;
+use flin_data::operation::{
     EntryId, Position, Producer, Refusal, Reply, STREAM_LIMITS, StartPosition, TopicGroupWrite,
     TopicWrite, Write,
 };
+use flin_groups::routing::requests::Requests;
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::arguments::{NOT_NEGATIVE, named_natural, natural, number_in};
 use super::stream_arguments::id;

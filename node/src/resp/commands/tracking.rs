@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_groups::requests::Topology;
+use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
-use flin_state::ids::FeatureLevel;
+use flin_storage::ids::FeatureLevel;
 
 use super::arguments::{Options, integer};
 use crate::resp::Port;

@@ -1,7 +1,7 @@
 //! Decides what becomes of a request: it is refused, queued for EXEC, answered at once, or added to the pipeline.
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_resp::commands::{self, Command};
 

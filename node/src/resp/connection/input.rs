@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::BytesMut;
-use flin_groups::requests::Requests;
+use flin_groups::routing::requests::Requests;
 use flin_resp::RequestDecoder;
 use futures::FutureExt as _;
 use rustix::io::ioctl_fionread;

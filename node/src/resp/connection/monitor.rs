@@ -1,7 +1,7 @@
 //! A connection as a monitor, and as a source of what monitors see.
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_groups::routing::requests::Requests;
 use flin_resp::commands::Command;
 
 use super::Connection;

@@ -3,7 +3,7 @@
 use std::{io, mem};
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_groups::routing::requests::Requests;
 use flin_proto::peer::BrokerRequest;
 use flin_resp::commands::{Command, Group};
 use flin_resp::{Protocol, Value};

@@ -1,7 +1,7 @@
 //! A connection whose client caches values.
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
+use flin_groups::routing::requests::Requests;
 use flin_resp::Protocol;
 use flin_resp::commands::Command;
 

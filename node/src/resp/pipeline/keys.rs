@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_groups::requests::{Operations, Requests};
-use flin_state::ids::Timestamp;
-use flin_state::keys::hash_of;
-use flin_state::operation::{Read, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write};
+use flin_data::keys::hash_of;
+use flin_data::operation::{Read, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write};
+use flin_groups::routing::requests::{Operations, Requests};
+use flin_storage::ids::Timestamp;
 use futures::future::join_all;
 
 use super::Pipeline;

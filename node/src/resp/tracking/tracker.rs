@@ -5,12 +5,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::requests::Requests;
-use flin_state::database::Database;
-use flin_state::event::{Changes, ChangesRequest};
-use flin_state::ids::{LogIndex, PartitionId};
-use flin_state::operation::Read;
-use flin_state::slot::partition_of_key;
+use flin_data::database::Database;
+use flin_data::event::{Changes, ChangesRequest};
+use flin_data::operation::Read;
+use flin_data::slot::partition_of_key;
+use flin_groups::routing::requests::Requests;
+use flin_storage::ids::{LogIndex, PartitionId};
 use futures::future::join_all;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};

@@ -12,7 +12,7 @@ use flin_groups::snapshot::{
     InvalidAcknowledgement, Outgoing, ProgressTimeout, ReadError, TransferId, pair_bytes,
 };
 use flin_proto::peer::{SnapshotFrame, SnapshotResult};
-use flin_state::ids::{GroupId, NodeId};
+use flin_storage::ids::{GroupId, NodeId};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio::sync::{AcquireError, mpsc};

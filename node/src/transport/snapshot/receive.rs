@@ -14,8 +14,8 @@ use flin_groups::snapshot::{
 use flin_groups::{Groups, Input};
 use flin_proto::peer::{SnapshotFrame, SnapshotResult};
 use flin_replica::Message;
-use flin_state::engine::Engine;
-use flin_state::ids::{GroupId, NodeId};
+use flin_storage::engine::Engine;
+use flin_storage::ids::{GroupId, NodeId};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};

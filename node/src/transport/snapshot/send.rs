@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use flin_groups::cluster_view::ClusterView;
 use flin_groups::metrics::RaftMetrics;
+use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::snapshot::{TransferId, read_frames};
 use flin_groups::{Groups, Input};
 use flin_proto::peer::SnapshotFrame;
 use flin_proto::peer::peer_client::PeerClient;
 use flin_replica::Message;
-use flin_state::engine::Engine;
-use flin_state::ids::{GroupId, NodeId, ReplicaId};
+use flin_storage::engine::Engine;
+use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

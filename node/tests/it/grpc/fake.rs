@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use flin_node::grpc::admin::{AdminError, Administration, ConfigUpdate};
 use flin_node::http::Health;
 use flin_proto::admin::{Cluster, ListPartitionsResponse, Node, RecoverResponse};
-use flin_state::feature_level::FeatureLevel;
-use flin_state::ids::{ClusterId, NodeId};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, NodeId};
 
 use super::PARTITIONS;
 

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use flin_groups::requests::Requests;
+use flin_data::operation::Write;
+use flin_groups::routing::requests::Requests;
 use flin_proto::keys::GetResponse;
-use flin_state::operation::Write;
 use tonic::Streaming;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;

@@ -5,7 +5,7 @@ use flin_proto::admin::{
     Cluster as Answer, ConfigureRequest, FinalizeUpgradeRequest, Member, RebalanceSettings,
     RemoveMemberRequest, SetDrainingRequest,
 };
-use flin_state::feature_level::FeatureLevel;
+use flin_storage::feature_level::FeatureLevel;
 use tonic::Status;
 
 use super::cluster::{CLUSTER_ID, Cluster};

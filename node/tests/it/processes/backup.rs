@@ -10,7 +10,7 @@ use flin_backup::{
     Archiver, Error, Folder, GrpcCluster, Passphrase, Position, Positions, Repository, Selection,
     Source, Until,
 };
-use flin_state::ids::PartitionId;
+use flin_storage::ids::PartitionId;
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, Value};
 use tokio::runtime::Handle;

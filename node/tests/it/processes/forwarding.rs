@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
+use flin_data::slot::partition_of_key;
 use flin_proto::admin::Member;
 use flin_resp::commands::{self, Group, Scope};
-use flin_state::ids::PartitionId;
-use flin_state::slot::partition_of_key;
+use flin_storage::ids::PartitionId;
 
 use super::cluster::Cluster;
 use super::place::Place;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
+use flin_data::slot::partition_of_key;
 use flin_proto::admin::recover_response::Meta;
 use flin_proto::admin::{ListPartitionsRequest, Partition, RecoverRequest, RecoverResponse};
-use flin_state::slot::partition_of_key;
 use redis::AsyncCommands;
 use tonic::{Code, Status};
 

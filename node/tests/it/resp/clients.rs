@@ -73,7 +73,7 @@ async fn a_cluster_client_routes_itself_and_follows_the_leader() {
     }
     // Every leadership moves; the client finds out by MOVED.
     for p in 0..super::fake::PARTITIONS {
-        store.lead(flin_state::ids::PartitionId(p), Some(u64::from(p + 1) % 3 + 1));
+        store.lead(flin_storage::ids::PartitionId(p), Some(u64::from(p + 1) % 3 + 1));
     }
     for i in 0..100 {
         let value: i64 = connection.incr(format!("key:{i}"), 1).await.unwrap();

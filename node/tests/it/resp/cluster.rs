@@ -1,4 +1,4 @@
-use flin_state::slot::{partition_of, slot_of};
+use flin_data::slot::{partition_of, slot_of};
 
 use super::fake::{PARTITIONS, Store, cluster_ports, open, options};
 use super::wire::{Wire, converse};
@@ -26,7 +26,7 @@ async fn keys_led_elsewhere_are_answered_with_moved() {
 async fn keys_of_several_slots_are_refused_on_the_cluster_port() {
     let store = Store::new();
     for p in 0..PARTITIONS {
-        store.lead(flin_state::ids::PartitionId(p), Some(1));
+        store.lead(flin_storage::ids::PartitionId(p), Some(1));
     }
     let port = open(store.node(1), options(&store, Mode::Redirect)).await;
     let refused = "-CROSSSLOT Keys in request don't hash to the same slot";
@@ -43,7 +43,7 @@ async fn topology_is_told_alike_on_both_ports() {
     let store = Store::new();
     // Neighbours at one node are one range; partition 3 has no leader for now, node 1 is preferred.
     for (p, node) in [(0, Some(1)), (1, Some(1)), (2, Some(2)), (3, None)] {
-        store.lead(flin_state::ids::PartitionId(p), node);
+        store.lead(flin_storage::ids::PartitionId(p), node);
     }
     for mode in [Mode::Proxy, Mode::Redirect] {
         let port = open(store.node(1), options(&store, mode)).await;

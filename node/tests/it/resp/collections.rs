@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use flin_groups::requests::RequestError;
+use flin_groups::routing::requests::RequestError;
 use flin_node::resp::Mode;
 use flin_resp::Value;
 

@@ -1,7 +1,7 @@
 //! Numbered databases, where Redis is no model.
 
-use flin_state::database::Database;
-use flin_state::ids::PartitionId;
+use flin_data::database::Database;
+use flin_storage::ids::PartitionId;
 
 use super::fake::{PARTITIONS, cluster_ports, proxy};
 use super::wire::{Wire, converse};

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use flin_groups::requests::RequestError;
+use flin_groups::routing::requests::RequestError;
 use flin_node::resp::Mode;
 use tokio::net::TcpStream;
 
@@ -218,7 +218,7 @@ async fn a_client_that_takes_no_replies_is_disconnected() {
 #[tokio::test]
 async fn shutdown_answers_what_was_begun() {
     let (store, mut port) = proxy().await;
-    let gate = store.close_gate(flin_state::slot::partition_of_key(b"a", super::fake::PARTITIONS));
+    let gate = store.close_gate(flin_data::slot::partition_of_key(b"a", super::fake::PARTITIONS));
     let mut idle = Wire::connect(port.address).await;
     assert_eq!(idle.ask("PING").await, "PONG");
     let mut wire = Wire::connect(port.address).await;

@@ -6,25 +6,27 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use flin_data::apply::apply_partition;
+use flin_data::command::{Command, Committed, Content};
+use flin_data::keys::GroupState;
+use flin_data::operation::{Read, Reply, Write};
+use flin_data::read::{ReadOutcome, read_all};
+use flin_data::transaction::{TransactionTable, is_locked};
 use flin_engine::memory::MemoryEngine;
 use flin_groups::clock::{Clock, Sleep};
-use flin_groups::requests::{BatchResult, Operations, RequestError, Requests, Route, Topology};
+use flin_groups::routing::requests::{
+    BatchResult, Operations, RequestError, Requests, Route, Topology,
+};
+use flin_meta::{ClusterState, Genesis, GenesisMember};
 use flin_node::auth::Auth;
 use flin_node::client_memory::ClientMemory;
 use flin_node::resp::{Mode, RespOptions, Stats, serve};
 use flin_node::settings::Secret;
 use flin_resp::Limits;
-use flin_state::apply::apply_partition;
-use flin_state::cluster::{ClusterState, Genesis, GenesisMember};
-use flin_state::command::{Command, Committed, Content};
-use flin_state::engine::{Engine, WriteBatch};
-use flin_state::ids::{
+use flin_storage::engine::{Engine, WriteBatch};
+use flin_storage::ids::{
     ClusterId, FeatureLevel, GroupId, LogIndex, NodeId, PartitionId, Term, Timestamp,
 };
-use flin_state::keys::GroupState;
-use flin_state::operation::{Read, Reply, Write};
-use flin_state::read::{ReadOutcome, read_all};
-use flin_state::transaction::{TransactionTable, is_locked};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -1,6 +1,6 @@
 //! Publish and subscribe on one node.
 
-use flin_state::slot::partition_of_key;
+use flin_data::slot::partition_of_key;
 
 use super::fake::{PARTITIONS, proxy};
 use super::wire::{Wire, converse, shown};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use flin_data::slot::{partition_of_key, slot_of};
 use flin_node::resp::Mode;
-use flin_state::ids::PartitionId;
-use flin_state::slot::{partition_of_key, slot_of};
+use flin_storage::ids::PartitionId;
 use redis::AsyncCommands;
 
 use super::fake::{Call, PARTITIONS, Port, Store, cluster_ports, open, options};

@@ -1,9 +1,9 @@
 //! Scripts and functions, where a cluster differs from one Redis.
 
+use flin_data::slot::partition_of_key;
 use flin_node::resp::Mode;
 use flin_resp::Value;
 use flin_script::Digest;
-use flin_state::slot::partition_of_key;
 
 use super::fake::{Call, PARTITIONS, Port, open, options, proxy};
 use super::wire::{Wire, converse};

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use flin_groups::requests::RequestError;
+use flin_groups::routing::requests::RequestError;
 
 use super::fake::proxy;
 use super::wire::{Wire, converse, shown};

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 
+use flin_data::keys::{GroupState, Space, space_range};
 use flin_engine::data_dir::DataDir;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
-use flin_state::engine::Reader;
-use flin_state::ids::{GroupId, PartitionId};
-use flin_state::keys::{GroupState, Space, space_range};
+use flin_storage::engine::Reader;
+use flin_storage::ids::{GroupId, PartitionId};
 
 /// How many replicas every group has.
 const REPLICAS: usize = 3;

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use flin_groups::requests::RequestError;
-use flin_state::operation::{EntryId, Reply, Write};
-use flin_state::slot::partition_of_key;
+use flin_data::operation::{EntryId, Reply, Write};
+use flin_data::slot::partition_of_key;
+use flin_groups::routing::requests::RequestError;
 
 use super::connection::{Connection, Request};
 use crate::endpoints::Endpoints;

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use flin_groups::requests::{
+use flin_data::operation::{Read, Reply, Write};
+use flin_data::transaction::TransactionWrite;
+use flin_groups::routing::requests::{
     Batch, BatchResult, Operations, RequestError, Requests, Route, Topology,
 };
-use flin_groups::router::Router;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Reply, Write};
-use flin_state::transaction::TransactionWrite;
+use flin_groups::routing::router::Router;
+use flin_storage::ids::PartitionId;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 

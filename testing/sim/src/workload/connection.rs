@@ -2,10 +2,10 @@
 //!
 //! As for a Redis client, a task on the node that it is connected to handles the request, and ends with that node.
 
-use flin_groups::requests::{Batch, Operations, RequestError, Requests, Route};
-use flin_groups::router::Router;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Read, Reply, Write};
+use flin_data::operation::{Read, Reply, Write};
+use flin_groups::routing::requests::{Batch, Operations, RequestError, Requests, Route};
+use flin_groups::routing::router::Router;
+use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;
 
 use crate::endpoints::Endpoint;

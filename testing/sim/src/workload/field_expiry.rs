@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use flin_state::operation::{
+use flin_data::operation::{
     ExpireCondition, ExpireTime, Kind, MemberPart, MembersRead, MembersWrite, Read, Reply, Write,
 };
 

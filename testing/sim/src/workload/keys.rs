@@ -8,11 +8,11 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use flin_check::linear::{Action, Operation, Response};
+use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
+use flin_data::slot::partition_of_key;
 use flin_groups::STALENESS_MAX;
-use flin_groups::requests::RequestError;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{Condition, Expiry, Read, Reply, Write};
-use flin_state::slot::partition_of_key;
+use flin_groups::routing::requests::RequestError;
+use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;
 
 use super::client::Activity;

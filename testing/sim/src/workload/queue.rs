@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use flin_check::queue::{Action, DeadLetter, Delivery, History, Record, check};
-use flin_state::operation::{
+use flin_data::operation::{
     Message, QUEUE_MS_MAX, QueueRead, QueueSetting, QueueWrite, Read, Receipt, Reply, Write,
 };
 

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use flin_state::merge::Direction;
-use flin_state::operation::{
+use flin_data::operation::{
     AddCondition, Read, Reply, Score, SortedRange, SortedSetRead, SortedSetWrite, Write,
     scored_members,
 };
+use flin_storage::merge::Direction;
 
 use super::client::{Client, Outcome};
 use super::connection::Request;

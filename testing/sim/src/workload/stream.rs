@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use flin_state::operation::{
+use flin_data::operation::{
     Claim, ConsumerGroupWrite, EntryId, NewEntryId, Read, Reply, StartPosition, StreamRead,
     StreamWrite, Write,
 };

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
-use flin_state::operation::{
+use flin_data::operation::{
     EntryId, Position, Producer, Read, Reply, Start, StreamRead, StreamWrite, TopicGroupWrite,
     TopicWrite, Write, shard_key,
 };

@@ -11,10 +11,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 use flin_check::Outcome;
 use flin_check::list_append::{Operation, Transaction};
-use flin_groups::requests::{Batch, BatchResult, Operations, RequestError, Requests, Route};
+use flin_data::operation::{Read, Reply, Write};
+use flin_data::slot::partition_of_key;
+use flin_groups::routing::requests::{
+    Batch, BatchResult, Operations, RequestError, Requests, Route,
+};
 use flin_groups::transaction::Coordinator;
-use flin_state::operation::{Read, Reply, Write};
-use flin_state::slot::partition_of_key;
 use tokio_util::sync::CancellationToken;
 
 use super::client::{Activity, Client};

@@ -1,8 +1,8 @@
 //! The part of the meta state that concerns one group: its placement and its job.
 
-use flin_state::cluster::{Job, Placement};
-use flin_state::ids::{NodeId, ReplicaId};
-use flin_state::membership::Configuration;
+use flin_meta::{Job, Placement};
+use flin_storage::ids::{NodeId, ReplicaId};
+use flin_storage::membership::Configuration;
 
 use crate::rng::Rng;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_state::ids::{NodeId, ReplicaId};
+use flin_storage::ids::{NodeId, ReplicaId};
 
 use super::plan::NODES;
 use super::simulation::Simulation;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use flin_replica::{MoveStep, ProposeError, Role, Status, StepError, next_move_step};
-use flin_state::ids::{LogIndex, NodeId, ReplicaId, Term};
-use flin_state::log::Log;
-use flin_state::membership::{Configuration, ConfigurationChange};
+use flin_storage::ids::{LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::log::Log;
+use flin_storage::membership::{Configuration, ConfigurationChange};
 
 use super::plan::{MetaState, NODES};
 use crate::cluster::{Cluster, CrashPoint, Event, GROUP, InFlight};

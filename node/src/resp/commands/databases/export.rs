@@ -1,11 +1,11 @@
 //! EXPORT: a walk over the keys in the order in which they are stored. Unlike SCAN and GET it reads the disk sequentially, and once.
 
 use bytes::Bytes;
-use flin_groups::requests::{Operations, Requests};
+use flin_data::database::Database;
+use flin_data::operation::{Browse, DatabaseRead, Read, Reply};
+use flin_groups::routing::requests::{Operations, Requests};
 use flin_resp::Value;
-use flin_state::database::Database;
-use flin_state::ids::{FeatureLevel, PartitionId};
-use flin_state::operation::{Browse, DatabaseRead, Read, Reply};
+use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use super::partitions::execute;
 use crate::keyspace::OperationError;

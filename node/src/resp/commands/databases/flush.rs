@@ -1,9 +1,9 @@
 //! FLUSHDB and FLUSHALL. A partition without other keys is emptied by one range deletion, others in bounded steps.
 
-use flin_groups::requests::{Operations, Requests};
-use flin_state::database::Database;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{DatabaseWrite, Write};
+use flin_data::database::Database;
+use flin_data::operation::{DatabaseWrite, Write};
+use flin_groups::routing::requests::{Operations, Requests};
+use flin_storage::ids::PartitionId;
 use futures::future::join_all;
 use tokio::sync::Semaphore;
 

@@ -2,11 +2,11 @@
 //!
 //! A cursor needs no memory on any node and survives concurrent writes and changes of leadership.
 
+use flin_data::keys::HASH_BITS;
+use flin_data::operation::{KeyPage, REPLY_BYTES_MAX, Refusal, SCAN_COUNT_MAX};
+use flin_data::slot::PARTITIONS_MAX;
 use flin_resp::Value;
-use flin_state::ids::PartitionId;
-use flin_state::keys::HASH_BITS;
-use flin_state::operation::{KeyPage, REPLY_BYTES_MAX, Refusal, SCAN_COUNT_MAX};
-use flin_state::slot::PARTITIONS_MAX;
+use flin_storage::ids::PartitionId;
 use futures::future::try_join_all;
 use rand::seq::{IndexedRandom, SliceRandom};
 

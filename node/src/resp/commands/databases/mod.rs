@@ -7,11 +7,11 @@ mod partitions;
 mod statistics;
 
 use bytes::Bytes;
-use flin_groups::requests::{Requests, Topology};
+use flin_data::database::Database;
+use flin_data::operation::{Kind, Refusal};
+use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::Value;
-use flin_state::database::Database;
-use flin_state::ids::FeatureLevel;
-use flin_state::operation::{Kind, Refusal};
+use flin_storage::ids::FeatureLevel;
 use futures::future::try_join_all;
 
 use super::arguments::{Options, integer};

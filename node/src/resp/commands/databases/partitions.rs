@@ -3,13 +3,13 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use flin_groups::requests::{Operations, Requests, Route};
-use flin_state::database::Database;
-use flin_state::ids::PartitionId;
-use flin_state::keys::hash_of;
-use flin_state::operation::{DatabaseRead, DatabaseWrite, KeyPage, Kind, Read, Reply, Write};
-use flin_state::read::matches;
-use flin_state::slot::partition_of_key;
+use flin_data::database::Database;
+use flin_data::keys::hash_of;
+use flin_data::operation::{DatabaseRead, DatabaseWrite, KeyPage, Kind, Read, Reply, Write};
+use flin_data::read::matches;
+use flin_data::slot::partition_of_key;
+use flin_groups::routing::requests::{Operations, Requests, Route};
+use flin_storage::ids::PartitionId;
 
 use crate::keyspace::reply::unexpected;
 use crate::keyspace::{OperationError, checked};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use flin_groups::requests::{Operations, Requests};
+use flin_data::database::Database;
+use flin_data::operation::{DatabaseRead, Read, Reply};
+use flin_groups::routing::requests::{Operations, Requests};
 use flin_resp::Value;
-use flin_state::database::Database;
-use flin_state::ids::PartitionId;
-use flin_state::operation::{DatabaseRead, Read, Reply};
+use flin_storage::ids::PartitionId;
 use futures::future::join_all;
 use tokio::time::timeout;
 

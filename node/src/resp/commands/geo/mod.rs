@@ -9,11 +9,11 @@ mod shape;
 mod values;
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{AddCondition, Read, Reply, SortedSetRead, SortedSetWrite};
+use flin_data::slot::partition_of_key;
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::database::Database;
-use flin_state::operation::{AddCondition, Read, Reply, SortedSetRead, SortedSetWrite};
-use flin_state::slot::partition_of_key;
 
 use self::point::Point;
 use super::sorted_sets::access::{read, scores_of, write};

@@ -1,6 +1,6 @@
 //! Points on the earth and their geohashes, with the constants of Redis, so that scores are interchangeable.
 
-use flin_state::operation::Score;
+use flin_data::operation::Score;
 
 pub(super) const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
 pub(super) const LONGITUDE_MAX: f64 = 180.0;

@@ -1,10 +1,10 @@
 //! The arguments of GEOSEARCH, GEORADIUS and their variants.
 
 use bytes::Bytes;
+use flin_data::database::Database;
 use flin_resp::Value;
 use flin_resp::commands::{Command, Flag};
-use flin_state::database::Database;
-use flin_state::merge::Direction;
+use flin_storage::merge::Direction;
 
 use super::search::{Center, Output, Search};
 use super::shape::Shape;

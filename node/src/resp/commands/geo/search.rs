@@ -1,9 +1,9 @@
 //! Finds the members in an area.
 
 use bytes::Bytes;
+use flin_data::operation::{REPLY_BYTES_MAX, Refusal, Score, SortedSetRead, scored_members};
 use flin_resp::Value;
-use flin_state::merge::Direction;
-use flin_state::operation::{REPLY_BYTES_MAX, Refusal, Score, SortedSetRead, scored_members};
+use flin_storage::merge::Direction;
 
 use super::point::Point;
 use super::shape::Shape;

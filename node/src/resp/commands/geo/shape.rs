@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::f64::consts::PI;
 
-use flin_state::operation::{Boundary, SortedRange};
+use flin_data::operation::{Boundary, SortedRange};
 
 use super::point::{
     CELLS, EARTH_RADIUS_METERS, LATITUDE_MAX, LONGITUDE_MAX, Point, cell, interleave, score_of,

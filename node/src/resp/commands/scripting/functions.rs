@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
+use flin_data::operation::PATTERN_BYTES_MAX;
+use flin_data::read::matches;
 use flin_resp::Value;
 use flin_script::{Function, Library};
-use flin_state::operation::PATTERN_BYTES_MAX;
-use flin_state::read::matches;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::catalog::{self, Catalog};

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use flin_data::database::Database;
 use flin_resp::Value;
 use flin_resp::commands::{self, Command, Flag, Group, Scope};
 use flin_script::{Aborted, Flags, Host, MEMORY_BYTES_MAX, StopCheck, Stopped};
-use flin_state::database::Database;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::Request;

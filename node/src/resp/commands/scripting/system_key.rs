@@ -1,10 +1,10 @@
 //! Keys of the system database, which are replicated like all others and hidden from clients.
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::slot::partition_of_key;
 use flin_resp::Value;
 use flin_resp::commands::{self, Command};
-use flin_state::database::Database;
-use flin_state::slot::partition_of_key;
 
 use crate::resp::atomic::{Atomic, Stop};
 use crate::resp::commands::{Plan, in_database, plan};

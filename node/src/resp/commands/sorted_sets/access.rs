@@ -1,10 +1,10 @@
 //! Operations on a sorted set, alone and in transactions.
 
 use bytes::Bytes;
-use flin_resp::Value;
-use flin_state::operation::{
+use flin_data::operation::{
     AddCondition, Read, Reply, Score, SortedRange, SortedSetRead, SortedSetWrite, Write,
 };
+use flin_resp::Value;
 
 use crate::resp::atomic::{Atomic, Stop};
 use crate::resp::commands::Plan;

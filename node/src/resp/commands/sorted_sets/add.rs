@@ -1,8 +1,8 @@
 //! ZADD and ZINCRBY.
 
 use bytes::Bytes;
+use flin_data::operation::{AddCondition, SortedSetWrite};
 use flin_resp::Value;
-use flin_state::operation::{AddCondition, SortedSetWrite};
 
 use super::access::write;
 use super::formats;

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_state::operation::{
+use flin_data::operation::{
     Kind, MemberPart, MembersRead, REPLY_BYTES_MAX, Read, Refusal, Reply, Score, SortedSetRead,
     scored_members,
 };
+use flin_resp::Value;
+use flin_resp::commands::Command;
 
 use super::access::scores_of;
 use super::formats;

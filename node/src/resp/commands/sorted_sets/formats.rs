@@ -1,9 +1,9 @@
 //! How replies with scores are written in RESP.
 
 use bytes::Bytes;
+use flin_data::operation::{Reply, Score, scored_members};
 use flin_resp::commands::Command;
 use flin_resp::{Value, format_double};
-use flin_state::operation::{Reply, Score, scored_members};
 
 use crate::resp::reply::{plain, scan_page};
 

@@ -9,10 +9,10 @@ mod ranges;
 pub(super) mod scores;
 
 use bytes::Bytes;
+use flin_data::operation::{SortedRange, SortedSetRead, SortedSetWrite};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::merge::Direction::{self, Ascending, Descending};
-use flin_state::operation::{SortedRange, SortedSetRead, SortedSetWrite};
+use flin_storage::merge::Direction::{self, Ascending, Descending};
 
 use self::access::{read, write};
 use self::combine::Operator::{Difference, Intersection, Union};

@@ -1,10 +1,10 @@
 //! Commands that pop members, blocking ones included.
 
 use bytes::Bytes;
+use flin_data::operation::{SortedSetWrite, WaitFor, Write};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_state::merge::Direction;
-use flin_state::operation::{SortedSetWrite, WaitFor, Write};
+use flin_storage::merge::Direction;
 
 use super::access::write;
 use super::formats::{nested, one_with_score, with_scores};

@@ -1,10 +1,10 @@
 //! ZRANGE, its older forms, and ranges as arguments.
 
 use bytes::Bytes;
+use flin_data::operation::Boundary::{self, After, Before};
+use flin_data::operation::{Score, SortedRange, SortedSetRead, scored_members};
 use flin_resp::Value;
-use flin_state::merge::Direction;
-use flin_state::operation::Boundary::{self, After, Before};
-use flin_state::operation::{Score, SortedRange, SortedSetRead, scored_members};
+use flin_storage::merge::Direction;
 
 use super::access::read;
 use super::formats;

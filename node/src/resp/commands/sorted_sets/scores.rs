@@ -1,7 +1,7 @@
 //! Scores as arguments.
 
+use flin_data::operation::Score;
 use flin_resp::Value;
-use flin_state::operation::Score;
 
 use crate::resp::errors;
 

@@ -1,0 +1,211 @@
+//! A collection that is being changed.
+
+use bytes::Bytes;
+
+use crate::apply::buffered_key::KeyEntry;
+use crate::apply::element_changes::MergedElements;
+use crate::apply::write_buffer::WriteBuffer;
+use crate::codec::put_varint;
+use crate::collection::Elements;
+use crate::keys::{Extent, FieldExpiries, Kind, Record, unreadable_record};
+use flin_storage::engine::{Reader, Result, Visit};
+use flin_storage::ids::{GroupId, LogIndex, Timestamp};
+use flin_storage::merge::Direction;
+
+/// About the memory that a changed element takes besides its bytes.
+const CHANGE_BYTES: usize = 96;
+
+/// The collection at a key. [`Collection::finish`] writes its record.
+pub(crate) struct Collection<'o> {
+    entry: KeyEntry<'o>,
+    reader: &'o dyn Reader,
+    group: GroupId,
+    key: Bytes,
+    kind: Kind,
+    pub extent: Extent,
+    /// What the data type keeps in the record, behind the extent.
+    pub metadata: Bytes,
+    /// The expiry that clients have given to the key.
+    pub key_expiry: Option<Timestamp>,
+    /// Only of a hash with fields that expire.
+    pub field_expiries: Option<FieldExpiries>,
+    /// The version that a change gives it, if it has one.
+    version: Option<LogIndex>,
+    is_changed: bool,
+}
+
+/// Whether the metadata of such a collection begin with the index of the log entry that changed it last. Without it, WATCH would miss
+/// changes that leave the extent as it was.
+fn keeps_last_change(kind: Kind) -> bool {
+    matches!(kind, Kind::Hash | Kind::Set | Kind::List)
+}
+
+impl WriteBuffer<'_> {
+    /// The collection at `key`, empty if there is none; `None` if the key holds another data type.
+    pub fn collection(
+        &mut self,
+        key: &Bytes,
+        kind: Kind,
+        now: Timestamp,
+    ) -> Result<Option<Collection<'_>>> {
+        let (reader, group, version) = (self.reader(), self.group(), self.version_of(kind));
+        let entry = self.entry(key, now)?;
+        let (extent, metadata) = match entry.record() {
+            None => Default::default(),
+            Some(record) if record.kind != kind => return Ok(None),
+            Some(record) => {
+                Extent::decode(record.value.clone()).map_err(|_| unreadable_record(group))?
+            }
+        };
+        let key_expiry = entry.record().and_then(Record::key_expiry);
+        let field_expiries = entry.record().and_then(Record::field_expiries);
+        let (key, is_changed) = (key.clone(), false);
+        let collection = Collection {
+            entry,
+            reader,
+            group,
+            key,
+            kind,
+            extent,
+            metadata,
+            key_expiry,
+            field_expiries,
+            version,
+            is_changed,
+        };
+        Ok(Some(collection))
+    }
+}
+
+impl Collection<'_> {
+    /// The record from before the change.
+    pub fn record(&self) -> Option<&Record> {
+        self.entry.record()
+    }
+
+    /// Puts an element; returns whether it is new.
+    pub fn put(&mut self, element: Bytes, value: Bytes) -> Result<bool> {
+        let old = self.get(&element)?;
+        match &old {
+            None => self.insert_new(element, value),
+            Some(old) => self.replace(element, old.len(), value),
+        }
+        Ok(old.is_none())
+    }
+
+    /// Removes an element and returns its value.
+    pub fn remove(&mut self, element: Bytes) -> Result<Option<Bytes>> {
+        let Some(old) = self.get(&element)? else { return Ok(None) };
+        self.remove_existing(element, old.len());
+        Ok(Some(old))
+    }
+
+    /// Puts an element that is known to be absent, without a read.
+    pub fn insert_new(&mut self, element: Bytes, value: Bytes) {
+        self.extent.count += 1;
+        self.extent.bytes += (element.len() + value.len()) as u64;
+        self.change(element, Some(value));
+    }
+
+    /// Replaces an element that is known to have a value of `old_bytes`, without a read.
+    pub fn replace(&mut self, element: Bytes, old_bytes: usize, value: Bytes) {
+        self.extent.bytes += value.len() as u64;
+        self.subtract_bytes(old_bytes);
+        self.change(element, Some(value));
+    }
+
+    /// Removes an element that is known to have a value of `value_bytes`, without a read.
+    pub fn remove_existing(&mut self, element: Bytes, value_bytes: usize) {
+        self.extent.count = self.extent.count.saturating_sub(1);
+        self.subtract_bytes(element.len() + value_bytes);
+        self.change(element, None);
+    }
+
+    /// Removes every element.
+    pub fn clear(&mut self) {
+        self.entry.element_changes_mut().clear();
+        self.extent = Extent::default();
+        self.field_expiries = None;
+        self.is_changed = true;
+    }
+
+    /// Visits the elements with `from <= element < to` in descending order.
+    pub fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.merged().visit(from, Some(to), Direction::Descending, visit)
+    }
+
+    fn change(&mut self, element: Bytes, value: Option<Bytes>) {
+        let bytes = CHANGE_BYTES + element.len() + value.as_ref().map_or(0, Bytes::len);
+        let freed = self.entry.element_changes().value_bytes(&element);
+        self.entry.add_memory_bytes(bytes.saturating_sub(freed));
+        self.entry.element_changes_mut().set(element, value);
+        self.is_changed = true;
+    }
+
+    fn merged(&self) -> MergedElements<'_> {
+        let changes = self.entry.element_changes();
+        MergedElements {
+            reader: self.reader,
+            group: self.group,
+            key: &self.key,
+            changes: Some(changes),
+            cleared: changes.is_cleared(),
+        }
+    }
+
+    fn subtract_bytes(&mut self, bytes: usize) {
+        self.extent.bytes = self.extent.bytes.saturating_sub(bytes as u64);
+    }
+
+    /// Gives it a new version.
+    pub fn touch(mut self) {
+        self.is_changed = true;
+        self.finish();
+    }
+
+    /// Updates the record. A collection without elements is removed, unless its data type has metadata to keep.
+    pub fn finish(mut self) {
+        let version = self.version.filter(|_| self.is_changed);
+        let field_expiries =
+            self.field_expiries.map(|it| FieldExpiries { of_key: self.key_expiry, ..it });
+        if keeps_last_change(self.kind) {
+            if self.extent.count == 0 {
+                self.metadata = Bytes::new();
+            } else if let Some(version) = version {
+                let mut metadata = Vec::new();
+                put_varint(&mut metadata, version.0);
+                field_expiries.iter().for_each(|expiries| expiries.put(&mut metadata));
+                self.metadata = metadata.into();
+            }
+        } else if let Some(version) = version {
+            self.extent.first = version.0;
+        }
+        if self.extent.count == 0 && self.metadata.is_empty() {
+            // The elements were removed one by one or all at once. Removing the record would clear them again, which costs a scan.
+            let changes = std::mem::take(self.entry.element_changes_mut());
+            self.entry.remove();
+            *self.entry.element_changes_mut() = changes;
+            return;
+        }
+        let expires = field_expiries.map_or(self.key_expiry, |it| it.of_record(self.extent));
+        let value = self.extent.encode(&self.metadata);
+        let record = Record { kind: self.kind, expires, value };
+        if self.entry.record() != Some(&record) {
+            self.entry.set(record);
+        }
+    }
+}
+
+impl Elements for Collection<'_> {
+    fn extent(&self) -> Extent {
+        self.extent
+    }
+
+    fn get(&self, element: &[u8]) -> Result<Option<Bytes>> {
+        self.merged().get(element)
+    }
+
+    fn visit_range(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()> {
+        self.merged().visit(from, to, Direction::Ascending, visit)
+    }
+}

@@ -1,0 +1,112 @@
+//! What the operations of every data type get to apply a write.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::apply::collection::Collection;
+use crate::apply::unique_ids::UniqueIds;
+use crate::apply::write_buffer::WriteBuffer;
+use crate::keys::{GroupState, Kind, Record};
+use crate::limits::COMMAND_BYTES_MAX;
+use crate::queue::state::has_several_shards;
+use crate::transaction::intents::Intents;
+use flin_storage::engine::{Reader, Result};
+use flin_storage::ids::{GroupId, LogIndex, Timestamp};
+
+/// The partition while a run of entries is applied.
+pub(crate) struct ApplyContext<'a> {
+    pub group: GroupId,
+    pub state: &'a mut GroupState,
+    pub buffer: WriteBuffer<'a>,
+    pub intents: Intents<'a>,
+    /// The keys that transactions have changed.
+    pub installed: Vec<Bytes>,
+    /// Bytes of values that the current command keeps in memory beyond its own size.
+    command_bytes: usize,
+    /// The values among them that are counted once for each key.
+    replaced_bytes: BTreeMap<Bytes, usize>,
+    /// How many ids the current command has given.
+    pub ids_given: u64,
+}
+
+impl<'a> ApplyContext<'a> {
+    pub fn new(reader: &'a dyn Reader, group: GroupId, state: &'a mut GroupState) -> Self {
+        let mut buffer = WriteBuffer::new(reader, group, state);
+        if state.transactions.is_used() {
+            buffer.version_all_kinds();
+        }
+        let (intents, installed) = (Intents::new(reader, group), Vec::new());
+        ApplyContext {
+            group,
+            state,
+            buffer,
+            intents,
+            installed,
+            command_bytes: 0,
+            replaced_bytes: BTreeMap::new(),
+            ids_given: 0,
+        }
+    }
+
+    /// Begins a command: the entry at `index`, proposed at `timestamp`.
+    pub fn begin_command(&mut self, index: LogIndex, timestamp: Timestamp) {
+        (self.command_bytes, self.ids_given) = (0, 0);
+        self.replaced_bytes.clear();
+        self.buffer.set_log_index(index);
+        self.state.last_time = self.state.last_time.max(timestamp);
+    }
+
+    /// The partition's time: the latest timestamp of a command.
+    pub fn now(&self) -> Timestamp {
+        self.state.last_time
+    }
+
+    /// Counts a value of `bytes` bytes that stays in memory until the run is finished or its replies are sent.
+    pub fn count_value_bytes(&mut self, bytes: usize) {
+        self.command_bytes = self.command_bytes.saturating_add(bytes);
+    }
+
+    /// Counts the new value of `key` in place of the one before, so that a command may change one large value many times.
+    pub fn count_replaced_value(&mut self, key: &Bytes, bytes: usize) {
+        let before = self.replaced_bytes.insert(key.clone(), bytes).unwrap_or(0);
+        self.count_value_bytes(bytes.saturating_sub(before));
+    }
+
+    /// Whether the command keeps more than [`COMMAND_BYTES_MAX`] in memory.
+    pub fn is_command_too_large(&self) -> bool {
+        self.command_bytes > COMMAND_BYTES_MAX
+    }
+
+    /// The collection at `key`, empty if there is none; `None` if the key holds another data type.
+    pub fn collection(&mut self, key: &Bytes, kind: Kind) -> Result<Option<Collection<'_>>> {
+        self.buffer.collection(key, kind, self.state.last_time)
+    }
+
+    /// As [`ApplyContext::collection`], with a source of ids for its elements.
+    pub fn collection_with_ids(
+        &mut self,
+        key: &Bytes,
+        kind: Kind,
+    ) -> Result<Option<(Collection<'_>, UniqueIds<'_>)>> {
+        let ids = UniqueIds::new(self.buffer.offset_index(), &mut self.ids_given);
+        let collection = self.buffer.collection(key, kind, self.state.last_time)?;
+        Ok(collection.map(|collection| (collection, ids)))
+    }
+
+    /// Lets `ExpireDue` find the fields of a record that was computed elsewhere: they may have expired since.
+    pub fn note_field_expiry(&mut self, record: &Record) {
+        if let Some(first) = record.first_field_expiry() {
+            self.state.due_from = self.state.due_from.min(first);
+        }
+    }
+
+    /// Whether `key` is a queue with several shards. Only `QueueWrite::Delete` may remove one: the other shards would stay.
+    pub fn is_sharded_queue(&mut self, key: &Bytes) -> Result<bool> {
+        let now = self.now();
+        if self.buffer.entry_without_value(key, now)?.kind() != Some(Kind::Queue) {
+            return Ok(false);
+        }
+        self.buffer.entry(key, now)?.record().map_or(Ok(false), has_several_shards)
+    }
+}

@@ -1,0 +1,35 @@
+//! Makes the changes that a transaction has computed.
+
+use crate::apply::write_buffer::WriteBuffer;
+use crate::transaction::change::KeyChange;
+use flin_storage::engine::Result;
+use flin_storage::ids::Timestamp;
+
+impl WriteBuffer<'_> {
+    /// Changes a key that is as the transaction has read it.
+    pub fn install(&mut self, change: KeyChange, now: Timestamp) -> Result<()> {
+        let bytes = change.size_bytes();
+        let KeyChange { key, record, clears, elements } = change;
+        // The key may have expired since, but the transaction comes before that.
+        let mut entry = self.entry(&key, Timestamp(0))?;
+        let Some(record) = record.filter(|record| !record.is_due(now)) else {
+            entry.remove();
+            return Ok(());
+        };
+        let kind = record.kind;
+        entry.set(record);
+        if !kind.is_collection() {
+            return Ok(());
+        }
+        entry.add_memory_bytes(bytes);
+        let changes = entry.element_changes_mut();
+        if clears {
+            changes.clear();
+        }
+        elements.into_iter().for_each(|(element, value)| changes.set(element, value));
+        if let Some(collection) = self.collection(&key, kind, now)? {
+            collection.touch();
+        }
+        Ok(())
+    }
+}

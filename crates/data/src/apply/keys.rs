@@ -1,0 +1,119 @@
+//! Writes that work on keys of every data type.
+
+use bytes::Bytes;
+
+use crate::apply::context::ApplyContext;
+use crate::apply::expiry::{holds, resolve};
+use crate::database::Database;
+use crate::database::operation::DatabaseWrite;
+use crate::keys::{Kind, Record};
+use crate::queue::state::has_several_shards;
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::string::operation::{ExpireCondition, ExpireTime};
+use flin_storage::engine::Result;
+use flin_storage::ids::Timestamp;
+
+pub(super) fn delete(context: &mut ApplyContext<'_>, keys: &[Bytes]) -> Result<Reply> {
+    let now = context.now();
+    for key in keys {
+        if context.is_sharded_queue(key)? {
+            return Ok(Refusal::SpreadQueue.into());
+        }
+    }
+    let mut deleted = 0;
+    for key in keys {
+        if context.buffer.entry_without_value(key, now)?.remove() {
+            deleted += 1;
+            context.buffer.event_log.record(key, "del");
+        }
+    }
+    Ok(Reply::of_size(deleted))
+}
+
+pub(super) fn empty_database(
+    context: &mut ApplyContext<'_>,
+    write: DatabaseWrite,
+) -> Result<Reply> {
+    match write {
+        DatabaseWrite::Flush(only) => Ok(flush(context, &Database::selected(only))),
+        DatabaseWrite::Remove(keys) => {
+            let now = context.now();
+            for key in &keys {
+                context.buffer.entry_without_value(key, now)?.remove();
+            }
+            Ok(Reply::Ok)
+        }
+    }
+}
+
+fn flush(context: &mut ApplyContext<'_>, selected: &[Database]) -> Reply {
+    let databases = context.buffer.key_counts().map(|(database, _)| database);
+    let (mut remaining, others): (Vec<_>, Vec<_>) =
+        databases.partition(|database| selected.contains(database));
+    if others.is_empty() {
+        context.buffer.flush();
+        remaining.clear();
+    }
+    Reply::Array(remaining.iter().map(|database| Reply::Int(database.number().into())).collect())
+}
+
+pub(super) fn expire(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    at: ExpireTime,
+    condition: ExpireCondition,
+) -> Result<Reply> {
+    let now = context.now();
+    let expires = match resolve(at, now) {
+        Ok(expires) => expires,
+        Err(refusal) => return Ok(refusal.into()),
+    };
+    let mut entry = context.buffer.entry(key, now)?;
+    let Some(record) = entry.record().cloned() else { return Ok(Reply::Int(0)) };
+    // A hash whose fields all expire can be evicted like a key that does.
+    let is_eviction = (at, condition) == (ExpireTime::At(0), ExpireCondition::XxLt);
+    if !holds(condition, if is_eviction { record.expires } else { record.key_expiry() }, expires) {
+        return Ok(Reply::Int(0));
+    }
+    if has_several_shards(&record)? {
+        return Ok(Refusal::SpreadQueue.into());
+    }
+    if expires > now && record.field_expiries().is_some() {
+        return set_hash_expiry(context, key, Some(expires));
+    }
+    let bytes = record.value.len();
+    if record.expires != Some(expires) {
+        entry.set_unless_due(Record { expires: Some(expires), ..record }, now);
+    }
+    context.count_value_bytes(bytes);
+    Ok(Reply::Int(1))
+}
+
+pub(super) fn persist(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Reply> {
+    let now = context.now();
+    let mut entry = context.buffer.entry(key, now)?;
+    let Some(record) = entry.record().filter(|record| record.key_expiry().is_some()).cloned()
+    else {
+        return Ok(Reply::Int(0));
+    };
+    if record.field_expiries().is_some() {
+        return set_hash_expiry(context, key, None);
+    }
+    let bytes = record.value.len();
+    entry.set(Record { expires: None, ..record });
+    context.count_value_bytes(bytes);
+    Ok(Reply::Int(1))
+}
+
+fn set_hash_expiry(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    expires: Option<Timestamp>,
+) -> Result<Reply> {
+    if let Some(mut hash) = context.collection(key, Kind::Hash)? {
+        hash.key_expiry = expires;
+        hash.touch();
+    }
+    Ok(Reply::Int(1))
+}

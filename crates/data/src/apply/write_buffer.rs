@@ -1,0 +1,500 @@
+//! The writes of a run before they are in the engine. Reads see them merged with what the engine holds.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::apply::buffered_key::{BufferedKey, KeyEntry, KeyEntryWithoutValue};
+use crate::apply::element_changes::{ElementChanges, MergedElements};
+use crate::apply::record_edits::RecordEdits;
+use crate::database::Database;
+use crate::event::EventLog;
+use crate::keys::{
+    EngineKey, GroupState, Kind, Record, RecordHeader, Space, element_of, element_range,
+    expiry_range, field_expiry_range, hash_of, space_range, unreadable_record,
+};
+use crate::transaction::change::KeyChange;
+use crate::transaction::table::TransactionTable;
+use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
+use flin_storage::ids::{GroupId, LogIndex, Timestamp};
+use flin_storage::merge::Direction;
+
+/// About the memory that a buffered key takes besides its key and value.
+const KEY_OVERHEAD_BYTES: usize = 160;
+
+/// The keys that a run has read or written, each with what the engine holds and what the run makes of it.
+pub(crate) struct WriteBuffer<'a> {
+    reader: &'a dyn Reader,
+    group: GroupId,
+    keys: BTreeMap<Bytes, BufferedKey>,
+    /// The number of records of each database, including this run's changes.
+    key_counts: BTreeMap<Database, u64>,
+    /// Whether the engine may hold records or elements.
+    has_stored_rows: bool,
+    /// Whether everything that the engine holds is removed.
+    flushed: bool,
+    memory_bytes: usize,
+    /// Reused for engine keys.
+    scratch: Vec<u8>,
+    /// The log entry that is being applied.
+    log_index: LogIndex,
+    /// See [`Kind::is_always_versioned`].
+    versions_all_kinds: bool,
+    /// See [`crate::restore::RestoreState::index_offset`].
+    pub index_offset: u64,
+    /// Restored elements whose records come later. Reads of this run do not see them.
+    orphans: Vec<Edit>,
+    /// Whether no further entry may be applied in this run.
+    pub ends_run: bool,
+    pub event_log: EventLog,
+}
+
+/// The content of a write buffer, which a transaction keeps between its operations.
+#[derive(Default)]
+pub(crate) struct BufferedKeys {
+    keys: BTreeMap<Bytes, BufferedKey>,
+    memory_bytes: usize,
+}
+
+impl BufferedKeys {
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.keys.contains_key(key)
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &Bytes> {
+        self.keys.keys()
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    pub fn into_changes(self) -> Vec<KeyChange> {
+        let change = |(key, BufferedKey { current: record, changed, element_changes, .. })| {
+            let (clears, elements) = (element_changes.is_cleared(), element_changes.into_changed());
+            (changed || !elements.is_empty()).then_some(KeyChange { key, record, clears, elements })
+        };
+        self.keys.into_iter().filter_map(change).collect()
+    }
+}
+
+impl<'a> WriteBuffer<'a> {
+    pub fn new(reader: &'a dyn Reader, group: GroupId, state: &GroupState) -> Self {
+        let mut key_counts = state.database_keys.clone();
+        key_counts.insert(Database::DEFAULT, state.keys_in(Database::DEFAULT));
+        WriteBuffer {
+            reader,
+            group,
+            keys: BTreeMap::new(),
+            key_counts,
+            has_stored_rows: state.keys > 0,
+            flushed: false,
+            memory_bytes: 0,
+            scratch: Vec::new(),
+            log_index: LogIndex(0),
+            versions_all_kinds: false,
+            index_offset: state.restore.index_offset,
+            orphans: Vec::new(),
+            ends_run: false,
+            event_log: EventLog::default(),
+        }
+    }
+
+    /// Exchanges the content with `other`.
+    pub fn swap_keys(&mut self, other: &mut BufferedKeys) {
+        std::mem::swap(&mut self.keys, &mut other.keys);
+        std::mem::swap(&mut self.memory_bytes, &mut other.memory_bytes);
+    }
+
+    /// From now on every change of a collection changes its record.
+    pub fn version_all_kinds(&mut self) {
+        self.versions_all_kinds = true;
+    }
+
+    /// The version of a collection that is changed now, if it has one.
+    pub fn version_of(&self, kind: Kind) -> Option<LogIndex> {
+        (self.versions_all_kinds || kind.is_always_versioned()).then_some(self.offset_index())
+    }
+
+    /// What ids and versions are made of: the log index, plus the offset of a restore.
+    pub fn offset_index(&self) -> LogIndex {
+        LogIndex(self.log_index.0.wrapping_add(self.index_offset))
+    }
+
+    /// Stores an element of a collection that has no record yet.
+    pub fn put_orphan(&mut self, element: &EngineKey<'_>, value: Bytes) {
+        self.orphans.push(Edit::Put { key: element.to_bytes(self.group), value });
+    }
+
+    /// Removes every key, and also the elements without a record.
+    pub fn flush_with_orphans(&mut self) {
+        self.has_stored_rows = true;
+        self.flush();
+    }
+
+    /// Attributes the following changes to this log entry.
+    pub fn set_log_index(&mut self, log_index: LogIndex) {
+        self.log_index = log_index;
+    }
+
+    /// Whether `key` is known to be absent. Unlike [`WriteBuffer::entry`] it changes nothing.
+    pub fn is_absent(&self, key: &[u8]) -> bool {
+        self.keys.get(key).is_some_and(|buffered| buffered.current.is_none())
+    }
+
+    pub fn key_count(&self) -> u64 {
+        self.key_counts.values().sum()
+    }
+
+    pub fn log_index(&self) -> LogIndex {
+        self.log_index
+    }
+
+    /// The databases that have records, with their numbers.
+    pub fn key_counts(&self) -> impl Iterator<Item = (Database, u64)> {
+        self.key_counts
+            .iter()
+            .map(|(database, keys)| (*database, *keys))
+            .filter(|(_, keys)| *keys > 0)
+    }
+
+    /// Brings the numbers of records in `state` up to date.
+    pub fn save_key_counts(&self, state: &mut GroupState) {
+        state.keys = self.key_counts.values().sum();
+        state.database_keys =
+            self.key_counts().filter(|(database, _)| *database != Database::DEFAULT).collect();
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+
+    /// The engine, without the changes of the run.
+    pub fn reader(&self) -> &'a dyn Reader {
+        self.reader
+    }
+
+    /// The entry of `key`, read from the engine if necessary. A record that has expired at `now` is removed first.
+    pub fn entry(&mut self, key: &Bytes, now: Timestamp) -> Result<KeyEntry<'_>> {
+        self.find(key, now, true)
+    }
+
+    /// As [`WriteBuffer::entry`], but does not read the value.
+    pub fn entry_without_value(
+        &mut self,
+        key: &Bytes,
+        now: Timestamp,
+    ) -> Result<KeyEntryWithoutValue<'_>> {
+        self.find(key, now, false).map(KeyEntryWithoutValue)
+    }
+
+    fn find(&mut self, key: &Bytes, now: Timestamp, with_value: bool) -> Result<KeyEntry<'_>> {
+        let buffered = match self.keys.entry(key.clone()) {
+            Entry::Occupied(entry) => {
+                let buffered = entry.into_mut();
+                if with_value && buffered.without_value {
+                    buffered.current = load(self.reader, self.group, key, &mut self.scratch)?;
+                    buffered.without_value = false;
+                    self.memory_bytes += buffered.value_bytes();
+                }
+                buffered
+            }
+            Entry::Vacant(entry) => {
+                let (current, without_value) = if self.flushed {
+                    (None, false)
+                } else if with_value {
+                    (load(self.reader, self.group, key, &mut self.scratch)?, false)
+                } else {
+                    load_header(self.reader, self.group, key, &mut self.scratch)?
+                };
+                let stored = current.as_ref().map(Record::header);
+                // Without a record there are no elements. The engine may still hold some that are about to be removed.
+                let mut element_changes = ElementChanges::default();
+                if current.is_none() {
+                    element_changes.clear();
+                }
+                let buffered = entry.insert(BufferedKey {
+                    stored,
+                    stored_field_expiry: current.as_ref().and_then(Record::first_field_expiry),
+                    current,
+                    without_value,
+                    changed: false,
+                    element_changes,
+                });
+                self.memory_bytes += KEY_OVERHEAD_BYTES + key.len() + buffered.value_bytes();
+                buffered
+            }
+        };
+        let mut entry = KeyEntry {
+            key: buffered,
+            key_count: self.key_counts.entry(Database::of(key)).or_default(),
+            memory_bytes: &mut self.memory_bytes,
+        };
+        if entry.record().is_some_and(|record| record.is_due(now)) {
+            entry.remove();
+            self.event_log.record(key, "expired");
+        }
+        Ok(entry)
+    }
+
+    /// Removes every key.
+    pub fn flush(&mut self) {
+        self.keys.clear();
+        self.orphans.clear();
+        self.flushed = true;
+        self.key_counts.clear();
+        self.memory_bytes = 0;
+    }
+
+    /// Removes at most `limit` of the records that have expired at `now`, the earliest first. No record expires before `from`.
+    /// Locked keys stay. Returns how many were removed, and the new value of `from`.
+    pub fn remove_due(
+        &mut self,
+        from: Timestamp,
+        now: Timestamp,
+        limit: usize,
+        transactions: &TransactionTable,
+    ) -> Result<(usize, Timestamp)> {
+        let mut due: Vec<(Timestamp, Bytes, Kind)> = Vec::new();
+        for (key, buffered) in &self.keys {
+            let Some(record) = &buffered.current else { continue };
+            let expires = record.expires.filter(|expires| *expires <= now);
+            due.extend(expires.map(|expires| (expires, key.clone(), record.kind)));
+        }
+        if !self.flushed {
+            self.due_in_engine(from, now, limit, &mut due)?;
+        }
+        due.sort_unstable();
+        due.truncate(limit);
+        let next = match due.last() {
+            // Others may expire in the same millisecond.
+            last if due.len() == limit => last.map_or(from, |(expires, ..)| *expires),
+            // Whatever is written from now on expires later than now.
+            _ => Timestamp(now.0.saturating_add(1)),
+        };
+        let locked = due.extract_if(.., |(_, key, _)| transactions.is_locked(key));
+        let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
+        for (expires, key, kind) in &due {
+            self.event_log.record(key, "expired");
+            if *kind == Kind::Hash {
+                // Only its record says where it is in the index of fields.
+                self.entry(key, Timestamp(0))?;
+            }
+            self.remove_known(key, RecordHeader { kind: *kind, expires: Some(*expires) });
+        }
+        Ok((due.len(), next))
+    }
+
+    /// Adds the first `limit` keys of the expiry index from `from` on that have expired at `now` and are not in the buffer.
+    fn due_in_engine(
+        &self,
+        from: Timestamp,
+        now: Timestamp,
+        limit: usize,
+        due: &mut Vec<(Timestamp, Bytes, Kind)>,
+    ) -> Result<()> {
+        let (from, to) = expiry_range(self.group, from, now);
+        let end = due.len().saturating_add(limit);
+        self.reader.scan(&from, &to, &mut |engine_key, header| {
+            if due.len() >= end {
+                return ControlFlow::Break(());
+            }
+            if let Some((_, EngineKey::Expiry(expires, key))) = EngineKey::parse(engine_key)
+                && !self.keys.contains_key(key)
+            {
+                // The index has no header for strings.
+                let kind =
+                    RecordHeader::parse(header).map_or(Kind::String, |(header, _)| header.kind);
+                due.push((expires, Bytes::copy_from_slice(key), kind));
+            }
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// The first `limit` hashes with a field that has expired at `now`, each with its first expiry, which is not before `from`.
+    pub fn hashes_with_due_fields(
+        &self,
+        from: Timestamp,
+        now: Timestamp,
+        limit: usize,
+    ) -> Result<Vec<(Timestamp, Bytes)>> {
+        let mut due = Vec::new();
+        if !self.flushed && from <= now {
+            let (from, to) = field_expiry_range(self.group, from, now);
+            self.reader.scan(&from, &to, &mut |row, _| {
+                if let Some((_, EngineKey::FieldExpiry(first, key))) = EngineKey::parse(row)
+                    && !self.keys.contains_key(key)
+                {
+                    due.push((first, Bytes::copy_from_slice(key)));
+                }
+                if due.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+        }
+        due.extend(self.keys.iter().filter_map(|(key, buffered)| {
+            let first = buffered.current.as_ref()?.first_field_expiry()?;
+            (from..=now).contains(&first).then(|| (first, key.clone()))
+        }));
+        due.sort_unstable();
+        due.truncate(limit);
+        Ok(due)
+    }
+
+    /// Removes a record that is known from the buffer or the expiry index, without reading its value.
+    fn remove_known(&mut self, key: &Bytes, header: RecordHeader) {
+        let key_count = self.key_counts.entry(Database::of(key)).or_default();
+        match self.keys.entry(key.clone()) {
+            Entry::Occupied(entry) => {
+                let memory_bytes = &mut self.memory_bytes;
+                KeyEntry { key: entry.into_mut(), key_count, memory_bytes }.remove();
+            }
+            Entry::Vacant(entry) => {
+                self.memory_bytes += KEY_OVERHEAD_BYTES + key.len();
+                *key_count = key_count.saturating_sub(1);
+                let mut element_changes = ElementChanges::default();
+                element_changes.clear();
+                entry.insert(BufferedKey {
+                    stored: Some(header),
+                    stored_field_expiry: None,
+                    current: None,
+                    without_value: false,
+                    changed: true,
+                    element_changes,
+                });
+            }
+        }
+    }
+
+    /// Adds the edits that bring the engine up to date. The keys and records of all edits share one allocation.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub fn finish(self, out: &mut WriteBatch) -> Result<()> {
+        if self.flushed && self.has_stored_rows {
+            for space in [
+                Space::Data,
+                Space::Element,
+                Space::Hash,
+                Space::DatabaseHash,
+                Space::Expiry,
+                Space::FieldExpiry,
+            ] {
+                let (from, to) = space_range(self.group, space);
+                out.edits.push(Edit::DeleteRange { from: from.into(), to: to.into() });
+            }
+        }
+        out.edits.extend(self.orphans);
+        let changed = || self.keys.iter().filter(|(_, buffered)| buffered.changed);
+        let capacity = changed().map(|(key, buffered)| buffered.edit_bytes_max(key)).sum();
+        out.edits.reserve(2 * changed().count() + 1);
+        let mut edits = RecordEdits::new(self.group, capacity, out);
+        changed().for_each(|(key, buffered)| buffered.write(key, &mut edits));
+        for (key, buffered) in self.keys {
+            let stored = buffered.stored.is_some_and(|header| header.kind.is_collection());
+            buffered.element_changes.write(&key, stored, self.reader, self.group, out)?;
+        }
+        Ok(())
+    }
+}
+
+impl WriteBuffer<'_> {
+    fn elements<'o>(&'o self, key: &'o [u8]) -> MergedElements<'o> {
+        let changes = self.keys.get(key).map(|buffered| &buffered.element_changes);
+        let cleared = changes.map_or(self.flushed, ElementChanges::is_cleared);
+        MergedElements { reader: self.reader, group: self.group, key, changes, cleared }
+    }
+
+    fn scan_in(
+        &self,
+        direction: Direction,
+        from: &[u8],
+        to: &[u8],
+        visit: Visit<'_>,
+    ) -> Result<()> {
+        let Some((_, EngineKey::Element(key, first))) = EngineKey::parse(from) else {
+            return direction.scan(self.reader, from, to, visit);
+        };
+        let (_, end) = element_range(self.group, key);
+        let last = Some(element_of(to, key)).filter(|_| *to < end[..]);
+        self.elements(key).visit(first, last, direction, &mut |element, value| {
+            visit(&EngineKey::Element(key, element).to_bytes(self.group), value)
+        })
+    }
+}
+
+/// The partition with the changes of the run, for reads in transactions. Only records and elements are merged: of the indexes and
+/// the group's own record it returns what the engine holds.
+impl Reader for WriteBuffer<'_> {
+    fn get(&self, engine_key: &[u8]) -> Result<Option<Bytes>> {
+        match EngineKey::parse(engine_key) {
+            Some((_, EngineKey::Data(key))) => match self.keys.get(key) {
+                Some(BufferedKey { without_value: false, current, .. }) => {
+                    Ok(current.as_ref().map(Record::encode))
+                }
+                None if self.flushed => Ok(None),
+                _ => self.reader.get(engine_key),
+            },
+            Some((_, EngineKey::Element(key, element))) => self.elements(key).get(element),
+            _ => self.reader.get(engine_key),
+        }
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.scan_in(Direction::Ascending, from, to, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.scan_in(Direction::Descending, from, to, visit)
+    }
+}
+
+fn load(
+    reader: &dyn Reader,
+    group: GroupId,
+    key: &[u8],
+    scratch: &mut Vec<u8>,
+) -> Result<Option<Record>> {
+    scratch.clear();
+    EngineKey::Data(key).write(group, scratch);
+    parse(group, reader.get(scratch)?)
+}
+
+/// The record of `key` if the engine has it in memory, or else a record without its value from the hash index; the flag says
+/// whether the value is missing.
+fn load_header(
+    reader: &dyn Reader,
+    group: GroupId,
+    key: &[u8],
+    scratch: &mut Vec<u8>,
+) -> Result<(Option<Record>, bool)> {
+    scratch.clear();
+    EngineKey::Data(key).write(group, scratch);
+    if let Some(found) = reader.peek(scratch) {
+        return Ok((parse(group, found)?, false));
+    }
+    scratch.clear();
+    EngineKey::Hash(hash_of(key), key).write(group, scratch);
+    match reader.get(scratch)? {
+        // Earlier builds left the values of the index empty.
+        Some(header) if header.is_empty() => Ok((load(reader, group, key, scratch)?, false)),
+        header => {
+            let record = parse(group, header)?;
+            // The value of a hash is short, and has the expiries of its fields.
+            if record.as_ref().is_some_and(|record| record.kind == Kind::Hash) {
+                return Ok((load(reader, group, key, scratch)?, false));
+            }
+            let without_value = record.is_some();
+            Ok((record, without_value))
+        }
+    }
+}
+
+fn parse(group: GroupId, found: Option<Bytes>) -> Result<Option<Record>> {
+    let Some(bytes) = found else { return Ok(None) };
+    Record::parse(&bytes).map(Some).ok_or_else(|| unreadable_record(group))
+}

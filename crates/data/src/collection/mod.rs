@@ -1,0 +1,38 @@
+//! Collections: values of many elements, each with an engine key of its own.
+//!
+//! [`Elements`] is how lookups see a collection, whether it is being changed by a run of writes or read from the engine.
+
+pub(crate) mod page;
+mod stored;
+
+pub(crate) use stored::{Stored, load};
+
+use bytes::Bytes;
+
+use crate::keys::{Extent, prefix_end};
+use flin_storage::engine::{Result, Visit};
+
+/// The elements of one collection, ordered by their keys.
+pub(crate) trait Elements {
+    /// The size of the collection.
+    fn extent(&self) -> Extent;
+
+    /// The value of an element.
+    fn get(&self, element: &[u8]) -> Result<Option<Bytes>>;
+
+    /// Visits the elements with `from <= element < to` and their values in ascending order; without `to`, to the end.
+    ///
+    /// An engine skips the tombstones of everything that was removed in between, one by one. So callers that know where to stop
+    /// pass `to`.
+    fn visit_range(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()>;
+
+    /// Visits the elements from `from` to the end.
+    fn visit(&self, from: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.visit_range(from, None, visit)
+    }
+
+    /// Visits the elements from `from` on that begin with `prefix`, as `from` does.
+    fn visit_prefix(&self, prefix: &[u8], from: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.visit_range(from, prefix_end(prefix).as_deref(), visit)
+    }
+}

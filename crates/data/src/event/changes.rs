@@ -1,0 +1,58 @@
+//! How a node asks the leader of a partition which keys were written. No part of it is stored (ADR-0047).
+
+use bytes::Bytes;
+
+use crate::codec::{Decoder, Malformed, put_varint};
+use crate::reply::Reply;
+use flin_storage::ids::LogIndex;
+
+/// A request for [`Changes`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChangesRequest {
+    /// The last entry that the node knows of.
+    pub after: LogIndex,
+    /// How long the leader may wait for another one, in milliseconds.
+    pub wait_ms: u32,
+}
+
+/// What a partition has applied after the requested entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Changes {
+    /// The last entry that it has applied.
+    pub applied: LogIndex,
+    /// The keys of each write, with its entry; `None` if any key may have changed.
+    pub keys: Option<Vec<(LogIndex, Bytes)>>,
+}
+
+impl ChangesRequest {
+    pub(crate) fn put(self, out: &mut Vec<u8>) {
+        put_varint(out, self.after.0);
+        put_varint(out, self.wait_ms.into());
+    }
+
+    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        Ok(ChangesRequest { after: LogIndex(input.varint()?), wait_ms: input.small()? })
+    }
+}
+
+impl Changes {
+    /// As it is sent to the node.
+    pub fn into_reply(self) -> Reply {
+        let pair = |(index, key): (LogIndex, _)| [Reply::of_count(index.0), Reply::Bytes(key)];
+        let keys = self.keys.map(|keys| keys.into_iter().flat_map(pair).collect());
+        Reply::Array(vec![Reply::of_count(self.applied.0), keys.map_or(Reply::Nil, Reply::Array)])
+    }
+
+    /// The inverse of [`Changes::into_reply`].
+    pub fn from_reply(reply: Reply) -> Option<Self> {
+        let [Reply::Int(applied), keys] = reply.into_parts().ok()? else { return None };
+        let pair = |pair: &[Reply]| match pair {
+            [Reply::Int(index), Reply::Bytes(key)] => {
+                Some((LogIndex(index.unsigned_abs()), key.clone()))
+            }
+            _ => None,
+        };
+        let keys = keys.into_array().ok().and_then(|keys| keys.chunks(2).map(pair).collect());
+        Some(Changes { applied: LogIndex(applied.unsigned_abs()), keys })
+    }
+}

@@ -1,0 +1,358 @@
+//! Engine keys: written, read back, and the ranges they form.
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::database::Database;
+use flin_storage::ids::{GroupId, Timestamp};
+
+/// The number of bits of a key's hash, which is the position of a SCAN inside a partition. The node keeps the partition in the
+/// upper bits of the cursor.
+pub const HASH_BITS: u32 = 48;
+
+const HASH_BYTES: usize = 6;
+const MOMENT_BYTES: usize = 8;
+/// The user key of an element is preceded by its length, so that the elements of different collections are never mixed.
+const LENGTH_BYTES: usize = 3;
+/// Group and space.
+const PREFIX_BYTES: usize = 3;
+
+/// The position of `key` in hash order, below 2^48: the upper bits of its XXH3-64 with seed 0.
+///
+/// The hash function is public, so clients can create keys that collide. A page of SCAN contains all keys of a hash, so it is
+/// then as long as there are such keys.
+pub fn hash_of(key: &[u8]) -> u64 {
+    xxh3_64(key) >> (64 - HASH_BITS)
+}
+
+/// The key spaces of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum Space {
+    /// The cluster's state, in the meta group.
+    Cluster = b'C',
+    /// User keys and their records.
+    Data = b'D',
+    /// The elements of collections.
+    Element = b'E',
+    /// The keys of database 0 by hash.
+    Hash = b'H',
+    /// Other user keys by database and hash.
+    DatabaseHash = b'I',
+    /// The group's own record.
+    Meta = b'M',
+    /// The changes of prepared transactions.
+    Intent = b'P',
+    /// User keys by expiry.
+    Expiry = b'T',
+    /// Hashes by the first expiry of a field.
+    FieldExpiry = b'X',
+}
+
+/// An engine key, parsed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EngineKey<'a> {
+    /// The cluster's state.
+    Cluster,
+    /// The record of a user key.
+    Data(&'a [u8]),
+    /// A user key and one of the elements of its collection.
+    Element(&'a [u8], &'a [u8]),
+    /// The hash of a user key, and the key.
+    Hash(u64, &'a [u8]),
+    /// The group's own record.
+    Meta,
+    /// A row with changes of a prepared transaction.
+    Intent(&'a [u8]),
+    /// The expiry of a user key, and the key.
+    Expiry(Timestamp, &'a [u8]),
+    /// The first expiry among the fields of a hash, and its key.
+    FieldExpiry(Timestamp, &'a [u8]),
+}
+
+impl<'a> EngineKey<'a> {
+    /// Reads a whole engine key; `None` if it is not of this layout.
+    pub fn parse(bytes: &'a [u8]) -> Option<(GroupId, EngineKey<'a>)> {
+        let (prefix, rest) = bytes.split_first_chunk::<PREFIX_BYTES>()?;
+        let key = match prefix[2] {
+            b'C' if rest.is_empty() => EngineKey::Cluster,
+            b'D' => EngineKey::Data(rest),
+            b'E' => {
+                let (length, rest) = rest.split_first_chunk::<LENGTH_BYTES>()?;
+                let length = length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
+                let (key, element) = rest.split_at_checked(length)?;
+                EngineKey::Element(key, element)
+            }
+            b'H' => {
+                let (hash, key) = split_hash(rest)?;
+                (Database::of(key) == Database::DEFAULT).then_some(EngineKey::Hash(hash, key))?
+            }
+            b'I' => {
+                let [number @ 1..=u8::MAX, rest @ ..] = rest else { return None };
+                let (hash, key) = split_hash(rest)?;
+                (Database::of(key).number() == *number).then_some(EngineKey::Hash(hash, key))?
+            }
+            b'M' if rest.is_empty() => EngineKey::Meta,
+            b'P' => EngineKey::Intent(rest),
+            b'T' => {
+                let (moment, key) = split_moment(rest)?;
+                EngineKey::Expiry(moment, key)
+            }
+            b'X' => {
+                let (moment, key) = split_moment(rest)?;
+                EngineKey::FieldExpiry(moment, key)
+            }
+            _ => return None,
+        };
+        Some((GroupId(u16::from_be_bytes([prefix[0], prefix[1]])), key))
+    }
+
+    /// Appends the whole engine key to `out`.
+    pub fn write(&self, group: GroupId, out: &mut impl bytes::BufMut) {
+        out.put_u16(group.0);
+        match self {
+            EngineKey::Cluster => out.put_u8(Space::Cluster as u8),
+            EngineKey::Data(key) => {
+                out.put_u8(Space::Data as u8);
+                out.put_slice(key);
+            }
+            EngineKey::Element(key, element) => {
+                out.put_u8(Space::Element as u8);
+                out.put_uint(key.len() as u64, LENGTH_BYTES);
+                out.put_slice(key);
+                out.put_slice(element);
+            }
+            EngineKey::Hash(hash, key) => {
+                match Database::of(key) {
+                    Database::DEFAULT => out.put_u8(Space::Hash as u8),
+                    database => out.put_slice(&[Space::DatabaseHash as u8, database.number()]),
+                }
+                out.put_uint(*hash, HASH_BYTES);
+                out.put_slice(key);
+            }
+            EngineKey::Meta => out.put_u8(Space::Meta as u8),
+            EngineKey::Intent(row) => {
+                out.put_u8(Space::Intent as u8);
+                out.put_slice(row);
+            }
+            EngineKey::FieldExpiry(moment, key) => {
+                out.put_u8(Space::FieldExpiry as u8);
+                out.put_u64(moment.0);
+                out.put_slice(key);
+            }
+            EngineKey::Expiry(moment, key) => {
+                out.put_u8(Space::Expiry as u8);
+                out.put_u64(moment.0);
+                out.put_slice(key);
+            }
+        }
+    }
+
+    /// The number of bytes that [`EngineKey::write`] appends.
+    pub fn size_bytes(&self) -> usize {
+        PREFIX_BYTES
+            + match self {
+                EngineKey::Cluster | EngineKey::Meta => 0,
+                EngineKey::Data(key) | EngineKey::Intent(key) => key.len(),
+                EngineKey::Element(key, element) => LENGTH_BYTES + key.len() + element.len(),
+                EngineKey::Hash(_, key) => {
+                    usize::from(Database::of(key) != Database::DEFAULT) + HASH_BYTES + key.len()
+                }
+                EngineKey::Expiry(_, key) | EngineKey::FieldExpiry(_, key) => {
+                    MOMENT_BYTES + key.len()
+                }
+            }
+    }
+
+    /// The whole engine key.
+    pub fn to_bytes(&self, group: GroupId) -> Bytes {
+        let mut out = Vec::with_capacity(self.size_bytes());
+        self.write(group, &mut out);
+        Bytes::from(out)
+    }
+}
+
+/// The range of all keys of `group`, which is the content of a snapshot; the end is excluded.
+pub fn group_range(group: GroupId) -> (Vec<u8>, Vec<u8>) {
+    let to = match group.0.checked_add(1) {
+        Some(next) => next.to_be_bytes().to_vec(),
+        None => vec![0xFF, 0xFF, 0xFF],
+    };
+    (group.0.to_be_bytes().to_vec(), to)
+}
+
+/// The range of one key space of `group`; the end is excluded.
+pub fn space_range(group: GroupId, space: Space) -> (Vec<u8>, Vec<u8>) {
+    let [high, low] = group.0.to_be_bytes();
+    (vec![high, low, space as u8], vec![high, low, space as u8 + 1])
+}
+
+/// The range of the hash index of `database` from `position` on; the end is excluded.
+pub(crate) fn hash_range(group: GroupId, database: Database, position: u64) -> (Bytes, Vec<u8>) {
+    let prefix = database.key(&Bytes::new());
+    let from = EngineKey::Hash(position, &prefix).to_bytes(group);
+    let to = prefix_end(&from[..from.len() - prefix.len() - HASH_BYTES]);
+    (from, to.expect("the key space is a letter, not 0xFF"))
+}
+
+/// The range of the expiry index with `first <= expiry <= last`.
+pub fn expiry_range(group: GroupId, first: Timestamp, last: Timestamp) -> (Vec<u8>, Vec<u8>) {
+    time_range(group, Space::Expiry, first, last)
+}
+
+/// As [`expiry_range`], for the index of fields.
+pub(crate) fn field_expiry_range(
+    group: GroupId,
+    first: Timestamp,
+    last: Timestamp,
+) -> (Vec<u8>, Vec<u8>) {
+    time_range(group, Space::FieldExpiry, first, last)
+}
+
+fn time_range(
+    group: GroupId,
+    space: Space,
+    first: Timestamp,
+    last: Timestamp,
+) -> (Vec<u8>, Vec<u8>) {
+    let (start, end) = space_range(group, space);
+    let from = |ms: u64| [&start[..], &ms.to_be_bytes()].concat();
+    (from(first.0), last.0.checked_add(1).map_or(end, from))
+}
+
+/// The range of the elements of the collection at `key`; the end is excluded.
+pub(crate) fn element_range(group: GroupId, key: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    let from = EngineKey::Element(key, &[]).to_bytes(group).to_vec();
+    let to = prefix_end(&from).expect("the key space is a letter, not 0xFF");
+    (from, to)
+}
+
+/// The end (excluded) of the range of keys that begin with `prefix`; `None` if it has none.
+pub(crate) fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
+    let mut end = prefix.to_vec();
+    while end.pop_if(|last| *last == u8::MAX).is_some() {}
+    *end.last_mut()? += 1;
+    Some(end)
+}
+
+/// The element of an engine key of the collection at `key`.
+pub(crate) fn element_of<'e>(engine_key: &'e [u8], key: &[u8]) -> &'e [u8] {
+    &engine_key[(PREFIX_BYTES + LENGTH_BYTES + key.len()).min(engine_key.len())..]
+}
+
+/// Whether there may be records of user keys with `from <= engine key < to`.
+pub fn may_hold_user_records(from: &[u8], to: &[u8]) -> bool {
+    let space = from.get(..PREFIX_BYTES);
+    space.is_none() || space != to.get(..PREFIX_BYTES) || is_user_record(from)
+}
+
+/// Whether an engine key is that of a user key's record.
+pub fn is_user_record(engine_key: &[u8]) -> bool {
+    engine_key.get(PREFIX_BYTES - 1) == Some(&(Space::Data as u8))
+}
+
+/// The user key of an engine key in the data space.
+pub(crate) fn user_key_of_data(engine_key: &[u8]) -> &[u8] {
+    &engine_key[PREFIX_BYTES.min(engine_key.len())..]
+}
+
+fn split_hash(rest: &[u8]) -> Option<(u64, &[u8])> {
+    let (hash, key) = rest.split_first_chunk::<HASH_BYTES>()?;
+    let mut wide = [0; 8];
+    wide[8 - HASH_BYTES..].copy_from_slice(hash);
+    Some((u64::from_be_bytes(wide), key))
+}
+
+fn split_moment(rest: &[u8]) -> Option<(Timestamp, &[u8])> {
+    let (moment, key) = rest.split_first_chunk::<MOMENT_BYTES>()?;
+    Some((Timestamp(u64::from_be_bytes(*moment)), key))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn any_key() -> impl Strategy<Value = Vec<u8>> {
+        prop::collection::vec(prop_oneof![Just(0_u8), Just(0xFF), any::<u8>()], 0..6)
+    }
+
+    proptest! {
+        #[test]
+        fn engine_keys_round_trip(
+            group in any::<u16>(), user in any_key(), element in any_key(),
+            hash in 0..1_u64 << HASH_BITS, moment: u64,
+        ) {
+            let group = GroupId(group);
+            for key in [
+                EngineKey::Cluster,
+                EngineKey::Data(&user),
+                EngineKey::Element(&user, &element),
+                EngineKey::Hash(hash, &user),
+                EngineKey::Meta,
+                EngineKey::Expiry(Timestamp(moment), &user),
+            ] {
+                let bytes = key.to_bytes(group);
+                prop_assert_eq!(bytes.len(), key.size_bytes());
+                prop_assert_eq!(EngineKey::parse(&bytes), Some((group, key)));
+            }
+        }
+
+        #[test]
+        fn any_bytes_parse_to_what_writes_them_or_not_at_all(
+            bytes in prop::collection::vec(any::<u8>(), 0..16),
+        ) {
+            if let Some((group, key)) = EngineKey::parse(&bytes) {
+                prop_assert_eq!(key.to_bytes(group), bytes);
+            }
+        }
+
+        #[test]
+        fn data_keeps_the_order_of_user_keys(a in any_key(), b in any_key()) {
+            let key = |user: &[u8]| EngineKey::Data(user).to_bytes(GroupId(7));
+            prop_assert_eq!(key(&a).cmp(&key(&b)), a.cmp(&b));
+        }
+
+        #[test]
+        fn indexes_order_by_number_before_key(
+            a in (0..1_u64 << HASH_BITS, any_key()), b in (0..1_u64 << HASH_BITS, any_key()),
+        ) {
+            let hash = |(h, k): &(u64, Vec<u8>)| EngineKey::Hash(*h, k).to_bytes(GroupId(7));
+            prop_assert_eq!(hash(&a).cmp(&hash(&b)), a.cmp(&b));
+            let moment =
+                |(m, k): &(u64, Vec<u8>)| EngineKey::Expiry(Timestamp(*m), k).to_bytes(GroupId(7));
+            prop_assert_eq!(moment(&a).cmp(&moment(&b)), a.cmp(&b));
+        }
+
+        #[test]
+        fn the_elements_of_a_collection_are_one_range_without_others(
+            key in any_key(), other in any_key(), element in any_key(),
+        ) {
+            let (from, to) = element_range(GroupId(7), &key);
+            let engine_key = EngineKey::Element(&other, &element).to_bytes(GroupId(7));
+            prop_assert_eq!(from[..] <= engine_key[..] && engine_key[..] < to[..], key == other);
+            prop_assert_eq!(element_of(&engine_key, &other), &element[..]);
+            prop_assert!(!may_hold_user_records(&from, &to));
+            let (from, to) = space_range(GroupId(7), Space::Data);
+            prop_assert!(may_hold_user_records(&from, &to));
+        }
+
+        #[test]
+        fn a_group_is_one_range_and_each_space_a_range_in_it(
+            group in any::<u16>(), other in any::<u16>(), user in any_key(),
+        ) {
+            let (from, to) = group_range(GroupId(group));
+            let (data_from, data_to) = space_range(GroupId(group), Space::Data);
+            let key = EngineKey::Data(&user).to_bytes(GroupId(other));
+            prop_assert_eq!(from[..] <= key[..] && key[..] < to[..], group == other);
+            prop_assert_eq!(data_from[..] <= key[..] && key[..] < data_to[..], group == other);
+        }
+    }
+
+    #[test]
+    fn the_hash_is_the_published_one_and_fits_its_bits() {
+        assert_eq!(hash_of(b""), 0x2D06_8005_38D3);
+        assert!(hash_of(b"user:1000") < 1 << HASH_BITS);
+    }
+}

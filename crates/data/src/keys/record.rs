@@ -1,0 +1,239 @@
+//! The record of a user key: what it holds, its expiry and its value.
+
+use std::fmt;
+
+use bytes::{BufMut, Bytes};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::codec::{Decoder, Malformed};
+use flin_storage::engine::EngineError;
+use flin_storage::ids::{GroupId, Timestamp};
+
+/// The data type of a user key's value. The numbers are persisted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum Kind {
+    /// A string of bytes, counters included.
+    String = 1,
+    /// Fields, each with a value.
+    Hash = 2,
+    /// Members, each once.
+    Set = 3,
+    /// Values in their order.
+    List = 4,
+    /// Messages that are leased and acknowledged.
+    Queue = 5,
+    /// Entries in the order in which they were added.
+    Stream = 6,
+    /// Several streams, and the groups that read them.
+    Topic = 7,
+    /// Members in the order of their scores.
+    SortedSet = 8,
+}
+
+impl Kind {
+    /// Every data type, by number.
+    pub const ALL: [Kind; 8] = [
+        Kind::String,
+        Kind::Hash,
+        Kind::Set,
+        Kind::List,
+        Kind::Queue,
+        Kind::Stream,
+        Kind::Topic,
+        Kind::SortedSet,
+    ];
+
+    /// The data type of this number.
+    pub fn of(number: u8) -> Option<Kind> {
+        Kind::ALL.into_iter().find(|kind| *kind as u8 == number)
+    }
+
+    /// Its name in the reply to TYPE.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Kind::String => "string",
+            Kind::Hash => "hash",
+            Kind::Set => "set",
+            Kind::List => "list",
+            Kind::Queue => "queue",
+            Kind::Stream => "stream",
+            Kind::Topic => "topic",
+            Kind::SortedSet => "zset",
+        }
+    }
+
+    /// Whether it is a collection of members: a hash or a set.
+    pub(crate) fn has_members(self) -> bool {
+        matches!(self, Kind::Hash | Kind::Set)
+    }
+
+    /// Whether every change of such a value changes its record. The others do so only from a partition's first transaction on,
+    /// because version 0.1.0 stores them without a version.
+    pub(crate) fn is_always_versioned(self) -> bool {
+        !matches!(self, Kind::Queue | Kind::Stream | Kind::Topic)
+    }
+
+    /// Whether the value consists of elements, each with an engine key of its own.
+    pub fn is_collection(self) -> bool {
+        self != Kind::String
+    }
+}
+
+impl Kind {
+    pub(crate) fn put(self, out: &mut Vec<u8>) {
+        out.push(self as u8);
+    }
+
+    pub(crate) fn take(input: &mut Decoder) -> Result<Kind, Malformed> {
+        let error = input.expected("kind of a key");
+        Kind::of(input.byte()?).ok_or(error)
+    }
+
+    /// As [`Kind::take`], but only for a hash or a set.
+    pub(crate) fn take_with_members(input: &mut Decoder) -> Result<Kind, Malformed> {
+        let error = input.expected("hash or set");
+        let kind = Kind::take(input)?;
+        if kind.has_members() { Ok(kind) } else { Err(error) }
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// The record of a user key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The data type of the value.
+    pub kind: Kind,
+    /// When the key expires: from this millisecond on it is absent.
+    pub expires: Option<Timestamp>,
+    /// The value of a string; of a collection its [`Extent`](super::Extent).
+    pub value: Bytes,
+}
+
+/// A record without its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordHeader {
+    /// The data type of the value.
+    pub kind: Kind,
+    /// When it expires.
+    pub expires: Option<Timestamp>,
+}
+
+impl RecordHeader {
+    /// The number of bytes before the value.
+    pub(crate) fn size_bytes(self) -> usize {
+        if self.expires.is_some() { 9 } else { 1 }
+    }
+
+    /// The header of a record, and the offset of its value; `None` for bytes that no build has written.
+    pub(crate) fn parse(bytes: &[u8]) -> Option<(RecordHeader, usize)> {
+        let (tag, rest) = bytes.split_first()?;
+        let kind = Kind::of(tag.div_ceil(2))?;
+        let expires = match tag.is_multiple_of(2) {
+            false => None,
+            true => Some(Timestamp(u64::from_be_bytes(*rest.first_chunk::<8>()?))),
+        };
+        let header = RecordHeader { kind, expires };
+        Some((header, header.size_bytes()))
+    }
+}
+
+impl Record {
+    /// A string.
+    pub fn string(expires: Option<Timestamp>, value: impl Into<Bytes>) -> Record {
+        Record { kind: Kind::String, expires, value: value.into() }
+    }
+
+    /// Whether the record has expired at `now`.
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        self.expires.is_some_and(|moment| moment <= now)
+    }
+
+    /// The record without its value.
+    pub fn header(&self) -> RecordHeader {
+        RecordHeader { kind: self.kind, expires: self.expires }
+    }
+
+    /// The same with an empty value, as the hash index stores it.
+    pub fn without_value(&self) -> Record {
+        Record { kind: self.kind, expires: self.expires, value: Bytes::new() }
+    }
+
+    /// A hash of the record, by which WATCH notices changes; never 0.
+    pub(crate) fn mark(&self) -> u64 {
+        xxh3_64(&self.encode()).max(1)
+    }
+
+    /// The persisted form, see [`Record::write`].
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut bytes = Vec::with_capacity(self.size_bytes());
+        self.write(&mut bytes);
+        bytes.into()
+    }
+
+    /// The number of bytes that [`Record::write`] appends.
+    pub fn size_bytes(&self) -> usize {
+        self.header().size_bytes() + self.value.len()
+    }
+
+    /// Appends the persisted form to `out`: twice the number of the data type, less one if the key has no expiry, else followed by
+    /// the expiry (8 bytes, big endian); then the value.
+    pub fn write(&self, out: &mut impl BufMut) {
+        let tag = 2 * self.kind as u8;
+        match self.expires {
+            None => out.put_u8(tag - 1),
+            Some(moment) => {
+                out.put_u8(tag);
+                out.put_u64(moment.0);
+            }
+        }
+        out.put_slice(&self.value);
+    }
+
+    /// The inverse of [`Record::write`], sharing the memory of `bytes`; `None` for bytes that it never
+    /// wrote.
+    pub fn parse(bytes: &Bytes) -> Option<Record> {
+        let (RecordHeader { kind, expires }, start) = RecordHeader::parse(bytes)?;
+        Some(Record { kind, expires, value: bytes.slice(start..) })
+    }
+}
+
+/// The error of a record that no build has written, or only a newer one.
+pub(crate) fn unreadable_record(group: GroupId) -> EngineError {
+    EngineError::new(format!("read a record of group {group}"), "its form is unknown")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn records_round_trip(
+            kind in prop::sample::select(Kind::ALL.to_vec()), expires: Option<u64>, value: Vec<u8>,
+        ) {
+            let record = Record { kind, expires: expires.map(Timestamp), value: value.into() };
+            let mut out = Vec::new();
+            record.write(&mut out);
+            prop_assert_eq!(out.len(), record.size_bytes());
+            prop_assert_eq!(Record::parse(&out.into()), Some(record));
+        }
+
+        #[test]
+        fn any_bytes_parse_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
+            let bytes = Bytes::from(bytes);
+            if let Some(record) = Record::parse(&bytes) {
+                let mut out = Vec::new();
+                record.write(&mut out);
+                prop_assert_eq!(out, bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! The data types of Flin, and the state machine of a partition, which every replica applies alike.
+//! Nothing here uses a clock, a disk, a network or random numbers of its own.
+//!
+//! A client's [`operation::Write`] becomes part of a [`command::Command`], which is one entry of a
+//! partition's replicated log. [`apply`] turns committed commands into one engine batch and one reply per
+//! write, [`read`] serves [`operation::Read`] from the engine, and [`keys`] defines the layout of engine keys.
+//!
+//! Each data type has a folder: `string`, `members` (hashes and sets), `sorted_set`, `list`, `queue`, `stream` and `topic`. Its `operation` holds
+//! the reads and writes with their binary form, `layout` (or a more telling name) the persisted elements, `apply` and `read` what
+//! the operations do.
+
+pub mod apply;
+mod codec;
+mod collection;
+pub mod command;
+pub mod database;
+pub mod event;
+mod glob;
+pub mod keys;
+mod limits;
+mod list;
+mod members;
+pub mod operation;
+mod queue;
+pub mod read;
+mod refusal;
+mod reply;
+pub mod restore;
+pub mod slot;
+mod sorted_set;
+mod stream;
+mod string;
+mod topic;
+pub mod transaction;
+
+pub use codec::Malformed;
+pub use reply::UnexpectedReply;

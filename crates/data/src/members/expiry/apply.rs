@@ -1,0 +1,201 @@
+//! Sets and removes the expiries of fields, and removes fields that have expired.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use super::layout::{EXPIRY_MAX, RESERVED, by_field, by_time, expiring, expiry_of, split_by_time};
+use crate::apply::collection::Collection;
+use crate::apply::context::ApplyContext;
+use crate::apply::expiry::{holds, resolve};
+use crate::collection::Elements;
+use crate::keys::{FieldExpiries, Kind};
+use crate::members::layout::element_of;
+use crate::members::operation::{NO_EXPIRY, NO_FIELD};
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::string::operation::{ExpireCondition, ExpireTime};
+use flin_storage::engine::Result;
+use flin_storage::ids::Timestamp;
+
+/// Removes at most `limit` expired fields of the partition. Returns a time before which no other field expires.
+pub(crate) fn remove_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Result<Timestamp> {
+    let now = context.now();
+    let mut next = now.plus_ms(1);
+    // One more than can be done, to learn where to go on.
+    for (earliest, key) in
+        context.buffer.hashes_with_due_fields(context.state.due_from, now, limit + 1)?
+    {
+        let mut remaining = Some(earliest);
+        if limit > 0
+            && !context.state.transactions.is_locked(&key)
+            && let Some(collection) = context.collection(&key, Kind::Hash)?
+        {
+            let mut hash = ExpiringHash::new(collection, now);
+            hash.remove_due(limit)?;
+            let expired = hash.expired;
+            remaining = hash.finish()?;
+            limit -= expired.max(1);
+            if expired > 0 {
+                context.buffer.event_log.record(&key, "hexpired");
+            }
+        }
+        next = remaining.map_or(next, |remaining| next.min(remaining));
+    }
+    Ok(next)
+}
+
+/// A hash that is being changed, with the expiries of its fields.
+pub(crate) struct ExpiringHash<'o> {
+    pub collection: Collection<'o>,
+    /// How many fields were removed because they had expired.
+    pub expired: usize,
+    now: Timestamp,
+    /// Whether the earliest or the latest expiry was removed.
+    has_loose_bounds: bool,
+}
+
+impl<'o> ExpiringHash<'o> {
+    pub fn new(collection: Collection<'o>, now: Timestamp) -> Self {
+        ExpiringHash { collection, expired: 0, now, has_loose_bounds: false }
+    }
+
+    /// Removes at most `limit` expired fields, the earliest first.
+    pub fn remove_due(&mut self, limit: usize) -> Result<()> {
+        let Some(expiries) = self.collection.field_expiries else { return Ok(()) };
+        let due = expiring(&self.collection, expiries.earliest..=self.now, limit)?;
+        due.into_iter().try_for_each(|(expires, field)| self.remove_expired(field, expires))
+    }
+
+    /// Prepares a write of the field with this element: removes it if it has expired, else its expiry unless that is kept.
+    pub fn prepare(&mut self, field: Bytes, keeps_expiry: bool) -> Result<()> {
+        match self.expiry(&field)? {
+            Some(expires) if expires <= self.now => self.remove_expired(field, expires)?,
+            Some(expires) if !keeps_expiry => self.remove_expiry(&field, expires),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// See `MembersWrite::Expire`.
+    pub fn expire(
+        &mut self,
+        members: &[Bytes],
+        at: ExpireTime,
+        condition: ExpireCondition,
+    ) -> Result<Reply> {
+        let Some(expires) = resolve(at, self.now).ok().filter(|at| *at <= EXPIRY_MAX) else {
+            return Ok(Refusal::InvalidExpire.into());
+        };
+        if self.collection.field_expiries.is_none() && self.has_reserved_element()? {
+            return Ok(Refusal::ReservedField.into());
+        }
+        let replies =
+            members.iter().map(|member| self.expire_field(element_of(member), expires, condition));
+        replies.collect::<Result<_>>().map(Reply::Array)
+    }
+
+    fn expire_field(
+        &mut self,
+        field: Bytes,
+        expires: Timestamp,
+        condition: ExpireCondition,
+    ) -> Result<Reply> {
+        let Some(value) = self.collection.get(&field)? else { return Ok(NO_FIELD) };
+        let old = self.expiry(&field)?;
+        if !holds(condition, old, expires) {
+            return Ok(Reply::Int(0));
+        }
+        if let Some(old) = old {
+            self.remove_expiry(&field, old);
+        }
+        if expires <= self.now {
+            self.collection.remove_existing(field, value.len());
+            return Ok(Reply::Int(2));
+        }
+        self.insert_expiry(&field, expires);
+        Ok(Reply::Int(1))
+    }
+
+    /// See `MembersWrite::Persist`.
+    pub fn persist(&mut self, member: &[u8]) -> Result<Reply> {
+        let field = element_of(member);
+        let Some(expires) = self.expiry(&field)? else {
+            return Ok(self.collection.get(&field)?.map_or(NO_FIELD, |_| NO_EXPIRY));
+        };
+        self.remove_expiry(&field, expires);
+        Ok(Reply::Int(1))
+    }
+
+    /// Updates the record; returns when the first of the remaining fields expires.
+    pub fn finish(mut self) -> Result<Option<Timestamp>> {
+        if self.has_loose_bounds {
+            self.tighten_bounds()?;
+        }
+        let mut hash = self.collection;
+        if hash
+            .field_expiries
+            .and_then(|it| it.of_record(hash.extent))
+            .is_some_and(|at| at <= self.now)
+        {
+            hash.clear();
+        }
+        let earliest = hash.field_expiries.map(|expiries| expiries.earliest);
+        hash.finish();
+        Ok(earliest)
+    }
+
+    fn expiry(&self, field: &[u8]) -> Result<Option<Timestamp>> {
+        self.collection.field_expiries.map_or(Ok(None), |_| expiry_of(&self.collection, field))
+    }
+
+    fn insert_expiry(&mut self, field: &[u8], expires: Timestamp) {
+        let hash = &mut self.collection;
+        hash.insert_new(by_field(field), Bytes::copy_from_slice(&expires.0.to_be_bytes()));
+        hash.insert_new(by_time(expires, field), Bytes::new());
+        let none =
+            FieldExpiries { count: 0, earliest: expires, latest: expires, of_key: hash.key_expiry };
+        let all = hash.field_expiries.get_or_insert(none);
+        all.count += 1;
+        (all.earliest, all.latest) = (all.earliest.min(expires), all.latest.max(expires));
+    }
+
+    fn remove_expiry(&mut self, field: &[u8], expires: Timestamp) {
+        let hash = &mut self.collection;
+        hash.remove_existing(by_field(field), size_of::<u64>());
+        hash.remove_existing(by_time(expires, field), 0);
+        if let Some(all) = hash.field_expiries.take().filter(|all| all.count > 1) {
+            hash.field_expiries = Some(FieldExpiries { count: all.count - 1, ..all });
+            self.has_loose_bounds |= expires == all.earliest || expires == all.latest;
+        }
+    }
+
+    fn remove_expired(&mut self, field: Bytes, expires: Timestamp) -> Result<()> {
+        self.remove_expiry(&field, expires);
+        self.expired += 1;
+        self.collection.remove(field).map(drop)
+    }
+
+    /// Searches only between the old bounds: outside of them are the tombstones of earlier expiries.
+    fn tighten_bounds(&mut self) -> Result<()> {
+        let Some(mut all) = self.collection.field_expiries else { return Ok(()) };
+        let first = expiring(&self.collection, all.earliest..=all.latest, 1)?.pop();
+        all.earliest = first.map_or(all.earliest, |(expires, _)| expires);
+        let (from, to) = (by_time(all.earliest, &[]), by_time(all.latest, RESERVED));
+        self.collection.visit_back(&from, &to, &mut |element, _| {
+            all.latest = split_by_time(element).map_or(all.latest, |(expires, _)| expires);
+            ControlFlow::Break(())
+        })?;
+        self.collection.field_expiries = Some(all);
+        Ok(())
+    }
+
+    fn has_reserved_element(&self) -> Result<bool> {
+        let mut is_found = false;
+        self.collection.visit(RESERVED, &mut |_, _| {
+            is_found = true;
+            ControlFlow::Break(())
+        })?;
+        Ok(is_found)
+    }
+}

@@ -1,0 +1,60 @@
+//! The two elements that a field with an expiry has beside its own. They follow all fields.
+//!
+//! ```text
+//! 16 times 0xFF | F | element of the field           ->  expiry (8 bytes, big endian)
+//! 16 times 0xFF | T | expiry | element of the field  ->  nothing
+//! ```
+
+use std::ops::{ControlFlow, RangeInclusive};
+
+use bytes::Bytes;
+
+use crate::collection::Elements;
+use flin_storage::engine::Result;
+use flin_storage::ids::Timestamp;
+
+/// The element of a field begins like this only if somebody has constructed it to.
+pub(crate) const RESERVED: &[u8] = &[0xFF; 16];
+
+/// The latest expiry of a field, in milliseconds since the Unix epoch.
+pub(super) const EXPIRY_MAX: Timestamp = Timestamp((1 << 48) - 1);
+
+/// When a field expires, and its element.
+pub(super) type ExpiringField = (Timestamp, Bytes);
+
+pub(super) fn by_field(field: &[u8]) -> Bytes {
+    [RESERVED, b"F", field].concat().into()
+}
+
+pub(super) fn by_time(expires: Timestamp, field: &[u8]) -> Bytes {
+    [RESERVED, b"T", &expires.0.to_be_bytes(), field].concat().into()
+}
+
+/// The inverse of [`by_time`].
+pub(super) fn split_by_time(element: &[u8]) -> Option<ExpiringField> {
+    let (expires, field) = element.get(RESERVED.len() + 1..)?.split_first_chunk()?;
+    Some((Timestamp(u64::from_be_bytes(*expires)), Bytes::copy_from_slice(field)))
+}
+
+/// When the field with this element expires.
+pub(super) fn expiry_of(hash: &dyn Elements, field: &[u8]) -> Result<Option<Timestamp>> {
+    let stored = hash.get(&by_field(field))?;
+    Ok(stored.and_then(|stored| Some(Timestamp(u64::from_be_bytes(*stored.first_chunk()?)))))
+}
+
+/// The first `limit` fields that expire at one of `times`.
+pub(super) fn expiring(
+    hash: &dyn Elements,
+    times: RangeInclusive<Timestamp>,
+    limit: usize,
+) -> Result<Vec<ExpiringField>> {
+    let mut found = Vec::new();
+    if !times.is_empty() && limit > 0 {
+        let (from, to) = (by_time(*times.start(), &[]), by_time(*times.end(), RESERVED));
+        hash.visit_range(&from, Some(&to), &mut |element, _| {
+            found.extend(split_by_time(element));
+            if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+    }
+    Ok(found)
+}

@@ -1,0 +1,68 @@
+//! What can be done with dead messages: they are made ready again, or removed.
+
+use std::ops::ControlFlow;
+
+use super::Queue;
+use crate::collection::Elements;
+use crate::queue::layout::{DEAD_EXAMINED_MAX, Status, dead, id_of, load_status, reason_contains};
+use crate::queue::operation::MESSAGES_MAX;
+use crate::reply::Reply;
+use flin_storage::engine::Result;
+
+impl Queue<'_> {
+    pub(super) fn redrive(&mut self, count: u32, after: u64, reason_part: &[u8]) -> Result<Reply> {
+        let (mut found, count) = (Vec::new(), count.min(MESSAGES_MAX));
+        let (mut examined, mut last, mut has_more) = (0, 0, false);
+        let from = dead(after.saturating_add(1));
+        self.elements.visit_prefix(b"D", &from, &mut |element, reason| {
+            has_more = found.len() >= count as usize || examined >= DEAD_EXAMINED_MAX;
+            if has_more {
+                return ControlFlow::Break(());
+            }
+            (examined, last) = (examined + 1, id_of(element));
+            if reason_contains(reason, reason_part) {
+                found.push((id_of(element), reason.len()));
+            }
+            ControlFlow::Continue(())
+        })?;
+        let redriven = found.len();
+        for (id, reason_bytes) in found {
+            self.revive(id, reason_bytes)?;
+        }
+        let last = Reply::of_count(if has_more { last } else { 0 });
+        Ok(Reply::Array(vec![Reply::of_size(redriven), last]))
+    }
+
+    pub(super) fn redrive_one(&mut self, id: u64) -> Result<Reply> {
+        let Some(reason) = self.elements.get(&dead(id))? else { return Ok(Reply::Int(0)) };
+        if load_status(&self.elements, id)?.is_some_and(|status| status.has_expired(self.now)) {
+            return Ok(Reply::Int(-1));
+        }
+        self.revive(id, reason.len()).map(|()| Reply::Int(1))
+    }
+
+    /// Returns whether the message was dead.
+    pub(super) fn remove_dead(&mut self, id: u64) -> Result<bool> {
+        let Some(reason) = self.elements.get(&dead(id))? else { return Ok(false) };
+        if let Some(status) = self.take_dead(id, reason.len())? {
+            self.remove_message(id, status);
+        }
+        Ok(true)
+    }
+
+    /// Makes a dead message ready, as if it had never been delivered.
+    fn revive(&mut self, id: u64, reason_bytes: usize) -> Result<()> {
+        let Some(old) = self.take_dead(id, reason_bytes)? else { return Ok(()) };
+        let new = Status { forgiven: old.deliveries, ..old };
+        self.set_status(id, Some(old), new);
+        self.make_ready(id, new);
+        Ok(())
+    }
+
+    /// Removes a message from the dead ones, and returns its status.
+    fn take_dead(&mut self, id: u64, reason_bytes: usize) -> Result<Option<Status>> {
+        self.elements.remove_existing(dead(id), reason_bytes);
+        self.state.dead = self.state.dead.saturating_sub(1);
+        load_status(&self.elements, id)
+    }
+}

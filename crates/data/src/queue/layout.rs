@@ -1,0 +1,239 @@
+//! The elements of a queue.
+//!
+//! ```text
+//! D id                 -> the reason why a message is dead
+//! M id                 -> its headers and payload
+//! R rank id            -> nothing: the message is ready, and not in the head that the record keeps
+//! S id                 -> its status
+//! T time kind ...      -> a timer, with the state of the message that waits for it
+//! U deduplication id   -> the time until which it is remembered, and the id of the message that was pushed with it
+//! ```
+
+use std::ops::ControlFlow;
+
+use bytes::{BufMut, Bytes};
+
+use crate::codec::{Decoder, Malformed, put_byte_strings, put_bytes, put_varint};
+use crate::collection::Elements;
+use crate::queue::inspection::MessageState;
+use crate::queue::operation::{MESSAGES_MAX, Message, PRIORITY_MAX, Receipt};
+use crate::queue::state::QueueState;
+use crate::reply::Reply;
+use flin_storage::engine::{EngineError, Result};
+
+/// The most dead messages that one operation examines.
+pub(super) const DEAD_EXAMINED_MAX: u32 = 10_000;
+
+/// Everything about a message that changes while it is in a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Status {
+    pub priority: u8,
+    pub state: MessageState,
+    pub deliveries: u32,
+    /// The deliveries before the last redrive, which do not count towards the limit.
+    pub forgiven: u32,
+    /// Until when the message is delayed or leased.
+    pub until: u64,
+    /// When it is removed; 0: never.
+    pub expires: u64,
+    /// The length of its body: headers and payload.
+    pub bytes: u64,
+}
+
+impl Status {
+    pub fn encode(self) -> Bytes {
+        let mut out = vec![self.priority, self.state as u8];
+        let deliveries = [self.deliveries, self.forgiven].map(u64::from);
+        for number in deliveries.into_iter().chain([self.until, self.expires, self.bytes]) {
+            put_varint(&mut out, number);
+        }
+        Bytes::from(out)
+    }
+
+    fn decode(bytes: Bytes) -> Result<Self> {
+        Self::take(Decoder::new(bytes)).map_err(|e| EngineError::new("read a message's status", e))
+    }
+
+    fn take(mut input: Decoder) -> std::result::Result<Self, Malformed> {
+        let priority = input.byte()?;
+        let state = MessageState::take(&mut input)?;
+        let (deliveries, forgiven) = (input.small()?, input.small()?);
+        let (until, expires, bytes) = (input.varint()?, input.varint()?, input.varint()?);
+        Ok(Status { priority, state, deliveries, forgiven, until, expires, bytes })
+    }
+
+    pub fn has_expired(self, now: u64) -> bool {
+        self.expires > 0 && self.expires <= now
+    }
+
+    pub fn rank(self) -> usize {
+        usize::from(PRIORITY_MAX - self.priority.min(PRIORITY_MAX))
+    }
+}
+
+/// What a timer does when it fires.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Timer {
+    /// Ends the delay or the lease of a message.
+    EndWait(u64),
+    /// Removes a message whose time to live is over.
+    Expire(u64),
+    /// Forgets a deduplication id.
+    Forget(Bytes),
+}
+
+fn by_id(space: u8, id: u64) -> Bytes {
+    let mut element = Vec::with_capacity(9);
+    element.put_u8(space);
+    element.put_u64(id);
+    Bytes::from(element)
+}
+
+pub(super) fn dead(id: u64) -> Bytes {
+    by_id(b'D', id)
+}
+
+pub(super) fn body(id: u64) -> Bytes {
+    by_id(b'M', id)
+}
+
+pub(super) fn status(id: u64) -> Bytes {
+    by_id(b'S', id)
+}
+
+pub(super) fn ready(rank: usize, id: u64) -> Bytes {
+    let mut element = vec![b'R', rank as u8];
+    element.put_u64(id);
+    Bytes::from(element)
+}
+
+pub(super) fn deduplication(id: &[u8]) -> Bytes {
+    Bytes::from([b"U", id].concat())
+}
+
+pub(super) fn timer(time: u64, timer: &Timer) -> Bytes {
+    let mut element = vec![b'T'];
+    element.put_u64(time);
+    match timer {
+        Timer::EndWait(id) => {
+            element.put_u8(0);
+            element.put_u64(*id);
+        }
+        Timer::Expire(id) => {
+            element.put_u8(1);
+            element.put_u64(*id);
+        }
+        Timer::Forget(id) => {
+            element.put_u8(2);
+            element.put_slice(id);
+        }
+    }
+    Bytes::from(element)
+}
+
+/// The inverse of [`timer`]; `None` for every other element.
+pub(super) fn parse_timer(element: &[u8]) -> Option<(u64, Timer)> {
+    let (time, rest) = element.strip_prefix(b"T")?.split_first_chunk::<8>()?;
+    let (kind, rest) = rest.split_first()?;
+    let id = || Some(u64::from_be_bytes(*rest.first_chunk::<8>()?));
+    let timer = match kind {
+        0 => Timer::EndWait(id()?),
+        1 => Timer::Expire(id()?),
+        2 => Timer::Forget(Bytes::copy_from_slice(rest)),
+        _ => return None,
+    };
+    Some((u64::from_be_bytes(*time), timer))
+}
+
+/// The message id at the end of an element.
+pub(super) fn id_of(element: &[u8]) -> u64 {
+    element.last_chunk::<8>().map_or(0, |id| u64::from_be_bytes(*id))
+}
+
+/// The persisted form of headers and payload.
+pub(super) fn encode_body(message: &Message) -> Bytes {
+    let mut out = Vec::with_capacity(message.payload.len() + 8);
+    put_byte_strings(&mut out, &message.headers);
+    put_bytes(&mut out, &message.payload);
+    Bytes::from(out)
+}
+
+fn decode_body(bytes: Bytes) -> std::result::Result<(Vec<Bytes>, Bytes), Malformed> {
+    let mut input = Decoder::new(bytes);
+    let body = (input.byte_strings()?, input.bytes()?);
+    input.end()?;
+    Ok(body)
+}
+
+/// The headers and the payload of a message.
+pub(super) fn load_body(queue: &dyn Elements, id: u64) -> Result<(Vec<Bytes>, Bytes)> {
+    let body = queue.get(&body(id))?.unwrap_or_default();
+    decode_body(body).map_err(|error| EngineError::new("read a message", error))
+}
+
+/// Whether `part` is in the reason of a dead message. Every reason contains the empty text.
+pub(super) fn reason_contains(reason: &[u8], part: &[u8]) -> bool {
+    part.is_empty() || reason.windows(part.len()).any(|window| window == part)
+}
+
+/// The status of a message; `None` if there is no such message.
+pub(super) fn load_status(queue: &dyn Elements, id: u64) -> Result<Option<Status>> {
+    queue.get(&status(id))?.map(Status::decode).transpose()
+}
+
+/// The ranks and ids of at most `count` messages that would be leased next.
+pub(super) fn next_ready(
+    queue: &dyn Elements,
+    state: &QueueState,
+    count: u32,
+) -> Result<Vec<(usize, u64)>> {
+    let (mut found, count) = (Vec::new(), count.min(MESSAGES_MAX) as usize);
+    for (rank, ready) in state.ready.iter().enumerate() {
+        let head = ready.head.iter().take(count - found.len());
+        found.extend(head.map(|id| (rank, *id)));
+        let others = ready.behind_head().min((count - found.len()) as u64);
+        let others = first_behind_head(queue, state, rank, others as usize)?;
+        found.extend(others.into_iter().map(|id| (rank, id)));
+    }
+    Ok(found)
+}
+
+/// The ids of the first `count` ready messages of a rank that are not in its head. There are at least as many.
+pub(super) fn first_behind_head(
+    queue: &dyn Elements,
+    state: &QueueState,
+    rank: usize,
+    count: usize,
+) -> Result<Vec<u64>> {
+    let mut ids = Vec::with_capacity(count);
+    if count == 0 {
+        return Ok(ids);
+    }
+    let from = ready(rank, state.ready[rank].first);
+    queue.visit_prefix(&[b'R', rank as u8], &from, &mut |element, _| {
+        ids.push(id_of(element));
+        if ids.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(ids)
+}
+
+/// A message in a reply; `note` is its receipt, or the reason why it is dead.
+pub(super) fn message_reply(
+    queue: &dyn Elements,
+    id: u64,
+    status: Status,
+    note: Option<Bytes>,
+) -> Result<Reply> {
+    let (headers, payload) = load_body(queue, id)?;
+    Ok(Reply::Array(vec![
+        Reply::Int(id as i64),
+        Reply::of_value(note),
+        Reply::Bytes(payload),
+        Reply::Int(i64::from(status.deliveries)),
+        Reply::Array(headers.into_iter().map(Reply::Bytes).collect()),
+    ]))
+}
+
+pub(super) fn receipt(id: u64, delivery: u32) -> Bytes {
+    Bytes::from(Receipt { id, delivery }.to_string())
+}

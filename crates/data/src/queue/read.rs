@@ -1,0 +1,111 @@
+//! Reads of queues.
+
+mod inspect;
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::collection::Elements;
+use crate::keys::Kind;
+use crate::limits::RUN_REPLY_BYTES;
+use crate::queue::inspection::MessageState;
+use crate::queue::layout::{
+    Timer, id_of, load_status, message_reply, next_ready, parse_timer, timer,
+};
+use crate::queue::operation::{MESSAGES_MAX, QueueRead};
+use crate::queue::settings::QueueSetting;
+use crate::queue::state::QueueState;
+use crate::read::view::{PartitionView, ReadResult};
+use crate::reply::Reply;
+use flin_storage::engine::Result;
+
+/// The lengths of a queue take at most this many timers into account that are due and have not fired yet.
+const DUE_COUNTED_MAX: u64 = 10_000;
+
+pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> ReadResult<Reply> {
+    let queue = view.collection(key, Kind::Queue)?;
+    let state = QueueState::decode(&queue.metadata)?;
+    Ok(match read {
+        QueueRead::Peek { count } => {
+            let next = next_ready(&queue, &state, *count)?;
+            messages(&queue, next.into_iter().map(|(_, id)| (id, None)))?
+        }
+        QueueRead::Dead { count } => messages(&queue, dead_messages(&queue, *count)?)?,
+        QueueRead::Lengths => lengths(&queue, &state, view.now.0)?,
+        QueueRead::Inspect(inspection) => inspect::read(&queue, &state, view.now.0, inspection)?,
+        QueueRead::Settings => {
+            let value = |setting| Reply::of_count(state.settings.get(setting));
+            Reply::Array(QueueSetting::ALL.map(value).to_vec())
+        }
+    })
+}
+
+/// In how many milliseconds a message can be leased; `Nil` if nothing is known to become ready.
+pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply> {
+    let state = QueueState::decode(&view.collection(key, Kind::Queue)?.metadata)?;
+    Ok(match state.next_timer {
+        _ if state.ready_count() > 0 => Reply::Int(0),
+        u64::MAX => Reply::Nil,
+        time => Reply::of_count(time.saturating_sub(view.now.0)),
+    })
+}
+
+/// The ids of the oldest dead messages, each with the reason.
+fn dead_messages(queue: &dyn Elements, count: u32) -> Result<Vec<(u64, Option<Bytes>)>> {
+    let (mut found, count) = (Vec::new(), count.min(MESSAGES_MAX));
+    queue.visit_prefix(b"D", b"D", &mut |element, reason| {
+        if found.len() >= count as usize {
+            return ControlFlow::Break(());
+        }
+        found.push((id_of(element), Some(Bytes::copy_from_slice(reason))));
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
+}
+
+/// An array of messages, as many as one reply can hold.
+fn messages(
+    queue: &dyn Elements,
+    messages: impl IntoIterator<Item = (u64, Option<Bytes>)>,
+) -> Result<Reply> {
+    let (mut replies, mut bytes) = (Vec::new(), 0);
+    for (id, note) in messages {
+        if bytes > RUN_REPLY_BYTES {
+            break;
+        }
+        let Some(status) = load_status(queue, id)? else { continue };
+        let reply = message_reply(queue, id, status, note)?;
+        bytes += reply.value_bytes();
+        replies.push(reply);
+    }
+    Ok(Reply::Array(replies))
+}
+
+fn lengths(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<Reply> {
+    let (leases_ended, delays_ended) = ended_waits(queue, state, now)?;
+    let ready = state.ready_count() + leases_ended + delays_ended;
+    let leased = state.leased.saturating_sub(leases_ended);
+    let delayed = state.delayed.saturating_sub(delays_ended);
+    Ok(Reply::Array([ready, leased, delayed, state.dead].map(Reply::of_count).to_vec()))
+}
+
+/// How many leases and how many delays have ended by `now`, although their timers have not fired yet.
+fn ended_waits(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<(u64, u64)> {
+    let (mut leases, mut delays) = (0, 0);
+    if now < state.next_timer {
+        return Ok((leases, delays));
+    }
+    let from = timer(state.timers_done_until, &Timer::EndWait(0));
+    queue.visit_prefix(b"T", &from, &mut |element, message_state| match parse_timer(element) {
+        Some((time, timer)) if time <= now && leases + delays < DUE_COUNTED_MAX => {
+            if let Timer::EndWait(_) = timer {
+                let is_lease = message_state.first() == Some(&(MessageState::Leased as u8));
+                *if is_lease { &mut leases } else { &mut delays } += 1;
+            }
+            ControlFlow::Continue(())
+        }
+        _ => ControlFlow::Break(()),
+    })?;
+    Ok((leases, delays))
+}

@@ -1,0 +1,224 @@
+//! Serves an [`Inspection`].
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::collection::Elements;
+use crate::limits::PAGE_BYTES_MAX;
+use crate::queue::inspection::{Inspection, MessagePosition, MessageState};
+use crate::queue::layout::{
+    DEAD_EXAMINED_MAX, Status, Timer, dead, id_of, load_body, load_status, parse_timer, ready,
+    reason_contains, timer,
+};
+use crate::queue::state::{QueueState, RANKS};
+use crate::reply::Reply;
+use flin_storage::engine::Result;
+
+/// The most messages of a page.
+const PAGE_MESSAGES_MAX: u32 = 200;
+/// How much of a payload or reason a page has.
+const PREVIEW_BYTES: usize = 256;
+/// Larger messages are not loaded for a page.
+const PREVIEWED_BYTES_MAX: u64 = 16 << 10;
+/// The most different reasons that are counted.
+const REASONS_MAX: usize = 100;
+
+pub(super) fn read(
+    queue: &dyn Elements,
+    state: &QueueState,
+    now: u64,
+    inspection: &Inspection,
+) -> Result<Reply> {
+    match inspection {
+        Inspection::List { state: wanted, from, count, reason } => {
+            let mut page = Page::new(*count, now);
+            match wanted {
+                MessageState::Ready => {
+                    page.add_ready(queue, state, *from)?;
+                    page.add_waiting(queue, state, MessageState::Ready, *from)?;
+                }
+                MessageState::Dead => page.add_dead(queue, *from, reason)?,
+                waiting => page.add_waiting(queue, state, *waiting, *from)?,
+            }
+            page.into_reply(queue)
+        }
+        Inspection::Message { id } => match load_status(queue, *id)? {
+            None => Ok(Reply::Nil),
+            Some(status) => {
+                let (headers, payload) = load_body(queue, *id)?;
+                Ok(describe(*id, status, now, queue.get(&dead(*id))?, Some(payload), headers))
+            }
+        },
+        Inspection::Reasons { containing } => reasons(queue, containing),
+    }
+}
+
+/// Ends a scan after so many elements or bytes.
+#[derive(Default)]
+struct Budget {
+    elements: u32,
+    bytes: usize,
+}
+
+impl Budget {
+    /// Counts an element; returns false if it is one too many.
+    fn admits(&mut self, bytes: usize) -> bool {
+        let has_room = self.elements < DEAD_EXAMINED_MAX && self.bytes < PAGE_BYTES_MAX;
+        (self.elements, self.bytes) = (self.elements + 1, self.bytes + bytes);
+        has_room
+    }
+}
+
+/// The messages of a page, with the reasons of dead ones.
+struct Page {
+    count: usize,
+    now: u64,
+    budget: Budget,
+    found: Vec<(u64, Option<Bytes>)>,
+    next: Option<MessagePosition>,
+}
+
+impl Page {
+    fn new(count: u32, now: u64) -> Self {
+        let count = count.clamp(1, PAGE_MESSAGES_MAX) as usize;
+        Page { count, now, budget: Budget::default(), found: Vec::new(), next: None }
+    }
+
+    /// Ends the page before `position` if it is full, or has examined enough.
+    fn examine(&mut self, position: MessagePosition, bytes: usize) -> ControlFlow<()> {
+        if self.found.len() < self.count && self.budget.admits(bytes) {
+            return ControlFlow::Continue(());
+        }
+        self.next.get_or_insert(position);
+        ControlFlow::Break(())
+    }
+
+    fn add_ready(
+        &mut self,
+        queue: &dyn Elements,
+        state: &QueueState,
+        from: MessagePosition,
+    ) -> Result<()> {
+        for (rank, messages) in state.ready.iter().enumerate() {
+            let at = |id| MessagePosition { order: rank as u64, id };
+            let mut add = |id| {
+                self.examine(at(id), 0)?;
+                self.found.push((id, None));
+                ControlFlow::Continue(())
+            };
+            let mut head = messages.head.iter().filter(|id| at(**id) >= from);
+            if head.try_for_each(|id| add(*id)).is_break() {
+                break;
+            }
+            if messages.behind_head() > 0 && at(u64::MAX) >= from {
+                let first = ready(rank, at(messages.first).max(from).id);
+                queue.visit_prefix(&first[..2], &first, &mut |element, _| add(id_of(element)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the messages that have a timer. Those that are ready follow all ranks, because times are greater than ranks.
+    fn add_waiting(
+        &mut self,
+        queue: &dyn Elements,
+        state: &QueueState,
+        wanted: MessageState,
+        from: MessagePosition,
+    ) -> Result<()> {
+        let is_ready = wanted == MessageState::Ready;
+        let (count, start) = match wanted {
+            MessageState::Leased => (state.leased, self.now + 1),
+            MessageState::Delayed => (state.delayed, self.now + 1),
+            _ => (state.leased + state.delayed, state.timers_done_until.max(RANKS as u64)),
+        };
+        let from = from.max(MessagePosition { order: start, id: 0 });
+        let first = timer(from.order, &Timer::EndWait(from.id));
+        let end = is_ready.then(|| timer(self.now + 1, &Timer::EndWait(0)));
+        let end = end.unwrap_or(Bytes::from_static(b"U"));
+        if count == 0 || first >= end {
+            return Ok(());
+        }
+        queue.visit_range(&first, Some(&end), &mut |element, message_state| {
+            let Some((order, timer)) = parse_timer(element) else { return ControlFlow::Break(()) };
+            let Timer::EndWait(id) = timer else {
+                // The other timers of a millisecond follow those that end waits.
+                let next = MessagePosition { order: order.saturating_add(1), id: 0 };
+                return self.examine(next, element.len());
+            };
+            self.examine(MessagePosition { order, id }, 0)?;
+            if is_ready || message_state.first() == Some(&(wanted as u8)) {
+                self.found.push((id, None));
+            }
+            ControlFlow::Continue(())
+        })
+    }
+
+    fn add_dead(&mut self, queue: &dyn Elements, from: MessagePosition, part: &[u8]) -> Result<()> {
+        queue.visit_prefix(b"D", &dead(from.id), &mut |element, reason| {
+            let id = id_of(element);
+            self.examine(MessagePosition { order: 0, id }, reason.len())?;
+            if reason_contains(reason, part) {
+                self.found.push((id, Some(preview(reason))));
+            }
+            ControlFlow::Continue(())
+        })
+    }
+
+    fn into_reply(self, queue: &dyn Elements) -> Result<Reply> {
+        let mut messages = Vec::with_capacity(self.found.len());
+        for (id, reason) in self.found {
+            let Some(status) = load_status(queue, id)? else { continue };
+            let body = (status.bytes <= PREVIEWED_BYTES_MAX).then(|| load_body(queue, id));
+            let payload = body.transpose()?.map(|(_, payload)| preview(&payload));
+            messages.push(describe(id, status, self.now, reason, payload, Vec::new()));
+        }
+        let next = self.next.map(|next| [next.order, next.id].map(Reply::of_count).to_vec());
+        Ok(Reply::Array(vec![next.map_or(Reply::Nil, Reply::Array), Reply::Array(messages)]))
+    }
+}
+
+fn reasons(queue: &dyn Elements, part: &[u8]) -> Result<Reply> {
+    let (mut budget, mut is_complete) = (Budget::default(), true);
+    let (mut matching, mut counts) = (0, BTreeMap::<Bytes, u64>::new());
+    queue.visit_prefix(b"D", b"D", &mut |_, reason| {
+        is_complete = budget.admits(reason.len());
+        if !is_complete {
+            return ControlFlow::Break(());
+        }
+        if reason_contains(reason, part) {
+            matching += 1;
+            let reason = preview(reason);
+            if counts.len() < REASONS_MAX || counts.contains_key(&reason) {
+                *counts.entry(reason).or_default() += 1;
+            }
+        }
+        ControlFlow::Continue(())
+    })?;
+    let row = |(reason, count)| Reply::Array(vec![Reply::Bytes(reason), Reply::of_count(count)]);
+    let counts = Reply::Array(counts.into_iter().map(row).collect());
+    Ok(Reply::Array(vec![Reply::Int(is_complete.into()), Reply::Int(matching), counts]))
+}
+
+fn preview(bytes: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(&bytes[..bytes.len().min(PREVIEW_BYTES)])
+}
+
+fn describe(
+    id: u64,
+    status: Status,
+    now: u64,
+    reason: Option<Bytes>,
+    payload: Option<Bytes>,
+    headers: Vec<Bytes>,
+) -> Reply {
+    let Status { priority, state, deliveries, until, expires, bytes, .. } = status;
+    let waits = matches!(state, MessageState::Delayed | MessageState::Leased);
+    let state = if waits && until <= now { MessageState::Ready } else { state };
+    let numbers = [id, state as u64, priority.into(), deliveries.into(), until, expires, bytes];
+    let headers = Reply::Array(headers.into_iter().map(Reply::Bytes).collect());
+    let content = [Reply::of_value(reason), Reply::of_value(payload), headers];
+    Reply::Array(numbers.map(Reply::of_count).into_iter().chain(content).collect())
+}

@@ -1,0 +1,65 @@
+//! Collections as the engine holds them.
+
+use bytes::Bytes;
+
+use crate::collection::Elements;
+use crate::keys::{EngineKey, Extent, Kind, element_of, element_range, unreadable_record};
+use crate::read::view::{PartitionView, ReadResult};
+use flin_storage::engine::{Reader, Result, Visit};
+use flin_storage::ids::GroupId;
+
+/// The collection at a key, to be read.
+pub(crate) struct StoredCollection<'a> {
+    reader: &'a dyn Reader,
+    group: GroupId,
+    key: &'a [u8],
+    extent: Extent,
+    /// What the data type keeps in the record, behind the extent.
+    pub metadata: Bytes,
+}
+
+impl PartitionView<'_> {
+    /// The collection at `key`, empty if there is none.
+    pub fn collection<'a>(&'a self, key: &'a [u8], kind: Kind) -> ReadResult<StoredCollection<'a>> {
+        let (extent, metadata) = match self.record_of_kind(key, kind)? {
+            None => Default::default(),
+            Some(record) => {
+                Extent::decode(record.value).map_err(|_| unreadable_record(self.group))?
+            }
+        };
+        Ok(StoredCollection { reader: self.reader, group: self.group, key, extent, metadata })
+    }
+}
+
+impl StoredCollection<'_> {
+    /// Visits the elements with `from <= element <= to` and their values in descending order.
+    pub fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        let key = |element| EngineKey::Element(self.key, element).to_bytes(self.group);
+        let end = [&key(to)[..], b"\0"].concat();
+        self.reader
+            .scan_back(&key(from), &end, &mut |key, value| visit(element_of(key, self.key), value))
+    }
+}
+
+impl Elements for StoredCollection<'_> {
+    fn extent(&self) -> Extent {
+        self.extent
+    }
+
+    fn get(&self, element: &[u8]) -> Result<Option<Bytes>> {
+        if self.extent.count == 0 {
+            return Ok(None);
+        }
+        self.reader.get(&EngineKey::Element(self.key, element).to_bytes(self.group))
+    }
+
+    fn visit_range(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()> {
+        if self.extent.count == 0 {
+            return Ok(());
+        }
+        let engine_key = |element| EngineKey::Element(self.key, element).to_bytes(self.group);
+        let end = || Bytes::from(element_range(self.group, self.key).1);
+        let (from, to) = (engine_key(from), to.map_or_else(end, engine_key));
+        self.reader.scan(&from, &to, &mut |key, value| visit(element_of(key, self.key), value))
+    }
+}

@@ -1,0 +1,169 @@
+//! Serves reads of a partition from the engine.
+//!
+//! A key that has expired by the partition's own time is absent: every replica agrees on that. If it has
+//! expired only by the reader's clock, the read has no reply yet: the expiry is proposed first, so that a
+//! later leader with a slower clock cannot bring the key back.
+
+pub(crate) mod collection;
+mod scan;
+pub(crate) mod view;
+
+pub use scan::first_due;
+
+pub use crate::glob::matches;
+
+use crate::database::Database;
+use crate::event::Changes;
+use crate::keys::{GroupState, Kind, Record};
+use crate::limits::RUN_REPLY_BYTES;
+use crate::operation::{Read, TtlUnit, WaitFor};
+use crate::read::view::{PartitionView, ReadError, ReadResult};
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
+use flin_storage::engine::{EngineError, Reader, Result};
+use flin_storage::ids::{GroupId, Timestamp};
+
+/// The outcome of a read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadOutcome<T = Reply> {
+    /// The reply.
+    Reply(T),
+    /// The read met a key that has expired by `now`. Propose [`crate::operation::Write::ExpireDue`] with a
+    /// timestamp that is not before `now`. When that is applied, read again with the same `now`: then there
+    /// is a reply.
+    ExpireFirst,
+}
+
+/// Serves `read` at `now`, the reader's clock, from what `reader` holds of `group`; `state` is the
+/// group's record there. For a read of several keys `reader` must not change meanwhile.
+///
+/// # Errors
+/// Those of the engine; the node stops on them.
+pub fn read_partition(
+    reader: &dyn Reader,
+    group: GroupId,
+    state: &GroupState,
+    now: Timestamp,
+    read: &Read,
+) -> Result<ReadOutcome> {
+    outcome(reply_to(&PartitionView::new(reader, group, state, now), read))
+}
+
+/// Serves all of `reads` at one moment; see [`read_partition`]. Once their replies hold more than
+/// [`RUN_REPLY_BYTES`] of values, the following reads are refused.
+///
+/// # Errors
+/// Those of the engine; the node stops on them.
+pub fn read_all(
+    reader: &dyn Reader,
+    group: GroupId,
+    state: &GroupState,
+    now: Timestamp,
+    reads: &[Read],
+) -> Result<ReadOutcome<Vec<Reply>>> {
+    let view = PartitionView::new(reader, group, state, now);
+    let mut bytes = 0;
+    let replies = reads.iter().map(|read| {
+        if bytes > RUN_REPLY_BYTES {
+            return Ok(Refusal::ReplyTooLarge.into());
+        }
+        let reply = reply_to(&view, read)?;
+        bytes += reply.value_bytes();
+        Ok(reply)
+    });
+    outcome(replies.collect())
+}
+
+fn outcome<T>(result: ReadResult<T>) -> Result<ReadOutcome<T>> {
+    match result {
+        Ok(reply) => Ok(ReadOutcome::Reply(reply)),
+        Err(ReadError::ExpireFirst) => Ok(ReadOutcome::ExpireFirst),
+        Err(ReadError::Engine(error)) => Err(error),
+        Err(ReadError::Refused(refusal)) => Err(EngineError::new("serve a read", refusal)),
+    }
+}
+
+/// The reply to a read, which may be a refusal.
+fn reply_to(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
+    match read.check().map_err(ReadError::Refused).and_then(|()| serve(view, read)) {
+        Err(ReadError::Refused(refusal)) => Ok(refusal.into()),
+        result => result,
+    }
+}
+
+fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
+    Ok(match read {
+        Read::Get { key } => string::read::get(view, key)?,
+        Read::GetWithTtl { key } => string::read::get_with_ttl(view, key)?,
+        Read::GetMany { keys } => string::read::get_many(view, keys)?,
+        Read::Bitmap { key, read } => string::read::bitmap(view, key, read)?,
+        Read::Length { key } => string::read::length(view, key)?,
+        Read::GetRange { key, start, end } => string::read::get_range(view, key, *start, *end)?,
+        Read::Members { key, kind, read } => members::read::read(view, key, *kind, read)?,
+        Read::List { key, read } => list::read::read(&view.collection(key, Kind::List)?, read)?,
+        Read::SortedSet { key, read } => {
+            sorted_set::read::read(view.collection(key, Kind::SortedSet)?, read)?
+        }
+        Read::Queue { key, read } => queue::read::read(view, key, read)?,
+        Read::Stream { key, read } => stream::read::read(view, key, read)?,
+        Read::Topic { key, read } => topic::read::read(view, key, read)?,
+        Read::Transaction(read) => transaction::read::read(view, read)?,
+        Read::Exists { keys } => {
+            let mut existing = 0;
+            for key in keys {
+                existing += usize::from(view.record(key)?.is_some());
+            }
+            Reply::of_size(existing)
+        }
+        Read::Ttl { key, unit, absolute } => {
+            Reply::Int(match view.record(key)?.as_ref().map(Record::key_expiry) {
+                None => -2,
+                Some(None) => -1,
+                Some(Some(at)) if *absolute => {
+                    in_unit(i64::try_from(at.0).unwrap_or(i64::MAX), *unit)
+                }
+                Some(Some(at)) => in_unit(view.ttl_ms(at), *unit),
+            })
+        }
+        Read::Type { key } => Reply::Type(view.record(key)?.map(|record| record.kind)),
+        Read::Mark { key } => {
+            Reply::Int(view.record(key)?.map_or(0, |record| record.mark()) as i64)
+        }
+        Read::Count => Reply::of_count(scan::count(view, Database::DEFAULT)?),
+        Read::Database(read) => scan::read(view, read)?,
+        Read::ScanByHash { position, count, pattern, kind } => Reply::Keys(scan::by_hash(
+            view,
+            Database::DEFAULT,
+            *position,
+            *count,
+            pattern.as_deref(),
+            *kind,
+        )?),
+        Read::ScanRange { from, to, limit } => {
+            Reply::Pairs(scan::range(view, from, to.as_deref(), *limit)?)
+        }
+        Read::Changes(_) => Changes { applied: view.state.applied, keys: None }.into_reply(),
+        Read::Waiter(request) => wait_ms(view, &request.key, &request.what)?,
+        Read::Await { key, what, .. } => wait_ms(view, key, what)?,
+    })
+}
+
+/// The reply to [`Read::Await`].
+fn wait_ms(view: &PartitionView<'_>, key: &[u8], what: &WaitFor) -> ReadResult<Reply> {
+    let is_available = match what {
+        WaitFor::Message => return queue::read::wait_ms(view, key),
+        WaitFor::Value => list::read::has_values(view, key)?,
+        WaitFor::Member => view.record_of_kind(key, Kind::SortedSet)?.is_some(),
+        WaitFor::Entry { after } => stream::read::has_entry_after(view, key, *after)?,
+        WaitFor::Delivery { group } => stream::read::has_undelivered(view, key, group)?,
+    };
+    Ok(if is_available { Reply::Int(0) } else { Reply::Nil })
+}
+
+fn in_unit(ms: i64, unit: TtlUnit) -> i64 {
+    match unit {
+        TtlUnit::Milliseconds => ms,
+        TtlUnit::Seconds => ms.saturating_add(500) / 1000,
+    }
+}

@@ -1,0 +1,256 @@
+//! Reads of many keys: in hash order, in key order, and counting.
+
+mod browse;
+mod catalog;
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::collection::page::PageBuilder;
+use crate::database::Database;
+use crate::database::operation::DatabaseRead;
+use crate::glob;
+use crate::keys::{
+    EngineKey, Kind, RecordHeader, Space, element_bytes, expiry_range, field_expiry_range,
+    hash_range, space_range, unreadable_record, user_key_of_data,
+};
+use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
+use crate::read::view::{PartitionView, ReadError, ReadResult};
+use crate::reply::{KeyPage, PairPage, Reply};
+use flin_storage::engine::{Reader, Result, Visit};
+use flin_storage::ids::{GroupId, Timestamp};
+
+/// A count subtracts at most this many keys that have expired and are not yet removed; if there
+/// are more, they are counted.
+const DUE_COUNTED_MAX: usize = 10_000;
+
+/// From how many keys of a database its statistics are estimated.
+const SAMPLE_KEYS: u64 = 32;
+
+/// When the first key or field of `group` expires, which is not before `from`: from then on there is something for
+/// [`crate::operation::Write::ExpireDue`] to remove.
+///
+/// # Errors
+/// Those of the engine.
+pub fn first_due(
+    reader: &dyn Reader,
+    group: GroupId,
+    from: Timestamp,
+) -> Result<Option<Timestamp>> {
+    let mut firsts = Vec::new();
+    for range in [expiry_range, field_expiry_range] {
+        let (from, to) = range(group, from, Timestamp(u64::MAX));
+        reader.scan(&from, &to, &mut |key, _| {
+            if let Some((_, EngineKey::Expiry(at, _) | EngineKey::FieldExpiry(at, _))) =
+                EngineKey::parse(key)
+            {
+                firsts.push(at);
+            }
+            ControlFlow::Break(())
+        })?;
+    }
+    Ok(firsts.into_iter().min())
+}
+
+pub(super) fn read(view: &PartitionView<'_>, read: &DatabaseRead) -> ReadResult<Reply> {
+    Ok(match read {
+        DatabaseRead::Count(database) => Reply::of_count(count(view, *database)?),
+        DatabaseRead::Scan { database, position, count, pattern, kind } => {
+            Reply::Keys(by_hash(view, *database, *position, *count, pattern.as_deref(), *kind)?)
+        }
+        DatabaseRead::Statistics => {
+            let mut numbers = Vec::new();
+            for database in Database::selected(None) {
+                numbers.extend(statistics(view, database)?.map(Reply::of_count));
+            }
+            Reply::Array(numbers)
+        }
+        DatabaseRead::Browse(request) => browse::page(view, request)?,
+        DatabaseRead::Catalog { from } => catalog::page(view, from)?,
+        DatabaseRead::Size(key) => view.record(key)?.map_or(Reply::Nil, |record| {
+            Reply::of_count(
+                (key.len() + record.size_bytes()) as u64 + element_bytes(&record.encode()),
+            )
+        }),
+    })
+}
+
+/// The number of keys that have not expired.
+pub(super) fn count(view: &PartitionView<'_>, database: Database) -> ReadResult<u64> {
+    refuse_newly_due(view)?;
+    let due = due_until(view, view.state.last_time, DUE_COUNTED_MAX)?;
+    let due = due.into_iter().filter(|other| *other == database).count();
+    Ok(view.state.keys_in(database).saturating_sub(due as u64))
+}
+
+/// See [`DatabaseRead::Statistics`]. The first keys in hash order are a random sample.
+fn statistics(view: &PartitionView<'_>, database: Database) -> Result<[u64; 3]> {
+    let keys = view.state.keys_in(database);
+    let (mut sampled, mut expiring, mut ttl_ms) = (0, 0, 0_u64);
+    if keys > 0 {
+        let (from, to) = hash_range(view.group, database, 0);
+        view.reader.scan(&from, &to, &mut |_, header| {
+            if let Some((RecordHeader { expires: Some(expires), .. }, _)) =
+                RecordHeader::parse(header)
+            {
+                expiring += 1;
+                ttl_ms = ttl_ms.saturating_add(view.ttl_ms(expires).unsigned_abs());
+            }
+            sampled += 1;
+            if sampled < keys.min(SAMPLE_KEYS) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+    }
+    let scaled = |number: u64| number.saturating_mul(keys) / sampled.max(1);
+    Ok([keys, scaled(expiring), scaled(ttl_ms)])
+}
+
+pub(super) fn by_hash(
+    view: &PartitionView<'_>,
+    database: Database,
+    position: u64,
+    count: u32,
+    pattern: Option<&[u8]>,
+    kind: Option<Kind>,
+) -> ReadResult<KeyPage> {
+    let Some(mut page) = PageBuilder::new(position, count) else { return Ok(KeyPage::default()) };
+    refuse_newly_due(view)?;
+    let (from, to) = hash_range(view.group, database, position);
+    let prefix_bytes = database.key(&Bytes::new()).len();
+    view.reader.scan(&from, &to, &mut |engine_key, header| {
+        let Some((_, EngineKey::Hash(hash, key))) = EngineKey::parse(engine_key) else {
+            return ControlFlow::Continue(());
+        };
+        page.examine(hash)?;
+        page.add_bytes(key.len());
+        let name = &key[prefix_bytes..];
+        // Earlier builds left the header empty, and knew only strings.
+        let is_kind = |kind| {
+            RecordHeader::parse(header).map_or(Kind::String, |(header, _)| header.kind) == kind
+        };
+        if pattern.is_none_or(|pattern| glob::matches(pattern, name)) && kind.is_none_or(is_kind) {
+            page.push(name);
+        }
+        ControlFlow::Continue(())
+    })?;
+    let mut page = page.finish();
+    if !due_until(view, view.state.last_time, 1)?.is_empty() {
+        page.keys = without_expired(view, database, page.keys)?;
+    }
+    Ok(page)
+}
+
+pub(super) fn range(
+    view: &PartitionView<'_>,
+    from: &[u8],
+    to: Option<&[u8]>,
+    limit: u32,
+) -> ReadResult<PairPage> {
+    let mut page = PairPage::default();
+    let limit = limit.clamp(1, SCAN_COUNT_MAX) as usize;
+    let (mut examined, mut bytes, mut result) = (0, 0, Ok(()));
+    scan_default_database(view, from, to, &mut |engine_key, record| {
+        let key = user_key_of_data(engine_key);
+        if page.pairs.len() >= limit || bytes >= PAGE_BYTES_MAX || examined >= SCAN_COUNT_MAX {
+            page.next = Some(Bytes::copy_from_slice(key));
+            return ControlFlow::Break(());
+        }
+        examined += 1;
+        match string_value(view, record) {
+            Ok(None) => ControlFlow::Continue(()),
+            Ok(Some(value)) => {
+                bytes += key.len() + value.len();
+                page.pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+                ControlFlow::Continue(())
+            }
+            Err(error) => {
+                result = Err(error);
+                ControlFlow::Break(())
+            }
+        }
+    })?;
+    result.map(|()| page)
+}
+
+/// Visits the records with `from <= key < to`, and jumps over those of other databases than 0.
+fn scan_default_database(
+    view: &PartitionView<'_>,
+    from: &[u8],
+    to: Option<&[u8]>,
+    visit: Visit<'_>,
+) -> Result<()> {
+    let data = |key: &[u8]| EngineKey::Data(key).to_bytes(view.group);
+    let to = to.map_or_else(|| space_range(view.group, Space::Data).1.into(), data);
+    let gaps = Database::prefixed_ranges().map(|gap| gap.map(|key| data(&key)));
+    let (mut from, mut flow) = (data(from), ControlFlow::Continue(()));
+    for [start, end] in gaps.into_iter().chain([[to.clone(), to.clone()]]) {
+        let until = start.min(to.clone());
+        if from < until && flow.is_continue() {
+            view.reader.scan(&from, &until, &mut |key, record| {
+                flow = visit(key, record);
+                flow
+            })?;
+        }
+        from = from.max(end);
+    }
+    Ok(())
+}
+
+/// The value of a record; `None` if it is not a string or has expired.
+fn string_value<'r>(view: &PartitionView<'_>, record: &'r [u8]) -> ReadResult<Option<&'r [u8]>> {
+    let (header, start) =
+        RecordHeader::parse(record).ok_or_else(|| unreadable_record(view.group))?;
+    let wanted = header.kind == Kind::String && !view.has_expired(header.expires)?;
+    Ok(if wanted { Some(&record[start..]) } else { None })
+}
+
+fn without_expired(
+    view: &PartitionView<'_>,
+    database: Database,
+    keys: Vec<Bytes>,
+) -> ReadResult<Vec<Bytes>> {
+    let mut existing = Vec::with_capacity(keys.len());
+    for key in keys {
+        if view.record(&database.key(&key))?.is_some() {
+            existing.push(key);
+        }
+    }
+    Ok(existing)
+}
+
+/// Stops a read of all keys if one of them has expired by the reader's clock but not by the partition's time.
+fn refuse_newly_due(view: &PartitionView<'_>) -> ReadResult<()> {
+    let newly_due = match view.state.last_time.0.checked_add(1) {
+        Some(after) => due_between(view, Timestamp(after), view.now, 1)?.len(),
+        None => 0,
+    };
+    if newly_due > 0 { Err(ReadError::ExpireFirst) } else { Ok(()) }
+}
+
+/// The database of each key that expires at `last` or before, at most `limit`.
+fn due_until(view: &PartitionView<'_>, last: Timestamp, limit: usize) -> ReadResult<Vec<Database>> {
+    due_between(view, view.state.due_from, last, limit)
+}
+
+fn due_between(
+    view: &PartitionView<'_>,
+    first: Timestamp,
+    last: Timestamp,
+    limit: usize,
+) -> ReadResult<Vec<Database>> {
+    let (from, to) = expiry_range(view.group, first, last);
+    let mut found = Vec::new();
+    if from < to {
+        view.reader.scan(&from, &to, &mut |engine_key, _| {
+            if let Some((_, EngineKey::Expiry(_, key))) = EngineKey::parse(engine_key) {
+                found.push(Database::of(key));
+            }
+            if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+    }
+    Ok(found)
+}

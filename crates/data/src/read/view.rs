@@ -1,0 +1,82 @@
+//! What the reads of every data type get to see of a partition.
+
+use crate::keys::{EngineKey, GroupState, Kind, Record, unreadable_record};
+use crate::refusal::Refusal;
+use flin_storage::engine::{EngineError, Reader};
+use flin_storage::ids::{GroupId, Timestamp};
+
+/// Why a read has no reply yet.
+pub(crate) enum ReadError {
+    /// A key has expired by the reader's clock, but not by the partition's time.
+    ExpireFirst,
+    Refused(Refusal),
+    Engine(EngineError),
+}
+
+impl From<EngineError> for ReadError {
+    fn from(error: EngineError) -> Self {
+        ReadError::Engine(error)
+    }
+}
+
+impl From<Refusal> for ReadError {
+    fn from(refusal: Refusal) -> Self {
+        ReadError::Refused(refusal)
+    }
+}
+
+pub(crate) type ReadResult<T> = Result<T, ReadError>;
+
+/// A partition at one moment.
+pub(crate) struct PartitionView<'a> {
+    pub reader: &'a dyn Reader,
+    pub group: GroupId,
+    pub state: &'a GroupState,
+    /// The reader's clock, or the partition's time if that is later.
+    pub now: Timestamp,
+}
+
+impl<'a> PartitionView<'a> {
+    pub fn new(
+        reader: &'a dyn Reader,
+        group: GroupId,
+        state: &'a GroupState,
+        now: Timestamp,
+    ) -> Self {
+        PartitionView { reader, group, state, now: now.max(state.last_time) }
+    }
+
+    /// The record of a key; `None` if there is none or it has expired.
+    pub fn record(&self, key: &[u8]) -> ReadResult<Option<Record>> {
+        let Some(bytes) = self.reader.get(&EngineKey::Data(key).to_bytes(self.group))? else {
+            return Ok(None);
+        };
+        let record = Record::parse(&bytes).ok_or_else(|| unreadable_record(self.group))?;
+        Ok(if self.has_expired(record.expires)? { None } else { Some(record) })
+    }
+
+    /// As [`PartitionView::record`], but refuses a key that holds another data type.
+    pub fn record_of_kind(&self, key: &[u8], kind: Kind) -> ReadResult<Option<Record>> {
+        match self.record(key)? {
+            Some(record) if record.kind != kind => Err(Refusal::WrongType.into()),
+            record => Ok(record),
+        }
+    }
+
+    /// Whether a record with this expiry is absent.
+    ///
+    /// # Errors
+    /// [`ReadError::ExpireFirst`] if the replicas do not agree on that yet.
+    pub fn has_expired(&self, expires: Option<Timestamp>) -> ReadResult<bool> {
+        match expires {
+            Some(expires) if expires <= self.state.last_time => Ok(true),
+            Some(expires) if expires <= self.now => Err(ReadError::ExpireFirst),
+            _ => Ok(false),
+        }
+    }
+
+    /// The milliseconds until `expires`.
+    pub fn ttl_ms(&self, expires: Timestamp) -> i64 {
+        i64::try_from(expires.0.saturating_sub(self.now.0)).unwrap_or(i64::MAX)
+    }
+}

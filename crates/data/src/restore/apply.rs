@@ -1,0 +1,75 @@
+//! A partition's side of a restore.
+
+use crate::apply::context::ApplyContext;
+use crate::database::Database;
+use crate::database::operation::DatabaseWrite;
+use crate::keys::{EngineKey, Record};
+use crate::operation::Write;
+use crate::reply::Reply;
+use crate::restore::operation::{RestoreStatus, RestoreWrite};
+use crate::restore::row::Row;
+use crate::restore::state::RestoreState;
+use flin_storage::engine::Result;
+use flin_storage::ids::Timestamp;
+
+pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: RestoreWrite) -> Result<Reply> {
+    match (write, status(context, id)) {
+        (
+            RestoreWrite::Begin { index_offset },
+            RestoreStatus::Free | RestoreStatus::FinishedEmpty,
+        ) => {
+            context.buffer.flush_with_orphans();
+            let index_offset = index_offset.max(context.state.restore.index_offset);
+            context.state.restore = RestoreState { id, is_running: true, index_offset };
+            context.buffer.index_offset = index_offset;
+        }
+        (RestoreWrite::Rows(rows), RestoreStatus::Running) => {
+            rows.into_iter().try_for_each(|row| store(context, row))?;
+        }
+        (RestoreWrite::Finish, RestoreStatus::Running) => context.state.restore.is_running = false,
+        _ => {}
+    }
+    Ok(status(context, id).into_reply())
+}
+
+/// Whether `write` may be applied. Emptying all databases is always allowed, and abandons a restore that is running.
+pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> bool {
+    let restore = &mut context.state.restore;
+    if matches!(write, Write::Flush | Write::Database(DatabaseWrite::Flush(None))) {
+        if restore.is_running {
+            context.buffer.flush_with_orphans();
+        }
+        (restore.id, restore.is_running) = (0, false);
+    }
+    !restore.is_running || matches!(write, Write::Restore { .. })
+}
+
+fn status(context: &ApplyContext<'_>, id: u64) -> RestoreStatus {
+    let last = context.state.restore;
+    let has_keys = context.buffer.key_counts().any(|(database, _)| database != Database::SYSTEM);
+    match (last.id == id, last.is_running, has_keys) {
+        (true, true, _) => RestoreStatus::Running,
+        (true, false, true) => RestoreStatus::Finished,
+        (true, false, false) => RestoreStatus::FinishedEmpty,
+        (false, false, true) => RestoreStatus::Occupied,
+        (false, ..) => RestoreStatus::Free,
+    }
+}
+
+fn store(context: &mut ApplyContext<'_>, row: Row) -> Result<()> {
+    context.buffer.ends_run = true;
+    match (EngineKey::parse(&row.key), Record::parse(&row.value)) {
+        (Some((_, element @ EngineKey::Element(..))), _) => {
+            context.buffer.put_orphan(&element, row.value);
+        }
+        (Some((_, EngineKey::Data(key))), Some(record)) => {
+            // A record that has expired is stored too, so that its elements are removed with it.
+            let due_from = &mut context.state.due_from;
+            *due_from = record.expires.map_or(*due_from, |expires| expires.min(*due_from));
+            context.note_field_expiry(&record);
+            context.buffer.entry_without_value(&row.key.slice_ref(key), Timestamp(0))?.set(record);
+        }
+        _ => {}
+    }
+    Ok(())
+}

@@ -1,0 +1,159 @@
+//! Reads of sorted sets.
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::collection::Elements;
+use crate::collection::page::PageBuilder;
+use crate::glob;
+use crate::limits::{REPLY_BYTES_MAX, SCAN_COUNT_MAX};
+use crate::read::collection::StoredCollection;
+use crate::refusal::Refusal;
+use crate::reply::{KeyPage, Reply};
+use crate::sorted_set::layout::{Entry, SCORE_BYTES, corrupt, index_start};
+use crate::sorted_set::operation::SortedSetRead;
+use crate::sorted_set::set::{Member, SortedSet};
+use flin_storage::engine::Result;
+use flin_storage::merge::Direction;
+
+type Set<'a> = SortedSet<StoredCollection<'a>>;
+
+pub(crate) fn read(collection: StoredCollection<'_>, read: &SortedSetRead) -> Result<Reply> {
+    let set = SortedSet::open(collection.metadata.clone(), collection)?;
+    match read {
+        SortedSetRead::Count { range } => {
+            set.ranks(range).map(|ranks| Reply::of_count(ranks.end - ranks.start))
+        }
+        SortedSetRead::Scores { members } => {
+            let score =
+                |member| Ok(set.score(&Member::new(member))?.map_or(Reply::Nil, Reply::from));
+            members.iter().map(score).collect::<Result<_>>().map(Reply::Array)
+        }
+        SortedSetRead::Rank { member, direction } => rank(&set, &Member::new(member), *direction),
+        SortedSetRead::Range { range, direction, offset, limit } => {
+            members_at(&set, window(set.ranks(range)?, *direction, *offset, *limit), *direction)
+        }
+        SortedSetRead::Random { count, seed } => random(&set, *count, *seed),
+        SortedSetRead::Scan { position, count, pattern } => {
+            scan(&set, *position, *count, pattern.as_deref())
+        }
+    }
+}
+
+/// At most `limit` of `ranks`, after skipping `offset` of them in `direction`.
+pub(super) fn window(
+    ranks: Range<u64>,
+    direction: Direction,
+    offset: u64,
+    limit: u64,
+) -> Range<u64> {
+    let count = ranks.end - ranks.start;
+    let (near, far) = (offset.min(count), offset.saturating_add(limit).min(count));
+    match direction {
+        Direction::Ascending => ranks.start + near..ranks.start + far,
+        Direction::Descending => ranks.end - far..ranks.end - near,
+    }
+}
+
+/// The scored members at `ranks`, unless the reply is too large.
+pub(super) fn members_at(
+    set: &SortedSet<impl Elements>,
+    ranks: Range<u64>,
+    direction: Direction,
+) -> Result<Reply> {
+    members_at_each(set, std::iter::once(ranks), direction)
+}
+
+fn members_at_each(
+    set: &SortedSet<impl Elements>,
+    ranges: impl Iterator<Item = Range<u64>>,
+    direction: Direction,
+) -> Result<Reply> {
+    let (mut replies, mut bytes) = (Vec::new(), 0);
+    for ranks in ranges {
+        set.tree.visit(ranks, direction, &mut |entry| {
+            bytes += entry.key.member_bytes() + SCORE_BYTES;
+            if bytes > REPLY_BYTES_MAX {
+                return Ok(ControlFlow::Break(()));
+            }
+            replies.extend([Reply::Bytes(set.member(entry.key)?), entry.score.into()]);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        if bytes > REPLY_BYTES_MAX {
+            return Ok(Refusal::ReplyTooLarge.into());
+        }
+    }
+    Ok(Reply::Array(replies))
+}
+
+fn rank(set: &Set<'_>, member: &Member<'_>, direction: Direction) -> Result<Reply> {
+    let Some(score) = set.score(member)? else { return Ok(Reply::Nil) };
+    let rank = set.rank(member, score)?;
+    let rank = match direction {
+        Direction::Ascending => rank,
+        Direction::Descending => set.tree.count().saturating_sub(rank + 1),
+    };
+    Ok(Reply::Array(vec![Reply::of_count(rank), score.into()]))
+}
+
+fn random(set: &Set<'_>, count: i64, seed: u64) -> Result<Reply> {
+    let (size, draws, may_repeat) = (set.tree.count(), count.unsigned_abs(), count < 0);
+    if size == 0 || (!may_repeat && draws >= size) {
+        return members_at(set, 0..size, Direction::Descending);
+    }
+    if may_repeat && draws > u64::from(SCAN_COUNT_MAX) {
+        return Ok(Refusal::ReplyTooLarge.into());
+    }
+    // A Fisher-Yates shuffle of all ranks, of which only those that have moved are kept.
+    let mut moved = BTreeMap::new();
+    let ranks = (0..draws).map(|draw| {
+        let random = xxh3_64_with_seed(&draw.to_be_bytes(), seed);
+        if may_repeat {
+            return random % size;
+        }
+        let place = draw + random % (size - draw);
+        let first = moved.get(&draw).copied().unwrap_or(draw);
+        moved.insert(place, first).unwrap_or(place)
+    });
+    members_at_each(set, ranks.map(|rank| rank..rank + 1), Direction::Ascending)
+}
+
+fn scan(set: &Set<'_>, position: u64, count: u32, pattern: Option<&[u8]>) -> Result<Reply> {
+    let page = page_of_entries(set, position, count)?;
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for entry in &page.keys {
+        let entry = Entry::parse(entry).ok_or_else(corrupt)?;
+        let member = set.member(entry.key)?;
+        if pattern.is_none_or(|pattern| glob::matches(pattern, &member)) {
+            bytes += member.len();
+            found.extend([Reply::Bytes(member), entry.score.into()]);
+        }
+        if bytes > REPLY_BYTES_MAX {
+            return Ok(Refusal::ReplyTooLarge.into());
+        }
+    }
+    Ok(Reply::Array(vec![Reply::of_count(page.next.unwrap_or(0)), Reply::Array(found)]))
+}
+
+/// A page of the index as encoded entries; all entries of a set without an index.
+fn page_of_entries(set: &Set<'_>, position: u64, count: u32) -> Result<KeyPage> {
+    let Some(mut page) = PageBuilder::new(position, count) else { return Ok(KeyPage::default()) };
+    if let Some(leaf) = set.tree.inline_leaf() {
+        (0..leaf.slot_count()).for_each(|slot| page.push(&leaf.entry(slot).encode()));
+        return Ok(page.finish());
+    }
+    let mut result = Ok(());
+    set.tree.elements.visit(&index_start(position), &mut |element, value| {
+        let Some((hash, entry)) = Entry::parse_index(element, value) else {
+            result = Err(corrupt());
+            return ControlFlow::Break(());
+        };
+        page.examine(hash)?;
+        page.add_bytes(entry.key.member_bytes());
+        page.push(&entry.encode());
+        ControlFlow::Continue(())
+    })?;
+    result.map(|()| page.finish())
+}

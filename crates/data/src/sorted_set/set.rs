@@ -1,0 +1,172 @@
+//! A sorted set: keeps the tree in order, and the index and the long members in step with it.
+
+use std::cmp::Ordering;
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
+
+use crate::apply::collection::Collection;
+use crate::collection::Elements;
+use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corrupt, parse_score};
+use crate::sorted_set::range::{Boundary, SortedRange};
+use crate::sorted_set::score::Score;
+use crate::sorted_set::tree::Tree;
+use flin_storage::engine::Result;
+use flin_storage::merge::Direction;
+
+/// From this size on, a set that loses all members is cleared at once. That scans the engine, so a short queue must not do it.
+const CLEAR_COUNT_MIN: u64 = 1024;
+
+pub(super) struct SortedSet<E> {
+    pub tree: Tree<E>,
+}
+
+/// A member of an operation, with its key.
+pub(super) struct Member<'a> {
+    bytes: &'a Bytes,
+    key: Vec<u8>,
+}
+
+impl<'a> Member<'a> {
+    pub fn new(bytes: &'a Bytes) -> Self {
+        Member { bytes, key: MemberKey::encode(bytes) }
+    }
+
+    fn key(&self) -> MemberKey<'_> {
+        MemberKey(&self.key)
+    }
+}
+
+impl<E: Elements> SortedSet<E> {
+    pub fn open(metadata: Bytes, elements: E) -> Result<Self> {
+        Ok(SortedSet { tree: Tree::open(metadata, elements)? })
+    }
+
+    pub fn score(&self, member: &Member<'_>) -> Result<Option<Score>> {
+        if let Some(leaf) = self.tree.inline_leaf() {
+            let mut entries = (0..leaf.slot_count()).map(|slot| leaf.entry(slot));
+            return Ok(entries.find(|entry| entry.key == member.key()).map(|entry| entry.score));
+        }
+        let value = self.tree.elements.get(&member.key().index_element())?;
+        value.map(|value| parse_score(&value).ok_or_else(corrupt)).transpose()
+    }
+
+    /// The rank that `member` has, or would have, with `score`.
+    pub fn rank(&self, member: &Member<'_>, score: Score) -> Result<u64> {
+        self.tree.partition_point(|entry| {
+            Ok(entry.score < score
+                || (entry.score == score
+                    && entry.key != member.key()
+                    && self.compare(entry.key, member.bytes)?.is_lt()))
+        })
+    }
+
+    /// The ranks of the members in `range`. The end is not before the start.
+    pub fn ranks(&self, range: &SortedRange) -> Result<Range<u64>> {
+        let (start, end) = match range {
+            SortedRange::Rank(start, stop) => {
+                let count = self.tree.count() as i64;
+                let absolute = |rank: i64| if rank < 0 { rank + count } else { rank };
+                let clamp = |rank: i64| rank.clamp(0, count).unsigned_abs();
+                (clamp(absolute(*start)), clamp(absolute(*stop).saturating_add(1)))
+            }
+            SortedRange::Score(min, max) => {
+                let compare = |entry: Entry<'_>, score: &Score| Ok(entry.score.cmp(score));
+                (self.count_before(min, compare)?, self.count_before(max, compare)?)
+            }
+            SortedRange::Lex(min, max) => {
+                let compare = |entry: Entry<'_>, member: &Bytes| self.compare(entry.key, member);
+                (self.count_before(min, compare)?, self.count_before(max, compare)?)
+            }
+        };
+        Ok(start..end.max(start))
+    }
+
+    pub fn member(&self, key: MemberKey<'_>) -> Result<Bytes> {
+        if !key.is_long() {
+            return Ok(Bytes::copy_from_slice(key.prefix()));
+        }
+        self.tree.elements.get(&key.long_member_element())?.ok_or_else(corrupt)
+    }
+
+    fn count_before<T>(
+        &self,
+        boundary: &Boundary<T>,
+        compare: impl Fn(Entry<'_>, &T) -> Result<Ordering>,
+    ) -> Result<u64> {
+        match boundary {
+            Boundary::Start => Ok(0),
+            Boundary::Before(value) => {
+                self.tree.partition_point(|entry| Ok(compare(entry, value)?.is_lt()))
+            }
+            Boundary::After(value) => {
+                self.tree.partition_point(|entry| Ok(compare(entry, value)?.is_le()))
+            }
+            Boundary::End => Ok(self.tree.count()),
+        }
+    }
+
+    /// A long member is read only if its prefix does not decide.
+    fn compare(&self, key: MemberKey<'_>, other: &[u8]) -> Result<Ordering> {
+        if key.is_long() && other.starts_with(key.prefix()) {
+            return Ok(self.member(key)?[..].cmp(other));
+        }
+        Ok(key.prefix().cmp(other))
+    }
+
+    fn has_index(&self) -> bool {
+        self.tree.inline_leaf().is_none()
+    }
+}
+
+impl SortedSet<Collection<'_>> {
+    /// Gives a new `score` to a member that has the score `old`, or is absent.
+    pub fn put(&mut self, member: &Member<'_>, old: Option<Score>, score: Score) -> Result<()> {
+        let (key, had_index) = (member.key(), self.has_index());
+        if let Some(old) = old {
+            self.tree.remove(self.rank(member, old)?)?;
+        } else if key.is_long() {
+            self.tree.elements.insert_new(key.long_member_element(), member.bytes.clone());
+        }
+        let entry = Entry { score, key };
+        self.tree.insert(self.rank(member, score)?, entry)?;
+        if had_index && old.is_some() {
+            self.tree.elements.replace(key.index_element(), SCORE_BYTES, entry.index_value());
+        } else if had_index {
+            self.tree.elements.insert_new(key.index_element(), entry.index_value());
+        } else if self.has_index() {
+            self.build_index()?;
+        }
+        Ok(())
+    }
+
+    pub fn remove(&mut self, ranks: Range<u64>) -> Result<()> {
+        if ranks.end >= CLEAR_COUNT_MIN && ranks == (0..self.tree.count()) {
+            self.tree.clear();
+            return Ok(());
+        }
+        for rank in ranks.rev() {
+            let entry = self.tree.remove(rank)?;
+            let key = Entry::parse(&entry).ok_or_else(corrupt)?.key;
+            if self.has_index() {
+                self.tree.elements.remove_existing(key.index_element(), SCORE_BYTES);
+            }
+            if key.is_long() {
+                self.tree.elements.remove_existing(key.long_member_element(), key.member_bytes());
+            }
+        }
+        Ok(())
+    }
+
+    fn build_index(&mut self) -> Result<()> {
+        let mut index = Vec::new();
+        self.tree.visit(0..self.tree.count(), Direction::Ascending, &mut |entry| {
+            index.push((entry.key.index_element(), entry.index_value()));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        for (element, value) in index {
+            self.tree.elements.insert_new(element, value);
+        }
+        Ok(())
+    }
+}

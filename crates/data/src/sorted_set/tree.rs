@@ -1,0 +1,238 @@
+//! A counted B+ tree: a sequence of entries that is read and changed by rank, with one point read for each level.
+//!
+//! The record's metadata are the last id that a node was given, and the root.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use crate::apply::collection::Collection;
+use crate::codec::{Decoder, put_varint};
+use crate::collection::Elements;
+use crate::sorted_set::layout::{Entry, corrupt, node_element};
+use crate::sorted_set::node::Node;
+use flin_storage::engine::Result;
+use flin_storage::merge::Direction;
+
+/// The tree during one operation.
+pub(super) struct Tree<E> {
+    pub elements: E,
+    root: Rc<Node>,
+    last_id: u64,
+    /// An operation reads and writes each node at most once.
+    cache: RefCell<BTreeMap<u64, CachedNode>>,
+    is_changed: bool,
+}
+
+#[derive(Default)]
+struct CachedNode {
+    /// `None` if it is removed.
+    node: Option<Rc<Node>>,
+    /// The size of its element; `None` if it is new.
+    stored_bytes: Option<usize>,
+    is_dirty: bool,
+}
+
+type VisitEntry<'a> = &'a mut dyn FnMut(Entry<'_>) -> Result<ControlFlow<()>>;
+
+impl<E: Elements> Tree<E> {
+    pub fn open(metadata: Bytes, elements: E) -> Result<Self> {
+        let (last_id, root) = if metadata.is_empty() {
+            (0, Node::default())
+        } else {
+            let mut input = Decoder::new(metadata);
+            (input.varint().map_err(|_| corrupt())?, Node::decode(&input.rest())?)
+        };
+        Ok(Tree {
+            elements,
+            root: root.into(),
+            last_id,
+            cache: RefCell::default(),
+            is_changed: false,
+        })
+    }
+
+    pub fn count(&self) -> u64 {
+        self.root.count()
+    }
+
+    /// The root, if there has never been another node.
+    pub fn inline_leaf(&self) -> Option<&Node> {
+        (self.last_id == 0).then_some(&*self.root)
+    }
+
+    /// The rank of the first entry that is not `is_before`.
+    pub fn partition_point(&self, is_before: impl Fn(Entry<'_>) -> Result<bool>) -> Result<u64> {
+        let (mut node, mut rank) = (self.root.clone(), 0);
+        loop {
+            let slot = node.partition_point(&is_before)?;
+            if node.is_leaf() || slot == 0 {
+                return Ok(rank + slot as u64);
+            }
+            rank += node.count_before(slot - 1);
+            node = self.child(&node, slot - 1)?;
+        }
+    }
+
+    /// Visits the entries of `ranks`, all of which exist.
+    pub fn visit(
+        &self,
+        mut ranks: Range<u64>,
+        direction: Direction,
+        visit: VisitEntry<'_>,
+    ) -> Result<()> {
+        let (mut leaf, mut leaf_ranks) = (self.root.clone(), 0..0);
+        for rank in direction.order(&mut ranks) {
+            if !leaf_ranks.contains(&rank) {
+                (leaf, leaf_ranks) = self.leaf(rank)?;
+            }
+            if visit(leaf.entry((rank - leaf_ranks.start) as usize))?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The leaf that has `rank`, and all of its ranks.
+    fn leaf(&self, rank: u64) -> Result<(Rc<Node>, Range<u64>)> {
+        let (mut node, mut first) = (self.root.clone(), 0);
+        while !node.is_leaf() {
+            let (slot, within) = node.locate(rank - first);
+            (node, first) = (self.child(&node, slot)?, rank - within);
+        }
+        let ranks = first..first + node.count();
+        Ok((node, ranks))
+    }
+
+    fn child(&self, parent: &Node, slot: usize) -> Result<Rc<Node>> {
+        let child = parent.child(slot);
+        if let Some(cached) = self.cache.borrow().get(&child.id) {
+            return cached
+                .node
+                .clone()
+                .filter(|node| node.height < parent.height)
+                .ok_or_else(corrupt);
+        }
+        let bytes = self.elements.get(&node_element(child.id))?.ok_or_else(corrupt)?;
+        let node = Rc::new(Node::decode(&bytes)?);
+        if node.height != parent.height - 1 || node.count() != child.count {
+            return Err(corrupt());
+        }
+        let cached = CachedNode {
+            node: Some(node.clone()),
+            stored_bytes: Some(bytes.len()),
+            is_dirty: false,
+        };
+        self.cache.borrow_mut().insert(child.id, cached);
+        Ok(node)
+    }
+}
+
+impl Tree<Collection<'_>> {
+    pub fn insert(&mut self, rank: u64, entry: Entry<'_>) -> Result<()> {
+        self.edit(rank, |leaf, slot| leaf.insert(slot, &entry.encode()))
+    }
+
+    /// Removes an entry and returns it encoded.
+    pub fn remove(&mut self, rank: u64) -> Result<Vec<u8>> {
+        self.edit(rank, |leaf, slot| (slot < leaf.slot_count()).then(|| leaf.remove(slot)))?
+            .ok_or_else(corrupt)
+    }
+
+    /// Removes all entries, and all other elements of the collection.
+    pub fn clear(&mut self) {
+        self.elements.clear();
+        (self.root, self.last_id, self.cache) = Default::default();
+        self.is_changed = true;
+    }
+
+    /// Writes the changed nodes and the record.
+    pub fn finish(self) {
+        let Tree { mut elements, root, last_id, cache, is_changed: true } = self else { return };
+        for (id, cached) in cache.into_inner().into_iter().filter(|(_, cached)| cached.is_dirty) {
+            let element = node_element(id);
+            match (cached.stored_bytes, cached.node) {
+                (None, Some(node)) => elements.insert_new(element, node.encode().into()),
+                (Some(old), Some(node)) => elements.replace(element, old, node.encode().into()),
+                (Some(old), None) => elements.remove_existing(element, old),
+                (None, None) => {}
+            }
+        }
+        let mut metadata = Vec::new();
+        if root.slot_count() > 0 {
+            put_varint(&mut metadata, last_id);
+            metadata.extend(root.encode());
+        }
+        elements.metadata = metadata.into();
+        elements.touch();
+    }
+
+    /// Calls `edit` with the leaf and the slot of `rank`, then rebalances the tree.
+    fn edit<T>(&mut self, rank: u64, edit: impl FnOnce(&mut Node, usize) -> T) -> Result<T> {
+        let mut root = Rc::unwrap_or_clone(std::mem::take(&mut self.root));
+        let result = self.edit_below(&mut root, rank, edit)?;
+        if root.is_overfull() {
+            let (mut parent, id) = (Node::empty(root.height + 1), self.new_id());
+            self.attach(&mut parent, 0, id, root);
+            root = parent;
+        } else if !root.is_leaf() && root.slot_count() == 1 {
+            root = self.detach(&mut root, 0)?;
+        }
+        (self.root, self.is_changed) = (root.into(), true);
+        Ok(result)
+    }
+
+    fn edit_below<T>(
+        &mut self,
+        node: &mut Node,
+        rank: u64,
+        edit: impl FnOnce(&mut Node, usize) -> T,
+    ) -> Result<T> {
+        if node.is_leaf() {
+            return Ok(edit(node, rank as usize));
+        }
+        let (mut slot, rank) = node.locate(rank);
+        let id = node.child(slot).id;
+        let mut child = self.detach(node, slot)?;
+        let result = self.edit_below(&mut child, rank, edit)?;
+        if child.is_underfull() && slot < node.slot_count() {
+            child = child.merge(self.detach(node, slot)?);
+        } else if child.is_underfull() && slot > 0 {
+            slot -= 1;
+            child = self.detach(node, slot)?.merge(child);
+        }
+        self.attach(node, slot, id, child);
+        Ok(result)
+    }
+
+    /// Takes a child out of the tree.
+    fn detach(&mut self, parent: &mut Node, slot: usize) -> Result<Node> {
+        let child = self.child(parent, slot)?;
+        self.set_node(parent.child(slot).id, None);
+        parent.remove(slot);
+        Ok(Rc::unwrap_or_clone(child))
+    }
+
+    /// Puts a child into the tree, as two if it is too large.
+    fn attach(&mut self, parent: &mut Node, slot: usize, id: u64, mut child: Node) {
+        if child.is_overfull() {
+            let second_id = self.new_id();
+            self.attach(parent, slot, second_id, child.split());
+        }
+        parent.insert_child(slot, id, &child);
+        self.set_node(id, Some(child));
+    }
+
+    fn set_node(&mut self, id: u64, node: Option<Node>) {
+        let cached = self.cache.get_mut().entry(id).or_default();
+        (cached.node, cached.is_dirty) = (node.map(Rc::new), true);
+    }
+
+    fn new_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
+    }
+}

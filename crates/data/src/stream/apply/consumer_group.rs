@@ -1,0 +1,139 @@
+//! A consumer group that is being changed: its pending entries and its consumers.
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, RangeInclusive};
+
+use bytes::Bytes;
+
+use super::Stream;
+use crate::collection::{Elements, Stored, load};
+use crate::stream::entries::entries_around;
+use crate::stream::layout::{
+    Consumer, Entry, Group, Pending, consumer, consumers, group, pending, pending_of_consumer,
+};
+use crate::stream::operation::EntryId;
+use flin_storage::engine::Result;
+
+/// A group with those of its consumers that a write changes. [`ConsumerGroup::save`] writes both.
+pub(super) struct ConsumerGroup<'s, 'o> {
+    pub stream: &'s mut Stream<'o>,
+    pub name: Bytes,
+    pub group: Group,
+    changed_consumers: BTreeMap<Bytes, Consumer>,
+    /// All entries of the stream in a range of ids: those around the last lookup.
+    entry_cache: (RangeInclusive<EntryId>, Vec<(EntryId, Entry)>),
+}
+
+impl<'s, 'o> ConsumerGroup<'s, 'o> {
+    /// Loads the group; `None` if there is none of this name.
+    pub fn open(stream: &'s mut Stream<'o>, name: Bytes) -> Result<Option<Self>> {
+        let Some(group) = load(&stream.elements, &group(&name))? else { return Ok(None) };
+        let (changed_consumers, empty_range) = (BTreeMap::new(), EntryId::MAX..=EntryId::default());
+        let entry_cache = (empty_range, Vec::new());
+        Ok(Some(ConsumerGroup { stream, name, group, changed_consumers, entry_cache }))
+    }
+
+    /// Whether the group has a consumer of this name.
+    pub fn has_consumer(&self, name: &Bytes) -> Result<bool> {
+        let stored = || self.stream.elements.get(&consumer(&self.name, name));
+        Ok(self.changed_consumers.contains_key(name) || stored()?.is_some())
+    }
+
+    /// The consumer of this name, which is created if necessary.
+    pub fn consumer(&mut self, name: &Bytes) -> Result<&mut Consumer> {
+        if !self.changed_consumers.contains_key(name) {
+            let stored = load(&self.stream.elements, &consumer(&self.name, name))?;
+            self.group.consumers += u64::from(stored.is_none());
+            self.changed_consumers.insert(name.clone(), stored.unwrap_or_default());
+        }
+        Ok(self.changed_consumers.get_mut(name).expect("it was inserted if it was missing"))
+    }
+
+    /// An entry of the stream.
+    pub fn entry(&mut self, id: EntryId) -> Result<Option<Entry>> {
+        let Some(state) = self.stream.state.filter(|state| id >= state.first) else {
+            return Ok(None);
+        };
+        if !self.entry_cache.0.contains(&id) {
+            let entries = entries_around(&self.stream.elements, &state, id)?;
+            let last = entries.last().map_or(id, |(last, _)| *last);
+            self.entry_cache = (id..=last, entries);
+        }
+        let entries = &self.entry_cache.1;
+        let found = entries.binary_search_by_key(&id, |(id, _)| *id);
+        Ok(found.ok().map(|index| entries[index].1.detached()))
+    }
+
+    /// A pending entry.
+    pub fn pending(&self, id: EntryId) -> Result<Option<Pending>> {
+        load(&self.stream.elements, &pending(&self.name, id))
+    }
+
+    /// Assigns an entry to a consumer; `old` is its pending entry from before.
+    pub fn assign(&mut self, id: EntryId, old: Option<&Pending>, new: Pending) -> Result<()> {
+        let element = pending(&self.name, id);
+        match old {
+            None => {
+                self.group.pending += 1;
+                self.stream.elements.insert_new(element, new.encode());
+            }
+            Some(old) => {
+                self.stream.elements.replace(element, old.encode().len(), new.encode());
+            }
+        }
+        let owner = old.map(|old| &old.consumer);
+        if owner != Some(&new.consumer) {
+            if let Some(owner) = owner {
+                self.unassign(owner, id)?;
+            }
+            self.consumer(&new.consumer)?.pending += 1;
+            let element = pending_of_consumer(&self.name, &new.consumer, id);
+            self.stream.elements.insert_new(element, Bytes::new());
+        }
+        Ok(())
+    }
+
+    /// Removes a pending entry.
+    pub fn remove_pending(&mut self, id: EntryId, old: &Pending) -> Result<()> {
+        self.stream.elements.remove_existing(pending(&self.name, id), old.encode().len());
+        self.group.pending = self.group.pending.saturating_sub(1);
+        self.unassign(&old.consumer, id)
+    }
+
+    fn unassign(&mut self, owner: &Bytes, id: EntryId) -> Result<()> {
+        let consumer = self.consumer(owner)?;
+        consumer.pending = consumer.pending.saturating_sub(1);
+        self.stream.elements.remove_existing(pending_of_consumer(&self.name, owner, id), 0);
+        Ok(())
+    }
+
+    /// The elements of all consumers, each with the length of its value.
+    pub fn consumer_elements(&self) -> Result<Vec<(Bytes, usize)>> {
+        let prefix = consumers(&self.name);
+        let mut found = Vec::new();
+        self.stream.elements.visit_prefix(&prefix, &prefix, &mut |element, value| {
+            found.push((Bytes::copy_from_slice(element), value.len()));
+            ControlFlow::Continue(())
+        })?;
+        Ok(found)
+    }
+
+    /// Removes a consumer that has no pending entries.
+    pub fn remove_consumer(&mut self, name: &Bytes) -> Result<()> {
+        self.changed_consumers.remove(name);
+        if self.stream.elements.remove(consumer(&self.name, name))?.is_some() {
+            self.group.consumers = self.group.consumers.saturating_sub(1);
+        }
+        Ok(())
+    }
+
+    /// Writes the group and the changed consumers.
+    pub fn save(self) -> Result<()> {
+        let elements = &mut self.stream.elements;
+        for (name, changed) in self.changed_consumers {
+            elements.put(consumer(&self.name, &name), changed.encode())?;
+        }
+        elements.put(group(&self.name), self.group.encode())?;
+        Ok(())
+    }
+}

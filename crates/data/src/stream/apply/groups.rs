@@ -1,0 +1,266 @@
+//! Writes of consumer groups: entries are delivered, claimed and acknowledged.
+
+use bytes::Bytes;
+
+use super::consumer_group::ConsumerGroup;
+use super::{Stream, WriteResult};
+use crate::collection::{Elements, Stored, load};
+use crate::limits::RUN_REPLY_BYTES;
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::stream::entries::{ReadLimit, entries};
+use crate::stream::layout::{
+    Group, Pending, entry_reply, group, id_reply, ids_from, pending, pending_of_consumer,
+};
+use crate::stream::operation::{Claim, ConsumerGroupWrite, ENTRIES_MAX, EntryId, StartPosition};
+use flin_storage::engine::Result;
+
+/// XAUTOCLAIM examines at most this many pending entries for each that it may return, as in Redis.
+const EXAMINED_PER_CLAIM: usize = 10;
+
+/// The result of claiming one entry.
+enum Claimed {
+    /// It belongs to the consumer now; its reply.
+    Yes(Reply),
+    /// It is not pending, or was delivered too recently.
+    No,
+    /// It was deleted from the stream.
+    Deleted,
+}
+
+impl Stream<'_> {
+    pub(super) fn change_group(&mut self, name: Bytes, write: ConsumerGroupWrite) -> WriteResult {
+        if let ConsumerGroupWrite::Create { since, create } = write {
+            return self.create_group(&name, since, create);
+        }
+        let exists = self.state.is_some();
+        let Some(mut group) = ConsumerGroup::open(self, name)? else {
+            return Ok(match write {
+                ConsumerGroupWrite::Acknowledge { .. } => Ok(Reply::Int(0)),
+                ConsumerGroupWrite::Delete if exists => Ok(Reply::Int(0)),
+                ConsumerGroupWrite::Set { .. }
+                | ConsumerGroupWrite::Delete
+                | ConsumerGroupWrite::CreateConsumer { .. }
+                | ConsumerGroupWrite::DeleteConsumer { .. }
+                    if !exists =>
+                {
+                    Err(Refusal::NoStream)
+                }
+                _ => Err(Refusal::NoGroup),
+            });
+        };
+        if let ConsumerGroupWrite::Delete = write {
+            group.delete()?;
+            return Ok(Ok(Reply::Int(1)));
+        }
+        let reply = group.change(write)?;
+        group.save()?;
+        Ok(Ok(reply))
+    }
+
+    fn create_group(&mut self, name: &[u8], since: StartPosition, create: bool) -> WriteResult {
+        if self.state.is_none() && !create {
+            return Ok(Err(Refusal::NoStream));
+        }
+        if self.elements.get(&group(name))?.is_some() {
+            return Ok(Err(Refusal::GroupExists));
+        }
+        let new = Group { last: self.last_before(since), ..Group::default() };
+        self.elements.insert_new(group(name), new.encode());
+        self.state.get_or_insert_default().groups += 1;
+        Ok(Ok(Reply::Ok))
+    }
+
+    /// The id after which a group begins to read.
+    fn last_before(&self, since: StartPosition) -> EntryId {
+        match since {
+            StartPosition::Now => self.state.map_or(EntryId::default(), |state| state.last),
+            StartPosition::After(id) => id,
+        }
+    }
+}
+
+impl ConsumerGroup<'_, '_> {
+    /// Removes the group with its consumers and pending entries.
+    fn delete(self) -> Result<()> {
+        let elements = &mut self.stream.elements;
+        for id in ids_from(elements, &pending(&self.name, EntryId::default()), usize::MAX)? {
+            if let Some(old) = load::<Pending>(elements, &pending(&self.name, id))? {
+                elements.remove_existing(pending(&self.name, id), old.encode().len());
+                elements.remove_existing(pending_of_consumer(&self.name, &old.consumer, id), 0);
+            }
+        }
+        for (element, bytes) in self.consumer_elements()? {
+            self.stream.elements.remove_existing(element, bytes);
+        }
+        self.stream.elements.remove_existing(group(&self.name), self.group.encode().len());
+        if let Some(state) = &mut self.stream.state {
+            state.groups = state.groups.saturating_sub(1);
+        }
+        Ok(())
+    }
+
+    fn change(&mut self, write: ConsumerGroupWrite) -> Result<Reply> {
+        let now_ms = self.stream.now_ms;
+        Ok(match write {
+            // `Stream::change_group` does both.
+            ConsumerGroupWrite::Create { .. } | ConsumerGroupWrite::Delete => Reply::Nil,
+            ConsumerGroupWrite::Set { since } => {
+                self.group.last = self.stream.last_before(since);
+                Reply::Ok
+            }
+            ConsumerGroupWrite::CreateConsumer { consumer } => {
+                let exists = self.has_consumer(&consumer)?;
+                if !exists {
+                    self.consumer(&consumer)?.seen_ms = now_ms;
+                }
+                Reply::Int(i64::from(!exists))
+            }
+            ConsumerGroupWrite::DeleteConsumer { consumer } => {
+                let from = pending_of_consumer(&self.name, &consumer, EntryId::default());
+                let ids = ids_from(&self.stream.elements, &from, usize::MAX)?;
+                for id in &ids {
+                    if let Some(old) = self.pending(*id)? {
+                        self.remove_pending(*id, &old)?;
+                    }
+                }
+                self.remove_consumer(&consumer)?;
+                Reply::of_size(ids.len())
+            }
+            ConsumerGroupWrite::Deliver { consumer, count, acknowledged } => {
+                self.deliver(&consumer, ReadLimit::of(count), acknowledged)?
+            }
+            ConsumerGroupWrite::Redeliver { consumer, after, count } => {
+                self.redeliver(&consumer, after, ReadLimit::of(count))?
+            }
+            ConsumerGroupWrite::Acknowledge { ids } => {
+                let mut acknowledged = 0;
+                for id in ids {
+                    if let Some(old) = self.pending(id)? {
+                        self.remove_pending(id, &old)?;
+                        acknowledged += 1;
+                    }
+                }
+                Reply::Int(acknowledged)
+            }
+            ConsumerGroupWrite::Claim { consumer, ids, claim, last } => {
+                self.group.last = self.group.last.max(last);
+                let mut claimed = Vec::new();
+                for id in ids {
+                    if let Claimed::Yes(entry) = self.claim(&consumer, id, &claim)? {
+                        claimed.push(entry);
+                    }
+                }
+                Reply::Array(claimed)
+            }
+            ConsumerGroupWrite::ClaimAll { consumer, from, count, claim } => {
+                self.claim_all(&consumer, from, count, &claim)?
+            }
+        })
+    }
+
+    fn deliver(&mut self, consumer: &Bytes, limit: ReadLimit, acknowledged: bool) -> Result<Reply> {
+        let now_ms = self.stream.now_ms;
+        let Some(from) = self.group.last.next() else { return Ok(Reply::Nil) };
+        let (state, range) = (self.stream.state.unwrap_or_default(), (from, EntryId::MAX));
+        let (found, _) = entries(&self.stream.elements, &state, range, limit)?;
+        let Some((last, _)) = found.last() else { return Ok(Reply::Nil) };
+        self.group.last = *last;
+        self.consumer(consumer)?.seen_ms = now_ms;
+        if !acknowledged {
+            for (id, _) in &found {
+                // After XGROUP SETID an entry may still be pending for another consumer.
+                let old = self.pending(*id)?;
+                let consumer = consumer.clone();
+                let new = Pending { delivered_ms: now_ms, deliveries: 1, consumer };
+                self.assign(*id, old.as_ref(), new)?;
+            }
+        }
+        let replies = found.into_iter().map(|(id, entry)| entry_reply(id, Some(entry.fields)));
+        Ok(Reply::Array(replies.collect()))
+    }
+
+    fn redeliver(&mut self, consumer: &Bytes, after: EntryId, limit: ReadLimit) -> Result<Reply> {
+        let delivered_ms = self.stream.now_ms;
+        self.consumer(consumer)?.seen_ms = delivered_ms;
+        let Some(from) = after.next() else { return Ok(Reply::Array(Vec::new())) };
+        let from = pending_of_consumer(&self.name, consumer, from);
+        let (mut replies, mut bytes) = (Vec::new(), 0);
+        for id in ids_from(&self.stream.elements, &from, limit.entries)? {
+            // The consumer gets the others with its next request.
+            if bytes > limit.bytes {
+                break;
+            }
+            let entry = self.entry(id)?;
+            if entry.is_some()
+                && let Some(old) = self.pending(id)?
+            {
+                let deliveries = old.deliveries.saturating_add(1);
+                let new = Pending { delivered_ms, deliveries, consumer: consumer.clone() };
+                self.assign(id, Some(&old), new)?;
+            }
+            let reply = entry_reply(id, entry.map(|entry| entry.fields));
+            bytes += reply.value_bytes();
+            replies.push(reply);
+        }
+        Ok(Reply::Array(replies))
+    }
+
+    fn claim(&mut self, consumer: &Bytes, id: EntryId, claim: &Claim) -> Result<Claimed> {
+        let now_ms = self.stream.now_ms;
+        let old = self.pending(id)?;
+        let Some(entry) = self.entry(id)? else {
+            if let Some(old) = old {
+                self.remove_pending(id, &old)?;
+            }
+            return Ok(Claimed::Deleted);
+        };
+        let is_idle = |old: &Pending| now_ms.saturating_sub(old.delivered_ms) >= claim.idle_ms;
+        if !old.as_ref().map_or(claim.force, is_idle) {
+            return Ok(Claimed::No);
+        }
+        let deliveries = old.as_ref().map_or(1, |old| old.deliveries);
+        let counted = deliveries.saturating_add(u64::from(!claim.names_only));
+        let new = Pending {
+            delivered_ms: claim.delivered.map_or(now_ms, |delivered| delivered.at_ms(now_ms)),
+            deliveries: claim.deliveries.unwrap_or(counted),
+            consumer: consumer.clone(),
+        };
+        self.consumer(consumer)?.seen_ms = now_ms;
+        self.assign(id, old.as_ref(), new)?;
+        let reply =
+            if claim.names_only { id_reply(id) } else { entry_reply(id, Some(entry.fields)) };
+        Ok(Claimed::Yes(reply))
+    }
+
+    fn claim_all(
+        &mut self,
+        consumer: &Bytes,
+        from: EntryId,
+        count: u32,
+        claim: &Claim,
+    ) -> Result<Reply> {
+        let count = count.min(ENTRIES_MAX / EXAMINED_PER_CLAIM as u32) as usize;
+        let examined_max = count * EXAMINED_PER_CLAIM;
+        let from = pending(&self.name, from);
+        let (mut claimed, mut deleted, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut next = EntryId::default();
+        let ids = ids_from(&self.stream.elements, &from, examined_max + 1)?;
+        for (examined, id) in ids.into_iter().enumerate() {
+            let enough = claimed.len() + deleted.len() >= count || bytes > RUN_REPLY_BYTES;
+            if enough || examined == examined_max {
+                next = id;
+                break;
+            }
+            match self.claim(consumer, id, claim)? {
+                Claimed::Yes(entry) => {
+                    bytes += entry.value_bytes();
+                    claimed.push(entry);
+                }
+                Claimed::No => {}
+                Claimed::Deleted => deleted.push(id_reply(id)),
+            }
+        }
+        Ok(Reply::Array(vec![id_reply(next), Reply::Array(claimed), Reply::Array(deleted)]))
+    }
+}

@@ -1,0 +1,412 @@
+//! Writes of streams.
+
+mod consumer_group;
+mod groups;
+mod producers;
+
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use flin_batch::{BATCH_BYTES_MAX, Batch};
+
+use crate::apply::collection::Collection;
+use crate::apply::context::ApplyContext;
+use crate::collection::{Elements, Stored};
+use crate::keys::Kind;
+use crate::limits::COMMAND_BYTES_MAX;
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::stream::entries::{
+    StoredEntries, batch_of, entries_around, first_ids, unpack, visit_ids,
+};
+use crate::stream::layout::{
+    Entry, StreamState, entry, id_of, id_reply, key_of_entry, last_entry_of_key,
+};
+use crate::stream::operation::{
+    ENTRIES_MAX, EntryId, NewEntryId, Producer, StreamWrite, Trim, TrimStrategy,
+};
+use flin_storage::engine::Result;
+
+/// An approximate trim removes a multiple of this many entries.
+const APPROXIMATE_TRIM: u64 = 100;
+
+/// The most batches from which one operation deletes single entries. The entries of each, up to a megabyte, are written anew.
+const BATCHES_SPLIT_MAX: usize = COMMAND_BYTES_MAX / BATCH_BYTES_MAX;
+
+/// The reply, or why nothing was done; the outer error is that of the engine.
+type WriteResult = Result<std::result::Result<Reply, Refusal>>;
+
+/// How much to remove: entries are removed until one of both is reached.
+struct Excess {
+    count: u64,
+    bytes: u64,
+}
+
+struct Stream<'o> {
+    elements: Collection<'o>,
+    /// `None`: there is no stream.
+    state: Option<StreamState>,
+    now_ms: u64,
+}
+
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    write: StreamWrite,
+) -> Result<Reply> {
+    let now_ms = context.now().0;
+    let Some(elements) = context.collection(key, Kind::Stream)? else {
+        return Ok(Refusal::WrongType.into());
+    };
+    let metadata = Some(elements.metadata.clone()).filter(|metadata| !metadata.is_empty());
+    let state = metadata.map(StreamState::decode).transpose()?;
+    let mut stream = Stream { elements, state, now_ms };
+    let result = stream.change(write)?;
+    stream.elements.metadata = stream.state.map(|state| state.encode()).unwrap_or_default();
+    stream.elements.finish();
+    let reply = result.unwrap_or_else(Reply::Refused);
+    context.count_value_bytes(reply.value_bytes());
+    Ok(reply)
+}
+
+impl Stream<'_> {
+    fn change(&mut self, write: StreamWrite) -> WriteResult {
+        match write {
+            StreamWrite::Add { if_present: true, .. } if self.state.is_none() => Ok(Ok(Reply::Nil)),
+            StreamWrite::Add { id, fields, trim, .. } => {
+                let result = self.add(id, fields, trim)?;
+                self.enforce_limits()?;
+                Ok(result)
+            }
+            StreamWrite::Append { if_present: true, .. }
+            | StreamWrite::AppendBatch { if_present: true, .. }
+                if self.state.is_none() =>
+            {
+                Ok(Err(Refusal::NoTopic))
+            }
+            StreamWrite::Append { entries, producer, .. } => self.append(entries, producer),
+            StreamWrite::AppendBatch { batch, producer, .. } => self.append_batch(batch, producer),
+            StreamWrite::Limit(limits) => {
+                let state = self.state.get_or_insert_default();
+                let given = state.limits.iter_mut().zip(limits);
+                given.for_each(|(limit, given)| *limit = given.unwrap_or(*limit));
+                self.enforce_limits()?;
+                Ok(Ok(Reply::Ok))
+            }
+            StreamWrite::Trim(trim) => Ok(Ok(Reply::of_count(self.trim(trim)?))),
+            StreamWrite::Delete { ids } => {
+                if self.count_batches_of(&ids)? > BATCHES_SPLIT_MAX {
+                    return Ok(Err(Refusal::BatchTooLarge));
+                }
+                let mut deleted = 0;
+                for id in ids {
+                    deleted += usize::from(self.delete(id)?);
+                }
+                Ok(Ok(Reply::of_size(deleted)))
+            }
+            StreamWrite::SetLastId { id, added, deleted } => self.set_last_id(id, added, deleted),
+            StreamWrite::Group { name, write } => self.change_group(name, write),
+        }
+    }
+
+    fn add(&mut self, id: NewEntryId, fields: Vec<Bytes>, trim: Option<Trim>) -> WriteResult {
+        let mut state = self.state.unwrap_or_default();
+        let Some(following) = state.last.next() else {
+            return Ok(Err(Refusal::EntryIdsExhausted));
+        };
+        let id = match id {
+            NewEntryId::Now => following.max(EntryId { ms: self.now_ms, sequence: 0 }),
+            NewEntryId::In(ms) if ms == state.last.ms && following.ms > ms => {
+                return Ok(Err(Refusal::EntryIdTooSmall));
+            }
+            NewEntryId::In(ms) if ms == state.last.ms => following,
+            NewEntryId::In(ms) => EntryId { ms, sequence: 0 },
+            NewEntryId::Exactly(id) => id,
+        };
+        if id <= state.last {
+            return Ok(Err(Refusal::EntryIdTooSmall));
+        }
+        (state.last, state.added, state.entries) = (id, state.added + 1, state.entries + 1);
+        self.state = Some(state);
+        self.store(id, StoredEntries::Entry(Entry { number: state.added, fields }));
+        if let Some(trim) = trim {
+            self.trim(trim)?;
+        }
+        Ok(Ok(id_reply(id)))
+    }
+
+    fn set_last_id(&mut self, id: EntryId, added: Option<u64>, deleted: EntryId) -> WriteResult {
+        let Some(state) = &mut self.state else { return Ok(Err(Refusal::NoSuchKey)) };
+        if id < state.deleted {
+            return Ok(Err(Refusal::LastIdBeforeDeleted));
+        }
+        if let Some(next) = id.next()
+            && first_ids(&self.elements, next.max(state.first))?.is_some()
+        {
+            return Ok(Err(Refusal::LastIdBeforeEntry));
+        }
+        match added {
+            Some(added) if added < state.entries => return Ok(Err(Refusal::TooFewEntriesAdded)),
+            Some(added) => state.added_offset = added.wrapping_sub(state.added) as i64,
+            None => {}
+        }
+        // An empty stream can go back before entries that were trimmed.
+        (state.last, state.first) = (id, state.first.min(id));
+        if deleted != EntryId::default() {
+            state.deleted = deleted;
+        }
+        Ok(Ok(Reply::Ok))
+    }
+
+    /// Adds an element with one entry or a batch, and counts its bytes.
+    fn store(&mut self, id: EntryId, entries: StoredEntries) {
+        let (element, value) = (entry(id), entries.encode());
+        let state = self.state.get_or_insert_default();
+        state.bytes += (element.len() + value.len()) as u64;
+        self.elements.insert_new(element, value);
+    }
+
+    fn append(
+        &mut self,
+        entries: Vec<(Bytes, Vec<Bytes>)>,
+        producer: Option<Producer>,
+    ) -> WriteResult {
+        if let Some(result) = self.check_repeated(producer.filter(|_| !entries.is_empty()))? {
+            return Ok(result);
+        }
+        let mut ids = Vec::with_capacity(entries.len());
+        for (key, fields) in entries {
+            match self.add(NewEntryId::Now, fields, None)? {
+                Ok(id) => ids.push(id),
+                refused => return Ok(refused),
+            }
+            self.compact(key)?;
+        }
+        self.enforce_limits()?;
+        Ok(Ok(Reply::Array(ids)))
+    }
+
+    fn append_batch(&mut self, batch: Batch, producer: Option<Producer>) -> WriteResult {
+        if let Some(result) = self.check_repeated(producer)? {
+            return Ok(result);
+        }
+        let mut state = self.state.unwrap_or_default();
+        if state.is_compacted() {
+            // Compaction removes single entries, so they are stored one by one.
+            let entries = unpack(&batch)?.into_iter().map(flin_batch::Entry::into_parts).collect();
+            let appended = self.append(entries, None)?;
+            return Ok(appended.map(|ids| match ids {
+                Reply::Array(ids) => {
+                    let ends = [ids.first(), ids.last()];
+                    Reply::Array(ends.into_iter().flatten().cloned().collect())
+                }
+                other => other,
+            }));
+        }
+        let count = u64::from(batch.count().get());
+        let Some((first, last)) = ids_after(state.last, self.now_ms, count) else {
+            return Ok(Err(Refusal::EntryIdsExhausted));
+        };
+        let number = state.added + 1;
+        (state.last, state.last_batched) = (last, last);
+        (state.added, state.entries) = (state.added + count, state.entries + count);
+        self.state = Some(state);
+        self.store(last, StoredEntries::Batch(number, batch));
+        self.enforce_limits()?;
+        Ok(Ok(Reply::Array(vec![id_reply(first), id_reply(last)])))
+    }
+
+    /// Records the producer's sequence number. Returns the result of the write if it must not be done: it is a repetition, or out of
+    /// order.
+    fn check_repeated(
+        &mut self,
+        producer: Option<Producer>,
+    ) -> Result<Option<std::result::Result<Reply, Refusal>>> {
+        let Some(producer) = producer else { return Ok(None) };
+        Ok(match self.record_sequence(producer)? {
+            Ordering::Greater => None,
+            Ordering::Equal => Some(Ok(Reply::Nil)),
+            Ordering::Less => Some(Err(Refusal::SequenceTooSmall)),
+        })
+    }
+
+    /// In a compacted stream, makes the last added entry the one of `key`, and deletes the one before it.
+    fn compact(&mut self, key: Bytes) -> Result<()> {
+        let Some(state) = self.state.filter(|state| state.is_compacted() && !key.is_empty()) else {
+            return Ok(());
+        };
+        if let Some(previous) = self.elements.get(&last_entry_of_key(&key))? {
+            self.delete(id_of(&previous))?;
+        }
+        let id = key_of_entry(state.last);
+        self.elements.insert_new(last_entry_of_key(&key), id.slice(1..));
+        self.elements.insert_new(id, key);
+        if let Some(state) = &mut self.state {
+            state.keys += 1;
+        }
+        Ok(())
+    }
+
+    /// Removes the key of an entry that is being removed.
+    fn remove_key(&mut self, id: EntryId) -> Result<()> {
+        let Some(state) = self.state.as_mut().filter(|state| state.keys > 0) else { return Ok(()) };
+        if let Some(key) = self.elements.remove(key_of_entry(id))? {
+            self.elements.remove(last_entry_of_key(&key))?;
+            state.keys -= 1;
+        }
+        Ok(())
+    }
+
+    /// Removes the oldest entries beyond the stream's limits.
+    fn enforce_limits(&mut self) -> Result<()> {
+        let Some(StreamState { limits: [length, ms, bytes, _], first, .. }) = self.state else {
+            return Ok(());
+        };
+        if length > 0 {
+            self.trim(Trim { keep: TrimStrategy::Length(length), roughly: true, most: 0 })?;
+        }
+        let oldest = self.now_ms.saturating_sub(ms);
+        // A trim reads the oldest entry. So it only runs once entries are 1 % older than allowed.
+        if ms > 0 && first.ms < oldest.saturating_sub(ms / 100) {
+            let keep = TrimStrategy::From(EntryId { ms: oldest, sequence: 0 });
+            self.trim(Trim { keep, roughly: true, most: 0 })?;
+        }
+        let (stored, entries) = self.state.map_or((0, 0), |state| (state.bytes, state.entries));
+        if bytes > 0 && stored > bytes {
+            // The last entry stays, however large it is.
+            let excess = Excess { count: entries.saturating_sub(1), bytes: stored - bytes };
+            self.remove_oldest(excess, EntryId::MAX, false)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the oldest entries and returns how many.
+    fn trim(&mut self, Trim { keep, roughly, most }: Trim) -> Result<u64> {
+        let entries = self.state.map_or(0, |state| state.entries);
+        let limit = if most == 0 { u64::MAX } else { most };
+        let (count, end) = match keep {
+            TrimStrategy::Length(length) => {
+                let excess = entries.saturating_sub(length).min(limit);
+                (excess - if roughly { excess % APPROXIMATE_TRIM } else { 0 }, EntryId::MAX)
+            }
+            TrimStrategy::From(id) => match id.previous() {
+                Some(end) => (entries.min(limit), end),
+                None => return Ok(0),
+            },
+        };
+        self.remove_oldest(Excess { count, bytes: u64::MAX }, end, !roughly)
+    }
+
+    /// Removes the oldest entries up to `end` and returns how many. Part of a batch is removed only if `splits` is set.
+    fn remove_oldest(&mut self, excess: Excess, end: EntryId, splits: bool) -> Result<u64> {
+        let count = excess.count.min(u64::from(ENTRIES_MAX));
+        let Some(state) = self.state.as_mut().filter(|_| count > 0) else { return Ok(0) };
+        let (mut oldest, mut removed, mut freed) = (Vec::new(), 0, 0);
+        let mut first = state.first;
+        visit_ids(&self.elements, state.first, &mut |ids, bytes| {
+            let old = if ids.first > end { 0 } else { ids.until(end).count() };
+            let removable = old.min(count - removed);
+            let is_whole = removable == ids.count();
+            if is_whole {
+                oldest.push((ids.last, bytes));
+                freed += bytes as u64;
+                first = ids.last.next().unwrap_or(EntryId::MAX);
+            } else {
+                first = ids.first;
+            }
+            if is_whole || splits {
+                removed += removable;
+            }
+            if !is_whole && splits {
+                // The batch stays as it is, but reads begin behind the removed entries.
+                first.sequence += removable;
+            }
+            let continues = is_whole && removed < count && freed < excess.bytes;
+            if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        state.first = first;
+        state.entries = state.entries.saturating_sub(removed);
+        state.bytes = state.bytes.saturating_sub(freed);
+        for (id, bytes) in oldest {
+            let element = entry(id);
+            let bytes = bytes - element.len();
+            self.elements.remove_existing(element, bytes);
+            self.remove_key(id)?;
+        }
+        Ok(removed)
+    }
+
+    /// Deletes an entry; returns whether it existed.
+    fn delete(&mut self, id: EntryId) -> Result<bool> {
+        let Some(state) = self.state.filter(|state| id >= state.first) else { return Ok(false) };
+        self.split_batch_of(id)?;
+        let oldest = first_ids(&self.elements, state.first)?.map(|ids| ids.first);
+        let element = entry(id);
+        let Some(value) = self.elements.remove(element.clone())? else { return Ok(false) };
+        let state = self.state.get_or_insert(state);
+        state.entries = state.entries.saturating_sub(1);
+        state.bytes = state.bytes.saturating_sub((element.len() + value.len()) as u64);
+        state.deleted = state.deleted.max(id);
+        // Later scans skip the tombstones before the oldest entry.
+        state.first = match oldest {
+            Some(oldest) if oldest != id => oldest,
+            _ => id.next().unwrap_or(EntryId::MAX),
+        };
+        self.remove_key(id)?;
+        Ok(true)
+    }
+
+    /// In how many batches these entries are.
+    fn count_batches_of(&self, ids: &[EntryId]) -> Result<usize> {
+        let state = self.state.unwrap_or_default();
+        let mut batches = BTreeSet::new();
+        for id in ids {
+            batches.extend(batch_of(&self.elements, &state, *id)?);
+        }
+        Ok(batches.len())
+    }
+
+    /// Replaces the batch that contains an entry by single entries.
+    fn split_batch_of(&mut self, id: EntryId) -> Result<()> {
+        let mut state = self.state.unwrap_or_default();
+        let Some(last) = batch_of(&self.elements, &state, id)? else { return Ok(()) };
+        let entries = entries_around(&self.elements, &state, last)?;
+        let element = entry(last);
+        if let Some(value) = self.elements.remove(element.clone())? {
+            state.bytes = state.bytes.saturating_sub((element.len() + value.len()) as u64);
+            self.state = Some(state);
+        }
+        for (id, entry) in entries.into_iter().filter(|(id, _)| *id >= state.first) {
+            self.store(id, StoredEntries::Entry(entry));
+        }
+        Ok(())
+    }
+}
+
+/// The first and the last of `count` consecutive ids in one millisecond, greater than `last`.
+fn ids_after(last: EntryId, now_ms: u64, count: u64) -> Option<(EntryId, EntryId)> {
+    let first = last.next()?.max(EntryId { ms: now_ms, sequence: 0 });
+    let first = match first.sequence.checked_add(count) {
+        Some(_) => first,
+        None => EntryId { ms: first.ms.checked_add(1)?, sequence: 0 },
+    };
+    Some((first, EntryId { sequence: first.sequence + (count - 1), ..first }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_of_a_batch_are_in_one_millisecond() {
+        let id = |ms, sequence| EntryId { ms, sequence };
+        assert_eq!(ids_after(id(5, 3), 9, 2), Some((id(9, 0), id(9, 1))));
+        assert_eq!(ids_after(id(5, 3), 5, 2), Some((id(5, 4), id(5, 5))));
+        assert_eq!(ids_after(id(5, 3), 4, 1), Some((id(5, 4), id(5, 4))), "the clock went back");
+        assert_eq!(ids_after(id(5, u64::MAX - 2), 5, 3), Some((id(6, 0), id(6, 2))));
+        assert_eq!(ids_after(id(u64::MAX, u64::MAX - 2), 5, 3), None);
+        assert_eq!(ids_after(EntryId::MAX, 5, 1), None);
+    }
+}

@@ -1,0 +1,365 @@
+//! The entries of a stream: stored one by one, or compressed in a batch under the id of its last entry.
+//!
+//! The entries of a batch have consecutive ids in one millisecond. So their ids are known without unpacking it, and a batch that is
+//! trimmed in part stays as it is: reads begin at [`StreamState::first`].
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use flin_batch::{BATCH_ENTRIES_MAX, Batch};
+
+use crate::codec::{Decoder, Malformed, put_byte_strings, put_bytes, put_varint};
+use crate::collection::{Elements, Stored, load};
+use crate::limits::RUN_REPLY_BYTES;
+use crate::reply::Reply;
+use crate::stream::layout::{Entry, StreamState, entry, entry_reply, id_of, id_reply};
+use crate::stream::operation::{ENTRIES_MAX, EntryId};
+use flin_storage::engine::{EngineError, Result};
+
+/// About the bytes that a field of a batch takes in a reply besides its content, so that empty fields count too.
+const FIELD_BYTES: usize = 32;
+
+/// The most bytes before the frame of a stored batch.
+const BATCH_HEADER_BYTES: usize = 24;
+
+/// The value of an entry element.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum StoredEntries {
+    /// One entry.
+    Entry(Entry),
+    /// The number of the first entry, and a batch whose last entry has the id of the element.
+    Batch(u64, Batch),
+}
+
+/// The ids of the entries in one element.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct IdRange {
+    pub first: EntryId,
+    pub last: EntryId,
+    /// The number of the first entry.
+    pub number: u64,
+}
+
+impl Stored for StoredEntries {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            StoredEntries::Entry(Entry { number, fields }) => {
+                put_varint(out, *number);
+                put_byte_strings(out, fields);
+            }
+            StoredEntries::Batch(number, batch) => {
+                // Entry numbers begin at 1, so 0 marks a batch.
+                put_varint(out, 0);
+                put_varint(out, *number);
+                put_varint(out, u64::from(batch.count().get()));
+                put_bytes(out, batch.frame());
+            }
+        }
+    }
+
+    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+        match input.varint()? {
+            0 => {
+                let (number, error) = (input.varint()?, input.expected("number of entries"));
+                let count = input.small()?.try_into().map_err(|_| error)?;
+                Ok(StoredEntries::Batch(number, Batch::known(count, input.bytes()?)))
+            }
+            number => Ok(StoredEntries::Entry(Entry { number, fields: input.byte_strings()? })),
+        }
+    }
+}
+
+impl StoredEntries {
+    /// The entries with their ids; `last` is the id of the element.
+    fn entries(self, last: EntryId) -> Result<Vec<(EntryId, Entry)>> {
+        match self {
+            StoredEntries::Entry(entry) => Ok(vec![(last, entry)]),
+            StoredEntries::Batch(number, batch) => {
+                let first = first_of(last, u64::from(batch.count().get()));
+                let entries = unpack(&batch)?;
+                let entry = |(index, entry): (u64, flin_batch::Entry)| {
+                    let (_, fields) = entry.into_parts();
+                    let id = EntryId { sequence: first.sequence + index, ..first };
+                    (id, Entry { number: number + index, fields })
+                };
+                Ok((0..).zip(entries).map(entry).collect())
+            }
+        }
+    }
+}
+
+/// The entries of a batch. It was validated before it was added.
+pub(super) fn unpack(batch: &Batch) -> Result<Vec<flin_batch::Entry>> {
+    batch.entries().map_err(|error| EngineError::new("unpack a batch", error))
+}
+
+/// The first of `count` consecutive ids.
+fn first_of(last: EntryId, count: u64) -> EntryId {
+    EntryId { sequence: last.sequence.saturating_sub(count - 1), ..last }
+}
+
+impl Entry {
+    /// A copy that does not keep the whole unpacked batch in memory, as the fields do.
+    pub fn detached(&self) -> Entry {
+        let fields = self.fields.iter().map(|field| Bytes::copy_from_slice(field)).collect();
+        Entry { number: self.number, fields }
+    }
+}
+
+impl IdRange {
+    /// The ids in an element from `from` on.
+    fn of(element: &[u8], value: &[u8], from: EntryId) -> Result<IdRange> {
+        let last = id_of(element);
+        let header = &value[..value.len().min(BATCH_HEADER_BYTES)];
+        let mut header = Decoder::new(Bytes::copy_from_slice(header));
+        let mut read = || {
+            let (number, count) = match header.varint()? {
+                0 => (header.varint()?, header.varint()?.max(1)),
+                number => (number, 1),
+            };
+            Ok((number, first_of(last, count)))
+        };
+        let read: std::result::Result<_, Malformed> = read();
+        let (number, start) = read.map_err(|error| EngineError::new("read an entry", error))?;
+        let first = start.max(from);
+        Ok(IdRange { first, last, number: number + (first.sequence - start.sequence) })
+    }
+
+    /// The part up to `end`, which is not before the first id.
+    pub fn until(self, end: EntryId) -> IdRange {
+        IdRange { last: self.last.min(end), ..self }
+    }
+
+    pub fn count(self) -> u64 {
+        self.last.sequence - self.first.sequence + 1
+    }
+}
+
+/// Visits the ids from `from` on, element by element, each with its size in bytes.
+pub(super) fn visit_ids(
+    stream: &dyn Elements,
+    from: EntryId,
+    visit: &mut dyn FnMut(IdRange, usize) -> ControlFlow<()>,
+) -> Result<()> {
+    let mut failed = None;
+    stream.visit_prefix(b"E", &entry(from), &mut |element, value| match IdRange::of(
+        element, value, from,
+    ) {
+        Ok(ids) => visit(ids, element.len() + value.len()),
+        Err(error) => {
+            failed = Some(error);
+            ControlFlow::Break(())
+        }
+    })?;
+    failed.map_or(Ok(()), Err)
+}
+
+/// The ids from `from` on in the first element that has any.
+pub(super) fn first_ids(stream: &dyn Elements, from: EntryId) -> Result<Option<IdRange>> {
+    let mut found = None;
+    visit_ids(stream, from, &mut |ids, _| {
+        found = Some(ids);
+        ControlFlow::Break(())
+    })?;
+    Ok(found)
+}
+
+/// The last id of the batch that contains an entry; `None` if the entry is stored by itself or does not exist.
+pub(super) fn batch_of(
+    stream: &dyn Elements,
+    state: &StreamState,
+    id: EntryId,
+) -> Result<Option<EntryId>> {
+    let is_single = |stored: Bytes| stored.first() != Some(&0);
+    if id < state.first || id > state.last_batched || stream.get(&entry(id))?.is_some_and(is_single)
+    {
+        return Ok(None);
+    }
+    let mut found = Ok(None);
+    stream.visit_range(&entry(id), Some(&end_of_batches(id)), &mut |element, value| {
+        found = IdRange::of(element, value, id).map(Some);
+        ControlFlow::Break(())
+    })?;
+    Ok(found?.filter(|ids| ids.first == id).map(|ids| ids.last))
+}
+
+/// All entries of the element that contains `id`, or would contain it if there were such an entry.
+pub(super) fn entries_around(
+    stream: &dyn Elements,
+    state: &StreamState,
+    id: EntryId,
+) -> Result<Vec<(EntryId, Entry)>> {
+    if id > state.last_batched {
+        let stored: Option<StoredEntries> = load(stream, &entry(id))?;
+        return stored.map_or(Ok(Vec::new()), |stored| stored.entries(id));
+    }
+    let mut found = Ok(Vec::new());
+    stream.visit_range(&entry(id), Some(&end_of_batches(id)), &mut |element, value| {
+        found = StoredEntries::decode(Bytes::copy_from_slice(value))
+            .and_then(|stored| stored.entries(id_of(element)));
+        ControlFlow::Break(())
+    })?;
+    found
+}
+
+/// The first element that cannot be a batch with this entry: a batch has at most [`BATCH_ENTRIES_MAX`] entries.
+pub(super) fn end_of_batches(id: EntryId) -> Bytes {
+    let sequence = id.sequence.saturating_add(BATCH_ENTRIES_MAX as u64);
+    entry(EntryId { sequence, ..id })
+}
+
+/// The most that a read returns at once.
+#[derive(Clone, Copy)]
+pub(super) struct ReadLimit {
+    pub entries: usize,
+    /// The read ends with the entry that exceeds this.
+    pub bytes: usize,
+}
+
+impl ReadLimit {
+    /// The limit for a request of `count` entries; 0: any number.
+    pub fn of(count: u32) -> Self {
+        let count = if count == 0 { ENTRIES_MAX } else { count.min(ENTRIES_MAX) };
+        ReadLimit { entries: count as usize, bytes: RUN_REPLY_BYTES }
+    }
+}
+
+/// The first entry from `from` on.
+pub(super) fn first_entry(
+    stream: &dyn Elements,
+    from: EntryId,
+) -> Result<Option<(EntryId, Entry)>> {
+    let mut found = EntryCollector::new((from, EntryId::MAX), ReadLimit { entries: 1, bytes: 0 });
+    stream.visit_prefix(b"E", &entry(from), &mut |element, value| found.add(element, value))?;
+    Ok(found.finish()?.0.pop())
+}
+
+/// The entries with `from <= id <= to`, and whether they have more bytes than the limit.
+pub(super) fn entries(
+    stream: &dyn Elements,
+    state: &StreamState,
+    (from, to): (EntryId, EntryId),
+    limit: ReadLimit,
+) -> Result<(Vec<(EntryId, Entry)>, bool)> {
+    let from = from.max(state.first);
+    let mut found = EntryCollector::new((from, to), limit);
+    if from <= to && limit.entries > 0 {
+        let end = if to < state.last_batched {
+            end_of_batches(to)
+        } else {
+            [&entry(to)[..], b"\0"].concat().into()
+        };
+        stream.visit_range(&entry(from), Some(&end), &mut |element, value| {
+            found.add(element, value)
+        })?;
+    }
+    found.finish()
+}
+
+/// The entries from `from` on in the form of a reply, with batches still compressed.
+pub(super) fn batches(
+    stream: &dyn Elements,
+    from: EntryId,
+    limit: ReadLimit,
+) -> Result<Vec<Reply>> {
+    let (mut found, mut count, mut bytes, mut failed) = (Vec::new(), 0, 0, None);
+    stream.visit_prefix(b"E", &entry(from), &mut |element, value| {
+        bytes += value.len();
+        let last = id_of(element);
+        match StoredEntries::decode(Bytes::copy_from_slice(value)) {
+            Ok(StoredEntries::Entry(entry)) => {
+                count += 1;
+                found.push(entry_reply(last, Some(entry.fields)));
+            }
+            Ok(StoredEntries::Batch(_, batch)) => {
+                let start = first_of(last, u64::from(batch.count().get()));
+                let next = start.max(from);
+                count += last.sequence - next.sequence + 1;
+                let skipped = Reply::of_count(next.sequence - start.sequence);
+                let frame = Reply::Bytes(batch.frame().clone());
+                found.push(Reply::Array(vec![id_reply(next), skipped, frame]));
+            }
+            Err(error) => failed = Some(error),
+        }
+        let enough = count >= limit.entries as u64 || bytes > limit.bytes || failed.is_some();
+        if enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    failed.map_or(Ok(found), Err)
+}
+
+/// Collects the entries that a scan visits, in its order.
+pub(super) struct EntryCollector {
+    entries: Vec<(EntryId, Entry)>,
+    bytes: usize,
+    /// The first and the last id that are wanted.
+    range: (EntryId, EntryId),
+    descending: bool,
+    limit: ReadLimit,
+    failed: Option<EngineError>,
+}
+
+impl EntryCollector {
+    pub fn new(range: (EntryId, EntryId), limit: ReadLimit) -> Self {
+        let (entries, bytes, failed) = (Vec::new(), 0, None);
+        EntryCollector { entries, bytes, range, descending: false, limit, failed }
+    }
+
+    /// For a scan in descending order.
+    pub fn descending(range: (EntryId, EntryId), limit: ReadLimit) -> Self {
+        EntryCollector { descending: true, ..EntryCollector::new(range, limit) }
+    }
+
+    /// Adds the wanted entries of an element, and breaks once nothing more is wanted.
+    pub fn add(&mut self, element: &[u8], value: &[u8]) -> ControlFlow<()> {
+        let last = id_of(element);
+        match StoredEntries::decode(Bytes::copy_from_slice(value)) {
+            Ok(StoredEntries::Entry(entry)) => self.push(last, entry, value.len()),
+            Ok(batch) => match batch.entries(last) {
+                Ok(entries) => self.add_batch(entries),
+                Err(error) => self.failed = Some(error),
+            },
+            Err(error) => self.failed = Some(error),
+        }
+        let is_last = !self.descending && last >= self.range.1;
+        if is_last || self.is_full() || self.failed.is_some() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    }
+
+    fn add_batch(&mut self, mut entries: Vec<(EntryId, Entry)>) {
+        let (before, count) = (self.entries.len(), entries.len());
+        if self.descending {
+            entries.reverse();
+        }
+        for (id, entry) in entries {
+            let bytes = entry.fields.iter().map(|field| field.len() + FIELD_BYTES).sum();
+            self.push(id, entry, bytes);
+        }
+        let added = &mut self.entries[before..];
+        if added.len() < count {
+            added.iter_mut().for_each(|(_, entry)| *entry = entry.detached());
+        }
+    }
+
+    fn push(&mut self, id: EntryId, entry: Entry, bytes: usize) {
+        let (from, to) = self.range;
+        if (from..=to).contains(&id) && !self.is_full() {
+            self.bytes += bytes;
+            self.entries.push((id, entry));
+        }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.entries.len() >= self.limit.entries || self.bytes > self.limit.bytes
+    }
+
+    /// The entries, and whether they have more bytes than the limit.
+    pub fn finish(self) -> Result<(Vec<(EntryId, Entry)>, bool)> {
+        match self.failed {
+            Some(error) => Err(error),
+            None => Ok((self.entries, self.bytes > self.limit.bytes)),
+        }
+    }
+}

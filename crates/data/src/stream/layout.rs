@@ -1,0 +1,289 @@
+//! The metadata and the elements of a stream.
+//!
+//! ```text
+//! C group consumer     -> a consumer: when it was last seen, how many entries it has pending
+//! E id                 -> an entry: its number, fields and values; or a batch, under the id of its last entry
+//! G name               -> a group: the last delivered id, how many consumers and pending entries it has
+//! I name               -> a producer: its last sequence number, and when it was sent
+//! J id                 -> the key of an entry, if it is the last one with that key in a compacted stream
+//! K key                -> the id of that entry
+//! P group id           -> a pending entry: when and how often it was delivered, and to whom
+//! Q group consumer id  -> nothing: an index of the pending entries by consumer
+//! ```
+//!
+//! A name that is followed by something else is preceded by its length. Trimmed entries leave tombstones behind, so the
+//! metadata have the smallest id that can still be there, and no scan begins before it.
+
+use std::ops::ControlFlow;
+
+use bytes::{BufMut, Bytes};
+
+use crate::codec::{Decoder, Malformed, put_bytes, put_signed, put_varint};
+use crate::collection::{Elements, Stored};
+use crate::reply::Reply;
+use crate::stream::operation::{EntryId, STREAM_LIMITS};
+use flin_storage::engine::Result;
+
+const LENGTH_BYTES: usize = 3;
+const ID_BYTES: usize = 16;
+
+/// What a stream keeps in its record, behind the extent. It is never empty, so a stream without entries still exists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct StreamState {
+    /// The last id that was given.
+    pub last: EntryId,
+    /// The greatest id that was deleted by XDEL.
+    pub deleted: EntryId,
+    /// No entry has a smaller id.
+    pub first: EntryId,
+    /// How many entries were ever added, which is the number of the last one.
+    pub added: u64,
+    /// How many entries the stream has.
+    pub entries: u64,
+    /// The size of the entries in bytes.
+    pub bytes: u64,
+    pub groups: u64,
+    /// How many keys have a last entry, in a compacted stream.
+    pub keys: u64,
+    /// The values of [`STREAM_LIMITS`].
+    pub limits: [u64; STREAM_LIMITS.len()],
+    /// The last entry that is stored in a batch: all entries after it are stored one by one.
+    pub last_batched: EntryId,
+    /// By how much XSETID has changed the number of added entries that clients see. The entries keep their numbers.
+    pub added_offset: i64,
+}
+
+/// A consumer group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Group {
+    /// The last delivered id.
+    pub last: EntryId,
+    pub consumers: u64,
+    pub pending: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Consumer {
+    /// When it last asked for entries.
+    pub seen_ms: u64,
+    pub pending: u64,
+}
+
+/// An idempotent producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ProducerState {
+    /// The greatest sequence number that it has sent.
+    pub sequence: u64,
+    /// When it sent that.
+    pub seen_ms: u64,
+}
+
+/// An entry that was delivered and not acknowledged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Pending {
+    pub delivered_ms: u64,
+    pub deliveries: u64,
+    pub consumer: Bytes,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    /// Its number among all entries that were ever added, from 1 on.
+    pub number: u64,
+    /// Fields and values in turn.
+    pub fields: Vec<Bytes>,
+}
+
+impl StreamState {
+    /// Whether only the last entry of each key is kept.
+    pub fn is_compacted(&self) -> bool {
+        let [.., compact] = self.limits;
+        compact > 0
+    }
+}
+
+impl Stored for StreamState {
+    fn put(&self, out: &mut Vec<u8>) {
+        [self.last, self.deleted, self.first].iter().for_each(|id| id.put(out));
+        let numbers = [self.added, self.entries, self.bytes, self.groups, self.keys];
+        numbers.iter().chain(&self.limits).for_each(|number| put_varint(out, *number));
+        // Streams without batches keep the form from before there were any.
+        if self.last_batched != EntryId::default() || self.added_offset != 0 {
+            self.last_batched.put(out);
+        }
+        if self.added_offset != 0 {
+            put_signed(out, self.added_offset);
+        }
+    }
+
+    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+        let mut id = || EntryId::take(input);
+        let (last, deleted, first) = (id()?, id()?, id()?);
+        let (added, entries) = (input.varint()?, input.varint()?);
+        let (bytes, groups, keys) = (input.varint()?, input.varint()?, input.varint()?);
+        let mut limits = [0; STREAM_LIMITS.len()];
+        for limit in &mut limits {
+            *limit = input.varint()?;
+        }
+        let last_batched =
+            if input.is_at_end() { EntryId::default() } else { EntryId::take(input)? };
+        Ok(StreamState {
+            last,
+            deleted,
+            first,
+            added,
+            entries,
+            bytes,
+            groups,
+            keys,
+            limits,
+            last_batched,
+            added_offset: if input.is_at_end() { 0 } else { input.signed()? },
+        })
+    }
+}
+
+impl Stored for ProducerState {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.sequence);
+        put_varint(out, self.seen_ms);
+    }
+
+    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+        Ok(ProducerState { sequence: input.varint()?, seen_ms: input.varint()? })
+    }
+}
+
+impl Stored for Group {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.last.put(out);
+        put_varint(out, self.consumers);
+        put_varint(out, self.pending);
+    }
+
+    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+        let last = EntryId::take(input)?;
+        Ok(Group { last, consumers: input.varint()?, pending: input.varint()? })
+    }
+}
+
+impl Stored for Consumer {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.seen_ms);
+        put_varint(out, self.pending);
+    }
+
+    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+        Ok(Consumer { seen_ms: input.varint()?, pending: input.varint()? })
+    }
+}
+
+impl Stored for Pending {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.delivered_ms);
+        put_varint(out, self.deliveries);
+        put_bytes(out, &self.consumer);
+    }
+
+    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+        let (delivered_ms, deliveries) = (input.varint()?, input.varint()?);
+        Ok(Pending { delivered_ms, deliveries, consumer: input.bytes()? })
+    }
+}
+
+/// Builds the key of an element.
+struct ElementBuilder(Vec<u8>);
+
+impl ElementBuilder {
+    fn new(space: u8) -> Self {
+        ElementBuilder(vec![space])
+    }
+
+    fn name(mut self, name: &[u8]) -> Self {
+        self.0.put_uint(name.len() as u64, LENGTH_BYTES);
+        self.0.put_slice(name);
+        self
+    }
+
+    fn id(mut self, id: EntryId) -> Bytes {
+        self.0.put_u64(id.ms);
+        self.0.put_u64(id.sequence);
+        self.finish()
+    }
+
+    fn finish(self) -> Bytes {
+        Bytes::from(self.0)
+    }
+}
+
+pub(super) fn entry(id: EntryId) -> Bytes {
+    ElementBuilder::new(b'E').id(id)
+}
+
+pub(super) fn producer(name: &[u8]) -> Bytes {
+    Bytes::from([b"I", name].concat())
+}
+
+pub(super) fn key_of_entry(id: EntryId) -> Bytes {
+    ElementBuilder::new(b'J').id(id)
+}
+
+pub(super) fn last_entry_of_key(key: &[u8]) -> Bytes {
+    Bytes::from([b"K", key].concat())
+}
+
+/// What the elements of all groups begin with.
+pub(super) const GROUPS: &[u8] = b"G";
+
+pub(super) fn group(name: &[u8]) -> Bytes {
+    Bytes::from([GROUPS, name].concat())
+}
+
+/// What the elements of the consumers of `group` begin with.
+pub(super) fn consumers(group: &[u8]) -> Bytes {
+    ElementBuilder::new(b'C').name(group).finish()
+}
+
+pub(super) fn consumer(group: &[u8], name: &[u8]) -> Bytes {
+    Bytes::from([&consumers(group), name].concat())
+}
+
+pub(super) fn pending(group: &[u8], id: EntryId) -> Bytes {
+    ElementBuilder::new(b'P').name(group).id(id)
+}
+
+pub(super) fn pending_of_consumer(group: &[u8], consumer: &[u8], id: EntryId) -> Bytes {
+    ElementBuilder::new(b'Q').name(group).name(consumer).id(id)
+}
+
+/// The entry id at the end of an element.
+pub(super) fn id_of(element: &[u8]) -> EntryId {
+    let half = |bytes: &[u8]| bytes.last_chunk::<8>().map_or(0, |half| u64::from_be_bytes(*half));
+    let (ms, sequence) = element.split_at(element.len().saturating_sub(ID_BYTES / 2));
+    EntryId { ms: half(ms), sequence: half(sequence) }
+}
+
+/// An entry in a reply; `None` for the fields of one that was deleted.
+pub(super) fn entry_reply(id: EntryId, fields: Option<Vec<Bytes>>) -> Reply {
+    let fields = fields
+        .map_or(Reply::Nil, |fields| Reply::Array(fields.into_iter().map(Reply::Bytes).collect()));
+    Reply::Array(vec![id_reply(id), fields])
+}
+
+/// An entry id in a reply.
+pub(crate) fn id_reply(id: EntryId) -> Reply {
+    Reply::Bytes(id.to_string().into())
+}
+
+/// The ids of the first `count` elements from `from` on whose keys differ from it only in the id.
+pub(super) fn ids_from(stream: &dyn Elements, from: &Bytes, count: usize) -> Result<Vec<EntryId>> {
+    let prefix = &from[..from.len() - ID_BYTES];
+    let mut found = Vec::new();
+    if count > 0 {
+        stream.visit_prefix(prefix, from, &mut |element, _| {
+            found.push(id_of(element));
+            if found.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+    }
+    Ok(found)
+}

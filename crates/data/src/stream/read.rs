@@ -1,0 +1,322 @@
+//! Reads of streams.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::collection::{Elements, Stored, load};
+use crate::keys::Kind;
+use crate::limits::REPLY_BYTES_MAX;
+use crate::read::collection::StoredCollection;
+use crate::read::view::{PartitionView, ReadResult};
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::stream::entries::{
+    EntryCollector, IdRange, ReadLimit, batches, end_of_batches, entries, first_entry, first_ids,
+};
+use crate::stream::layout::{
+    Consumer, Entry, GROUPS, Group, Pending, StreamState, consumers, entry, entry_reply, group,
+    id_of, id_reply, ids_from, pending, pending_of_consumer,
+};
+use crate::stream::operation::{EntryId, StreamRead};
+use flin_storage::engine::Result;
+
+/// How many pending entries are looked up at a time.
+const PENDING_PAGE: usize = 1_000;
+
+/// A stream as the engine holds it.
+struct Stream<'a> {
+    elements: StoredCollection<'a>,
+    /// `None`: there is no stream.
+    state: Option<StreamState>,
+}
+
+pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> ReadResult<Reply> {
+    let stream = Stream::open(view, key)?;
+    let state = stream.state.unwrap_or_default();
+    let existing = || stream.state.ok_or(Refusal::NoSuchKey);
+    Ok(match read {
+        StreamRead::Length => Reply::of_count(state.entries),
+        StreamRead::Last => id_reply(state.last),
+        StreamRead::Range { from, to, count, reversed } => {
+            let count = count.map_or(usize::MAX, |count| count as usize);
+            let limit = ReadLimit { entries: count, bytes: REPLY_BYTES_MAX };
+            let (found, is_too_large) = if *reversed {
+                stream.entries_descending(&state, (*from, *to), limit)?
+            } else {
+                entries(&stream.elements, &state, (*from, *to), limit)?
+            };
+            if is_too_large {
+                return Err(Refusal::ReplyTooLarge.into());
+            }
+            entries_reply(found)
+        }
+        StreamRead::After { id, count } => match id.next() {
+            None => Reply::Array(Vec::new()),
+            Some(from) => {
+                let range = (from, EntryId::MAX);
+                entries_reply(entries(&stream.elements, &state, range, ReadLimit::of(*count))?.0)
+            }
+        },
+        StreamRead::Batches { id, count } => Reply::Array(match id.next() {
+            None => Vec::new(),
+            Some(from) => batches(&stream.elements, from.max(state.first), ReadLimit::of(*count))?,
+        }),
+        StreamRead::Behind { id } => {
+            Reply::of_count(state.added - stream.added_until(&state, *id)?)
+        }
+        StreamRead::Lag { id } => {
+            let next = stream.ids_after(&state, *id)?;
+            let lag = next.map_or([0, 0], |ids| [state.added - (ids.number - 1), ids.first.ms]);
+            Reply::Array(lag.map(Reply::of_count).to_vec())
+        }
+        StreamRead::Summary => match stream.state {
+            None => Reply::Nil,
+            Some(state) => {
+                let sizes = [state.entries, state.bytes].into_iter().map(Reply::of_count);
+                let limits = state.limits.into_iter().map(Reply::of_count);
+                Reply::Array(sizes.chain([id_reply(state.last)]).chain(limits).collect())
+            }
+        },
+        StreamRead::Info => stream.info(existing()?)?,
+        StreamRead::Groups => stream.groups(existing()?)?,
+        StreamRead::Consumers { group } => {
+            existing()?;
+            stream.group(group)?;
+            stream.consumers(group, view.now.0)?
+        }
+        StreamRead::Pending { group } => stream.pending(group)?,
+        StreamRead::PendingRange { group, consumer, from, to, count, idle_ms } => {
+            stream.group(group)?;
+            let delivered_until = view.now.0.checked_sub(*idle_ms);
+            let entries = stream.pending_range(
+                group,
+                consumer.as_ref(),
+                (*from, *to),
+                |entry| delivered_until.is_some_and(|until| entry.delivered_ms <= until),
+                *count as usize,
+            )?;
+            let replies = entries.into_iter().map(|(id, entry)| {
+                let idle_ms = view.now.0.saturating_sub(entry.delivered_ms);
+                let numbers = [idle_ms, entry.deliveries].map(Reply::of_count);
+                let names = [id_reply(id), Reply::Bytes(entry.consumer)];
+                Reply::Array(names.into_iter().chain(numbers).collect())
+            });
+            Reply::Array(replies.collect())
+        }
+    })
+}
+
+/// The numbers of entries, bytes and groups of the stream at `key`.
+pub(crate) fn counts(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<[u64; 3]> {
+    let state = Stream::open(view, key)?.state.unwrap_or_default();
+    Ok([state.entries, state.bytes, state.groups])
+}
+
+/// Whether the stream at `key` has an entry after `id`.
+pub(crate) fn has_entry_after(
+    view: &PartitionView<'_>,
+    key: &[u8],
+    id: EntryId,
+) -> ReadResult<bool> {
+    Ok(Stream::open(view, key)?.has_entry_after(id)?)
+}
+
+/// Whether the stream at `key` has an entry that was not yet delivered to `group`.
+pub(crate) fn has_undelivered(
+    view: &PartitionView<'_>,
+    key: &[u8],
+    group: &[u8],
+) -> ReadResult<bool> {
+    let stream = Stream::open(view, key)?;
+    let group = stream.group(group)?;
+    Ok(stream.has_entry_after(group.last)?)
+}
+
+impl<'a> Stream<'a> {
+    fn open(view: &'a PartitionView<'_>, key: &'a [u8]) -> ReadResult<Stream<'a>> {
+        let elements = view.collection(key, Kind::Stream)?;
+        let metadata = Some(elements.metadata.clone()).filter(|metadata| !metadata.is_empty());
+        let state = metadata.map(StreamState::decode).transpose()?;
+        Ok(Stream { elements, state })
+    }
+}
+
+impl Stream<'_> {
+    fn has_entry_after(&self, id: EntryId) -> Result<bool> {
+        let state = self.state.unwrap_or_default();
+        match id.next().filter(|next| *next <= state.last) {
+            None => Ok(false),
+            Some(from) => Ok(first_ids(&self.elements, from.max(state.first))?.is_some()),
+        }
+    }
+
+    fn group(&self, name: &[u8]) -> ReadResult<Group> {
+        load(&self.elements, &group(name))?.ok_or(Refusal::NoGroup.into())
+    }
+
+    /// The entries with `from <= id <= to` in descending order, and whether they have more bytes than the limit.
+    fn entries_descending(
+        &self,
+        state: &StreamState,
+        (from, to): (EntryId, EntryId),
+        limit: ReadLimit,
+    ) -> Result<(Vec<(EntryId, Entry)>, bool)> {
+        let from = from.max(state.first);
+        let mut found = EntryCollector::descending((from, to), limit);
+        if from <= to && limit.entries > 0 {
+            if let Some(next) = to.next().filter(|next| *next <= state.last_batched) {
+                // A batch that ends behind `to` may begin before.
+                let end = end_of_batches(to);
+                self.elements.visit_range(&entry(next), Some(&end), &mut |element, value| {
+                    let _ = found.add(element, value);
+                    ControlFlow::Break(())
+                })?;
+            }
+            if !found.is_full() {
+                self.elements.visit_back(&entry(from), &entry(to), &mut |element, value| {
+                    found.add(element, value)
+                })?;
+            }
+        }
+        found.finish()
+    }
+
+    fn info(&self, state: StreamState) -> Result<Reply> {
+        let oldest = first_entry(&self.elements, state.first)?;
+        let one = ReadLimit { entries: 1, bytes: 0 };
+        let newest = self.entries_descending(&state, (state.first, EntryId::MAX), one)?.0.pop();
+        let first_id = oldest.as_ref().map_or(EntryId::default(), |(id, _)| *id);
+        let optional_reply = |found: Option<(EntryId, Entry)>| {
+            found.map_or(Reply::Nil, |(id, entry)| entry_reply(id, Some(entry.fields)))
+        };
+        Ok(Reply::Array(vec![
+            Reply::of_count(state.entries),
+            // The sizes of Redis's radix tree. Flin has none, but clients expect these fields.
+            Reply::Int(0),
+            Reply::Int(0),
+            id_reply(state.last),
+            id_reply(state.deleted),
+            Reply::of_count(state.added.saturating_add_signed(state.added_offset)),
+            id_reply(first_id),
+            Reply::of_count(state.groups),
+            optional_reply(oldest),
+            optional_reply(newest),
+        ]))
+    }
+
+    /// How many entries were ever added up to `id`, including those that are deleted by now.
+    fn added_until(&self, state: &StreamState, id: EntryId) -> Result<u64> {
+        Ok(self.ids_after(state, id)?.map_or(state.added, |ids| ids.number - 1))
+    }
+
+    /// The first ids after `id`.
+    fn ids_after(&self, state: &StreamState, id: EntryId) -> Result<Option<IdRange>> {
+        id.next().map_or(Ok(None), |from| first_ids(&self.elements, from.max(state.first)))
+    }
+
+    fn groups(&self, state: StreamState) -> Result<Reply> {
+        let mut groups = Vec::new();
+        for (name, value) in self.named_elements(GROUPS)? {
+            groups.push((name, Group::decode(value)?));
+        }
+        let mut replies = Vec::new();
+        for (name, group) in groups {
+            let read = self.added_until(&state, group.last)?;
+            replies.push(Reply::Array(vec![
+                Reply::Bytes(name),
+                Reply::of_count(group.consumers),
+                Reply::of_count(group.pending),
+                id_reply(group.last),
+                Reply::of_count(read.saturating_add_signed(state.added_offset)),
+                Reply::of_count(state.added - read),
+            ]));
+        }
+        Ok(Reply::Array(replies))
+    }
+
+    fn consumers(&self, group: &[u8], now_ms: u64) -> Result<Reply> {
+        let mut replies = Vec::new();
+        for (name, value) in self.named_elements(&consumers(group))? {
+            let consumer = Consumer::decode(value)?;
+            let idle_ms = now_ms.saturating_sub(consumer.seen_ms);
+            let numbers = [consumer.pending, idle_ms].map(Reply::of_count);
+            replies.push(Reply::Array([Reply::Bytes(name)].into_iter().chain(numbers).collect()));
+        }
+        Ok(Reply::Array(replies))
+    }
+
+    fn pending(&self, group: &[u8]) -> ReadResult<Reply> {
+        let count = self.group(group)?.pending;
+        if count == 0 {
+            return Ok(Reply::Array(vec![Reply::Int(0), Reply::Nil, Reply::Nil, Reply::Nil]));
+        }
+        let (from, to) = (pending(group, EntryId::default()), pending(group, EntryId::MAX));
+        let mut last = EntryId::default();
+        self.elements.visit_back(&from, &to, &mut |element, _| {
+            last = id_of(element);
+            ControlFlow::Break(())
+        })?;
+        let first = ids_from(&self.elements, &from, 1)?.pop().unwrap_or_default();
+        let mut by_consumer = Vec::new();
+        for (name, value) in self.named_elements(&consumers(group))? {
+            let pending = Consumer::decode(value)?.pending;
+            if pending > 0 {
+                let count = Reply::Bytes(pending.to_string().into());
+                by_consumer.push(Reply::Array(vec![Reply::Bytes(name), count]));
+            }
+        }
+        Ok(Reply::Array(vec![
+            Reply::of_count(count),
+            id_reply(first),
+            id_reply(last),
+            Reply::Array(by_consumer),
+        ]))
+    }
+
+    /// The first `count` pending entries with `from <= id <= to` for which `matches` returns true.
+    fn pending_range(
+        &self,
+        group: &[u8],
+        consumer: Option<&Bytes>,
+        (mut from, to): (EntryId, EntryId),
+        matches: impl Fn(&Pending) -> bool,
+        count: usize,
+    ) -> Result<Vec<(EntryId, Pending)>> {
+        let mut found = Vec::new();
+        loop {
+            let element = match consumer {
+                None => pending(group, from),
+                Some(consumer) => pending_of_consumer(group, consumer, from),
+            };
+            let page = ids_from(&self.elements, &element, PENDING_PAGE)?;
+            for id in &page {
+                if *id > to || found.len() >= count {
+                    return Ok(found);
+                }
+                let entry: Option<Pending> = load(&self.elements, &pending(group, *id))?;
+                found.extend(entry.filter(&matches).map(|entry| (*id, entry)));
+            }
+            match page.last().and_then(|last| last.next()) {
+                Some(next) => from = next,
+                None => return Ok(found),
+            }
+        }
+    }
+
+    /// The elements that begin with `prefix`: the name behind it, and the value.
+    fn named_elements(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
+        let mut found = Vec::new();
+        self.elements.visit_prefix(prefix, prefix, &mut |element, value| {
+            let name = &element[prefix.len()..];
+            found.push((Bytes::copy_from_slice(name), Bytes::copy_from_slice(value)));
+            ControlFlow::Continue(())
+        })?;
+        Ok(found)
+    }
+}
+
+fn entries_reply(entries: Vec<(EntryId, Entry)>) -> Reply {
+    let entries = entries.into_iter().map(|(id, entry)| entry_reply(id, Some(entry.fields)));
+    Reply::Array(entries.collect())
+}

@@ -1,0 +1,112 @@
+//! Writes of topics.
+
+use bytes::Bytes;
+
+use crate::apply::context::ApplyContext;
+use crate::apply::unique_ids::UniqueIds;
+use crate::collection::{Elements, Stored, load};
+use crate::keys::Kind;
+use crate::limits::GROUPS_MAX;
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::topic::group::{Group, TopicState};
+use crate::topic::operation::{TopicGroupWrite, TopicWrite};
+use flin_storage::engine::Result;
+
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    write: TopicWrite,
+) -> Result<Reply> {
+    let (now_ms, log_index) = (context.now().0, context.buffer.log_index());
+    let Some((mut topic, mut ids)) = context.collection_with_ids(key, Kind::Topic)? else {
+        return Ok(Refusal::WrongType.into());
+    };
+    let state = TopicState::of_metadata(&topic.metadata)?;
+    let (shards, reply) = match (write, state) {
+        (TopicWrite::Create { shards }, None) => (shards, Reply::Int(1)),
+        (TopicWrite::Create { shards }, Some(state)) if state.shards == shards => {
+            return Ok(Reply::Int(0));
+        }
+        (TopicWrite::Create { .. }, Some(_)) => return Ok(Refusal::ShardsAreFixed.into()),
+        (TopicWrite::Group { .. }, None) => return Ok(Refusal::NoTopic.into()),
+        (TopicWrite::Group { name, write }, Some(TopicState { shards, .. })) => {
+            let stored: Option<Group> = load(&topic, &name)?;
+            let exists = stored.is_some();
+            let remains = match write {
+                TopicGroupWrite::Join { .. } | TopicGroupWrite::Seek { .. } => true,
+                TopicGroupWrite::Leave { .. } | TopicGroupWrite::Commit { .. } => exists,
+                TopicGroupWrite::Delete => false,
+            };
+            let mut group = stored.unwrap_or_else(|| Group::new(shards));
+            let reply = match change(&mut group, key, write, exists, now_ms, &mut ids) {
+                Err(refusal) => return Ok(refusal.into()),
+                Ok(reply) => reply,
+            };
+            if remains && !exists && topic.extent().count >= GROUPS_MAX {
+                return Ok(Refusal::TooManyGroups.into());
+            }
+            if remains {
+                topic.put(name, group.encode())?;
+            } else {
+                topic.remove(name)?;
+            }
+            (shards, reply)
+        }
+    };
+    topic.metadata = TopicState { shards, last_change: log_index.0 }.encode();
+    topic.finish();
+    context.count_value_bytes(reply.value_bytes());
+    Ok(reply)
+}
+
+fn change(
+    group: &mut Group,
+    topic: &[u8],
+    write: TopicGroupWrite,
+    exists: bool,
+    now_ms: u64,
+    ids: &mut UniqueIds<'_>,
+) -> std::result::Result<Reply, Refusal> {
+    let reply = match write {
+        TopicGroupWrite::Join { member, session_ms, start } => {
+            if !exists {
+                group.seek(&start.ok_or(Refusal::NoGroup)?);
+            }
+            // A member that joins again keeps its shards, even if its session has expired.
+            group.renew_session(&member, now_ms);
+            group.remove_expired(now_ms);
+            let index = group.join(member, session_ms, now_ms).ok_or(Refusal::GroupFull)?;
+            group.assign_shards(|| ids.next());
+            return Ok(group.assignment_reply(topic, index));
+        }
+        TopicGroupWrite::Commit { positions } => {
+            let results = positions.iter().map(|position| {
+                let is_owner =
+                    group.commit(position.shard, position.generation, position.id, now_ms);
+                if is_owner && position.release {
+                    group.release(position.shard);
+                }
+                Reply::Int(i64::from(is_owner))
+            });
+            Reply::Array(results.collect())
+        }
+        TopicGroupWrite::Leave { member } => {
+            let index = group.member(&member);
+            index.into_iter().for_each(|index| group.remove(index));
+            Reply::Int(i64::from(index.is_some()))
+        }
+        TopicGroupWrite::Seek { start } => {
+            group.remove_expired(now_ms);
+            if group.has_members() {
+                return Err(Refusal::GroupInUse);
+            }
+            group.seek(&start);
+            Reply::Ok
+        }
+        TopicGroupWrite::Delete => return Ok(Reply::Int(i64::from(exists))),
+    };
+    group.remove_expired(now_ms);
+    group.assign_shards(|| ids.next());
+    Ok(reply)
+}

@@ -1,0 +1,270 @@
+//! The state of a topic and of its groups. A topic keeps how many shards it has, and each group as one element under its name.
+//!
+//! A shard is taken from its owner only when the owner releases it or its session expires. A member that has more than its share
+//! learns from the reply to its heartbeats which shards others wait for. So only as many shards as necessary move, and the new owner
+//! begins where the old one has committed last.
+
+use std::cmp::Reverse;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use crate::collection::{Elements, Stored};
+use crate::limits::SHARDS_MAX;
+use crate::reply::Reply;
+use crate::stream::layout::id_reply;
+use crate::stream::operation::EntryId;
+use crate::topic::operation::{Start, shard_key};
+use flin_storage::engine::Result;
+
+/// What a topic keeps in its record, behind the extent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct TopicState {
+    pub shards: u32,
+    /// The index of the log entry that changed a group last, so that WATCH notices every change.
+    pub last_change: u64,
+}
+
+/// A group of members.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Group {
+    /// In the order in which they joined.
+    members: Vec<Member>,
+    /// One for each shard, in their order.
+    shards: Vec<ShardAssignment>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Member {
+    name: Bytes,
+    session_ms: u64,
+    /// The time of its last heartbeat.
+    seen_ms: u64,
+}
+
+/// Which member of a group reads a shard, and how far it has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct ShardAssignment {
+    /// The index of the owner among the members.
+    owner: Option<usize>,
+    /// Differs for every assignment, so that commits of earlier owners can be refused.
+    generation: u64,
+    /// The last entry that is done.
+    committed: EntryId,
+}
+
+impl Group {
+    pub fn new(shards: u32) -> Self {
+        Group { members: Vec::new(), shards: vec![ShardAssignment::default(); shards as usize] }
+    }
+
+    pub fn has_members(&self) -> bool {
+        !self.members.is_empty()
+    }
+
+    /// The index of a member.
+    pub fn member(&self, name: &Bytes) -> Option<usize> {
+        self.members.iter().position(|member| member.name == name)
+    }
+
+    /// Renews the session of a member, if there is one of this name.
+    pub fn renew_session(&mut self, name: &Bytes, now_ms: u64) {
+        if let Some(index) = self.member(name) {
+            self.members[index].seen_ms = now_ms;
+        }
+    }
+
+    /// Removes the members whose sessions have expired.
+    pub fn remove_expired(&mut self, now_ms: u64) {
+        let has_expired =
+            |member: &Member| member.seen_ms.saturating_add(member.session_ms) <= now_ms;
+        while let Some(expired) = self.members.iter().position(has_expired) {
+            self.remove(expired);
+        }
+    }
+
+    /// Adds a member or updates it, and returns its index; `None` if there are too many.
+    pub fn join(&mut self, name: Bytes, session_ms: u64, seen_ms: u64) -> Option<usize> {
+        let existing = self.member(&name);
+        if existing.is_none() && self.members.len() >= SHARDS_MAX as usize {
+            return None;
+        }
+        let index = existing.unwrap_or(self.members.len());
+        let member = Member { name, session_ms, seen_ms };
+        match self.members.get_mut(index) {
+            Some(existing) => *existing = member,
+            None => self.members.push(member),
+        }
+        Some(index)
+    }
+
+    /// Removes a member. Its shards have no owner then.
+    pub fn remove(&mut self, member: usize) {
+        self.members.remove(member);
+        for shard in &mut self.shards {
+            shard.owner = match shard.owner {
+                Some(owner) if owner == member => None,
+                Some(owner) if owner > member => Some(owner - 1),
+                owner => owner,
+            };
+        }
+    }
+
+    /// Stores how far the owner of a shard has read, and renews its session. Returns false if the shard has another owner by now.
+    pub fn commit(&mut self, shard: u32, generation: u64, id: EntryId, now_ms: u64) -> bool {
+        let shard = self.shards.get_mut(shard as usize).filter(|s| s.generation == generation);
+        let Some((shard, owner)) = shard.and_then(|shard| shard.owner.map(|owner| (shard, owner)))
+        else {
+            return false;
+        };
+        shard.committed = shard.committed.max(id);
+        self.members[owner].seen_ms = now_ms;
+        true
+    }
+
+    /// Takes a shard from its owner.
+    pub fn release(&mut self, shard: u32) {
+        if let Some(shard) = self.shards.get_mut(shard as usize) {
+            shard.owner = None;
+        }
+    }
+
+    /// Sets the position of every shard.
+    pub fn seek(&mut self, start: &Start) {
+        for (index, shard) in self.shards.iter_mut().enumerate() {
+            shard.committed = match start {
+                Start::After(id) => *id,
+                Start::AfterEach(ids) => ids.get(index).copied().unwrap_or_default(),
+            };
+        }
+    }
+
+    /// Assigns each shard without an owner to the member that has the fewest.
+    pub fn assign_shards(&mut self, mut new_generation: impl FnMut() -> Option<u64>) {
+        let mut counts = self.shard_counts();
+        for shard in self.shards.iter_mut().filter(|shard| shard.owner.is_none()) {
+            let fewest = (0..counts.len()).min_by_key(|member| counts[*member]);
+            let Some((owner, generation)) = fewest.zip(new_generation()) else { return };
+            (shard.owner, shard.generation) = (Some(owner), generation);
+            counts[owner] += 1;
+        }
+    }
+
+    /// How many shards each member has.
+    fn shard_counts(&self) -> Vec<usize> {
+        let mut counts = vec![0; self.members.len()];
+        self.shards.iter().filter_map(|shard| shard.owner).for_each(|owner| counts[owner] += 1);
+        counts
+    }
+
+    /// How many shards a member has beyond its share.
+    fn surplus(&self, member: usize) -> usize {
+        let counts = self.shard_counts();
+        let (share, rest) = (self.shards.len() / counts.len(), self.shards.len() % counts.len());
+        // If the shards cannot be divided equally, the members that have the most keep one more.
+        let before =
+            |other: &usize| (Reverse(counts[*other]), *other) < (Reverse(counts[member]), member);
+        let members_before = (0..counts.len()).filter(before).count();
+        counts[member].saturating_sub(share + usize::from(members_before < rest))
+    }
+
+    /// The shards of a member as in the reply to a join. The last ones are marked as wanted by others if it has too many.
+    pub fn assignment_reply(&self, topic: &[u8], member: usize) -> Reply {
+        let own = self.shards.iter().enumerate().filter(|(_, s)| s.owner == Some(member));
+        let own: Vec<_> = own.collect();
+        let kept = own.len() - self.surplus(member);
+        let shards = own.into_iter().enumerate().map(|(position, (index, shard))| {
+            let index = u32::try_from(index).unwrap_or(u32::MAX);
+            Reply::Array(vec![
+                Reply::Int(i64::from(index)),
+                Reply::Bytes(shard_key(topic, index)),
+                Reply::of_count(shard.generation),
+                id_reply(shard.committed),
+                Reply::Int(i64::from(position >= kept)),
+            ])
+        });
+        Reply::Array(shards.collect())
+    }
+
+    /// The whole group as in the reply to a read.
+    pub fn reply(&self, name: Bytes, now_ms: u64) -> Reply {
+        let members = self.members.iter().zip(self.shard_counts()).map(|(member, count)| {
+            Reply::Array(vec![
+                Reply::Bytes(member.name.clone()),
+                Reply::of_size(count),
+                Reply::of_count(now_ms.saturating_sub(member.seen_ms)),
+            ])
+        });
+        let shards = self.shards.iter().enumerate().map(|(index, shard)| {
+            let owner = shard.owner.map(|owner| self.members[owner].name.clone());
+            let committed = id_reply(shard.committed);
+            Reply::Array(vec![Reply::of_size(index), Reply::of_value(owner), committed])
+        });
+        let (members, shards) = (Reply::Array(members.collect()), Reply::Array(shards.collect()));
+        Reply::Array(vec![Reply::Bytes(name), members, shards])
+    }
+}
+
+impl TopicState {
+    /// The state in the metadata of a topic; `None`: there is no topic.
+    pub fn of_metadata(metadata: &Bytes) -> Result<Option<Self>> {
+        let metadata = Some(metadata.clone()).filter(|metadata| !metadata.is_empty());
+        metadata.map(TopicState::decode).transpose()
+    }
+}
+
+/// The groups of a topic by name.
+pub(super) fn groups(topic: &dyn Elements) -> Result<Vec<(Bytes, Group)>> {
+    let mut found = Vec::new();
+    topic.visit(b"", &mut |element, value| {
+        found.push((Bytes::copy_from_slice(element), Bytes::copy_from_slice(value)));
+        ControlFlow::Continue(())
+    })?;
+    found.into_iter().map(|(name, value)| Ok((name, Group::decode(value)?))).collect()
+}
+
+impl Stored for TopicState {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, u64::from(self.shards));
+        put_varint(out, self.last_change);
+    }
+
+    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+        Ok(TopicState { shards: input.small()?, last_change: input.varint()? })
+    }
+}
+
+impl Stored for Group {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.members.len() as u64);
+        for member in &self.members {
+            put_bytes(out, &member.name);
+            put_varint(out, member.session_ms);
+            put_varint(out, member.seen_ms);
+        }
+        put_varint(out, self.shards.len() as u64);
+        for shard in &self.shards {
+            put_varint(out, shard.owner.map_or(0, |owner| owner as u64 + 1));
+            put_varint(out, shard.generation);
+            shard.committed.put(out);
+        }
+    }
+
+    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+        let members = input.items(|input| {
+            let (name, session_ms) = (input.bytes()?, input.varint()?);
+            Ok(Member { name, session_ms, seen_ms: input.varint()? })
+        })?;
+        let shards = input.items(|input| {
+            let error = input.expected("index of a member");
+            let owner = (input.small()? as usize).checked_sub(1);
+            if owner.is_some_and(|owner| owner >= members.len()) {
+                return Err(error);
+            }
+            let generation = input.varint()?;
+            Ok(ShardAssignment { owner, generation, committed: EntryId::take(input)? })
+        })?;
+        Ok(Group { members, shards })
+    }
+}

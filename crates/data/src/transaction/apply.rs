@@ -1,0 +1,156 @@
+//! A partition's side of the commit protocol.
+
+use bytes::Bytes;
+use flin_mutant::{Bug, is_active};
+
+use crate::apply::context::ApplyContext;
+use crate::keys::Record;
+use crate::reply::Reply;
+use crate::transaction::change::KeyChange;
+use crate::transaction::operation::{Prepare, Status, TransactionWrite, Vote};
+use crate::transaction::table::{KeySet, Participation, Phase, TransactionId, TransactionTable};
+use flin_storage::engine::Result;
+use flin_storage::ids::LogIndex;
+
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
+    id: TransactionId,
+    write: TransactionWrite,
+) -> Result<Reply> {
+    let index = context.buffer.log_index();
+    let is_restoring = context.state.restore.is_running;
+    let table = &mut context.state.transactions;
+    let phase = table.entries.get(&id).map(|entry| entry.phase);
+    let status = match (write, phase) {
+        (TransactionWrite::Forget { by_coordinator }, Some(Phase::Committed)) => {
+            table.entries.remove(&id);
+            if !by_coordinator {
+                table.expired = index;
+            }
+            Status::Forgotten
+        }
+        (_, Some(Phase::Committed)) => Status::Committed,
+        (TransactionWrite::Finish { commit }, _) => finish(context, id, commit)?,
+        (_, Some(Phase::Prepared)) => Status::Prepared,
+        (TransactionWrite::Forget { .. }, _) => Status::Forgotten,
+        (TransactionWrite::Lock { .. } | TransactionWrite::Prepare(_), _) if is_restoring => {
+            Status::Aborted
+        }
+        (TransactionWrite::Lock { keys }, _) => lock(table, id, &keys, index),
+        (TransactionWrite::Unlock, _) => {
+            table.entries.remove(&id);
+            Status::Forgotten
+        }
+        (TransactionWrite::Prepare(share), _) => prepare(context, id, *share)?,
+        (TransactionWrite::Inquire { after }, _) => {
+            // Its `Prepare` may still be on its way. A fence keeps it out, and unlike a tombstone needs no cleaning up.
+            table.entries.remove(&id);
+            if !is_active(Bug::InquireWithoutFence) {
+                table.fence = index;
+            }
+            if table.expired > after { Status::Forgotten } else { Status::Aborted }
+        }
+    };
+    if !context.state.transactions.is_used() {
+        context.state.transactions.fence = index;
+        context.buffer.version_all_kinds();
+    }
+    Ok(Vote { status, index }.into_reply())
+}
+
+/// Wait-die (Rosenkrantz, Stearns and Lewis, 1978): a transaction never waits for an older one that may itself wait, so there is
+/// no deadlock.
+fn lock(
+    table: &mut TransactionTable,
+    id: TransactionId,
+    keys: &[Bytes],
+    index: LogIndex,
+) -> Status {
+    let locked = KeySet::new(keys);
+    let mut holders = table
+        .entries
+        .iter()
+        .filter(|(other, entry)| **other != id && entry.locked.intersects(&locked))
+        .peekable();
+    if holders.peek().is_some() {
+        let dies = holders.any(|(other, entry)| *other < id && entry.phase == Phase::Running);
+        return if dies { Status::Aborted } else { Status::Busy };
+    }
+    let running = Participation::new(Phase::Running, Vec::new(), index);
+    table.entries.insert(id, Participation { locked, ..running });
+    Status::Locked
+}
+
+fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) -> Result<Status> {
+    let locked = KeySet::new(share.marks.iter().map(|(key, _)| key));
+    let changed = KeySet::new(share.changes.iter().map(|change| &change.key));
+    let table = &mut context.state.transactions;
+    table.entries.remove(&id);
+    let conflicts = |other: &Participation| match other.phase {
+        Phase::Running => other.locked.intersects(&locked),
+        _ => other.locked.intersects(&changed) || other.changed.intersects(&locked),
+    };
+    if share.read_index < table.fence
+        || table.entries.values().any(conflicts)
+        || !is_unchanged(context, &share.marks)?
+    {
+        return Ok(Status::Aborted);
+    }
+    let Prepare { participants, changes, ids_given, .. } = share;
+    let index = context.buffer.log_index();
+    let (status, entry) = if participants.len() == 1 {
+        // The transaction may have made its ids of this entry's index.
+        context.ids_given = context.ids_given.max(ids_given.into());
+        install(context, changes)?;
+        (Status::Committed, Participation::new(Phase::Committed, participants, index))
+    } else {
+        let locked = if is_active(Bug::LockOnlyChangedKeys) { changed.clone() } else { locked };
+        let intent_rows = context.intents.store(id, &changes);
+        let prepared = Participation::new(Phase::Prepared, participants, index);
+        (Status::Prepared, Participation { locked, changed, intent_rows, ..prepared })
+    };
+    context.state.transactions.entries.insert(id, entry);
+    Ok(status)
+}
+
+fn is_unchanged(context: &mut ApplyContext<'_>, marks: &[(Bytes, u64)]) -> Result<bool> {
+    let (now, all_have_versions) = (context.now(), context.state.transactions.is_used());
+    for (key, mark) in marks {
+        let entry = context.buffer.entry(key, now)?;
+        let has_version = all_have_versions
+            || entry.record().is_none_or(|record| record.kind.is_always_versioned());
+        if !has_version || entry.record().map_or(0, Record::mark) != *mark {
+            return Ok(is_active(Bug::SkipValidation));
+        }
+    }
+    Ok(true)
+}
+
+fn finish(context: &mut ApplyContext<'_>, id: TransactionId, commit: bool) -> Result<Status> {
+    let Some(entry) = context.state.transactions.entries.remove(&id) else {
+        return Ok(Status::Forgotten);
+    };
+    let changes = context.intents.remove(id, entry.intent_rows)?;
+    if !commit || entry.phase == Phase::Running {
+        return Ok(Status::Aborted);
+    }
+    let table = &mut context.state.transactions;
+    table.commits += u64::from(!changes.is_empty());
+    if !is_active(Bug::ForgetOutcomeEarly) {
+        table
+            .entries
+            .insert(id, Participation::new(Phase::Committed, entry.participants, entry.since));
+    }
+    install(context, changes)?;
+    Ok(Status::Committed)
+}
+
+fn install(context: &mut ApplyContext<'_>, changes: Vec<KeyChange>) -> Result<()> {
+    let now = context.now();
+    for change in changes {
+        change.record.iter().for_each(|record| context.note_field_expiry(record));
+        context.installed.push(change.key.clone());
+        context.buffer.install(change, now)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,102 @@
+//! How a coordinator asks a replica for the rows of a key.
+
+use bytes::Bytes;
+
+use crate::codec::{Decoder, Malformed, put_bytes, put_optional, put_varint};
+use crate::keys::Record;
+use crate::reply::{PairPage, Reply};
+use flin_storage::ids::{LogIndex, Timestamp};
+use flin_storage::merge::Direction;
+
+/// Which rows of a key are wanted besides its record.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fetch {
+    /// None.
+    Record,
+    /// This element.
+    Element(Bytes),
+    /// A page of the elements with `from <= element < to`.
+    Range {
+        /// The start of the range.
+        from: Bytes,
+        /// Its end; `None`: to the last element.
+        to: Option<Bytes>,
+        /// At which end the page begins.
+        direction: Direction,
+        /// The most elements of the page.
+        limit: u32,
+    },
+}
+
+/// The reply to a [`Fetch`], all of one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rows {
+    /// The last entry that the replica has applied.
+    pub applied: LogIndex,
+    pub(super) index_offset: u64,
+    pub(super) time: Timestamp,
+    pub(super) record: Option<Record>,
+    /// The elements. If others may follow, `next` is the last of these.
+    pub(super) page: PairPage,
+}
+
+impl Fetch {
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Fetch::Record => out.push(1),
+            Fetch::Element(element) => {
+                out.push(2);
+                put_bytes(out, element);
+            }
+            Fetch::Range { from, to, direction, limit } => {
+                out.push(3);
+                put_bytes(out, from);
+                put_optional(out, to.as_ref());
+                out.push(u8::from(*direction == Direction::Descending));
+                put_varint(out, u64::from(*limit));
+            }
+        }
+    }
+
+    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let error = input.expected("rows to fetch");
+        Ok(match input.byte()? {
+            1 => Fetch::Record,
+            2 => Fetch::Element(input.bytes()?),
+            3 => Fetch::Range {
+                from: input.bytes()?,
+                to: input.optional()?,
+                direction: if input.flag()? { Direction::Descending } else { Direction::Ascending },
+                limit: input.small()?,
+            },
+            _ => return Err(error),
+        })
+    }
+}
+
+impl Rows {
+    pub(super) fn into_reply(self) -> Reply {
+        Reply::Array(vec![
+            Reply::of_count(self.applied.0),
+            Reply::of_count(self.index_offset),
+            Reply::of_count(self.time.0),
+            Reply::of_value(self.record.as_ref().map(Record::encode)),
+            Reply::Pairs(self.page),
+        ])
+    }
+
+    /// The rows in a reply; `None` if it has another form.
+    pub fn from_reply(reply: Reply) -> Option<Rows> {
+        let [Reply::Int(applied), Reply::Int(offset), Reply::Int(time), record, Reply::Pairs(page)] =
+            reply.into_parts().ok()?
+        else {
+            return None;
+        };
+        let record = match record {
+            Reply::Bytes(record) => Some(Record::parse(&record)?),
+            _ => None,
+        };
+        let (applied, time) = (LogIndex(applied.unsigned_abs()), Timestamp(time.unsigned_abs()));
+        Some(Rows { applied, index_offset: offset.unsigned_abs(), time, record, page })
+    }
+}

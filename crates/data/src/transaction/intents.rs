@@ -1,0 +1,74 @@
+//! Write intents: the changes of prepared transactions, stored until their outcome is known.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::codec::{Decoder, put_varint};
+use crate::keys::{EngineKey, unreadable_record};
+use crate::transaction::change::KeyChange;
+use crate::transaction::table::TransactionId;
+use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
+use flin_storage::ids::GroupId;
+
+/// The most bytes of one row, so that each fits into a frame of a snapshot.
+const ROW_BYTES_MAX: usize = 1 << 20;
+
+/// The intents of a partition while a run of entries is applied.
+pub(crate) struct Intents<'a> {
+    reader: &'a dyn Reader,
+    group: GroupId,
+    /// The rows that the run has put (`Some`) or removed (`None`).
+    changed: BTreeMap<Bytes, Option<Bytes>>,
+}
+
+impl<'a> Intents<'a> {
+    pub fn new(reader: &'a dyn Reader, group: GroupId) -> Self {
+        Intents { reader, group, changed: BTreeMap::new() }
+    }
+
+    /// Stores the changes of a transaction; returns the number of rows.
+    pub fn store(&mut self, id: TransactionId, changes: &[KeyChange]) -> u32 {
+        if changes.is_empty() {
+            return 0;
+        }
+        let mut bytes = Vec::with_capacity(changes.iter().map(KeyChange::size_bytes).sum());
+        KeyChange::put_all(&mut bytes, changes);
+        let (bytes, mut rows) = (Bytes::from(bytes), 0);
+        for row in bytes.chunks(ROW_BYTES_MAX) {
+            self.changed.insert(self.key(id, rows), Some(bytes.slice_ref(row)));
+            rows += 1;
+        }
+        rows
+    }
+
+    /// Removes the changes of a transaction and returns them.
+    pub fn remove(&mut self, id: TransactionId, rows: u32) -> Result<Vec<KeyChange>> {
+        if rows == 0 {
+            return Ok(Vec::new());
+        }
+        let mut bytes = Vec::new();
+        for row in 0..rows {
+            let key = self.key(id, row);
+            let value = match self.changed.insert(key.clone(), None) {
+                Some(value) => value,
+                None => self.reader.get(&key)?,
+            };
+            bytes.extend_from_slice(&value.ok_or_else(|| unreadable_record(self.group))?);
+        }
+        KeyChange::take_all(&mut Decoder::new(bytes.into()))
+            .map_err(|_| unreadable_record(self.group))
+    }
+
+    /// Adds the edits that bring the engine up to date.
+    pub fn finish(self, out: &mut WriteBatch) {
+        out.edits.extend(self.changed.into_iter().map(|(key, value)| Edit::of(key, value)));
+    }
+
+    fn key(&self, id: TransactionId, row: u32) -> Bytes {
+        let mut name = Vec::new();
+        id.put(&mut name);
+        put_varint(&mut name, row.into());
+        EngineKey::Intent(&name).to_bytes(self.group)
+    }
+}

@@ -1,0 +1,86 @@
+//! What coordinators read, and which reads have to wait for a transaction.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use flin_mutant::{Bug, is_active};
+
+use crate::apply::element_changes::MergedElements;
+use crate::limits::PAGE_BYTES_MAX;
+use crate::operation::Read;
+use crate::read::view::{PartitionView, ReadResult};
+use crate::reply::{PairPage, Reply};
+use crate::transaction::fetch::{Fetch, Rows};
+use crate::transaction::operation::TransactionRead;
+use crate::transaction::table::{Participation, TransactionTable};
+use flin_storage::engine::Result;
+use flin_storage::ids::LogIndex;
+
+/// Whether `reads`, which arrived when the entry at `arrived` was committed, have to wait until a transaction finishes: its
+/// client may know already that it has committed.
+pub fn is_locked(table: &TransactionTable, reads: &[Read], arrived: LogIndex) -> bool {
+    // A read of one key can be ordered before all that prepared after it arrived, so that these do not starve it. With a second
+    // key it might see a write that came after them.
+    let ignores_later = || reads.iter().map(|read| read.keys().len()).sum::<usize>() <= 1;
+    !is_active(Bug::ReadThroughLocks)
+        && table.entries.values().any(|entry| {
+            reads.iter().any(|read| blocks(entry, read))
+                && !(entry.since > arrived && ignores_later())
+        })
+}
+
+fn blocks(transaction: &Participation, read: &Read) -> bool {
+    let locks = match read {
+        Read::Transaction(TransactionRead::Commits) => return false,
+        Read::Transaction(TransactionRead::Unlocked { .. }) => &transaction.locked,
+        _ => &transaction.changed,
+    };
+    match read.keys() {
+        [] => !locks.is_empty(),
+        keys => keys.iter().any(|key| locks.contains(key)),
+    }
+}
+
+pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResult<Reply> {
+    Ok(match read {
+        TransactionRead::Rows { key, fetch } => {
+            let (record, page) = (view.record(key)?, elements(view, key, fetch)?);
+            Rows {
+                applied: view.state.applied,
+                index_offset: view.state.restore.index_offset,
+                time: view.state.last_time,
+                record,
+                page,
+            }
+            .into_reply()
+        }
+        TransactionRead::Unlocked { .. } => Reply::Ok,
+        TransactionRead::Commits => Reply::of_count(view.state.transactions.commits),
+    })
+}
+
+fn elements(view: &PartitionView<'_>, key: &[u8], fetch: &Fetch) -> Result<PairPage> {
+    let PartitionView { reader, group, .. } = *view;
+    let stored = MergedElements { reader, group, key, changes: None, cleared: false };
+    let mut page = PairPage::default();
+    match fetch {
+        Fetch::Record => {}
+        Fetch::Element(element) => {
+            page.pairs.extend(stored.get(element)?.map(|value| (element.clone(), value)));
+        }
+        Fetch::Range { from, to, direction, limit } => {
+            let mut bytes = 0;
+            stored.visit(from, to.as_deref(), *direction, &mut |element, value| {
+                bytes += element.len() + value.len();
+                let element = Bytes::copy_from_slice(element);
+                page.pairs.push((element.clone(), Bytes::copy_from_slice(value)));
+                if page.pairs.len() < *limit as usize && bytes < PAGE_BYTES_MAX {
+                    return ControlFlow::Continue(());
+                }
+                page.next = Some(element);
+                ControlFlow::Break(())
+            })?;
+        }
+    }
+    Ok(page)
+}

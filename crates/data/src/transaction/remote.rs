@@ -1,0 +1,185 @@
+//! A partition as a coordinator reads it: row by row, each key in one version.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::keys::{EngineKey, Record, element_of, element_range};
+use crate::operation::Read;
+use crate::reply::{PairPage, Reply};
+use crate::transaction::fetch::{Fetch, Rows};
+use flin_storage::engine::{self, EngineError, Reader, Visit};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
+use flin_storage::merge::Direction;
+
+/// The elements of a scan's first page. Most scans stop after a few; each further page is so many times as long.
+const PAGE_ELEMENTS: u32 = 8;
+/// About the memory that a fetched row takes besides its bytes.
+const ROW_OVERHEAD_BYTES: usize = 96;
+/// No more elements are cached once a partition's rows take so much memory.
+const CACHE_BYTES: usize = 1 << 20;
+
+/// Why an attempt to run a transaction ends early. It has changed nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Abort {
+    /// A key changed while it was read.
+    #[error("another client changed a key of the transaction")]
+    Conflict,
+    /// A partition could not be read.
+    #[error("a partition of the transaction cannot be read")]
+    Unavailable,
+    /// It needs too much memory, or too large a log entry.
+    #[error("the transaction reads or changes too much data, use smaller ones")]
+    TooLarge,
+    /// The transaction wants to begin again, to leave out something that it has done.
+    #[error("the transaction begins again")]
+    Restart,
+}
+
+/// Where a transaction gets its data from. Calls may block.
+pub trait Source {
+    /// Rows of a key from any replica: the commit finds out if they are stale.
+    fn fetch(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort>;
+
+    /// The reply of a partition's leader.
+    fn read(&self, partition: PartitionId, read: Read) -> Result<Reply, Abort>;
+}
+
+/// What a transaction has read of a partition.
+pub(super) struct ReadSet {
+    pub records: BTreeMap<Bytes, Option<Record>>,
+    /// The least and the greatest applied index at which a record was read.
+    pub indexes: (LogIndex, LogIndex),
+    /// The time at which the transaction runs in this partition.
+    pub time: Timestamp,
+    /// See [`crate::restore::RestoreState::index_offset`].
+    pub index_offset: u64,
+    pub bytes: usize,
+    pages: BTreeMap<(Bytes, Fetch), PairPage>,
+}
+
+impl ReadSet {
+    /// Nothing yet, of the partition that has returned `first`.
+    pub fn new(first: &Rows, now: Timestamp) -> Self {
+        let (records, pages) = Default::default();
+        ReadSet {
+            records,
+            indexes: (first.applied, first.applied),
+            time: first.time.max(now),
+            index_offset: 0,
+            bytes: 0,
+            pages,
+        }
+    }
+
+    pub fn insert(&mut self, key: Bytes, Rows { applied, index_offset, record, .. }: Rows) {
+        self.index_offset = self.index_offset.max(index_offset);
+        self.indexes = (self.indexes.0.min(applied), self.indexes.1.max(applied));
+        self.bytes +=
+            ROW_OVERHEAD_BYTES + key.len() + record.as_ref().map_or(0, Record::size_bytes);
+        self.records.entry(key).or_insert(record);
+    }
+}
+
+/// Stands in for the engine. It has the records of its read set, and fetches their elements.
+pub(super) struct RemoteReader<'a> {
+    source: &'a dyn Source,
+    read_set: RefCell<&'a mut ReadSet>,
+    /// The cause of the last error.
+    pub abort: Cell<Abort>,
+}
+
+impl<'a> RemoteReader<'a> {
+    pub fn new(source: &'a dyn Source, read_set: &'a mut ReadSet) -> Self {
+        RemoteReader { source, read_set: read_set.into(), abort: Abort::Unavailable.into() }
+    }
+
+    fn fail(&self, abort: Abort) -> EngineError {
+        self.abort.set(abort);
+        EngineError::new("fetch rows", abort)
+    }
+
+    fn record(&self, key: &[u8]) -> engine::Result<(Bytes, Option<Record>)> {
+        let read_set = self.read_set.borrow();
+        let found = read_set.records.get_key_value(key);
+        found
+            .map(|(key, record)| (key.clone(), record.clone()))
+            .ok_or_else(|| self.fail(Abort::Unavailable))
+    }
+
+    fn page(&self, key: &[u8], fetch: Fetch) -> engine::Result<PairPage> {
+        let (key, record) = self.record(key)?;
+        let request = (key, fetch);
+        let mut read_set = self.read_set.borrow_mut();
+        if let Some(page) = read_set.pages.get(&request) {
+            return Ok(page.clone());
+        }
+        let rows =
+            self.source.fetch(&request.0, request.1.clone()).map_err(|abort| self.fail(abort))?;
+        // The state machine relies on elements that fit their record.
+        if rows.record != record {
+            return Err(self.fail(Abort::Conflict));
+        }
+        read_set.indexes.0 = read_set.indexes.0.min(rows.applied);
+        if read_set.bytes < CACHE_BYTES {
+            let sizes = rows
+                .page
+                .pairs
+                .iter()
+                .map(|(element, value)| ROW_OVERHEAD_BYTES + element.len() + value.len());
+            read_set.bytes += ROW_OVERHEAD_BYTES + sizes.sum::<usize>();
+            read_set.pages.insert(request, rows.page.clone());
+        }
+        Ok(rows.page)
+    }
+
+    fn visit(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        direction: Direction,
+        visit: Visit<'_>,
+    ) -> engine::Result<()> {
+        let Some((group, EngineKey::Element(key, first))) = EngineKey::parse(from) else {
+            return Err(self.fail(Abort::Unavailable));
+        };
+        let is_bounded = *to < element_range(group, key).1[..];
+        let mut to = is_bounded.then(|| Bytes::copy_from_slice(element_of(to, key)));
+        let (mut from, mut limit) = (Bytes::copy_from_slice(first), PAGE_ELEMENTS);
+        loop {
+            let page = self
+                .page(key, Fetch::Range { from: from.clone(), to: to.clone(), direction, limit })?;
+            let flow = page.pairs.iter().try_for_each(|(element, value)| {
+                visit(&EngineKey::Element(key, element).to_bytes(group), value)
+            });
+            let Some(last) = page.next.filter(|_| flow.is_continue()) else { return Ok(()) };
+            match direction {
+                Direction::Ascending => from = [&last[..], b"\0"].concat().into(),
+                Direction::Descending => to = Some(last),
+            }
+            limit = limit.saturating_mul(PAGE_ELEMENTS);
+        }
+    }
+}
+
+impl Reader for RemoteReader<'_> {
+    fn get(&self, engine_key: &[u8]) -> engine::Result<Option<Bytes>> {
+        match EngineKey::parse(engine_key) {
+            Some((_, EngineKey::Data(key))) => Ok(self.record(key)?.1.as_ref().map(Record::encode)),
+            Some((_, EngineKey::Element(key, element))) => {
+                let mut page = self.page(key, Fetch::Element(Bytes::copy_from_slice(element)))?;
+                Ok(page.pairs.pop().map(|(_, value)| value))
+            }
+            _ => Err(self.fail(Abort::Unavailable)),
+        }
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> engine::Result<()> {
+        self.visit(from, to, Direction::Ascending, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> engine::Result<()> {
+        self.visit(from, to, Direction::Descending, visit)
+    }
+}

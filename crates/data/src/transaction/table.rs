@@ -1,0 +1,177 @@
+//! The transactions that a partition takes part in, and their locks. The table is persisted in the group's record.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
+
+/// One attempt to commit a transaction. The older transaction has the lesser id, and precedence for locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TransactionId {
+    /// When the first attempt began.
+    pub started: Timestamp,
+    /// A number that no other attempt has.
+    pub nonce: u64,
+}
+
+/// The transactions of a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TransactionTable {
+    /// Transactions that read the partition before this index cannot prepare. 0 until its first transaction.
+    pub(crate) fence: LogIndex,
+    /// Where an outcome was last dropped that its coordinator may not know.
+    pub(crate) expired: LogIndex,
+    /// How many transactions over several partitions have changed this one.
+    pub(crate) commits: u64,
+    /// The transactions that hold locks, or whose outcome somebody may still ask for.
+    pub entries: BTreeMap<TransactionId, Participation>,
+}
+
+/// What a partition knows of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Participation {
+    /// How far it is.
+    pub phase: Phase,
+    /// All its partitions; none before it is prepared.
+    pub participants: Vec<PartitionId>,
+    /// The entry that took its locks.
+    pub(crate) since: LogIndex,
+    /// The keys that others may not change.
+    pub(crate) locked: KeySet,
+    /// Those of them that others may not read.
+    pub(crate) changed: KeySet,
+    /// The number of rows in which its changes are stored.
+    pub(crate) intent_rows: u32,
+}
+
+/// How far a transaction is in one partition. The numbers are persisted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    /// It has locked keys before it reads them.
+    Running = 0,
+    /// It waits for its outcome.
+    Prepared = 1,
+    /// Its changes are made, and it has no locks.
+    Committed = 2,
+}
+
+/// Keys as their sorted hashes. A collision only makes somebody wait who need not.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KeySet(Bytes);
+
+impl KeySet {
+    pub fn new<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> Self {
+        let mut hashes: Vec<_> = keys.into_iter().map(|key| xxh3_64(key).to_be_bytes()).collect();
+        hashes.sort_unstable();
+        KeySet(hashes.into_flattened().into())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn contains(&self, key: &[u8]) -> bool {
+        !self.is_empty() && self.hashes().binary_search(&xxh3_64(key).to_be_bytes()).is_ok()
+    }
+
+    pub fn intersects(&self, other: &KeySet) -> bool {
+        self.hashes().iter().any(|hash| other.hashes().binary_search(hash).is_ok())
+    }
+
+    fn hashes(&self) -> &[[u8; 8]] {
+        self.0.as_chunks().0
+    }
+}
+
+impl TransactionId {
+    pub(crate) fn put(self, out: &mut Vec<u8>) {
+        put_varint(out, self.started.0);
+        put_varint(out, self.nonce);
+    }
+
+    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        Ok(TransactionId { started: Timestamp(input.varint()?), nonce: input.varint()? })
+    }
+}
+
+impl Participation {
+    /// A transaction without locks and changes.
+    pub(crate) fn new(phase: Phase, participants: Vec<PartitionId>, since: LogIndex) -> Self {
+        let (locked, changed) = Default::default();
+        Participation { phase, participants, since, locked, changed, intent_rows: 0 }
+    }
+
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(self.phase as u8);
+        put_partitions(out, &self.participants);
+        put_varint(out, self.since.0);
+        put_bytes(out, &self.locked.0);
+        put_bytes(out, &self.changed.0);
+        put_varint(out, self.intent_rows.into());
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let error = input.expected("phase of a transaction");
+        let phases = [Phase::Running, Phase::Prepared, Phase::Committed];
+        Ok(Participation {
+            phase: *phases.get(usize::from(input.byte()?)).ok_or(error)?,
+            participants: take_partitions(input)?,
+            since: LogIndex(input.varint()?),
+            locked: KeySet(input.bytes()?),
+            changed: KeySet(input.bytes()?),
+            intent_rows: input.small()?,
+        })
+    }
+}
+
+impl TransactionTable {
+    /// Whether the partition has ever had a transaction. All its replicas know feature level 2 then.
+    pub(crate) fn is_used(&self) -> bool {
+        self.fence > LogIndex(0)
+    }
+
+    /// Whether some key may not be changed.
+    pub fn has_locks(&self) -> bool {
+        self.entries.values().any(|entry| !entry.locked.is_empty())
+    }
+
+    /// Whether `key` may not be changed.
+    pub fn is_locked(&self, key: &[u8]) -> bool {
+        self.entries.values().any(|entry| entry.locked.contains(key))
+    }
+
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        for number in [self.fence.0, self.expired.0, self.commits, self.entries.len() as u64] {
+            put_varint(out, number);
+        }
+        for (id, entry) in &self.entries {
+            id.put(out);
+            entry.put(out);
+        }
+    }
+
+    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let entry = |input: &mut _| Ok((TransactionId::take(input)?, Participation::take(input)?));
+        Ok(TransactionTable {
+            fence: LogIndex(input.varint()?),
+            expired: LogIndex(input.varint()?),
+            commits: input.varint()?,
+            entries: input.items(entry)?.into_iter().collect(),
+        })
+    }
+}
+
+pub(super) fn put_partitions(out: &mut Vec<u8>, partitions: &[PartitionId]) {
+    put_varint(out, partitions.len() as u64);
+    partitions.iter().for_each(|partition| put_varint(out, partition.0.into()));
+}
+
+pub(super) fn take_partitions(input: &mut Decoder) -> Result<Vec<PartitionId>, Malformed> {
+    input.items(|input| {
+        let error = input.expected("partition");
+        u16::try_from(input.varint()?).map(PartitionId).map_err(|_| error)
+    })
+}

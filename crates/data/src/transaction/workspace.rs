@@ -1,0 +1,259 @@
+//! A transaction while it runs on its coordinator, where nobody else sees it.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::apply::Apply;
+use crate::apply::write_buffer::BufferedKeys;
+use crate::collection::Elements;
+use crate::event::EventLog;
+use crate::keys::{GroupState, Record};
+use crate::limits::{PREPARE_BYTES_MAX, TRANSACTION_BYTES_MAX};
+use crate::operation::{Read, Write};
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::slot::partition_of_key;
+use crate::transaction::change::KeyChange;
+use crate::transaction::fetch::{Fetch, Rows};
+use crate::transaction::operation::Prepare;
+use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
+use flin_storage::engine;
+use flin_storage::ids::{PartitionId, Timestamp};
+
+/// What one attempt of a transaction has read and changed.
+pub struct Workspace {
+    partitions: u16,
+    now: Timestamp,
+    shares: BTreeMap<PartitionId, Share>,
+    /// The memory of all shares.
+    bytes: usize,
+}
+
+/// The part of a workspace that is about one partition.
+struct Share {
+    /// It may have records that were fetched ahead and never used.
+    read_set: ReadSet,
+    /// The keys that were used.
+    buffered: BufferedKeys,
+    ids_given: u64,
+    grows: bool,
+}
+
+/// Executes operations on any keys. Each sees those before it.
+pub struct Transaction<'a> {
+    workspace: &'a mut Workspace,
+    source: &'a dyn Source,
+    /// The keyspace events of its writes.
+    pub event_log: EventLog,
+}
+
+impl Workspace {
+    /// An empty workspace at the time `now`, for a cluster of so many `partitions`.
+    pub fn new(partitions: u16, now: Timestamp) -> Self {
+        Workspace { partitions, now, shares: BTreeMap::new(), bytes: 0 }
+    }
+
+    /// Adds the record of a key, so that the transaction need not wait for it.
+    ///
+    /// # Errors
+    /// [`Abort::TooLarge`] if the workspace is full.
+    pub fn insert(&mut self, key: Bytes, rows: Rows) -> Result<(), Abort> {
+        let share =
+            self.shares.entry(partition_of_key(&key, self.partitions)).or_insert_with(|| Share {
+                read_set: ReadSet::new(&rows, self.now),
+                buffered: BufferedKeys::default(),
+                ids_given: 0,
+                grows: false,
+            });
+        self.bytes -= share.bytes();
+        share.read_set.insert(key, rows);
+        self.bytes += share.bytes();
+        self.check_size()
+    }
+
+    fn check_size(&self) -> Result<(), Abort> {
+        if self.bytes > TRANSACTION_BYTES_MAX { Err(Abort::TooLarge) } else { Ok(()) }
+    }
+
+    /// The transaction that runs here.
+    pub fn transaction<'a>(&'a mut self, source: &'a dyn Source) -> Transaction<'a> {
+        Transaction { workspace: self, source, event_log: EventLog::default() }
+    }
+
+    /// The keys that the transaction has used.
+    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.shares.values().flat_map(|share| share.buffered.names())
+    }
+
+    /// What each participant has to prepare.
+    ///
+    /// # Errors
+    /// [`Abort::TooLarge`] if one of them does not fit into a log entry.
+    pub fn into_prepares(mut self) -> Result<BTreeMap<PartitionId, Prepare>, Abort> {
+        self.shares.retain(|_, share| share.buffered.names().next().is_some());
+        let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
+        let prepare = |(partition, Share { read_set, buffered, ids_given, grows })| {
+            let mark =
+                |key: &Bytes| (key.clone(), read_set.records[key].as_ref().map_or(0, Record::mark));
+            let prepare = Prepare {
+                participants: participants.clone(),
+                read_index: read_set.indexes.0,
+                marks: buffered.names().map(mark).collect(),
+                changes: buffered.into_changes(),
+                grows,
+                ids_given: u32::try_from(ids_given).unwrap_or(u32::MAX),
+            };
+            if prepare.size_bytes() > PREPARE_BYTES_MAX {
+                Err(Abort::TooLarge)
+            } else {
+                Ok((partition, prepare))
+            }
+        };
+        self.shares.into_iter().map(prepare).collect()
+    }
+}
+
+impl Share {
+    fn bytes(&self) -> usize {
+        self.read_set.bytes + self.buffered.memory_bytes()
+    }
+}
+
+impl Transaction<'_> {
+    /// The number of partitions of the cluster.
+    pub fn partitions(&self) -> u16 {
+        self.workspace.partitions
+    }
+
+    /// When this attempt began. Time stands still in a transaction.
+    pub fn now(&self) -> Timestamp {
+        self.workspace.now
+    }
+
+    /// Executes a write, which is refused unless it names keys of one partition.
+    pub fn write(&mut self, write: Write) -> Result<Reply, Abort> {
+        if let Err(refusal) = write.check() {
+            return Ok(refusal.into());
+        }
+        let keys = write.keys();
+        let mut partitions = keys.iter().map(|key| partition_of_key(key, self.partitions()));
+        if !partitions.next().is_some_and(|first| partitions.all(|other| other == first)) {
+            return Ok(Refusal::NotInBatch.into());
+        }
+        self.run(&keys, write.grows(), |apply| apply.write(write))
+    }
+
+    /// Executes a read, which is refused unless it names keys of one partition.
+    pub fn read(&mut self, read: Read) -> Result<Reply, Abort> {
+        self.write(Write::Ask(read))
+    }
+
+    /// Executes a read outside of the transaction, such as a scan: it does not see its changes, and is not validated.
+    pub fn read_committed(&self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
+        self.source.read(partition, read)
+    }
+
+    /// Whether `key` was read or written so far.
+    pub fn has_used(&self, key: &[u8]) -> bool {
+        let share = self.workspace.shares.get(&partition_of_key(key, self.partitions()));
+        share.is_some_and(|share| share.buffered.contains(key))
+    }
+
+    /// The keys that were used so far.
+    pub fn keys(&self) -> Vec<Bytes> {
+        self.workspace.keys().cloned().collect()
+    }
+
+    /// Whether `key` is a hash with a field that expires.
+    pub fn has_expiring_fields(&mut self, key: &Bytes) -> Result<bool, Abort> {
+        self.run(std::slice::from_ref(key), false, |Apply { context }| {
+            let entry = context.buffer.entry(key, context.state.last_time)?;
+            Ok(entry.record().is_some_and(|record| record.first_field_expiry().is_some()))
+        })
+    }
+
+    /// Replaces whatever `to` holds by the value and expiry of `from`, and returns whether that exists. If not, nothing changes.
+    /// The caller has checked the length of both keys, and that neither is a queue or a topic, which may have shards.
+    pub fn copy(&mut self, from: &Bytes, to: &Bytes) -> Result<bool, Abort> {
+        let mut elements = Vec::new();
+        let mut bytes = 0;
+        let record = self.run(std::slice::from_ref(from), false, |Apply { context }| {
+            let record = context.buffer.entry(from, context.state.last_time)?.record().cloned();
+            if let Some(record) = record.as_ref().filter(|record| record.kind.is_collection())
+                && let Some(collection) = context.collection(from, record.kind)?
+            {
+                collection.visit(&[], &mut |element, value| {
+                    bytes += element.len() + value.len();
+                    elements.push((
+                        Bytes::copy_from_slice(element),
+                        Some(Bytes::copy_from_slice(value)),
+                    ));
+                    if bytes > PREPARE_BYTES_MAX {
+                        ControlFlow::Break(())
+                    } else {
+                        ControlFlow::Continue(())
+                    }
+                })?;
+            }
+            Ok(record)
+        })?;
+        if bytes > PREPARE_BYTES_MAX {
+            return Err(Abort::TooLarge);
+        }
+        if record.is_none() {
+            return Ok(false);
+        }
+        let change = KeyChange { key: to.clone(), record, clears: true, elements };
+        self.run(std::slice::from_ref(to), true, |Apply { context }| {
+            context.buffer.install(change, context.state.last_time)
+        })?;
+        self.event_log.record(to, "copy_to");
+        Ok(true)
+    }
+
+    /// Lets the state machine do `work` on `keys`, which are of one partition.
+    fn run<T>(
+        &mut self,
+        keys: &[Bytes],
+        grows: bool,
+        work: impl FnOnce(&mut Apply<'_>) -> engine::Result<T>,
+    ) -> Result<T, Abort> {
+        let workspace = &mut *self.workspace;
+        let partition = partition_of_key(&keys[0], workspace.partitions);
+        for key in keys {
+            if !workspace
+                .shares
+                .get(&partition)
+                .is_some_and(|share| share.read_set.records.contains_key(key))
+            {
+                workspace.insert(key.clone(), self.source.fetch(key, Fetch::Record)?)?;
+            }
+        }
+        let share = workspace.shares.get_mut(&partition).expect("a key of it was fetched");
+        workspace.bytes -= share.bytes();
+        share.grows |= grows;
+        // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that these keys have.
+        let (index, time) = (share.read_set.indexes.1.next(), share.read_set.time);
+        let mut state = GroupState::blank();
+        state.restore.index_offset = share.read_set.index_offset;
+        let reader = RemoteReader::new(self.source, &mut share.read_set);
+        let mut apply = Apply::begin(&reader, partition.group(), &mut state);
+        let context = &mut apply.context;
+        context.begin_command(index, time);
+        context.ids_given = share.ids_given;
+        context.buffer.version_all_kinds();
+        context.buffer.swap_keys(&mut share.buffered);
+        // Keys that are only read are loaded as well: they are validated, and removed if they have expired.
+        let loaded = keys.iter().try_for_each(|key| context.buffer.entry(key, time).map(drop));
+        // Only from here on: the partition itself reports what has expired.
+        apply.event_log().is_enabled = self.event_log.is_enabled;
+        let result = loaded.and_then(|()| work(&mut apply)).map_err(|_| reader.abort.get());
+        apply.context.buffer.swap_keys(&mut share.buffered);
+        self.event_log.events.append(&mut apply.event_log().events);
+        share.ids_given = apply.context.ids_given;
+        workspace.bytes += share.bytes();
+        workspace.check_size().and(result)
+    }
+}

@@ -1,0 +1,500 @@
+//! What a partition should do, said as simply as possible: one sorted map, one write at a time.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use flin_data::keys::hash_of;
+use flin_data::operation::{
+    Condition, End, ExpireCondition, ExpireTime, Expiry, Kind, ListRead, ListWrite, MemberPart,
+    MembersRead, MembersWrite, Read, Refusal, Reply, TtlUnit, Write,
+};
+
+/// What a key holds.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Held {
+    String(Vec<u8>),
+    /// Members in the order of their hashes, with their values; of a hash or a set.
+    Members(Kind, BTreeMap<(u64, Bytes), Bytes>),
+    List(Vec<Bytes>),
+}
+
+impl Held {
+    pub fn kind(&self) -> Kind {
+        match self {
+            Held::String(_) => Kind::String,
+            Held::Members(kind, _) => *kind,
+            Held::List(_) => Kind::List,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        match self {
+            Held::String(_) => false,
+            Held::Members(_, members) => members.is_empty(),
+            Held::List(values) => values.is_empty(),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Model {
+    pub keys: BTreeMap<Vec<u8>, (Held, Option<i64>)>,
+    pub now: i64,
+}
+
+type Outcome = Result<Reply, Refusal>;
+
+impl Model {
+    pub fn write(&mut self, stamp: i64, write: &Write) -> Reply {
+        self.now = self.now.max(stamp);
+        match write {
+            Write::Atomic(writes) => {
+                Reply::Array(writes.iter().map(|write| self.write(stamp, write)).collect())
+            }
+            write => self.single(write).unwrap_or_else(Reply::Refused),
+        }
+    }
+
+    pub fn any(&self, key: &Bytes) -> Option<(Held, Option<i64>)> {
+        let there = self.keys.get(&key[..])?;
+        if there.1.is_some_and(|at| at <= self.now) { None } else { Some(there.clone()) }
+    }
+
+    /// What there is of a string; operations on strings are refused before where there is something else.
+    fn live(&self, key: &Bytes) -> Option<(Vec<u8>, Option<i64>)> {
+        match self.any(key)? {
+            (Held::String(value), at) => Some((value, at)),
+            _ => None,
+        }
+    }
+
+    fn put(&mut self, key: &Bytes, value: Vec<u8>, at: Option<i64>) {
+        self.hold(key, Held::String(value), at);
+    }
+
+    fn hold(&mut self, key: &Bytes, held: Held, at: Option<i64>) {
+        if at.is_some_and(|at| at <= self.now) || held.is_empty() {
+            self.keys.remove(&key[..]);
+        } else {
+            self.keys.insert(key.to_vec(), (held, at));
+        }
+    }
+
+    fn expects(&self, key: &Bytes, kind: Kind) -> Result<(), Refusal> {
+        match self.any(key) {
+            Some((held, _)) if held.kind() != kind => Err(Refusal::WrongType),
+            _ => Ok(()),
+        }
+    }
+
+    fn positive(&self, expiry: Expiry, old: Option<i64>) -> Result<Option<i64>, Refusal> {
+        match expiry {
+            Expiry::None => Ok(None),
+            Expiry::Keep => Ok(old),
+            Expiry::In(ms) if ms > 0 => {
+                self.now.checked_add(ms).map(Some).ok_or(Refusal::InvalidExpire)
+            }
+            Expiry::At(ms) if ms > 0 => Ok(Some(ms)),
+            _ => Err(Refusal::InvalidExpire),
+        }
+    }
+
+    fn single(&mut self, write: &Write) -> Outcome {
+        match write {
+            Write::Set { key, expiry, return_old: true, .. } => {
+                self.positive(*expiry, None)?;
+                self.expects(key, Kind::String)?;
+            }
+            Write::GetDel { key }
+            | Write::GetEx { key, .. }
+            | Write::Increment { key, .. }
+            | Write::Append { key, .. }
+            | Write::SetRange { key, .. }
+            | Write::CompareAndSet { key, .. } => self.expects(key, Kind::String)?,
+            _ => {}
+        }
+        Ok(match write {
+            Write::Set { key, value, expiry, condition, return_old } => {
+                let old = self.any(key);
+                let at = self.positive(*expiry, old.as_ref().and_then(|old| old.1))?;
+                let holds = match condition {
+                    Condition::Always => true,
+                    Condition::IfAbsent => old.is_none(),
+                    Condition::IfPresent => old.is_some(),
+                };
+                if holds {
+                    self.put(key, value.to_vec(), at);
+                }
+                match (return_old, old) {
+                    (true, Some((Held::String(old), _))) => Reply::Bytes(old.into()),
+                    (true, None) => Reply::Nil,
+                    _ => {
+                        if holds {
+                            Reply::Ok
+                        } else {
+                            Reply::Nil
+                        }
+                    }
+                }
+            }
+            Write::SetMany { pairs } => {
+                pairs.iter().for_each(|(key, value)| self.put(key, value.to_vec(), None));
+                Reply::Ok
+            }
+            Write::GetDel { key } => {
+                let old = self.live(key);
+                self.keys.remove(&key[..]);
+                Reply::of_value(old.map(|old| old.0.into()))
+            }
+            Write::GetEx { key, expiry } => {
+                let Some((value, old)) = self.live(key) else { return Ok(Reply::Nil) };
+                let at = self.positive(*expiry, old)?;
+                self.put(key, value.clone(), at);
+                Reply::Bytes(value.into())
+            }
+            Write::Delete { keys } => {
+                let mut deleted = 0;
+                for key in keys {
+                    deleted += i64::from(self.any(key).is_some());
+                    self.keys.remove(&key[..]);
+                }
+                Reply::Int(deleted)
+            }
+            Write::Increment { key, by } => {
+                let (text, at) = self.live(key).unwrap_or((b"0".to_vec(), None));
+                let text = String::from_utf8(text).map_err(|_| Refusal::NotAnInteger)?;
+                let number: i64 = text.parse().map_err(|_| Refusal::NotAnInteger)?;
+                if number.to_string() != text {
+                    return Err(Refusal::NotAnInteger);
+                }
+                let sum = number.checked_add(*by).ok_or(Refusal::Overflow)?;
+                self.put(key, sum.to_string().into_bytes(), at);
+                Reply::Int(sum)
+            }
+            Write::Append { key, value } => {
+                let (old, at) = self.live(key).unwrap_or_default();
+                let new = [&old[..], value].concat();
+                let length = new.len() as i64;
+                self.put(key, new, at);
+                Reply::Int(length)
+            }
+            Write::SetRange { key, offset, value } => {
+                let offset = usize::try_from(*offset).map_err(|_| Refusal::OffsetOutOfRange)?;
+                let (mut new, at) = self.live(key).unwrap_or_default();
+                if !value.is_empty() {
+                    new.resize(new.len().max(offset + value.len()), 0);
+                    new[offset..offset + value.len()].copy_from_slice(value);
+                    self.put(key, new.clone(), at);
+                }
+                Reply::Int(new.len() as i64)
+            }
+            Write::Expire { key, at, condition } => {
+                let new = match at {
+                    ExpireTime::In(ms) => {
+                        self.now.checked_add(*ms).ok_or(Refusal::InvalidExpire)?
+                    }
+                    ExpireTime::At(ms) => *ms,
+                };
+                let Some((held, old)) = self.any(key) else { return Ok(Reply::Int(0)) };
+                let holds = match condition {
+                    ExpireCondition::Always => true,
+                    ExpireCondition::Nx => old.is_none(),
+                    ExpireCondition::Xx => old.is_some(),
+                    ExpireCondition::Gt => new > old.unwrap_or(i64::MAX),
+                    ExpireCondition::Lt => old.is_none() || new < old.unwrap_or(i64::MAX),
+                    ExpireCondition::XxLt => old.is_some() && new < old.unwrap_or(i64::MAX),
+                };
+                if holds {
+                    self.hold(key, held, Some(new));
+                }
+                Reply::Int(i64::from(holds))
+            }
+            Write::Persist { key } => match self.any(key) {
+                Some((held, Some(_))) => {
+                    self.hold(key, held, None);
+                    Reply::Int(1)
+                }
+                _ => Reply::Int(0),
+            },
+            Write::CompareAndSet { key, expected, value } => {
+                let there = self.live(key).map(|there| Bytes::from(there.0));
+                if there != *expected {
+                    return Ok(Reply::of_value(there));
+                }
+                match value {
+                    Some(value) => self.put(key, value.to_vec(), None),
+                    None => drop(self.keys.remove(&key[..])),
+                }
+                Reply::Ok
+            }
+            Write::Members { key, kind, write } => {
+                self.expects(key, *kind)?;
+                let (held, at) =
+                    self.any(key).unwrap_or((Held::Members(*kind, BTreeMap::new()), None));
+                let Held::Members(_, mut members) = held else { return Err(Refusal::WrongType) };
+                let reply = change_members(&mut members, write)?;
+                self.hold(key, Held::Members(*kind, members), at);
+                reply
+            }
+            Write::List { key, write: ListWrite::Move { from, to, into } } => {
+                self.expects(key, Kind::List)?;
+                let Some((Held::List(mut source), at)) = self.any(key) else {
+                    return Ok(Reply::Nil);
+                };
+                self.expects(to, Kind::List)?;
+                let value = source.remove(if *from == End::Front { 0 } else { source.len() - 1 });
+                if to != key {
+                    self.hold(key, Held::List(source), at);
+                    source = Vec::new();
+                }
+                let (mut target, at) = match self.any(to) {
+                    Some((Held::List(target), at)) if to != key => (target, at),
+                    _ if to != key => (Vec::new(), None),
+                    _ => (source, at),
+                };
+                target.insert(if *into == End::Front { 0 } else { target.len() }, value.clone());
+                self.hold(to, Held::List(target), at);
+                Reply::Bytes(value)
+            }
+            Write::Transaction { .. } | Write::Restore { .. } | Write::Database(_) => {
+                panic!("{write:?} is not generated")
+            }
+            Write::List { key, write } => {
+                self.expects(key, Kind::List)?;
+                let (held, at) = self.any(key).unwrap_or((Held::List(Vec::new()), None));
+                let Held::List(mut values) = held else { return Err(Refusal::WrongType) };
+                let reply = change_list(&mut values, write)?;
+                self.hold(key, Held::List(values), at);
+                reply
+            }
+            Write::SortedSet { .. }
+            | Write::Queue { .. }
+            | Write::Stream { .. }
+            | Write::Topic { .. } => {
+                panic!("sorted sets, queues, streams and topics have models of their own")
+            }
+            Write::Atomic(_) | Write::IfUnchanged { .. } => return Err(Refusal::NestedBatch),
+            Write::Ask(read) => return self.answer(read),
+            Write::Flush => {
+                self.keys.clear();
+                Reply::Ok
+            }
+            // How many records are left to remove depends on what was met before; the test looks at that.
+            Write::ExpireDue { .. } => Reply::Int(0),
+            Write::String { .. } => unreachable!("is compared with Redis"),
+        })
+    }
+
+    /// The answer at `now`, for reads without pages.
+    pub fn read(&mut self, now: i64, read: &Read) -> Reply {
+        self.now = self.now.max(now);
+        self.answer(read).unwrap_or_else(Reply::Refused)
+    }
+
+    fn answer(&self, read: &Read) -> Outcome {
+        let value = |key: &Bytes| self.live(key).map(|there| Bytes::from(there.0));
+        if let Read::Get { key } | Read::GetWithTtl { key } | Read::Length { key } = read {
+            self.expects(key, Kind::String)?;
+        }
+        Ok(match read {
+            Read::Get { key } => Reply::of_value(value(key)),
+            Read::GetWithTtl { key } => match self.live(key) {
+                None => Reply::Nil,
+                Some((value, at)) => Reply::Array(vec![
+                    Reply::Bytes(value.into()),
+                    at.map_or(Reply::Nil, |at| Reply::Int(at - self.now)),
+                ]),
+            },
+            Read::GetMany { keys } => {
+                Reply::Array(keys.iter().map(|key| Reply::of_value(value(key))).collect())
+            }
+            Read::Exists { keys } => {
+                Reply::Int(keys.iter().filter(|key| self.any(key).is_some()).count() as i64)
+            }
+            Read::Length { key } => Reply::Int(value(key).map_or(0, |value| value.len()) as i64),
+            Read::Ttl { key, unit, absolute } => Reply::Int(match self.any(key) {
+                None => -2,
+                Some((_, None)) => -1,
+                Some((_, Some(at))) => {
+                    let ms = if *absolute { at } else { at - self.now };
+                    if *unit == TtlUnit::Seconds { ms.saturating_add(500) / 1000 } else { ms }
+                }
+            }),
+            Read::Type { key } => Reply::Type(self.any(key).map(|(held, _)| held.kind())),
+            Read::Members { key, kind, read } => {
+                self.expects(key, *kind)?;
+                match self.any(key) {
+                    Some((Held::Members(_, members), _)) => ask_members(&members, read),
+                    _ => ask_members(&BTreeMap::new(), read),
+                }
+            }
+            Read::List { key, read } => {
+                self.expects(key, Kind::List)?;
+                match self.any(key) {
+                    Some((Held::List(values), _)) => ask_list(&values, read),
+                    _ => ask_list(&[], read),
+                }
+            }
+            Read::Count => Reply::Int(self.live_keys().len() as i64),
+            other => panic!("{other:?} is tested by its pages"),
+        })
+    }
+
+    pub fn live_keys(&self) -> Vec<Vec<u8>> {
+        let live = |(_, at): &(Held, Option<i64>)| at.is_none_or(|at| at > self.now);
+        self.keys.iter().filter(|(_, there)| live(there)).map(|(key, _)| key.clone()).collect()
+    }
+}
+
+fn place(member: &Bytes) -> (u64, Bytes) {
+    (hash_of(member), member.clone())
+}
+
+fn change_members(there: &mut BTreeMap<(u64, Bytes), Bytes>, write: &MembersWrite) -> Outcome {
+    Ok(match write {
+        MembersWrite::Put { members, if_absent } => {
+            let before = there.len();
+            for (member, value) in members {
+                if !(*if_absent && there.contains_key(&place(member))) {
+                    there.insert(place(member), value.clone());
+                }
+            }
+            Reply::Int((there.len() - before) as i64)
+        }
+        MembersWrite::Remove { members } => {
+            let removed = members.iter().filter(|member| there.remove(&place(member)).is_some());
+            Reply::Int(removed.count() as i64)
+        }
+        MembersWrite::Increment { member, by } => {
+            let old = there.get(&place(member)).map_or("0".into(), |old| old.clone());
+            let text = String::from_utf8(old.to_vec()).map_err(|_| Refusal::MemberNotAnInteger)?;
+            let number: i64 = text.parse().map_err(|_| Refusal::MemberNotAnInteger)?;
+            if number.to_string() != text {
+                return Err(Refusal::MemberNotAnInteger);
+            }
+            let sum = number.checked_add(*by).ok_or(Refusal::Overflow)?;
+            there.insert(place(member), sum.to_string().into());
+            Reply::Int(sum)
+        }
+        // With fewer than all, the choice is random.
+        MembersWrite::IncrementFloat { .. } => unreachable!("is compared with Redis"),
+        MembersWrite::Expire { .. } | MembersWrite::Persist { .. } => unreachable!("not generated"),
+        MembersWrite::Pop { .. } => {
+            let all = std::mem::take(there);
+            Reply::Array(all.into_keys().map(|(_, member)| Reply::Bytes(member)).collect())
+        }
+    })
+}
+
+fn ask_members(there: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Reply {
+    let value = |member: &Bytes| there.get(&place(member)).cloned();
+    match read {
+        MembersRead::Count => Reply::Int(there.len() as i64),
+        MembersRead::Get { member } => Reply::of_value(value(member)),
+        MembersRead::GetMany { members } => {
+            Reply::Array(members.iter().map(|member| Reply::of_value(value(member))).collect())
+        }
+        MembersRead::Has { members } => Reply::Array(
+            members.iter().map(|member| Reply::Int(i64::from(value(member).is_some()))).collect(),
+        ),
+        MembersRead::Ttl { .. } => unreachable!("not generated"),
+        MembersRead::Length { member } => {
+            Reply::Int(value(member).map_or(0, |value| value.len()) as i64)
+        }
+        MembersRead::All { part } => {
+            let one = |((_, member), value): (&(u64, Bytes), &Bytes)| match part {
+                MemberPart::Member => vec![member.clone()],
+                MemberPart::Value => vec![value.clone()],
+                MemberPart::Both => vec![member.clone(), value.clone()],
+            };
+            Reply::Array(there.iter().flat_map(one).map(Reply::Bytes).collect())
+        }
+        other => panic!("{other:?} is tested by itself"),
+    }
+}
+
+/// The values from `start` to `stop`, negative ones counted from the end.
+fn span(length: usize, start: i64, stop: i64) -> std::ops::Range<usize> {
+    let length = length as i128;
+    let from_front = |at: i64| if at < 0 { i128::from(at) + length } else { i128::from(at) };
+    let (start, end) = (from_front(start).max(0), (from_front(stop) + 1).min(length));
+    if start < end { start as usize..end as usize } else { 0..0 }
+}
+
+fn change_list(values: &mut Vec<Bytes>, write: &ListWrite) -> Outcome {
+    Ok(match write {
+        ListWrite::Push { values: new, end, if_present } => {
+            if !(*if_present && values.is_empty()) {
+                for value in new {
+                    values.insert(if *end == End::Front { 0 } else { values.len() }, value.clone());
+                }
+            }
+            Reply::Int(values.len() as i64)
+        }
+        ListWrite::Pop { .. } if values.is_empty() => Reply::Nil,
+        ListWrite::Pop { count, end } => {
+            let mut popped = Vec::new();
+            while popped.len() < *count as usize && !values.is_empty() {
+                let at = if *end == End::Front { 0 } else { values.len() - 1 };
+                popped.push(Reply::Bytes(values.remove(at)));
+            }
+            Reply::Array(popped)
+        }
+        ListWrite::Remove { count, value } => {
+            let before = values.len();
+            for _ in 0..if *count == 0 { u64::MAX } else { count.unsigned_abs() } {
+                let at = match *count < 0 {
+                    true => values.iter().rposition(|there| there == value),
+                    false => values.iter().position(|there| there == value),
+                };
+                let Some(at) = at else { break };
+                values.remove(at);
+            }
+            Reply::Int((before - values.len()) as i64)
+        }
+        ListWrite::Set { index, value } => {
+            let at = span(values.len(), *index, *index);
+            if values.is_empty() {
+                return Err(Refusal::NoSuchKey);
+            }
+            *values[at].first_mut().ok_or(Refusal::IndexOutOfRange)? = value.clone();
+            Reply::Ok
+        }
+        ListWrite::Insert { .. } if values.is_empty() => Reply::Int(0),
+        ListWrite::Insert { pivot, value, before } => {
+            let Some(at) = values.iter().position(|there| there == pivot) else {
+                return Ok(Reply::Int(-1));
+            };
+            values.insert(at + usize::from(!before), value.clone());
+            Reply::Int(values.len() as i64)
+        }
+        ListWrite::Trim { start, stop } => {
+            *values = values[span(values.len(), *start, *stop)].to_vec();
+            Reply::Ok
+        }
+        ListWrite::Move { .. } => panic!("it is about two lists"),
+    })
+}
+
+fn ask_list(values: &[Bytes], read: &ListRead) -> Reply {
+    match read {
+        ListRead::Length => Reply::Int(values.len() as i64),
+        ListRead::Get { index } => {
+            Reply::of_value(values[span(values.len(), *index, *index)].first().cloned())
+        }
+        ListRead::Find { value, from, skip, count, within } => {
+            let mut indexes: Vec<usize> = (0..values.len()).collect();
+            if *from == End::Back {
+                indexes.reverse();
+            }
+            indexes.truncate(*within as usize);
+            indexes.retain(|index| values[*index] == *value);
+            let found = indexes.into_iter().skip(*skip as usize).take(*count as usize);
+            Reply::Array(found.map(|index| Reply::Int(index as i64)).collect())
+        }
+        ListRead::Range { start, stop } => {
+            let values = &values[span(values.len(), *start, *stop)];
+            Reply::Array(values.iter().cloned().map(Reply::Bytes).collect())
+        }
+    }
+}

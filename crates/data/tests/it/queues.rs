@@ -1,0 +1,487 @@
+//! Random lives of a queue: it does what the simplest one would do, and keeps exact books.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use flin_data::operation::{
+    Inspection, Message, MessagePosition, MessageState, QueueRead, QueueSetting, QueueSettings,
+    QueueWrite, Read, Receipt, Refusal, Reply, WaitFor, Write,
+};
+use proptest::prelude::*;
+
+use crate::partition::Partition;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Place {
+    Ready,
+    Delayed(u64),
+    Leased(u64),
+    Dead(&'static str),
+}
+
+#[derive(Clone, Debug)]
+struct Held {
+    id: u64,
+    payload: Bytes,
+    priority: u8,
+    deliveries: u32,
+    forgiven: u32,
+    expires: Option<u64>,
+    place: Place,
+}
+
+/// All messages in the order of their ids.
+#[derive(Default)]
+struct Model {
+    messages: Vec<Held>,
+    known: BTreeMap<Bytes, (u64, u64)>,
+    settings: BTreeMap<QueueSetting, u64>,
+    now: u64,
+}
+
+/// A change, with receipts chosen among all that there ever were.
+#[derive(Clone, Debug)]
+enum Step {
+    Plain(QueueWrite),
+    Acknowledge(Vec<usize>),
+    Return(Vec<usize>, u64),
+    Extend(Vec<usize>, u64),
+    /// Of a message that was leased before, whatever its state is now.
+    RedriveOne(usize),
+    RemoveDead(usize),
+}
+
+impl Model {
+    fn setting(&self, setting: QueueSetting) -> u64 {
+        let default = || QueueSettings::default().get(setting);
+        self.settings.get(&setting).copied().unwrap_or_else(default)
+    }
+
+    /// Goes on to `now`, one event after the other.
+    fn settle(&mut self, now: u64) {
+        self.now = now;
+        loop {
+            let returns = self.messages.iter().filter_map(|held| match held.place {
+                Place::Delayed(moment) | Place::Leased(moment) => Some((moment, 0, held.id)),
+                Place::Ready | Place::Dead(_) => None,
+            });
+            let ends = self.messages.iter().filter_map(|held| match held.place {
+                Place::Ready | Place::Delayed(_) => Some((held.expires?, 1, held.id)),
+                Place::Leased(_) | Place::Dead(_) => None,
+            });
+            let Some((_, what, id)) = returns.chain(ends).filter(|due| due.0 <= now).min() else {
+                return;
+            };
+            let at = self.messages.iter().position(|held| held.id == id).expect("it is there");
+            if what == 1 {
+                self.messages.remove(at);
+            } else if let Place::Leased(_) = self.messages[at].place {
+                self.take_back(at, 0, "its lease ended");
+            } else {
+                self.make_ready(at);
+            }
+        }
+    }
+
+    fn make_ready(&mut self, at: usize) {
+        if self.messages[at].expires.is_some_and(|moment| moment <= self.now) {
+            self.messages.remove(at);
+        } else {
+            self.messages[at].place = Place::Ready;
+        }
+    }
+
+    fn take_back(&mut self, at: usize, delay_ms: u64, reason: &'static str) {
+        let most = self.setting(QueueSetting::MaxDeliveries);
+        let held = &mut self.messages[at];
+        if most > 0 && u64::from(held.deliveries - held.forgiven) >= most {
+            held.place = Place::Dead(reason);
+        } else if delay_ms > 0 && held.expires.is_none_or(|moment| moment > self.now) {
+            held.place = Place::Delayed(self.now + delay_ms);
+        } else {
+            self.make_ready(at);
+        }
+    }
+
+    /// The places of messages that are ready, in the order in which they go.
+    fn ready(&self) -> Vec<usize> {
+        let is_ready = |at: &usize| self.messages[*at].place == Place::Ready;
+        let mut ready: Vec<_> = (0..self.messages.len()).filter(is_ready).collect();
+        ready.sort_by_key(|at| std::cmp::Reverse(self.messages[*at].priority));
+        ready
+    }
+
+    fn count(&self, counts: impl Fn(Place) -> bool) -> usize {
+        self.messages.iter().filter(|held| counts(held.place)).count()
+    }
+
+    /// The message whose receipt this is, if it is still good.
+    fn good(&self, receipt: Receipt) -> Option<usize> {
+        let at = self.messages.iter().position(|held| held.id == receipt.id)?;
+        let held = &self.messages[at];
+        let is_leased = matches!(held.place, Place::Leased(_));
+        (is_leased && held.deliveries == receipt.delivery).then_some(at)
+    }
+
+    /// Does a change; `ids` are those that the partition has given.
+    fn change(&mut self, write: &QueueWrite, mut ids: impl Iterator<Item = u64>) -> Reply {
+        match write {
+            QueueWrite::Push { messages, priority, delay_ms, ttl_ms, .. } => {
+                let mut replies = Vec::new();
+                for message in messages {
+                    let id = ids.next().unwrap_or_default();
+                    match self.push(message, *priority, *delay_ms, *ttl_ms, id) {
+                        Err(refusal) if replies.is_empty() => return refusal.into(),
+                        Err(refusal) => replies.push(refusal.into()),
+                        Ok(id) => replies.push(Reply::Int(id as i64)),
+                    }
+                }
+                Reply::Array(replies)
+            }
+            QueueWrite::Lease { count, visible_ms } => {
+                let default = self.setting(QueueSetting::VisibilityMs);
+                let visible_ms = visible_ms.unwrap_or(default);
+                let mut next = self.ready();
+                next.truncate(*count as usize);
+                let leased = next.iter().map(|at| {
+                    let held = &mut self.messages[*at];
+                    held.deliveries += 1;
+                    held.place = Place::Leased(self.now + visible_ms);
+                    let receipt = Receipt { id: held.id, delivery: held.deliveries };
+                    told(held, (visible_ms > 0).then(|| receipt.to_string()))
+                });
+                let leased = leased.collect();
+                if visible_ms == 0 {
+                    let gone: Vec<_> = next.iter().map(|at| self.messages[*at].id).collect();
+                    self.messages.retain(|held| !gone.contains(&held.id));
+                }
+                Reply::Array(leased)
+            }
+            QueueWrite::Acknowledge { receipts } => self.each(receipts, |model, at| {
+                model.messages.remove(at);
+            }),
+            QueueWrite::Return { receipts, delay_ms, .. } => {
+                self.each(receipts, |model, at| model.take_back(at, *delay_ms, "no"))
+            }
+            QueueWrite::Extend { receipts, visible_ms } => self.each(receipts, |model, at| {
+                model.messages[at].place = Place::Leased(model.now + visible_ms.max(&1));
+            }),
+            QueueWrite::Redrive { count, after, reason } => {
+                let words = std::str::from_utf8(reason).expect("words");
+                let (mut dead, mut last) = (Vec::new(), 0);
+                let mut all = self.messages.iter().filter_map(|held| match &held.place {
+                    Place::Dead(reason) if held.id > *after => Some((held.id, *reason)),
+                    _ => None,
+                });
+                let has_more = loop {
+                    let Some((id, reason)) = all.next() else { break false };
+                    if dead.len() == *count as usize {
+                        break true;
+                    }
+                    last = id;
+                    dead.extend(reason.contains(words).then_some(id));
+                };
+                for id in &dead {
+                    let at = self.messages.iter().position(|held| held.id == *id).expect("there");
+                    self.messages[at].forgiven = self.messages[at].deliveries;
+                    self.make_ready(at);
+                }
+                let last = if has_more { last as i64 } else { 0 };
+                Reply::Array(vec![Reply::Int(dead.len() as i64), Reply::Int(last)])
+            }
+            QueueWrite::RedriveOne { id } | QueueWrite::RemoveDead { id } => {
+                let is_it = |held: &Held| held.id == *id && matches!(held.place, Place::Dead(_));
+                let Some(at) = self.messages.iter().position(is_it) else { return Reply::Int(0) };
+                if let QueueWrite::RedriveOne { .. } = write {
+                    if self.messages[at].expires.is_some_and(|expires| expires <= self.now) {
+                        return Reply::Int(-1);
+                    }
+                    self.messages[at].forgiven = self.messages[at].deliveries;
+                    self.make_ready(at);
+                } else {
+                    self.messages.remove(at);
+                }
+                Reply::Int(1)
+            }
+            QueueWrite::Purge => {
+                self.known.clear();
+                Reply::Int(std::mem::take(&mut self.messages).len() as i64)
+            }
+            QueueWrite::Delete => {
+                let was_there = !self.messages.is_empty() || !self.known.is_empty();
+                let is_set = QueueSetting::ALL
+                    .into_iter()
+                    .any(|it| self.setting(it) != QueueSettings::default().get(it));
+                (self.messages, self.known, self.settings) = Default::default();
+                Reply::Int(i64::from(was_there || is_set))
+            }
+            QueueWrite::Configure { settings } => {
+                let shards = self.setting(QueueSetting::Shards);
+                let is_fewer = |(setting, value): &(_, u64)| {
+                    *setting == QueueSetting::Shards && *value < shards
+                };
+                if settings.iter().any(is_fewer) {
+                    return Refusal::FewerShards.into();
+                }
+                self.settings.extend(settings.iter().copied());
+                Reply::Ok
+            }
+        }
+    }
+
+    fn push(
+        &mut self,
+        message: &Message,
+        priority: u8,
+        delay_ms: u64,
+        ttl_ms: Option<u64>,
+        id: u64,
+    ) -> Result<u64, Refusal> {
+        if let Some(words) = &message.deduplication
+            && let Some((until, id)) = self.known.get(words)
+            && *until > self.now
+        {
+            return Ok(*id);
+        }
+        let most = self.setting(QueueSetting::MaxLength);
+        if most > 0 && self.count(|place| !matches!(place, Place::Dead(_))) as u64 >= most {
+            let ready = self.ready();
+            let lowest = ready.last().map(|at| self.messages[*at].priority);
+            let oldest = ready.iter().find(|at| Some(self.messages[**at].priority) == lowest);
+            match oldest.filter(|_| self.setting(QueueSetting::DropOldest) == 1) {
+                Some(at) => drop(self.messages.remove(*at)),
+                None => return Err(Refusal::QueueFull),
+            }
+        }
+        if let Some(words) = &message.deduplication {
+            let until = self.now + self.setting(QueueSetting::DeduplicationMs);
+            self.known.insert(words.clone(), (until, id));
+        }
+        let kept_ms = ttl_ms.unwrap_or(self.setting(QueueSetting::RetentionMs));
+        let place = if delay_ms > 0 { Place::Delayed(self.now + delay_ms) } else { Place::Ready };
+        self.messages.push(Held {
+            id,
+            payload: message.payload.clone(),
+            priority,
+            deliveries: 0,
+            forgiven: 0,
+            expires: (kept_ms > 0).then_some(self.now + kept_ms),
+            place,
+        });
+        Ok(id)
+    }
+
+    fn each(&mut self, receipts: &[Receipt], mut act: impl FnMut(&mut Self, usize)) -> Reply {
+        let mut good = 0;
+        for receipt in receipts {
+            if let Some(at) = self.good(*receipt) {
+                act(self, at);
+                good += 1;
+            }
+        }
+        Reply::Int(good)
+    }
+
+    /// The lengths as they are seen at `now` without anything being moved.
+    fn lengths(&self, now: u64) -> Reply {
+        let ready = self.count(|place| match place {
+            Place::Ready => true,
+            Place::Delayed(moment) | Place::Leased(moment) => moment <= now,
+            Place::Dead(_) => false,
+        });
+        let leased = self.count(|place| matches!(place, Place::Leased(moment) if moment > now));
+        let delayed = self.count(|place| matches!(place, Place::Delayed(moment) if moment > now));
+        let dead = self.count(|place| matches!(place, Place::Dead(_)));
+        Reply::Array([ready, leased, delayed, dead].map(|count| Reply::Int(count as i64)).to_vec())
+    }
+}
+
+fn told(held: &Held, note: Option<String>) -> Reply {
+    Reply::Array(vec![
+        Reply::Int(held.id as i64),
+        Reply::of_value(note.map(Bytes::from)),
+        Reply::Bytes(held.payload.clone()),
+        Reply::Int(i64::from(held.deliveries)),
+        Reply::Array(Vec::new()),
+    ])
+}
+
+fn message() -> impl Strategy<Value = Message> {
+    let words = prop::option::weighted(0.3, prop::sample::select(vec!["one", "other"]));
+    (any::<u8>(), words).prop_map(|(payload, words)| Message {
+        payload: Bytes::from(payload.to_string()),
+        headers: Vec::new(),
+        deduplication: words.map(Bytes::from),
+    })
+}
+
+fn settings() -> impl Strategy<Value = (QueueSetting, u64)> {
+    let setting = prop::sample::select(QueueSetting::ALL.to_vec());
+    (setting, 0..4_u64).prop_map(|(setting, value)| match setting {
+        QueueSetting::VisibilityMs | QueueSetting::DeduplicationMs => (setting, value * 10 + 1),
+        QueueSetting::RetentionMs => (setting, value * 20),
+        QueueSetting::DropOldest => (setting, value % 2),
+        QueueSetting::Shards => (setting, value + 1),
+        _ => (setting, value),
+    })
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let receipts = || prop::collection::vec(0..40_usize, 1..4);
+    let plain = prop_oneof![
+        8 => (
+            // Now and then more than the queue names in its record.
+            prop_oneof![
+                7 => prop::collection::vec(message(), 1..4),
+                1 => prop::collection::vec(message(), 15..40),
+            ],
+            prop::sample::select(vec![0_u8, 5, 9]),
+            prop_oneof![2 => Just(0), 1 => 1..20_u64], prop::option::weighted(0.2, 0..40_u64),
+        )
+            .prop_map(|(messages, priority, delay_ms, ttl_ms)| {
+                QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard: false }
+            }),
+        8 => (0..4_u32, prop::option::of(0..15_u64))
+            .prop_map(|(count, visible_ms)| QueueWrite::Lease { count, visible_ms }),
+        1 => (0..4_u32, 0..40_u64, prop::sample::select(vec!["", "no", "lease", "tired"]))
+            .prop_map(|(count, after, reason)| QueueWrite::Redrive { count, after, reason: reason.into() }),
+        1 => prop::collection::vec(settings(), 1..3)
+            .prop_map(|settings| QueueWrite::Configure { settings }),
+    ];
+    prop_oneof![
+        20 => plain.prop_map(Step::Plain),
+        1 => prop::sample::select(vec![QueueWrite::Purge, QueueWrite::Delete]).prop_map(Step::Plain),
+        2 => (0..8_usize).prop_map(Step::RedriveOne),
+        2 => (0..8_usize).prop_map(Step::RemoveDead),
+        6 => receipts().prop_map(Step::Acknowledge),
+        4 => (receipts(), prop_oneof![Just(0), 1..20_u64]).prop_map(|(r, ms)| Step::Return(r, ms)),
+        2 => (receipts(), 0..20_u64).prop_map(|(receipts, ms)| Step::Extend(receipts, ms)),
+    ]
+}
+
+/// The receipts in an answer to a lease.
+fn receipts(reply: &Reply) -> Vec<Receipt> {
+    let Reply::Array(messages) = reply else { return Vec::new() };
+    let receipt = |message: &Reply| match message {
+        Reply::Array(parts) => match parts.get(1) {
+            Some(Reply::Bytes(text)) => std::str::from_utf8(text).ok()?.parse().ok(),
+            _ => None,
+        },
+        _ => None,
+    };
+    messages.iter().filter_map(receipt).collect()
+}
+
+/// The ids in an answer to a push.
+fn ids(reply: &Reply) -> Vec<u64> {
+    let Reply::Array(ids) = reply else { return Vec::new() };
+    let id = |id: &Reply| if let Reply::Int(id) = id { id.unsigned_abs() } else { 0 };
+    ids.iter().map(id).collect()
+}
+
+/// The ids of all messages in a state, from pages of three.
+fn list(partition: &mut Partition, now: u64, state: MessageState) -> Vec<u64> {
+    let number = |reply: &Reply| reply.to_integer().expect("a number").unsigned_abs();
+    let (mut ids, mut from) = (Vec::new(), MessagePosition::default());
+    loop {
+        let list = Inspection::List { state, from, count: 3, reason: Bytes::new() };
+        let read = Read::Queue { key: "jobs".into(), read: QueueRead::Inspect(list) };
+        let [next, page] = partition.read(now, &read).into_parts().expect("a page");
+        for message in page.into_array().expect("messages") {
+            let message = message.into_array().expect("a description");
+            assert_eq!(number(&message[1]), state as u64);
+            ids.push(number(&message[0]));
+        }
+        let Ok([order, id]) = next.into_parts() else { return ids };
+        from = MessagePosition { order: number(&order), id: number(&id) };
+    }
+}
+
+impl Model {
+    /// The ids of all messages in a state, in the order in which they are listed.
+    fn listed(&self, state: MessageState, now: u64) -> Vec<u64> {
+        let order = |held: &Held| match (held.place, state) {
+            (Place::Ready, MessageState::Ready) => Some(u64::from(9 - held.priority)),
+            (Place::Delayed(until) | Place::Leased(until), MessageState::Ready) => {
+                (until <= now).then_some(until)
+            }
+            (Place::Delayed(until), MessageState::Delayed)
+            | (Place::Leased(until), MessageState::Leased) => (until > now).then_some(until),
+            (Place::Dead(_), MessageState::Dead) => Some(0),
+            _ => None,
+        };
+        let mut found: Vec<_> =
+            self.messages.iter().filter_map(|held| Some((order(held)?, held.id))).collect();
+        found.sort_unstable();
+        found.into_iter().map(|(_, id)| id).collect()
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(400))]
+
+    #[test]
+    fn a_queue_does_what_the_model_does(
+        steps in prop::collection::vec((step(), 0..12_u64, 0..30_u64), 1..60),
+    ) {
+        let (mut partition, mut model) = (Partition::default(), Model::default());
+        let (mut now, mut given) = (100, Vec::<Receipt>::new());
+        let key = Bytes::from_static(b"jobs");
+        for (step, later, look) in steps {
+            now += later;
+            let pick = |chosen: Vec<usize>| -> Vec<Receipt> {
+                chosen.into_iter().rev().filter_map(|back| given.iter().rev().nth(back)).copied().collect()
+            };
+            let leased_id = |back| pick(vec![back]).first().map_or(0, |receipt| receipt.id);
+            let write = match step {
+                Step::Plain(write) => write,
+                Step::RedriveOne(back) => QueueWrite::RedriveOne { id: leased_id(back) },
+                Step::RemoveDead(back) => QueueWrite::RemoveDead { id: leased_id(back) },
+                Step::Acknowledge(chosen) => QueueWrite::Acknowledge { receipts: pick(chosen) },
+                Step::Return(chosen, delay_ms) => {
+                    QueueWrite::Return { receipts: pick(chosen), delay_ms, reason: "no".into() }
+                }
+                Step::Extend(chosen, visible_ms) => {
+                    QueueWrite::Extend { receipts: pick(chosen), visible_ms }
+                }
+            };
+            let reply = partition.write(now, Write::Queue { key: key.clone(), write: write.clone() });
+            model.settle(now);
+            let expected = model.change(&write, ids(&reply).into_iter());
+            prop_assert_eq!(&reply, &expected, "{:?} at {}", write, now);
+            if let QueueWrite::Lease { .. } = write {
+                given.extend(receipts(&reply));
+            }
+            let records = partition.records();
+            let empty = model.messages.is_empty() && model.known.is_empty();
+            prop_assert!(!records.is_empty() || empty);
+
+            let lengths = Read::Queue { key: key.clone(), read: QueueRead::Lengths };
+            prop_assert_eq!(partition.read(now + look, &lengths), model.lengths(now + look));
+            let peek = Read::Queue { key: key.clone(), read: QueueRead::Peek { count: 3 } };
+            let next = model.ready().into_iter().take(3).map(|at| told(&model.messages[at], None));
+            prop_assert_eq!(partition.read(now, &peek), Reply::Array(next.collect()));
+            let dead = Read::Queue { key: key.clone(), read: QueueRead::Dead { count: 100 } };
+            let letters = model.messages.iter().filter_map(|held| match held.place {
+                Place::Dead(reason) => Some(told(held, Some(reason.to_owned()))),
+                _ => None,
+            });
+            prop_assert_eq!(partition.read(now, &dead), Reply::Array(letters.collect()));
+            for state in MessageState::ALL {
+                prop_assert_eq!(list(&mut partition, now + look, state), model.listed(state, now + look), "{:?}", state);
+            }
+
+            let wait = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
+            let waits = model.messages.iter().filter_map(|held| match held.place {
+                Place::Ready => Some(0),
+                Place::Delayed(moment) | Place::Leased(moment) => Some(moment - now),
+                Place::Dead(_) => None,
+            });
+            match (partition.read(now, &wait), waits.min()) {
+                (Reply::Int(0), Some(0)) | (Reply::Nil, None) | (Reply::Int(_), None) => {}
+                (Reply::Int(ms), Some(wait @ 1..)) => prop_assert!(ms.unsigned_abs() <= wait && ms > 0),
+                other => prop_assert!(false, "{:?}", other),
+            }
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! What was removed costs nothing. An engine keeps a mark in the place of each removed key for a while, and whoever looks for the next
+//! key that is there passes over all marks before it.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use flin_data::apply::Apply;
+use flin_data::command::{Command, Committed, Content};
+use flin_data::keys::GroupState;
+use flin_data::operation::{
+    Condition, ConsumerGroupWrite, End, EntryId, Expiry, ListWrite, Message, QueueWrite, Receipt,
+    Reply, StartPosition, StreamWrite, Write,
+};
+use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
+use flin_storage::ids::{NodeId, ReplicaId, Term, Timestamp};
+use flin_storage::membership::Configuration;
+
+use crate::partition::{GROUP, Store};
+
+/// How many messages and entries are worked on.
+const ROUNDS: u64 = 300;
+/// How many marks and elements one round may pass, whatever went before it.
+const PASSED_MAX: usize = 20;
+
+#[derive(Default)]
+struct Marked {
+    store: Store,
+    removed: BTreeSet<Vec<u8>>,
+    /// The marks that scans have passed, and the elements that they have visited.
+    passed: Cell<usize>,
+}
+
+impl Marked {
+    fn write(&mut self, batch: WriteBatch) {
+        for edit in &batch.edits {
+            match edit {
+                Edit::Put { key, .. } => drop(self.removed.remove(&key[..])),
+                Edit::Delete { key } => drop(self.removed.insert(key.to_vec())),
+                Edit::DeleteRange { .. } => {}
+            }
+        }
+        self.store.write(batch);
+    }
+}
+
+impl Reader for Marked {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.store.get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        let mut end = to.to_vec();
+        self.store.scan(from, to, &mut |key, value| {
+            self.passed.set(self.passed.get() + 1);
+            let flow = visit(key, value);
+            if flow == ControlFlow::Break(()) {
+                end = key.to_vec();
+            }
+            flow
+        })?;
+        self.passed.set(self.passed.get() + self.removed.range(from.to_vec()..end).count());
+        Ok(())
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.store.scan_back(from, to, visit)
+    }
+}
+
+/// Does `round` again and again, its commands in one run as on a follower that has something to catch up on. It is told the number of
+/// its first entry in the log.
+fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
+    let (mut engine, configuration) =
+        (Marked::default(), Configuration::of_voters([(ReplicaId(1), NodeId(1))]));
+    let mut state = GroupState::initial(configuration);
+    for number in 1..=ROUNDS {
+        engine.passed.set(0);
+        let mut index = state.applied;
+        let mut apply = Apply::begin(&engine, GROUP, &mut state);
+        for write in round(index.next().0) {
+            index = index.next();
+            let command = Command { stamp: Timestamp(1_000 + number), writes: vec![write] };
+            let entry = Committed { index, term: Term(6), content: Content::Command(command) };
+            let replies = apply.entry(entry).expect("the store does not fail");
+            let is_done = !matches!(replies[0], Reply::Refused(_) | Reply::Int(0));
+            assert!(is_done, "{replies:?} in round {number}");
+        }
+        let mut batch = WriteBatch::default();
+        apply.finish(&mut batch).expect("the store does not fail");
+        let passed = engine.passed.get();
+        engine.write(batch);
+        assert!(passed <= PASSED_MAX, "{passed} marks in round {number}");
+    }
+}
+
+/// A worker has a message from one run to the next. The queue is empty in between if it is done with that before another comes.
+fn work(is_empty_between: bool) {
+    let queue = |write| Write::Queue { key: "jobs".into(), write };
+    let mut held = None;
+    play(|entry| {
+        let messages = vec![Message { payload: "a".into(), ..Message::default() }];
+        // The message is pushed by the first entry, or by the second if something is done before.
+        let id = (entry + u64::from(is_empty_between && held.is_some())) << 20;
+        let before = held.replace(Receipt { id, delivery: 1 });
+        let done = before.map(|receipt| QueueWrite::Acknowledge { receipts: vec![receipt] });
+        let next = [
+            QueueWrite::Push { messages, priority: 5, delay_ms: 0, ttl_ms: None, to_shard: false },
+            QueueWrite::Lease { count: 1, visible_ms: Some(30_000) },
+        ];
+        let round: Vec<_> = match is_empty_between {
+            true => done.into_iter().chain(next).collect(),
+            false => next.into_iter().chain(done).collect(),
+        };
+        round.into_iter().map(queue).collect()
+    });
+}
+
+#[test]
+fn queue_costs_the_same_however_many_messages_went_through_it() {
+    work(false);
+}
+
+#[test]
+fn queue_that_is_empty_now_and_then_costs_the_same_too() {
+    work(true);
+}
+
+#[test]
+fn expired_keys_cost_nothing_however_many_there_were() {
+    let mut last = None;
+    play(|entry| {
+        let key = Bytes::from(entry.to_string());
+        let set = Write::Set {
+            key,
+            value: "a".into(),
+            expiry: Expiry::In(1),
+            condition: Condition::Always,
+            return_old: false,
+        };
+        // What was set in the round before is due now.
+        let expire = last.replace(entry).map(|_| Write::ExpireDue { limit: 10 });
+        expire.into_iter().chain([set]).collect()
+    });
+}
+
+#[test]
+fn group_costs_the_same_however_many_entries_went_through_it() {
+    let stream = |write| Write::Stream { key: "events".into(), write };
+    let group = |write| stream(StreamWrite::Group { name: "g".into(), write });
+    let mut number = 0;
+    play(|_| {
+        number += 1;
+        let since = StartPosition::After(EntryId::default());
+        let entries = vec![(Bytes::new(), vec!["n".into(), "1".into()])];
+        let ids = vec![EntryId { ms: 1_000 + number, sequence: 0 }];
+        let first =
+            (number == 1).then(|| group(ConsumerGroupWrite::Create { since, create: true }));
+        let round = [
+            stream(StreamWrite::Append { entries, producer: None, if_present: false }),
+            group(ConsumerGroupWrite::Deliver {
+                consumer: "c".into(),
+                count: 1,
+                acknowledged: false,
+            }),
+            group(ConsumerGroupWrite::Acknowledge { ids: ids.clone() }),
+            stream(StreamWrite::Delete { ids }),
+        ];
+        first.into_iter().chain(round).collect()
+    });
+}
+
+#[test]
+fn list_costs_the_same_however_many_values_went_through_it() {
+    let list = |write| Write::List { key: "jobs".into(), write };
+    let push = || ListWrite::Push { end: End::Back, values: vec!["a".into()], if_present: false };
+    let pop = || ListWrite::Pop { end: End::Front, count: 1 };
+    for leftovers in [0, 3] {
+        let mut there = 0;
+        play(|_| {
+            let missing = leftovers + 1 - there;
+            there = leftovers;
+            (0..missing).map(|_| list(push())).chain([list(pop())]).collect()
+        });
+    }
+}
+
+#[test]
+fn search_does_not_pass_what_was_popped_behind_the_end_of_a_list() {
+    let list = |write| Write::List { key: "active".into(), write };
+    let mut there = 0;
+    play(|_| {
+        let mut values = vec![Bytes::from("running"); 6 - there];
+        values.push("done".into());
+        there = 5;
+        let round = [
+            ListWrite::Push { end: End::Front, values, if_present: false },
+            ListWrite::Remove { count: 0, value: "done".into() },
+            ListWrite::Pop { end: End::Back, count: 1 },
+        ];
+        round.map(list).into()
+    });
+}
+
+#[test]
+fn value_at_an_end_is_removed_without_a_scan_of_the_list() {
+    let list = |write| Write::List { key: "active".into(), write };
+    for (end, count) in [(End::Back, -1), (End::Front, 1)] {
+        let mut last = None;
+        play(|entry| {
+            let value = Bytes::from(entry.to_string());
+            let remove =
+                last.replace(value.clone()).map(|value| ListWrite::Remove { count, value });
+            let values = vec!["stays".into(), value];
+            remove
+                .into_iter()
+                .chain([ListWrite::Push { end, values, if_present: false }])
+                .map(list)
+                .collect()
+        });
+    }
+}

@@ -1,0 +1,292 @@
+//! Random lives of groups that share the shards of a topic: whatever members do, each entry is done once.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use flin_data::operation::{
+    EntryId, GROUPS_MAX, Position, Read, Refusal, Reply, Start, TopicGroupWrite, TopicRead,
+    TopicWrite, Write,
+};
+use proptest::prelude::*;
+
+use crate::partition::Partition;
+
+const SHARDS: u32 = 7;
+/// How many entries each shard has; their names are 1-0, 2-0 and so on.
+const ENTRIES: u64 = 30;
+const SESSION_MS: u64 = 10_000;
+
+/// What a member knows of a shard of its own.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Share {
+    generation: u64,
+    /// Up to where it has committed.
+    committed: u64,
+    /// Up to where it has read.
+    read: u64,
+    wanted: bool,
+}
+
+#[derive(Default)]
+struct World {
+    partition: Partition,
+    now: u64,
+    members: BTreeMap<&'static str, BTreeMap<u32, Share>>,
+    /// How many entries of each shard are done and noted as such.
+    done: BTreeMap<u32, u64>,
+}
+
+fn topic(write: TopicWrite) -> Write {
+    Write::Topic { key: "orders".into(), write }
+}
+
+impl World {
+    fn new(shards: u32) -> Self {
+        let mut world = World::default();
+        assert_eq!(world.partition.write(0, topic(TopicWrite::Create { shards })), Reply::Int(1));
+        world
+    }
+
+    fn change(&mut self, write: TopicGroupWrite) -> Reply {
+        let write = TopicWrite::Group { name: "billing".into(), write };
+        self.partition.write(self.now, topic(write))
+    }
+
+    fn join(&mut self, name: &'static str) {
+        let start = Some(Start::After(EntryId::default()));
+        let member = Bytes::from(name);
+        let told = self.change(TopicGroupWrite::Join { member, session_ms: SESSION_MS, start });
+        let Reply::Array(told) = told else { panic!("{told:?}") };
+        let before = self.members.remove(name).unwrap_or_default();
+        let shares = told.into_iter().map(|row| {
+            let Reply::Array(row) = row else { panic!("{row:?}") };
+            let [shard, Reply::Bytes(stream), generation, Reply::Bytes(position), wanted] =
+                &row[..]
+            else {
+                panic!("{row:?}")
+            };
+            let number = |reply: &Reply| if let Reply::Int(n) = reply { *n as u64 } else { 0 };
+            let (shard, generation) = (number(shard) as u32, number(generation));
+            assert_eq!(*stream, format!("orders[{shard}]"));
+            let committed = EntryId::parse(position, 0).expect("an id").ms;
+            let read = before.get(&shard).filter(|share| share.generation == generation);
+            let read = read.map_or(committed, |share| share.read);
+            (shard, Share { generation, committed, read, wanted: number(wanted) == 1 })
+        });
+        self.members.insert(name, shares.collect());
+    }
+
+    fn read(&mut self, name: &str, count: u64) {
+        for share in self.members.get_mut(name).into_iter().flat_map(BTreeMap::values_mut) {
+            share.read = (share.read + count).min(ENTRIES);
+        }
+    }
+
+    /// Notes what a member has done and gives back what others wait for.
+    fn commit(&mut self, name: &'static str) {
+        let Some(shares) = self.members.get(name).cloned() else { return };
+        let position = |(shard, share): (&u32, &Share)| Position {
+            shard: *shard,
+            generation: share.generation,
+            id: EntryId { ms: share.read, sequence: 0 },
+            release: share.wanted,
+        };
+        let positions = shares.iter().map(position).collect();
+        let Reply::Array(good) = self.change(TopicGroupWrite::Commit { positions }) else {
+            panic!()
+        };
+        let own = self.members.get_mut(name).expect("it was there");
+        for ((shard, share), good) in shares.into_iter().zip(good) {
+            if good == Reply::Int(1) {
+                *self.done.entry(shard).or_default() += share.read - share.committed;
+            }
+            if good == Reply::Int(0) || share.wanted {
+                own.remove(&shard);
+            } else {
+                own.insert(shard, Share { committed: share.read, ..share });
+            }
+        }
+    }
+
+    /// Lets everybody do this until nothing changes any more.
+    fn settle(&mut self, names: &[&'static str], count: u64) {
+        for _ in 0..2 * SHARDS {
+            for name in names {
+                self.join(name);
+                self.read(name, count);
+                self.commit(name);
+            }
+        }
+    }
+
+    fn owners(&mut self) -> Vec<Reply> {
+        let read = TopicRead::Group { name: "billing".into() };
+        let read = Read::Topic { key: "orders".into(), read };
+        let Reply::Array(group) = self.partition.read(self.now, &read) else { panic!() };
+        let Reply::Array(shards) = &group[2] else { panic!() };
+        let owner = |shard: &Reply| match shard {
+            Reply::Array(row) => row[1].clone(),
+            other => panic!("{other:?}"),
+        };
+        shards.iter().map(owner).collect()
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Join,
+    Read(u64),
+    Commit,
+    Leave,
+    /// It forgets everything and may come back under its name.
+    Crash,
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(400))]
+
+    #[test]
+    fn each_entry_is_done_once(
+        steps in prop::collection::vec(
+            (
+                prop::sample::select(vec!["ada", "bob", "eve"]),
+                prop_oneof![
+                    4 => Just(Step::Join),
+                    4 => (0..5_u64).prop_map(Step::Read),
+                    4 => Just(Step::Commit),
+                    1 => Just(Step::Leave),
+                    1 => Just(Step::Crash),
+                ],
+                prop_oneof![9 => 0..2_000_u64, 1 => Just(SESSION_MS)],
+            ),
+            1..80,
+        ),
+    ) {
+        let mut world = World::new(SHARDS);
+        for (name, step, later) in steps {
+            world.now += later;
+            match step {
+                Step::Join => world.join(name),
+                Step::Read(count) => world.read(name, count),
+                Step::Commit => world.commit(name),
+                Step::Leave => {
+                    world.commit(name);
+                    world.members.remove(name);
+                    world.change(TopicGroupWrite::Leave { member: name.into() });
+                }
+                Step::Crash => drop(world.members.remove(name)),
+            }
+        }
+        world.settle(&["ada", "eve"], ENTRIES);
+        world.now += SESSION_MS;
+        world.settle(&["ada", "eve"], ENTRIES);
+        let all: BTreeMap<u32, u64> = (0..SHARDS).map(|shard| (shard, ENTRIES)).collect();
+        prop_assert_eq!(&world.done, &all);
+        let owned = |name: &str| world.members[name].len();
+        prop_assert_eq!((owned("ada").min(owned("eve")), owned("ada") + owned("eve")), (3, 7));
+    }
+}
+
+#[test]
+fn only_what_must_moves() {
+    let mut world = World::new(12);
+    world.settle(&["ada", "bob", "eve"], 1);
+    let three = world.owners();
+    for name in ["ada", "bob", "eve"] {
+        assert_eq!(three.iter().filter(|o| **o == Reply::Bytes(name.into())).count(), 4);
+    }
+    let moved =
+        |one: &[Reply], other: &[Reply]| one.iter().zip(other).filter(|(a, b)| a != b).count();
+    world.settle(&["ada", "bob", "eve", "zoe"], 1);
+    let four = world.owners();
+    assert_eq!(moved(&three, &four), 3);
+    assert_eq!(world.change(TopicGroupWrite::Leave { member: "zoe".into() }), Reply::Int(1));
+    assert_eq!(moved(&four, &world.owners()), 3);
+    assert_eq!(world.change(TopicGroupWrite::Leave { member: "zoe".into() }), Reply::Int(0));
+}
+
+#[test]
+fn what_cannot_be_is_refused() {
+    let mut world = World::new(2);
+    let mut create = |shards| world.partition.write(0, topic(TopicWrite::Create { shards }));
+    assert_eq!(create(2), Reply::Int(0), "it is there");
+    assert_eq!(create(3), Refusal::ShardsAreFixed.into());
+    assert_eq!(create(0), Refusal::ShardsOutOfRange.into());
+    assert_eq!(create(257), Refusal::ShardsOutOfRange.into());
+
+    let (key, write) = (Bytes::from("a{b}"), TopicWrite::Create { shards: 2 });
+    let reply = world.partition.write(0, Write::Topic { key, write });
+    assert_eq!(reply, Refusal::TagWithShards.into());
+
+    let seek = || TopicGroupWrite::Seek { start: Start::After(EntryId { ms: 5, sequence: 0 }) };
+    assert_eq!(world.change(seek()), Reply::Ok, "creates the group");
+    world.join("ada");
+    assert_eq!(world.members["ada"][&0].committed, 5);
+    assert_eq!(world.change(seek()), Refusal::GroupInUse.into());
+    let join = |member: &'static str, session_ms| TopicGroupWrite::Join {
+        member: member.into(),
+        session_ms,
+        start: None,
+    };
+    assert_eq!(world.change(join("ada", 999)), Refusal::SessionOutOfRange.into());
+
+    // A group that comes back under its name is another one.
+    world.read("ada", 1);
+    assert_eq!(world.change(TopicGroupWrite::Delete), Reply::Int(1));
+    world.commit("ada");
+    assert_eq!(world.done, BTreeMap::new());
+    assert_eq!(world.change(TopicGroupWrite::Delete), Reply::Int(0));
+
+    let (key, write) =
+        (Bytes::from("other"), TopicWrite::Group { name: "g".into(), write: seek() });
+    assert_eq!(world.partition.write(0, Write::Topic { key, write }), Refusal::NoTopic.into());
+    let shards = |key: &'static str| Read::Topic { key: key.into(), read: TopicRead::Shards };
+    world.partition.write(0, Write::set("word", "value"));
+    assert_eq!(world.partition.read(0, &shards("word")), Reply::Nil);
+    assert_eq!(world.partition.read(0, &shards("orders")), Reply::Int(2));
+}
+
+#[test]
+fn whoever_speaks_late_keeps_what_nobody_else_has() {
+    let mut world = World::new(2);
+    world.join("ada");
+    world.read("ada", 3);
+    world.now += 2 * SESSION_MS;
+    world.commit("ada");
+    assert_eq!(world.done, BTreeMap::from([(0, 3), (1, 3)]));
+    let before = world.members["ada"].clone();
+    world.now += 2 * SESSION_MS;
+    world.join("ada");
+    assert_eq!(world.members["ada"], before, "the same generations");
+    world.now += 2 * SESSION_MS;
+    world.join("bob");
+    assert_eq!(world.members["bob"].len(), 2, "somebody else was there first");
+    world.read("ada", 1);
+    world.commit("ada");
+    assert!(world.members["ada"].is_empty());
+}
+
+#[test]
+fn a_group_begins_in_each_shard_where_it_is_told() {
+    let mut world = World::new(3);
+    let join =
+        |start| TopicGroupWrite::Join { member: "ada".into(), session_ms: SESSION_MS, start };
+    assert_eq!(world.change(join(None)), Refusal::NoGroup.into());
+    let ids = [5, 7].map(|ms| EntryId { ms, sequence: 0 });
+    assert!(matches!(world.change(join(Some(Start::AfterEach(ids.into())))), Reply::Array(_)));
+    world.join("ada");
+    let begins = world.members["ada"].values().map(|share| share.committed);
+    assert_eq!(begins.collect::<Vec<_>>(), [5, 7, 0]);
+
+    let (member, start) = (Bytes::from(vec![b'm'; 257]), None);
+    let long = TopicGroupWrite::Join { member, session_ms: SESSION_MS, start };
+    assert_eq!(world.change(long), Refusal::NameTooLong.into());
+    let mut seek = |group: u64| {
+        let write = TopicGroupWrite::Seek { start: Start::After(EntryId::default()) };
+        let name = group.to_string().into();
+        world.partition.write(0, topic(TopicWrite::Group { name, write }))
+    };
+    assert!((1..GROUPS_MAX).all(|group| seek(group) == Reply::Ok));
+    assert_eq!(seek(GROUPS_MAX), Refusal::TooManyGroups.into());
+    assert_eq!(seek(1), Reply::Ok, "it is there");
+}

@@ -1,0 +1,164 @@
+//! The keys that the last entries of a partition have written, for nodes whose clients cache values (ADR-0047).
+//!
+//! A feed exists only while somebody asks for it. All of it may be lost at any time: the reply then says that any key may have
+//! changed.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use flin_data::command::{Command, Content};
+use flin_data::event::KeyEvent;
+use flin_data::operation::Write;
+use flin_storage::ids::{GroupId, LogIndex};
+use tokio::sync::watch;
+
+use crate::clock::Clock;
+
+/// The memory of all feeds together, and of one.
+const ALL_BYTES_MAX: usize = 16 << 20;
+const FEED_BYTES_MAX: usize = 1 << 20;
+/// About the memory that a key takes besides its bytes.
+const KEY_OVERHEAD_BYTES: usize = 64;
+/// A feed ends this long after the last request.
+const IDLE_MS: u64 = 10_000;
+
+/// The feeds of all partitions.
+#[derive(Debug, Default)]
+pub(crate) struct ChangeFeeds {
+    feeds: Mutex<BTreeMap<GroupId, Arc<ChangeFeed>>>,
+    /// Whether there is any feed, so that the applier need not take the lock otherwise.
+    is_used: AtomicBool,
+}
+
+/// The feed of one partition.
+#[derive(Debug, Default)]
+pub(crate) struct ChangeFeed {
+    window: Mutex<Window>,
+    /// The last entry that the engine has, as far as the feed has seen it.
+    pub(crate) applied: watch::Sender<LogIndex>,
+}
+
+/// All keys of the entries with `after < index <= last`.
+#[derive(Debug, Default)]
+struct Window {
+    after: LogIndex,
+    last: LogIndex,
+    keys: VecDeque<(LogIndex, Bytes)>,
+    bytes: usize,
+    bytes_max: usize,
+    requested_ms: u64,
+}
+
+impl ChangeFeeds {
+    /// Begins the feed of `group`, or keeps it for longer.
+    pub(crate) fn request(&self, group: GroupId, now_ms: u64) -> Arc<ChangeFeed> {
+        let mut feeds = lock(&self.feeds);
+        let feed = feeds.entry(group).or_default().clone();
+        self.is_used.store(true, Relaxed);
+        let mut window = lock(&feed.window);
+        window.requested_ms = now_ms;
+        window.bytes_max = (ALL_BYTES_MAX / feeds.len()).min(FEED_BYTES_MAX);
+        drop(window);
+        feed
+    }
+
+    /// The feed of `group`, if somebody still asks for it.
+    pub(crate) fn get(&self, group: GroupId, clock: &dyn Clock) -> Option<Arc<ChangeFeed>> {
+        let mut feeds = self.is_used.load(Relaxed).then(|| lock(&self.feeds))?;
+        let now_ms = clock.monotonic_ms();
+        let is_wanted = |feed: &ChangeFeed| now_ms < lock(&feed.window).requested_ms + IDLE_MS;
+        if !is_wanted(feeds.get(&group)?) {
+            feeds.retain(|_, feed| is_wanted(feed));
+            self.is_used.store(!feeds.is_empty(), Relaxed);
+        }
+        feeds.get(&group).cloned()
+    }
+}
+
+impl ChangeFeed {
+    /// Adds an entry: its [`written_keys`], those that transactions have `installed`, and what has expired.
+    pub(crate) fn record(
+        &self,
+        index: LogIndex,
+        written: Option<Vec<Bytes>>,
+        installed: &[Bytes],
+        events: &[KeyEvent],
+    ) {
+        let mut window = lock(&self.window);
+        if written.is_none() || window.last.next() != index {
+            window.after = if written.is_none() { index } else { LogIndex(index.0 - 1) };
+            window.keys.clear();
+            window.bytes = 0;
+        }
+        window.last = index;
+        let expired = events.iter().filter(|event| matches!(event.name, "expired" | "hexpired"));
+        for key in written.iter().flatten().chain(installed).chain(expired.map(|event| &event.key))
+        {
+            window.push(index, key);
+        }
+    }
+
+    /// The keys of the entries with `after < index <= last`; `None` unless all are known.
+    pub(crate) fn keys(&self, after: LogIndex, last: LogIndex) -> Option<Vec<(LogIndex, Bytes)>> {
+        if after == last {
+            return Some(Vec::new());
+        }
+        let window = lock(&self.window);
+        let end_of = |entry| window.keys.partition_point(|(index, _)| *index <= entry);
+        let is_known = [window.after, after, last, window.last].is_sorted();
+        is_known.then(|| window.keys.range(end_of(after)..end_of(last)).cloned().collect())
+    }
+}
+
+impl Window {
+    fn push(&mut self, index: LogIndex, key: &[u8]) {
+        // A slice would keep the whole entry in memory.
+        self.keys.push_back((index, Bytes::copy_from_slice(key)));
+        self.bytes += KEY_OVERHEAD_BYTES + key.len();
+        while self.bytes > self.bytes_max
+            && let Some((index, key)) = self.keys.pop_front()
+        {
+            self.bytes -= KEY_OVERHEAD_BYTES + key.len();
+            self.after = index;
+        }
+    }
+}
+
+/// The keys that the writes of an entry name; `None` if one of them changes the whole partition.
+pub(crate) fn written_keys(content: &Content<Command>) -> Option<Vec<Bytes>> {
+    let Content::Command(command) = content else { return Some(Vec::new()) };
+    Write::written_keys(&command.writes)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of keys after entry 4, in a feed that has seen entries with a key of so many bytes, or with a flush.
+    fn known_keys(entries: &[(u64, Option<usize>)], last: u64) -> Option<usize> {
+        let feed = ChangeFeeds::default().request(GroupId(1), 0);
+        for (index, bytes) in entries {
+            feed.record(LogIndex(*index), bytes.map(|bytes| vec![vec![0; bytes].into()]), &[], &[]);
+        }
+        feed.keys(LogIndex(4), LogIndex(last)).map(|keys| keys.len())
+    }
+
+    #[test]
+    fn feed_returns_all_requested_keys_or_none() {
+        let (small, large) = (Some(1), Some(FEED_BYTES_MAX / 2));
+        assert_eq!(known_keys(&[], 4), Some(0));
+        assert_eq!(known_keys(&[(4, None), (5, small), (6, small), (7, small)], 6), Some(2));
+        assert_eq!(known_keys(&[(6, small)], 6), None, "it began too late");
+        assert_eq!(known_keys(&[(5, small), (7, small)], 7), None, "a snapshot came between");
+        assert_eq!(known_keys(&[(5, small)], 6), None, "a snapshot came last");
+        assert_eq!(known_keys(&[(5, None), (6, small)], 6), None, "a flush");
+        assert_eq!(known_keys(&[(5, large), (6, large)], 6), None, "it was full");
+        assert_eq!(known_keys(&[(3, small)], 3), None, "a recovery has shortened the log");
+    }
+}

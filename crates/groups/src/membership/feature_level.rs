@@ -1,0 +1,127 @@
+//! Decides when the cluster's feature level can rise, which finalizes an upgrade.
+//!
+//! It takes three steps, and each may be repeated: [`next_raise`] finds the level that all members know; every member marks its
+//! data directory with it, so that no older version starts there any more; the
+//! [change](flin_meta::Change::SetFeatureLevel) is rejected if another node has joined meanwhile.
+
+use std::collections::BTreeSet;
+
+use flin_meta::{ClusterState, MemberState};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
+
+use crate::routing::cluster_view::ClusterView;
+
+/// A higher feature level that every member knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Raise {
+    /// The level.
+    pub level: FeatureLevel,
+    /// The members, all of which have to mark their data directories first.
+    pub members: BTreeSet<NodeId>,
+}
+
+/// Why the feature level cannot rise now. The message names the node.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotUpgraded {
+    /// A member does not respond, so nobody knows its version.
+    #[error("{0} does not respond; bring it back, or remove it from the cluster")]
+    NoResponse(String),
+    /// A member runs an older version than others.
+    #[error("{name} runs Flin {version}, which is older than others; upgrade it first")]
+    Older {
+        /// The member.
+        name: String,
+        /// Its version.
+        version: String,
+    },
+}
+
+/// The feature level to which the cluster can rise; `None` if it has the newest one that its nodes know.
+///
+/// # Errors
+/// [`NotUpgraded`] while the members do not all run the same version, or one does not respond.
+pub fn next_raise(
+    cluster_view: &ClusterView,
+    state: &ClusterState,
+    now_ms: u64,
+) -> Result<Option<Raise>, NotUpgraded> {
+    let members = state.members.iter().filter(|(_, m)| m.state != MemberState::Replaced);
+    let mut builds = Vec::new();
+    for (node, member) in members.clone() {
+        let build = cluster_view.build(*node).filter(|_| cluster_view.is_alive(*node, now_ms));
+        let build = build.ok_or_else(|| NotUpgraded::NoResponse(member.name.clone()))?;
+        builds.push((build, &member.name));
+    }
+    let oldest = builds.iter().min_by_key(|(build, _)| build.feature_level);
+    let Some((oldest, name)) = oldest else { return Ok(None) };
+    let level = oldest.feature_level;
+    if builds.iter().any(|(build, _)| build.feature_level > level) {
+        let (name, version) = ((*name).clone(), oldest.version.clone());
+        return Err(NotUpgraded::Older { name, version });
+    }
+    let members = members.map(|(node, _)| *node).collect();
+    Ok((level > state.feature_level).then_some(Raise { level, members }))
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_meta::{Genesis, GenesisMember};
+    use flin_proto::peer::LeaderReport;
+    use flin_storage::ids::ClusterId;
+
+    use super::*;
+
+    const NOW_MS: u64 = 100_000;
+
+    fn state() -> ClusterState {
+        let members = (1..=3).map(|id| GenesisMember {
+            name: format!("n{id}"),
+            node_id: NodeId(id),
+            peer_address: format!("n{id}:1"),
+            client_address: format!("n{id}:2"),
+            zone: String::new(),
+        });
+        let (cluster_id, members) = (ClusterId(7), members.collect());
+        Genesis { cluster_id, partitions: 1, replication_factor: 3, members }.begin().unwrap()
+    }
+
+    /// What node 1 decides when the nodes have reported these levels, 0 as the first release does.
+    fn decide(state: &ClusterState, levels: &[u32]) -> Result<Option<Raise>, String> {
+        let cluster_view = ClusterView::new(NodeId(1));
+        for (node_id, feature_level) in (1..).zip(levels) {
+            let version = if *feature_level == 0 { "" } else { "9.9.9" }.to_owned();
+            let report = LeaderReport {
+                node_id,
+                version,
+                feature_level: *feature_level,
+                ..Default::default()
+            };
+            cluster_view.apply_report(&report, NOW_MS);
+        }
+        next_raise(&cluster_view, state, NOW_MS).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn level_rises_once_every_member_knows_it() {
+        let mut state = state();
+        let members = [1, 2, 3].map(NodeId).into();
+        let raise = Raise { level: FeatureLevel(2), members };
+        assert_eq!(decide(&state, &[2, 2, 2]), Ok(Some(raise)));
+        assert_eq!(decide(&state, &[0, 0, 0]), Ok(None));
+        state.feature_level = FeatureLevel(2);
+        assert_eq!(decide(&state, &[2, 2, 2]), Ok(None));
+    }
+
+    #[test]
+    fn members_that_are_older_or_silent_are_named() {
+        let mut state = state();
+        let older = "n2 runs Flin 0.1.0, which is older than others; upgrade it first";
+        assert_eq!(decide(&state, &[2, 0, 2]), Err(older.to_owned()));
+        let silent = "n3 does not respond; bring it back, or remove it from the cluster";
+        assert_eq!(decide(&state, &[2, 2]), Err(silent.to_owned()));
+        // One that was replaced never comes back.
+        state.members.get_mut(&NodeId(3)).unwrap().state = MemberState::Replaced;
+        assert!(decide(&state, &[2, 2]).unwrap().is_some());
+    }
+}

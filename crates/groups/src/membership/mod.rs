@@ -1,0 +1,9 @@
+//! Which replicas a node has: forming a cluster, planning and making moves, creating and removing replicas, and upgrades.
+
+pub(crate) mod build;
+pub mod feature_level;
+pub mod form;
+pub mod hosting;
+pub(crate) mod moves;
+pub mod rebalance;
+pub(crate) mod removal;

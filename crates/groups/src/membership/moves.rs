@@ -1,0 +1,104 @@
+//! Moves replicas between nodes: carries out the jobs of the groups that are led here.
+//!
+//! To move a replica, the leader of its group changes the raft configuration in small steps: it adds the new
+//! replica as a learner, waits until that has caught up, exchanges it for the old one in a joint configuration,
+//! and leaves that. Only a few orders of these steps are safe. So they are decided by a pure function that is
+//! tested with tables and by simulation, [`flin_replica::next_move_step`], and this module only carries them
+//! out.
+//!
+//! No step depends on what this node remembers. At every tick the next one follows from the configuration, the
+//! replicas' progress and the job in the meta state, so a new leader goes on where the old one stopped.
+//!
+//! The balancer learns from this node's reports that a job is finished. A deposed leader may believe that too
+//! early, hence the rule: **a finished job is reported only after a read index has confirmed the leadership.**
+
+use flin_meta::ClusterState;
+use flin_proto::peer::JobReport;
+use flin_replica::{MoveStep, next_cleanup_step, next_move_step};
+use flin_storage::ids::GroupId;
+use tracing::{debug, info};
+
+use crate::raft::group::LeadershipCheck;
+use crate::raft::leader_transfer::best_target;
+use crate::raft::proposals::READ_INDEX_TICKS_MAX;
+use crate::raft::worker::Worker;
+
+impl Worker {
+    /// Takes the next step in every group that is led here and has a job, a joint configuration to leave, or a learner.
+    pub(crate) fn drive_moves(&mut self) {
+        let Some(cluster) = self.cluster.clone() else { return };
+        let groups: Vec<GroupId> = self.groups.keys().copied().collect();
+        for group in groups {
+            self.drive_move(group, &cluster);
+        }
+    }
+
+    fn drive_move(&mut self, group: GroupId, cluster: &ClusterState) {
+        let Some(hosted) = self.groups.get_mut(&group) else { return };
+        let job = cluster.jobs.get(&group);
+        let is_moving = job.is_some() || hosted.configuration.is_joint();
+        let is_idle = !is_moving && hosted.configuration.learners.is_empty();
+        if is_idle || !hosted.is_leader() {
+            (hosted.job, hosted.leadership_check) = (None, None);
+            return;
+        }
+        let status = hosted.replica.status();
+        let step = match is_moving {
+            true => next_move_step(&status, &hosted.configuration, hosted.id, job),
+            false => next_cleanup_step(&status, &hosted.configuration, cluster.next_replica_id),
+        };
+        let report = |finished, undone| job.map(|job| JobReport { job: job.id, finished, undone });
+        if let MoveStep::Finished { undone } = step {
+            if let Some(report) = report(true, undone) {
+                self.report_after_leadership_check(group, report);
+            }
+            return;
+        }
+        (hosted.job, hosted.leadership_check) = (report(false, false), None);
+        match step {
+            MoveStep::Wait | MoveStep::Finished { .. } => {}
+            MoveStep::Propose(change) => match hosted.replica.propose_configuration(&change) {
+                Ok(index) => {
+                    info!(%group, ?change, %index, "changing the configuration");
+                    self.dirty.insert(group);
+                }
+                // The next tick tries again.
+                Err(error) => debug!(%group, ?change, %error, "a configuration change has to wait"),
+            },
+            MoveStep::TransferLeader => {
+                let mut excluded = self.leaving_peers.clone();
+                excluded.extend(job.and_then(|job| job.remove).map(|removed| removed.node));
+                let to = best_target(&status, &hosted.configuration, hosted.id, &excluded);
+                if let Some(to) = to.filter(|_| status.transferring_to.is_none()) {
+                    hosted.transfer_leader(to);
+                    self.dirty.insert(group);
+                }
+            }
+        }
+    }
+
+    /// Requests a read index, whose answer confirms that this replica still leads and releases `report`.
+    fn report_after_leadership_check(&mut self, group: GroupId, report: JobReport) {
+        let (context, tick) = (self.next_context(), self.tick);
+        let Some(hosted) = self.groups.get_mut(&group) else { return };
+        let is_running = |check: &LeadershipCheck| {
+            check.report == report && tick.saturating_sub(check.since) < READ_INDEX_TICKS_MAX
+        };
+        if hosted.job == Some(report) || hosted.leadership_check.as_ref().is_some_and(is_running) {
+            return;
+        }
+        if hosted.replica.read_index(context).is_ok() {
+            hosted.leadership_check = Some(LeadershipCheck { context, since: tick, report });
+            self.dirty.insert(group);
+        }
+    }
+
+    /// Releases the report of a finished job if the read index request `context` was made for it.
+    pub(crate) fn on_leadership_confirmed(&mut self, group: GroupId, context: u64) {
+        let Some(hosted) = self.groups.get_mut(&group) else { return };
+        if let Some(check) = hosted.leadership_check.take_if(|check| check.context == context) {
+            hosted.job = Some(check.report);
+            self.report_due = true;
+        }
+    }
+}

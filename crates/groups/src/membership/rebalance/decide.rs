@@ -1,0 +1,404 @@
+//! What the balancer changes next, as a pure function of the meta state, the leaders' reports, and the planned
+//! moves.
+
+use std::collections::BTreeMap;
+
+use flin_meta::{Change, ClusterState, Job, MemberState, Placement, Plan, Position};
+use flin_proto::peer::JobReport;
+use flin_storage::ids::{GroupId, NodeId};
+
+use crate::routing::cluster_view::LIVENESS_TIMEOUT_MS;
+
+/// What the balancer knows of groups and nodes besides the meta state.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Observation {
+    /// How long this node has been the balancer without a pause.
+    pub(super) active_ms: u64,
+    /// The last report about each group.
+    pub(super) groups: BTreeMap<GroupId, ObservedGroup>,
+    /// How long ago each node reported last; without those that have not since this node started.
+    pub(super) unresponsive_ms: BTreeMap<NodeId, u64>,
+}
+
+/// What the leader of a group last reported.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ObservedGroup {
+    /// The estimated bytes of live data.
+    pub(super) bytes: u64,
+    /// How far the group's job is.
+    pub(super) job: Option<JobReport>,
+    /// Whether the report is recent.
+    pub(super) is_recent: bool,
+    /// The voters, if they are settled and the report is recent.
+    pub(super) voters: Option<Vec<Placement>>,
+    /// The leader's term and applied index at the time of the report.
+    pub(super) as_of: Position,
+}
+
+impl ObservedGroup {
+    /// The settled voters, unless `state` has a later placement of the group. A report that was sent before the
+    /// end of a move and comes after it would undo the move in the placement, but not in the group.
+    fn settled_voters(&self, state: &ClusterState, group: GroupId) -> Option<&[Placement]> {
+        self.voters.as_deref().filter(|_| !state.is_overtaken(group, self.as_of))
+    }
+}
+
+impl Observation {
+    /// The live data of a group; 0 if unknown.
+    pub(super) fn bytes(&self, group: GroupId) -> u64 {
+        self.groups.get(&group).map_or(0, |known| known.bytes)
+    }
+
+    /// How long a node has certainly not reported. Time before this node became the balancer does not count,
+    /// since it may have been this node that was cut off.
+    pub(super) fn unresponsive_ms(&self, node: NodeId) -> u64 {
+        self.unresponsive_ms
+            .get(&node)
+            .map_or(self.active_ms, |elapsed_ms| self.active_ms.min(*elapsed_ms))
+    }
+
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.unresponsive_ms.get(&node).is_some_and(|elapsed_ms| *elapsed_ms <= LIVENESS_TIMEOUT_MS)
+    }
+
+    /// The recent report of a group's leader that job `job` is finished, if there is one.
+    fn finished_job(&self, group: GroupId, job: u64) -> Option<JobReport> {
+        let known = self.groups.get(&group).filter(|known| known.is_recent)?;
+        known.job.filter(|report| report.finished && report.job == job)
+    }
+}
+
+/// The changes to propose, in order: first those that record what has happened (finished moves, nodes that were
+/// lost or are back), then the new moves of `plan`, which is only valid for this `state`.
+pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan) -> Vec<Change> {
+    let mut changes = finished_moves(state, observation);
+    changes.extend(unexpected_voters(state, observation));
+    changes.extend(impossible_jobs(state, observation));
+    changes.extend(liveness_changes(state, observation));
+    changes.extend(empty_members(state));
+    let undo = plan.undo.into_iter();
+    let undo = undo.filter(|(group, job)| observation.finished_job(*group, *job).is_none());
+    changes.extend(undo.map(|(group, job)| Change::UndoMove { group, job }));
+    let based_on = state.revision;
+    if !plan.moves.is_empty() {
+        changes.push(Change::StartMoves { based_on, moves: plan.moves });
+    }
+    if !plan.leaders.is_empty() {
+        changes.push(Change::PreferLeaders { based_on, leaders: plan.leaders });
+    }
+    changes
+}
+
+fn finished_moves(state: &ClusterState, observation: &Observation) -> Vec<Change> {
+    let finish = |(group, job): (&GroupId, &Job)| {
+        let report = observation.finished_job(*group, job.id)?;
+        let known = observation.groups.get(group)?;
+        Some(Change::FinishMove {
+            group: *group,
+            job: job.id,
+            undone: report.undone,
+            bytes: known.bytes,
+            as_of: known.as_of,
+        })
+    };
+    state.jobs.iter().filter_map(finish).collect()
+}
+
+/// Adopts the voters of groups without a job if the placement has others.
+fn unexpected_voters(state: &ClusterState, observation: &Observation) -> Vec<Change> {
+    let adopt = |(group, known): (&GroupId, &ObservedGroup)| {
+        let voters = known.settled_voters(state, *group)?;
+        if state.jobs.contains_key(group) {
+            return None;
+        }
+        let placed = state.replicas_of(*group);
+        let is_same = placed.len() == voters.len() && placed.iter().all(|p| voters.contains(p));
+        let (voters, as_of) = (voters.to_vec(), known.as_of);
+        (!is_same).then_some(Change::AdoptVoters { group: *group, voters, as_of })
+    };
+    observation.groups.iter().filter_map(adopt).collect()
+}
+
+/// Undoes jobs of groups whose voters are neither those of the placement nor those that the job leads to.
+///
+/// That happens when a leader goes on with a job because it has not heard of its end. The next job is then
+/// planned for voters that the group does not have, and may never finish: the node that is to get a replica may
+/// have one. After the undo [`unexpected_voters`] corrects the placement.
+fn impossible_jobs(state: &ClusterState, observation: &Observation) -> Vec<Change> {
+    let undo = |(group, job): (&GroupId, &Job)| {
+        let voters = observation.groups.get(group)?.settled_voters(state, *group)?;
+        if job.undo {
+            return None;
+        }
+        let placed = state.replicas_of(*group);
+        let is_unexpected =
+            voters.iter().any(|voter| !placed.contains(voter) && job.add != Some(*voter));
+        let is_missing =
+            |replica: &&Placement| !voters.contains(replica) && job.remove != Some(**replica);
+        let is_possible = !is_unexpected && !placed.iter().any(|replica| is_missing(&replica));
+        (!is_possible).then_some(Change::UndoMove { group: *group, job: job.id })
+    };
+    state.jobs.iter().filter_map(undo).collect()
+}
+
+/// Marks nodes as lost that have not reported for too long, and as serving when they are back.
+///
+/// No node is marked as lost while the others cannot hold all replicas. There would be no place for new copies,
+/// and the node would get more replicas moved to it when it is back.
+fn liveness_changes(state: &ClusterState, observation: &Observation) -> Vec<Change> {
+    let of = |wanted| {
+        let members = state.members.iter();
+        members.filter(move |(_, member)| member.state == wanted).map(|(node, _)| *node)
+    };
+    let returned = of(MemberState::Lost).filter(|node| observation.is_alive(*node));
+    let returned: Vec<NodeId> = returned.collect();
+    let after_ms = state.rebalance.replace_after_seconds.saturating_mul(1_000);
+    let is_lost = |node: &NodeId| after_ms > 0 && observation.unresponsive_ms(*node) > after_ms;
+    let (mut lost, serving): (Vec<_>, Vec<_>) = of(MemberState::Serving).partition(is_lost);
+    if serving.len() + returned.len() < usize::from(state.replication_factor) {
+        lost.clear();
+    }
+    let set = |lost| move |node| Change::SetLost { node, lost };
+    returned.into_iter().map(set(false)).chain(lost.into_iter().map(set(true))).collect()
+}
+
+/// Removes members that were replaced and have no replicas left.
+fn empty_members(state: &ClusterState) -> Vec<Change> {
+    let gone = state
+        .members
+        .iter()
+        .filter(|(node, member)| member.state == MemberState::Replaced && state.holds(**node) == 0);
+    gone.map(|(node, _)| Change::RemoveMember { node: *node }).collect()
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use flin_meta::{Genesis, GenesisMember, Move, RebalanceSettings};
+    use flin_storage::ids::{ClusterId, LogIndex, ReplicaId, Term};
+
+    use super::*;
+
+    /// So many serving nodes, numbered from 1, with 8 partitions of 3 replicas; lost after 10 s.
+    pub(in crate::membership::rebalance) fn cluster(nodes: u64) -> ClusterState {
+        let member = |id: u64| GenesisMember {
+            name: format!("n{id}"),
+            node_id: NodeId(id),
+            peer_address: format!("n{id}:1"),
+            client_address: format!("n{id}:2"),
+            zone: String::new(),
+        };
+        let genesis = Genesis {
+            cluster_id: ClusterId(7),
+            partitions: 8,
+            replication_factor: 3,
+            members: (1..=nodes).map(member).collect(),
+        };
+        let rebalance = RebalanceSettings { replace_after_seconds: 10, ..Default::default() };
+        ClusterState { formed: true, rebalance, ..genesis.begin().expect("a valid genesis") }
+    }
+
+    fn plan() -> Plan {
+        Plan::default()
+    }
+
+    const GROUP: GroupId = GroupId(3);
+
+    fn with_job(mut state: ClusterState) -> ClusterState {
+        let remove = state.replicas_of(GROUP).first().copied();
+        let add = Some(Placement { replica: ReplicaId(99), node: NodeId(4) });
+        state.jobs.insert(GROUP, Job { id: 5, add, remove, undo: false });
+        state
+    }
+
+    fn reported(job: u64, finished: bool, is_recent: bool) -> Observation {
+        let report = JobReport { job, finished, undone: true };
+        let known =
+            ObservedGroup { bytes: 123, job: Some(report), is_recent, ..ObservedGroup::default() };
+        Observation { groups: BTreeMap::from([(GROUP, known)]), ..all_alive(4) }
+    }
+
+    fn all_alive(nodes: u64) -> Observation {
+        let unresponsive_ms = (1..=nodes).map(|node| (NodeId(node), 0)).collect();
+        Observation { active_ms: 1_000_000, unresponsive_ms, ..Observation::default() }
+    }
+
+    #[test]
+    fn move_is_finished_by_a_recent_report_of_its_own_job_only() {
+        let state = with_job(cluster(4));
+        let as_of = Position::default();
+        let finish = [Change::FinishMove { group: GROUP, job: 5, undone: true, bytes: 123, as_of }];
+        assert_eq!(decide(&state, &reported(5, true, true), plan()), finish);
+        for observation in
+            [reported(5, false, true), reported(4, true, true), reported(5, true, false)]
+        {
+            assert_eq!(decide(&state, &observation, plan()), [], "{observation:?}");
+        }
+        // A finished move is not undone.
+        let undo = || Plan { undo: vec![(GROUP, 5)], ..plan() };
+        assert_eq!(decide(&state, &reported(5, true, true), undo()), finish);
+        let wanted = [Change::UndoMove { group: GROUP, job: 5 }];
+        assert_eq!(decide(&state, &reported(5, false, true), undo()), wanted);
+    }
+
+    #[test]
+    fn placement_adopts_the_voters_of_a_group_without_a_job() {
+        let state = cluster(4);
+        let placed = state.replicas_of(GROUP).to_vec();
+        let observation = |voters| {
+            let known = ObservedGroup { is_recent: true, voters, ..ObservedGroup::default() };
+            Observation { groups: BTreeMap::from([(GROUP, known)]), ..all_alive(4) }
+        };
+        let reordered = placed.iter().rev().copied().collect();
+        let moved: Vec<_> = placed[1..]
+            .iter()
+            .copied()
+            .chain([Placement { replica: ReplicaId(3), node: NodeId(4) }])
+            .collect();
+        assert_eq!(decide(&state, &observation(None), plan()), []);
+        assert_eq!(decide(&state, &observation(Some(reordered)), plan()), []);
+        let adopt =
+            Change::AdoptVoters { group: GROUP, voters: moved.clone(), as_of: Position::default() };
+        assert_eq!(decide(&state, &observation(Some(moved.clone())), plan()), [adopt]);
+        let adopts = |change: &Change| matches!(change, Change::AdoptVoters { .. });
+        let decided = decide(&with_job(state.clone()), &observation(Some(moved.clone())), plan());
+        assert!(!decided.iter().any(adopts), "{decided:?}");
+        // A move has finished since the report.
+        let known = [(GROUP, Position { term: Term(1), index: LogIndex(9) })].into();
+        let state = ClusterState { known, ..state };
+        assert_eq!(decide(&state, &observation(Some(moved)), plan()), []);
+    }
+
+    #[test]
+    fn move_that_was_planned_for_voters_that_the_group_does_not_have_is_undone() {
+        let mut state = with_job(cluster(4));
+        let placed = state.replicas_of(GROUP).to_vec();
+        let added = state.jobs[&GROUP].add.expect("the job adds one");
+        let decided = |state: &ClusterState, voters: &[Placement]| {
+            let voters = Some(voters.to_vec());
+            let known = ObservedGroup { is_recent: true, voters, ..ObservedGroup::default() };
+            let groups = BTreeMap::from([(GROUP, known)]);
+            decide(state, &Observation { groups, ..all_alive(4) }, plan())
+        };
+        let replaced = |by: Placement| [&placed[1..], &[by]].concat();
+        // Before the job, after it, and on the way.
+        for voters in [placed.clone(), replaced(added), [&placed[..], &[added]].concat()] {
+            assert_eq!(decided(&state, &voters), [], "{voters:?}");
+        }
+        // A replica that an earlier job had brought to the same node, and one that nobody asked to go.
+        let earlier = Placement { replica: ReplicaId(3), node: added.node };
+        let undo = [Change::UndoMove { group: GROUP, job: 5 }];
+        for voters in [replaced(earlier), placed[..2].to_vec()] {
+            assert_eq!(decided(&state, &voters), undo, "{voters:?}");
+        }
+        if let Some(job) = state.jobs.get_mut(&GROUP) {
+            job.undo = true;
+        }
+        assert_eq!(decided(&state, &replaced(earlier)), [], "it is being undone already");
+    }
+
+    #[test]
+    fn nodes_are_lost_after_a_timeout_if_the_others_can_hold_everything_and_serve_when_they_are_back()
+     {
+        let lost = |node| Change::SetLost { node: NodeId(node), lost: true };
+        let back = |node| Change::SetLost { node: NodeId(node), lost: false };
+        struct Row {
+            what: &'static str,
+            nodes: u64,
+            /// Nodes that do not report, and since when; `None`: they never have.
+            not_reporting: &'static [(u64, Option<u64>)],
+            already: &'static [(u64, MemberState)],
+            active_ms: u64,
+            expected: Vec<Change>,
+        }
+        let row = |what, nodes, not_reporting, expected| Row {
+            what,
+            nodes,
+            not_reporting,
+            already: &[],
+            active_ms: 60_000,
+            expected,
+        };
+        let rows = [
+            row("within the timeout", 4, &[(4, Some(10_000))], vec![]),
+            row("after the timeout", 4, &[(4, Some(10_001))], vec![lost(4)]),
+            row("never reported", 4, &[(4, None)], vec![lost(4)]),
+            row("no room for copies", 3, &[(3, Some(60_000))], vec![]),
+            row("two of five", 5, &[(4, Some(20_000)), (5, None)], vec![lost(4), lost(5)]),
+            row("three of five", 5, &[(3, Some(20_000)), (4, None), (5, Some(20_000))], vec![]),
+            Row {
+                active_ms: 9_000,
+                ..row(
+                    "no report before this node became the balancer",
+                    4,
+                    &[(4, Some(99_000))],
+                    vec![],
+                )
+            },
+            Row { active_ms: 9_000, ..row("no report yet", 4, &[(4, None)], vec![]) },
+            Row {
+                already: &[(4, MemberState::Lost)],
+                ..row("lost and still down", 4, &[(4, Some(20_000))], vec![])
+            },
+            Row { already: &[(4, MemberState::Lost)], ..row("back", 4, &[], vec![back(4)]) },
+            Row {
+                already: &[(3, MemberState::Lost)],
+                ..row("one is back when the other is lost", 4, &[(4, None)], vec![back(3), lost(4)])
+            },
+            Row {
+                already: &[(4, MemberState::Draining)],
+                ..row("draining anyway", 4, &[(4, None)], vec![])
+            },
+        ];
+        for row in rows {
+            let mut state = cluster(row.nodes);
+            for (node, now) in row.already {
+                state.members.get_mut(&NodeId(*node)).expect("a member").state = *now;
+            }
+            let mut observation = Observation { active_ms: row.active_ms, ..all_alive(row.nodes) };
+            for (node, elapsed_ms) in row.not_reporting {
+                observation.unresponsive_ms.remove(&NodeId(*node));
+                observation
+                    .unresponsive_ms
+                    .extend(elapsed_ms.map(|elapsed_ms| (NodeId(*node), elapsed_ms)));
+            }
+            assert_eq!(decide(&state, &observation, plan()), row.expected, "{}", row.what);
+        }
+    }
+
+    #[test]
+    fn no_node_is_lost_if_replacement_is_switched_off() {
+        let mut state = cluster(4);
+        state.rebalance.replace_after_seconds = 0;
+        let mut observation = all_alive(4);
+        observation.unresponsive_ms.insert(NodeId(4), u64::MAX);
+        assert_eq!(decide(&state, &observation, plan()), []);
+    }
+
+    #[test]
+    fn replaced_member_is_removed_once_it_has_no_replicas() {
+        let mut state = cluster(4);
+        state.members.get_mut(&NodeId(4)).expect("a member").state = MemberState::Replaced;
+        assert_eq!(decide(&state, &all_alive(4), plan()), []);
+        for replicas in &mut state.placement {
+            replicas.retain(|placement| placement.node != NodeId(4));
+        }
+        let remove = Change::RemoveMember { node: NodeId(4) };
+        assert_eq!(decide(&state, &all_alive(4), plan()), [remove]);
+    }
+
+    #[test]
+    fn planned_changes_come_last_and_name_the_revision_they_are_for() {
+        let mut state = with_job(cluster(4));
+        state.revision = 17;
+        let moves = vec![Move { group: GroupId(1), add: Some(NodeId(4)), remove: None }];
+        let leaders = BTreeMap::from([(GroupId(2), ReplicaId(9))]);
+        let plan = Plan { moves: moves.clone(), leaders: leaders.clone(), ..plan() };
+        let changes = decide(&state, &reported(5, true, true), plan);
+        assert!(matches!(changes[0], Change::FinishMove { .. }));
+        let wanted = [
+            Change::StartMoves { based_on: 17, moves },
+            Change::PreferLeaders { based_on: 17, leaders },
+        ];
+        assert_eq!(changes[1..], wanted);
+    }
+}

@@ -1,0 +1,286 @@
+//! The balancer: decides where replicas and leaders should be. It runs on the node that leads the meta group.
+//!
+//! Once a second, and at once after each change of the meta state, it reads the reports of the groups' leaders,
+//! decides what to change ([`decide()`], a pure function), and proposes that to the meta group. It keeps
+//! nothing between two passes that would matter for a decision, so the next leader of the meta group decides
+//! alike. The groups themselves carry the moves out ([`moves`](crate::membership::moves)).
+//!
+//! On all other nodes it only updates their own metrics ([`RebalanceMetrics`]).
+
+mod decide;
+mod metrics;
+mod move_rate;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use flin_meta::{BalancerInput, Change, ClusterState, Job, Move, Placement, plan_moves};
+use flin_proto::peer::GroupMember;
+use flin_storage::ids::{GroupId, NodeId, ReplicaId};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info, warn};
+
+use crate::clock::Clock;
+use crate::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS};
+use crate::routing::requests::RequestError;
+use crate::routing::router::Router;
+use decide::{Observation, ObservedGroup, decide};
+pub use metrics::RebalanceMetrics;
+
+/// The time between two passes if the meta state does not change.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// After a longer pause between two passes the balancer may have been suspended or cut off from the network.
+/// That it has not heard of the other nodes then says nothing about them.
+const PAUSE_MS_MAX: u64 = 5_000;
+
+/// Balances while this node leads the meta group, until `stop` is cancelled.
+pub async fn rebalance(
+    cluster_view: Arc<ClusterView>,
+    router: Router,
+    clock: Arc<dyn Clock>,
+    metrics: RebalanceMetrics,
+    stop: CancellationToken,
+) {
+    let mut states = cluster_view.cluster();
+    let mut balancer =
+        Balancer { cluster_view, router, clock, metrics, active_period: None, warned: None };
+    let work = async {
+        loop {
+            tokio::select! {
+                biased;
+                changed = states.changed() => if changed.is_err() { return },
+                () = balancer.clock.sleep(INTERVAL) => {}
+            }
+            let state = states.borrow_and_update().clone();
+            if let Some(state) = state {
+                balancer.pass(&state).await;
+            }
+        }
+    };
+    let _ = stop.run_until_cancelled(work).await;
+}
+
+/// The sizes of all groups as their leaders last reported them, for the planner.
+pub fn reported_sizes(cluster_view: &ClusterView, state: &ClusterState) -> BalancerInput {
+    BalancerInput {
+        bytes: state.groups().map(|group| (group, cluster_view.leadership(group).bytes)).collect(),
+    }
+}
+
+fn voters(members: &[GroupMember]) -> Vec<Placement> {
+    let placement = |member: &GroupMember| Placement {
+        replica: ReplicaId(member.replica),
+        node: NodeId(member.node),
+    };
+    members.iter().filter(|member| member.votes).map(placement).collect()
+}
+
+struct Balancer {
+    cluster_view: Arc<ClusterView>,
+    router: Router,
+    clock: Arc<dyn Clock>,
+    metrics: RebalanceMetrics,
+    /// `None` while another node is the balancer.
+    active_period: Option<ActivePeriod>,
+    /// The last warning, so that it is not repeated every second.
+    warned: Option<String>,
+}
+
+/// The time in which this node has been the balancer without a pause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ActivePeriod {
+    since_ms: u64,
+    last_pass_ms: u64,
+}
+
+impl ActivePeriod {
+    /// The period after a pass at `now_ms`: the previous one goes on, unless there was a pause.
+    fn after_pass(previous: Option<ActivePeriod>, now_ms: u64) -> ActivePeriod {
+        let is_continued =
+            |period: &ActivePeriod| now_ms.saturating_sub(period.last_pass_ms) <= PAUSE_MS_MAX;
+        let since_ms = previous.filter(is_continued).map_or(now_ms, |period| period.since_ms);
+        ActivePeriod { since_ms, last_pass_ms: now_ms }
+    }
+}
+
+impl Balancer {
+    async fn pass(&mut self, state: &ClusterState) {
+        let now_ms = self.clock.monotonic_ms();
+        let node = self.cluster_view.node();
+        let held =
+            state.groups_on(node).map(|(group, _)| self.cluster_view.leadership(group).bytes);
+        self.metrics.sample(state, held.sum(), now_ms);
+        if !state.formed || self.cluster_view.leadership(GroupId::META).leader != Some(node) {
+            self.active_period = None;
+            self.metrics.set_plan(None);
+            return;
+        }
+        let active_period = ActivePeriod::after_pass(self.active_period, now_ms);
+        self.active_period = Some(active_period);
+        let plan = plan_moves(state, &reported_sizes(&self.cluster_view, state));
+        self.metrics.set_plan(Some((state, &plan)));
+        let observation = self.observe(state, active_period.since_ms, now_ms);
+        self.propose(state, &observation, decide(state, &observation, plan)).await;
+    }
+
+    /// What this node knows of groups and members at `now_ms`; it has been the balancer since `since_ms`.
+    fn observe(&self, state: &ClusterState, since_ms: u64, now_ms: u64) -> Observation {
+        let group = |group| {
+            let known = self.cluster_view.leadership(group);
+            let is_recent = known
+                .reported_ms
+                .is_some_and(|at| now_ms.saturating_sub(at) <= LIVENESS_TIMEOUT_MS);
+            let voters = self.cluster_view.members(group, now_ms).map(|members| voters(&members));
+            let as_of = known.as_of;
+            (group, ObservedGroup { bytes: known.bytes, job: known.job, is_recent, voters, as_of })
+        };
+        let unresponsive =
+            |node: &NodeId| Some((*node, self.cluster_view.unresponsive_ms(*node, now_ms)?));
+        Observation {
+            active_ms: now_ms.saturating_sub(since_ms),
+            groups: state.groups().map(group).collect(),
+            unresponsive_ms: state.members.keys().filter_map(unresponsive).collect(),
+        }
+    }
+
+    /// Proposes one change after the other. Planned moves are only valid for `state`, so they are left out once
+    /// another change was accepted; the next pass, which follows at once, plans them again.
+    async fn propose(
+        &mut self,
+        state: &ClusterState,
+        observation: &Observation,
+        changes: Vec<Change>,
+    ) {
+        let mut is_changed = false;
+        for change in changes {
+            let is_planned =
+                matches!(change, Change::StartMoves { .. } | Change::PreferLeaders { .. });
+            if is_planned && is_changed {
+                return;
+            }
+            match self.router.change(change.clone()).await {
+                Ok(()) => {
+                    is_changed = true;
+                    self.log_change(state, observation, &change);
+                }
+                Err(RequestError::Refused(reason)) => {
+                    let revision =
+                        self.cluster_view.topology().cluster.as_ref().map(|now| now.revision);
+                    if is_planned && revision != Some(state.revision) {
+                        debug!(reason, "the cluster changed while moves were planned");
+                    } else {
+                        self.warn_once(&change, reason);
+                    }
+                }
+                Err(error) => {
+                    debug!(%error, "a change of the balancer failed and is tried again");
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Logs what an accepted change means.
+    fn log_change(&self, state: &ClusterState, observation: &Observation, change: &Change) {
+        match change {
+            Change::StartMoves { moves, .. } => {
+                for started in moves {
+                    self.log_move(state, observation, started);
+                }
+            }
+            Change::FinishMove { group, undone, bytes, .. } => {
+                let Some(job) = state.jobs.get(group) else { return };
+                self.metrics.record_move(*undone);
+                let MovedNodes { to_node, from_node } = MovedNodes::of(job);
+                let group = name(*group);
+                if *undone {
+                    info!(group, to_node, from_node, bytes, "undid the move of a replica");
+                } else {
+                    info!(group, to_node, from_node, bytes, "moved a replica");
+                }
+            }
+            Change::UndoMove { group, .. } => {
+                let Some(job) = state.jobs.get(group) else { return };
+                let MovedNodes { to_node, from_node } = MovedNodes::of(job);
+                info!(group = name(*group), to_node, from_node, "undoing the move of a replica");
+            }
+            Change::SetLost { node, lost } => {
+                let name = state.members.get(node).map_or("", |member| &member.name);
+                if *lost {
+                    let unresponsive_ms = observation.unresponsive_ms(*node);
+                    warn!(%node, name, unresponsive_ms, "a node is lost, its replicas are replaced on other nodes");
+                } else {
+                    info!(%node, name, "a node that was lost is back");
+                }
+            }
+            Change::RemoveMember { node } => {
+                let name = state.members.get(node).map_or("", |member| &member.name);
+                info!(%node, name, "removed a member that was replaced");
+            }
+            Change::PreferLeaders { leaders, .. } => {
+                info!(groups = leaders.len(), "changed preferred leaders");
+            }
+            _ => {}
+        }
+    }
+
+    fn log_move(&self, state: &ClusterState, observation: &Observation, started: &Move) {
+        let group = started.group;
+        let from = started.remove.and_then(|replica| state.node_of(group, replica));
+        let MovedNodes { to_node, from_node } = MovedNodes::between(started.add, from);
+        info!(
+            group = name(group),
+            to_node,
+            from_node,
+            bytes = observation.bytes(group),
+            "moving a replica"
+        );
+    }
+
+    fn warn_once(&mut self, change: &Change, reason: String) {
+        if self.warned.as_ref() != Some(&reason) {
+            warn!(?change, reason, "the meta group refused a change of the balancer");
+            self.warned = Some(reason);
+        }
+    }
+}
+
+/// The nodes between which a replica is moved, for log messages; 0 if there is none.
+struct MovedNodes {
+    to_node: u64,
+    from_node: u64,
+}
+
+impl MovedNodes {
+    fn of(job: &Job) -> MovedNodes {
+        MovedNodes::between(job.add.map(|to| to.node), job.remove.map(|from| from.node))
+    }
+
+    fn between(to: Option<NodeId>, from: Option<NodeId>) -> MovedNodes {
+        let number = |node: Option<NodeId>| node.map_or(0, |node| node.0);
+        MovedNodes { to_node: number(to), from_node: number(from) }
+    }
+}
+
+/// The name of a group in log messages.
+fn name(group: GroupId) -> String {
+    group
+        .partition()
+        .map_or_else(|| "meta".to_owned(), |partition| format!("partition {partition}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn active_period_continues_without_a_pause_and_starts_again_after_one() {
+        let first = ActivePeriod::after_pass(None, 10_000);
+        assert_eq!(first, ActivePeriod { since_ms: 10_000, last_pass_ms: 10_000 });
+        let second = ActivePeriod::after_pass(Some(first), 10_000 + PAUSE_MS_MAX);
+        assert_eq!(second.since_ms, 10_000);
+        let resumed =
+            ActivePeriod::after_pass(Some(second), second.last_pass_ms + PAUSE_MS_MAX + 1);
+        assert_eq!(resumed.since_ms, resumed.last_pass_ms);
+    }
+}

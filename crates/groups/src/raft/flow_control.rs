@@ -1,0 +1,92 @@
+//! Backpressure from the applier to raft, without blocking the worker.
+//!
+//! A follower writes its log faster than it applies it. So while the applier is behind, the worker takes no new entries:
+//! writes of clients are not proposed, and append messages wait unanswered, which slows their leaders down. Heartbeats
+//! and votes go on. Raft allows any message to be late.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use flin_replica::Message;
+use flin_storage::log::Entry;
+
+/// So many tasks are a full backlog, however small their entries are.
+pub(crate) const BACKLOG_TASKS_MAX: u64 = 1_024;
+
+/// A round takes no further append message after so many bytes, which limits its time and the size of its record.
+const ROUND_BYTES: usize = 4 << 20;
+
+/// Append messages are dropped while so many bytes of them wait. Their leaders send them again.
+const DEFERRED_BYTES_MAX: usize = 64 << 20;
+
+/// The bytes of entries that the applier was given and has not applied.
+pub(crate) struct ApplyBacklog {
+    bytes_max: u64,
+    bytes: AtomicU64,
+}
+
+impl ApplyBacklog {
+    pub(crate) fn new(bytes_max: u64) -> Self {
+        ApplyBacklog { bytes_max, bytes: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes.load(SeqCst) >= self.bytes_max
+    }
+
+    /// What a task with `entries` counts.
+    pub(crate) fn bytes_of(&self, entries: &[Entry]) -> u64 {
+        let bytes: u64 = entries.iter().map(|entry| entry.data.len() as u64).sum();
+        bytes.max(self.bytes_max / BACKLOG_TASKS_MAX)
+    }
+
+    pub(crate) fn add(&self, entries: &[Entry]) {
+        self.bytes.fetch_add(self.bytes_of(entries), SeqCst);
+    }
+
+    /// Returns whether the backlog was full, so that the worker may wait for this.
+    pub(crate) fn remove(&self, bytes: u64) -> bool {
+        self.bytes.fetch_sub(bytes, SeqCst) >= self.bytes_max
+    }
+}
+
+/// Append messages that raft has not seen yet, in the order of their arrival.
+#[derive(Default)]
+pub(crate) struct DeferredAppends {
+    messages: VecDeque<Message>,
+    bytes: usize,
+    /// The bytes that were taken for the next round.
+    round_bytes: usize,
+}
+
+impl DeferredAppends {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    /// Returns false if the message is dropped.
+    pub(crate) fn push(&mut self, message: Message) -> bool {
+        let has_room = self.bytes < DEFERRED_BYTES_MAX;
+        if has_room {
+            self.bytes += size_bytes(&message);
+            self.messages.push_back(message);
+        }
+        has_room
+    }
+
+    /// The oldest message, if the next round has room for it.
+    pub(crate) fn pop(&mut self) -> Option<Message> {
+        let message = (self.round_bytes < ROUND_BYTES).then(|| self.messages.pop_front())??;
+        self.bytes -= size_bytes(&message);
+        self.round_bytes += size_bytes(&message);
+        Some(message)
+    }
+
+    pub(crate) fn end_round(&mut self) {
+        self.round_bytes = 0;
+    }
+}
+
+fn size_bytes(message: &Message) -> usize {
+    size_of::<Message>() + message.bytes.len()
+}

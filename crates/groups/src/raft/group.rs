@@ -1,0 +1,272 @@
+//! One raft group on this node, as the worker keeps it: the replica, and the requests that wait for it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+
+use flin_data::keys::GroupState;
+use flin_data::operation::{Read, Write};
+use flin_meta::Change;
+use flin_proto::peer::{GroupMember, JobReport};
+use flin_replica::{Ready, Replica, Status};
+use flin_storage::ids::{LogIndex, NodeId, ReplicaId, Timestamp};
+use flin_storage::membership::Configuration;
+use tokio::sync::oneshot;
+
+use crate::raft::pending::Pending;
+use crate::read::lease::Lease;
+use crate::routing::completion::ReplySender;
+use crate::routing::in_flight::InFlightGuard;
+use crate::routing::requests::RequestError;
+
+/// A raft group that has a replica on this node.
+pub(crate) struct Group {
+    /// The replica's id.
+    pub(crate) id: ReplicaId,
+    pub(crate) replica: Replica,
+    /// The raft configuration as of `applied`.
+    pub(crate) configuration: Configuration,
+    /// The replica that the placement prefers as leader.
+    pub(crate) preferred_leader: Option<ReplicaId>,
+    /// The last index that the applier has applied.
+    pub(crate) applied: LogIndex,
+    /// What `applied` was at the last two ticks, the earlier one first.
+    pub(crate) applied_at_ticks: [LogIndex; 2],
+    /// When a step of a transaction was last proposed.
+    pub(crate) last_transaction: Option<Timestamp>,
+    /// Batches of writes that are not proposed yet.
+    pub(crate) writes: Vec<(Vec<Write>, ReplySender)>,
+    /// Changes of the meta state that are not proposed yet.
+    pub(crate) changes: Vec<(Change, oneshot::Sender<Result<(), RequestError>>)>,
+    /// Batches of reads for which no read index was requested yet.
+    pub(crate) reads: Vec<ReadBatch>,
+    /// Read index requests that raft has not answered, by their context.
+    pub(crate) read_index_requests: BTreeMap<u64, ReadIndexRequest>,
+    /// Until when this replica, while it leads, may answer reads without a read index.
+    pub(crate) lease: Arc<Lease>,
+    /// How this replica, while it follows, finds out how stale it is.
+    pub(crate) freshness_check: FreshnessCheck,
+    /// Who waits for entries that were proposed and are not committed yet.
+    pub(crate) pending: Pending<Waiter>,
+    /// Since when the first of them waits, by the monotonic clock.
+    pub(crate) pending_since_us: u64,
+    pub(crate) catch_up: CatchUp,
+    /// While this replica leads: how far the group's job (a move of a replica) is, for the next report.
+    pub(crate) job: Option<JobReport>,
+    /// The check that precedes the report of a finished job.
+    pub(crate) leadership_check: Option<LeadershipCheck>,
+}
+
+/// A group that takes no part in rounds while the applier works on its state, see [`crate::raft::suspension`].
+pub(crate) enum Suspended {
+    /// Its state is being replaced by a snapshot.
+    Installing(Box<Installation>),
+    /// Its replica was removed, and its state is being deleted.
+    Deleting(Receiver<()>),
+}
+
+/// A replica that has accepted a snapshot.
+pub(crate) struct Installation {
+    pub(crate) hosted: Group,
+    /// What raft wants done once the snapshot is installed.
+    pub(crate) ready: Ready,
+    pub(crate) installed: Receiver<GroupState>,
+    /// Tells the receiver of the snapshot that the staged data are not needed any more.
+    pub(crate) done: Option<oneshot::Sender<()>>,
+}
+
+/// A finished job, to be reported once a read index confirms that this replica still leads. A deposed leader
+/// may have missed later steps of the job.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LeadershipCheck {
+    /// The context of the read index request.
+    pub(crate) context: u64,
+    /// The worker's tick at which it was made.
+    pub(crate) since: u64,
+    pub(crate) report: JobReport,
+}
+
+/// Reads of one request, to be answered at one moment.
+pub(crate) struct ReadBatch {
+    pub(crate) reads: Vec<Read>,
+    pub(crate) answer: ReplySender,
+    /// The worker's tick at which it came.
+    pub(crate) since: u64,
+}
+
+/// A read index request, and the reads that wait for it. There are none if it only renews the lease.
+pub(crate) struct ReadIndexRequest {
+    pub(crate) batches: Vec<ReadBatch>,
+    /// The worker's tick at which it was made.
+    pub(crate) since: u64,
+    /// From when on the lease counts that the answer grants. `None` if it grants none: this replica follows, or
+    /// the voters changed meanwhile.
+    pub(crate) lease_from_us: Option<u64>,
+}
+
+/// Who waits for a proposed entry.
+#[derive(Debug)]
+pub(crate) enum Waiter {
+    /// A batch of `count` writes. `guard` counts their bytes until they are applied.
+    Writes { count: usize, answer: ReplySender, guard: InFlightGuard },
+    /// A change of the meta state.
+    Change(oneshot::Sender<Result<(), RequestError>>),
+}
+
+impl Waiter {
+    /// Ends the wait with an error.
+    pub(crate) fn fail(self, error: RequestError) {
+        // The receiver may be gone: a cancelled request does not cancel its proposal.
+        match self {
+            Waiter::Writes { answer, .. } => drop(answer.send(Err(error))),
+            Waiter::Change(answer) => drop(answer.send(Err(error))),
+        }
+    }
+}
+
+/// Whether this replica has caught up with its leader since the node started: it has applied an index that the
+/// leader confirmed shortly before. Until then its state may be arbitrarily old, and the node does not report
+/// itself ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CatchUp {
+    /// No read index was requested yet.
+    NotRequested,
+    /// A read index was requested with this context, at this tick of the worker.
+    Requested { context: u64, since: u64 },
+    /// This index has to be applied. It was requested at this tick.
+    UpTo { index: LogIndex, since: u64 },
+    /// It has caught up.
+    Done,
+}
+
+/// How a follower finds out how stale its state is, see [`crate::read::follower`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FreshnessCheck {
+    /// No check is running.
+    #[default]
+    Idle,
+    /// The leader was asked for a read index at `from_us`.
+    Requested { context: u64, from_us: u64 },
+    /// Once `index` is applied, the state has everything that was committed by `from_us`.
+    Confirmed { index: LogIndex, from_us: u64 },
+}
+
+impl Group {
+    pub(crate) fn new(
+        id: ReplicaId,
+        replica: Replica,
+        configuration: Configuration,
+        applied: LogIndex,
+        lease: Arc<Lease>,
+    ) -> Self {
+        Group {
+            id,
+            replica,
+            configuration,
+            preferred_leader: None,
+            applied,
+            applied_at_ticks: [applied; 2],
+            last_transaction: None,
+            writes: Vec::new(),
+            changes: Vec::new(),
+            reads: Vec::new(),
+            read_index_requests: BTreeMap::new(),
+            lease,
+            freshness_check: FreshnessCheck::default(),
+            pending: Pending::default(),
+            pending_since_us: 0,
+            catch_up: CatchUp::NotRequested,
+            job: None,
+            leadership_check: None,
+        }
+    }
+
+    /// Whether this replica leads the group, as far as it knows.
+    pub(crate) fn is_leader(&self) -> bool {
+        self.replica.leading()
+    }
+
+    /// Whether a round would have something to do for this group.
+    pub(crate) fn has_work(&self) -> bool {
+        let proposes = !self.writes.is_empty() && !self.gathers_writes();
+        proposes || !self.reads.is_empty() || !self.changes.is_empty() || self.replica.has_ready()
+    }
+
+    /// The state machine has reached `index`, by entries or by a snapshot.
+    pub(crate) fn set_applied(&mut self, index: LogIndex) {
+        self.applied = index;
+        if matches!(self.catch_up, CatchUp::UpTo { index: target, .. } if index >= target) {
+            self.catch_up = CatchUp::Done;
+        }
+        self.update_freshness();
+    }
+
+    /// The state machine has applied the configuration change at `index`.
+    pub(crate) fn apply_configuration(&mut self, index: LogIndex, configuration: Configuration) {
+        self.replica.apply_configuration(index, &configuration);
+        self.configuration = configuration;
+        // The majority that answered may not be one of the new voters.
+        self.lease.revoke();
+        for request in self.read_index_requests.values_mut() {
+            request.lease_from_us = None;
+        }
+    }
+
+    /// Begins to transfer the leadership to another replica.
+    pub(crate) fn transfer_leader(&mut self, to: ReplicaId) {
+        self.lease.revoke();
+        self.replica.transfer_leader(to);
+    }
+
+    /// Whether the configuration no longer has this replica.
+    pub(crate) fn is_removed(&self) -> bool {
+        !self.is_uninitialized() && !self.configuration.nodes.contains_key(&self.id)
+    }
+
+    /// Whether this replica was just created and waits for its first snapshot; it has no configuration before.
+    pub(crate) fn is_uninitialized(&self) -> bool {
+        self.configuration.nodes.is_empty()
+    }
+
+    /// The members of the group, for this node's reports; empty while a configuration change is not settled.
+    pub(crate) fn members(&self, status: &Status) -> Vec<GroupMember> {
+        if self.configuration.is_joint() || !status.configuration_settled {
+            return Vec::new();
+        }
+        let member = |(replica, node): (&ReplicaId, &NodeId)| GroupMember {
+            replica: replica.0,
+            node: node.0,
+            votes: self.configuration.voters.contains(replica),
+        };
+        self.configuration.nodes.iter().map(member).collect()
+    }
+
+    /// Ends all requests because the replica is removed: with `not_done` what was not proposed, and with
+    /// [`RequestError::Unknown`] what was.
+    pub(crate) fn fail_requests(mut self, not_done: &RequestError) {
+        self.lease.invalidate();
+        for (_, answer) in self.writes.drain(..) {
+            let _ = answer.send(Err(not_done.clone()));
+        }
+        for (_, answer) in self.changes.drain(..) {
+            let _ = answer.send(Err(not_done.clone()));
+        }
+        let requests = std::mem::take(&mut self.read_index_requests);
+        let waiting = requests.into_values().flat_map(|request| request.batches);
+        for batch in self.reads.drain(..).chain(waiting) {
+            let _ = batch.answer.send(Err(not_done.clone()));
+        }
+        for waiter in self.pending.skip(LogIndex(u64::MAX - 1)) {
+            waiter.fail(RequestError::Unknown(
+                "this node's replica was removed before it knew the outcome".into(),
+            ));
+        }
+    }
+
+    /// The error for a request that only a leader can take.
+    pub(crate) fn not_leader(&self) -> RequestError {
+        let leader = self.replica.leader().filter(|leader| *leader != self.id);
+        let leader = leader.and_then(|replica| self.configuration.nodes.get(&replica).copied());
+        RequestError::NotLeader { leader }
+    }
+}

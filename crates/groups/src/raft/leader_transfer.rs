@@ -1,0 +1,136 @@
+//! Transfers leaderships to other replicas: to the preferred leaders, and away from a node that shuts down.
+//!
+//! Leaders do more work than followers, so they have to be spread over the nodes. No central balancer does that
+//! (ADR-0004): the placement names a preferred leader for each group, such that they are spread evenly, and
+//! each leader transfers to it as soon as that replica can take over.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use flin_replica::{PeerProgress, Status};
+use flin_storage::ids::{GroupId, NodeId, ReplicaId};
+use flin_storage::membership::Configuration;
+use tracing::info;
+
+use crate::raft::group::Group;
+use crate::raft::worker::Worker;
+
+/// The most leaderships that are transferred to preferred leaders at a time, so that a node that has just
+/// started is not given all of its own at once.
+const TRANSFERS_PER_PASS: usize = 8;
+
+impl Worker {
+    /// Begins to transfer all leaderships away because this node shuts down, or ends that.
+    pub(crate) fn step_down(&mut self, undo: bool) {
+        self.stepping_down = !undo;
+        if self.stepping_down {
+            info!("transferring all leaderships to other nodes");
+            self.transfer_all_leaders();
+        }
+        self.report();
+    }
+
+    /// Transfers every leadership for which there is another replica that can take over. They are spread over the
+    /// nodes that are at most a tick behind.
+    pub(crate) fn transfer_all_leaders(&mut self) {
+        let mut given = BTreeMap::<NodeId, usize>::new();
+        for (group, hosted) in self.groups.iter_mut().filter(|(_, hosted)| hosted.is_leader()) {
+            let status = hosted.replica.status();
+            let rank = |(node, peer): &(NodeId, &PeerProgress)| {
+                let closeness = peer.matched.min(hosted.applied_at_ticks[0]);
+                (closeness, Reverse(given.get(node).copied()), peer.matched)
+            };
+            let to = targets(&status, &hosted.configuration, hosted.id, &self.leaving_peers)
+                .max_by_key(rank);
+            if let Some((node, peer)) = to
+                && status.transferring_to.is_none()
+            {
+                *given.entry(node).or_default() += 1;
+                hosted.transfer_leader(peer.replica);
+                self.dirty.insert(*group);
+            }
+        }
+    }
+
+    /// Transfers some leaderships to the replicas that the placement prefers.
+    pub(crate) fn transfer_to_preferred(&mut self) {
+        let mut transfers = 0;
+        let is_misplaced = |hosted: &Group| {
+            hosted.is_leader() && hosted.preferred_leader.is_some_and(|it| it != hosted.id)
+        };
+        if !self.groups.values().any(is_misplaced) {
+            return;
+        }
+        let excluded = self.groups_losing_preferred_leader();
+        let unfit = &self.lagging_nodes() | &self.leaving_peers;
+        for (group, hosted) in &mut self.groups {
+            if transfers == TRANSFERS_PER_PASS {
+                return;
+            }
+            let Some(preferred) = hosted.preferred_leader else { continue };
+            if !is_misplaced(hosted) || excluded.contains(group) {
+                continue;
+            }
+            let status = hosted.replica.status();
+            let can_lead = targets(&status, &hosted.configuration, hosted.id, &unfit)
+                .any(|(_, peer)| peer.replica == preferred);
+            if status.transferring_to.is_none() && can_lead {
+                hosted.transfer_leader(preferred);
+                self.dirty.insert(*group);
+                transfers += 1;
+            }
+        }
+    }
+
+    /// The nodes with a voter that is more than a tick behind, in any group that is led here. Writes would wait for such a
+    /// leader: until it has the whole log, and while its applier is busy with the old entries of other groups.
+    fn lagging_nodes(&self) -> BTreeSet<NodeId> {
+        let mut lagging = BTreeSet::new();
+        for hosted in self.groups.values().filter(|hosted| hosted.is_leader()) {
+            let peers = hosted.replica.status().peers.into_iter();
+            let behind = peers.filter(|peer| {
+                peer.voter && peer.active && peer.matched < hosted.applied_at_ticks[0]
+            });
+            lagging.extend(behind.filter_map(|peer| hosted.configuration.nodes.get(&peer.replica)));
+        }
+        lagging
+    }
+
+    /// The groups whose preferred leader is about to be removed.
+    fn groups_losing_preferred_leader(&self) -> BTreeSet<GroupId> {
+        let Some(cluster) = &self.cluster else { return BTreeSet::new() };
+        let jobs = cluster.jobs.iter().filter(|(group, job)| {
+            job.remove.map(|removed| removed.node) == cluster.preferred_leader(**group)
+        });
+        jobs.map(|(group, _)| *group).collect()
+    }
+}
+
+/// Of the replicas that can take over from `own`, the one with the longest log.
+pub(crate) fn best_target(
+    status: &Status,
+    configuration: &Configuration,
+    own: ReplicaId,
+    leaving: &BTreeSet<NodeId>,
+) -> Option<ReplicaId> {
+    let best = targets(status, configuration, own, leaving).max_by_key(|(_, peer)| peer.matched);
+    best.map(|(_, peer)| peer.replica)
+}
+
+/// The replicas that can take over from `own` at once and are not on an `unfit` node, each with its node.
+fn targets<'a>(
+    status: &'a Status,
+    configuration: &Configuration,
+    own: ReplicaId,
+    unfit: &BTreeSet<NodeId>,
+) -> impl Iterator<Item = (NodeId, &'a PeerProgress)> {
+    let can_lead = move |peer: &&PeerProgress| {
+        peer.replica != own
+            && peer.active
+            && peer.caught_up
+            && configuration.voters.contains(&peer.replica)
+    };
+    let able = status.peers.iter().filter(can_lead);
+    able.filter_map(|peer| Some((*configuration.nodes.get(&peer.replica)?, peer)))
+        .filter(|(node, _)| !unfit.contains(node))
+}

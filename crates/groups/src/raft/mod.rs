@@ -1,0 +1,18 @@
+//! The Raft thread: it proposes writes, persists and sends what the replicas have ready, and compacts the log.
+//!
+//! Start at [`worker`], which owns the replicas, and [`round`], which is one turn of its loop.
+
+pub(crate) mod catch_up_pace;
+pub(crate) mod flow_control;
+pub(crate) mod group;
+pub(crate) mod leader_transfer;
+pub(crate) mod locked_writes;
+pub mod log_compaction;
+pub(crate) mod pending;
+pub(crate) mod proposals;
+pub(crate) mod round;
+pub(crate) mod suspension;
+pub(crate) mod ticks;
+pub(crate) mod traffic;
+pub mod wire;
+pub(crate) mod worker;

@@ -1,0 +1,239 @@
+//! A round: persists, sends and applies what the raft groups of a node have ready.
+//!
+//! After each step raft has a [`Ready`]: log entries and votes to persist, messages to send, entries that are
+//! committed. What makes raft safe is the order in which these are carried out (Raft paper, section 5 and
+//! figure 2: a server updates its stable storage *before* it answers). An acknowledgement says "this entry is
+//! on my disk", and a vote "I voted for nobody else in this term"; a node that could forget either in a crash
+//! may lose committed writes, or help to elect two leaders. So every round has this order, for all groups at
+//! once:
+//!
+//! 1. Waiting requests are proposed, or become read index requests.
+//! 2. Messages that promise nothing leave: a leader replicates its entries while it writes them itself
+//!    (Ongaro's thesis, 10.2.1).
+//! 3. What all groups have to persist goes into the log as one record, with one fdatasync.
+//! 4. Only now acknowledgements and votes leave, and committed entries go to the applier.
+//!
+//! The invariant: **nothing that promises durability leaves before [`Log::sync`](flin_storage::log::Log::sync)
+//! has returned.** It holds because raft messages are sent nowhere else.
+
+use flin_mutant::{Bug, is_active};
+use flin_replica::{Message, Ready, RoleChange};
+use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::log::{Entry, LogEdit};
+use tracing::debug;
+
+use crate::apply::applier::ApplyTask;
+use crate::error::Fatal;
+use crate::raft::group::{CatchUp, Group};
+use crate::raft::worker::Worker;
+
+impl Worker {
+    /// Does one round for all dirty groups.
+    pub(crate) fn round(&mut self) -> Result<(), Fatal> {
+        if self.dirty.is_empty() {
+            return Ok(());
+        }
+        let dirty = std::mem::take(&mut self.dirty);
+        let mut readies = Vec::with_capacity(dirty.len());
+        for group in dirty {
+            self.submit_requests(group);
+            let Some(hosted) = self.groups.get_mut(&group) else { continue };
+            let ready =
+                hosted.replica.ready().map_err(|source| Fatal::Replica { group, source })?;
+            let Some(mut ready) = ready else { continue };
+            if ready.role_changed.is_some() {
+                hosted.lease.revoke();
+            }
+            self.queue_messages(group, std::mem::take(&mut ready.messages));
+            if ready.snapshot.is_some() {
+                self.begin_install(group, ready)?;
+                continue;
+            }
+            readies.push((group, ready));
+        }
+        self.flush_messages();
+        self.finish_round(readies)
+    }
+
+    /// Persists what groups have ready with one record, and carries out what had to wait for that.
+    pub(crate) fn finish_round(&mut self, mut readies: Vec<(GroupId, Ready)>) -> Result<(), Fatal> {
+        let edits: Vec<_> =
+            readies.iter_mut().flat_map(|(_, ready)| ready.edits.drain(..)).collect();
+        if !edits.is_empty() {
+            self.persist(&edits, readies.iter().any(|(_, ready)| ready.must_sync))?;
+        }
+        for (group, ready) in readies {
+            self.finish_ready(group, ready)?;
+        }
+        self.flush_messages();
+        Ok(())
+    }
+
+    /// Turns the requests that wait for a group into proposals and a read index request.
+    fn submit_requests(&mut self, group: GroupId) {
+        let now = self.deps.clock.now();
+        let tick = self.tick;
+        let has_reads = self.groups.get(&group).is_some_and(|hosted| !hosted.reads.is_empty());
+        let context = if has_reads { self.next_context() } else { 0 };
+        let Some(hosted) = self.groups.get_mut(&group) else { return };
+        if hosted.pending.is_empty() && !(hosted.writes.is_empty() && hosted.changes.is_empty()) {
+            hosted.pending_since_us = self.deps.clock.monotonic_us();
+        }
+        if !hosted.writes.is_empty() && !hosted.gathers_writes() {
+            let waiting = hosted.writes.len();
+            if !self.apply_progress.backlog.is_full() || !hosted.is_leader() {
+                hosted.propose_writes(now, &self.unapplied_writes);
+            }
+            self.deps.metrics.proposals.inc_by((waiting - hosted.writes.len()) as u64);
+            if !hosted.writes.is_empty() {
+                self.throttled.insert(group);
+            }
+        }
+        if !hosted.changes.is_empty() {
+            hosted.propose_changes();
+        }
+        if has_reads && is_active(Bug::ReadWithoutQuorum) {
+            let batches = hosted.reads.drain(..).map(|batch| (batch.reads, batch.answer)).collect();
+            let read = ApplyTask::Read { group, index: LogIndex(0), batches, is_leader: true };
+            return self.apply_queue.try_push(read);
+        }
+        if has_reads {
+            hosted.request_read_index(context, tick, self.deps.clock.boot_us());
+        }
+    }
+
+    fn persist(&self, edits: &[LogEdit], must_sync: bool) -> Result<(), Fatal> {
+        self.deps.log.write(edits)?;
+        if must_sync {
+            let begun_us = self.deps.clock.monotonic_us();
+            self.deps.log.sync()?;
+            let took_us = self.deps.clock.monotonic_us().saturating_sub(begun_us);
+            self.deps.metrics.log_synced(took_us as f64 / 1e6);
+        }
+        Ok(())
+    }
+
+    /// Tells raft that its `Ready` is persisted, and carries out the part of it that had to wait for that.
+    fn finish_ready(&mut self, group: GroupId, mut ready: Ready) -> Result<(), Fatal> {
+        let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
+        let mut committed = std::mem::take(&mut ready.committed);
+        let read_states = std::mem::take(&mut ready.reads);
+        let mut messages = std::mem::take(&mut ready.messages_after_sync);
+        let advanced = hosted
+            .replica
+            .advance(ready.number)
+            .map_err(|source| Fatal::Replica { group, source })?;
+        messages.extend(advanced.messages);
+        committed.extend(advanced.committed);
+        if let Some(change) = ready.role_changed {
+            self.on_role_change(group, change);
+        }
+        self.queue_messages(group, messages);
+        if !committed.is_empty() {
+            self.apply_committed(group, committed)?;
+        }
+        for read in read_states {
+            self.on_read_index(group, read.context, read.index)?;
+        }
+        // Raft may have more, such as the next page of committed entries.
+        if self.groups.get(&group).is_some_and(Group::has_work) {
+            match self.apply_progress.backlog.is_full() {
+                true => self.throttled.insert(group),
+                false => self.dirty.insert(group),
+            };
+        }
+        Ok(())
+    }
+
+    /// Hands committed entries to the applier, with the requests that wait for them. A request whose entry was
+    /// replaced by another leader's is surely not done, and fails.
+    fn apply_committed(&mut self, group: GroupId, entries: Vec<Entry>) -> Result<(), Fatal> {
+        let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
+        let mut waiters = Vec::new();
+        if !hosted.pending.is_empty() {
+            for entry in &entries {
+                let decided = hosted.pending.decide(entry.index, entry.term);
+                if !decided.committed.is_empty() {
+                    waiters.push((entry.index, decided.committed));
+                }
+                let error = hosted.not_leader();
+                decided.replaced.into_iter().for_each(|waiter| waiter.fail(error.clone()));
+            }
+        }
+        if !waiters.is_empty() {
+            let now_us = self.deps.clock.monotonic_us();
+            let took_us =
+                now_us.saturating_sub(std::mem::replace(&mut hosted.pending_since_us, now_us));
+            let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
+            self.catch_up_pace.committed(bytes, took_us);
+            self.deps.metrics.commit_seconds.observe(took_us as f64 / 1e6);
+        }
+        self.deps.metrics.entries_committed.inc_by(entries.len() as u64);
+        self.apply_progress.backlog.add(&entries);
+        self.apply_queue.push(ApplyTask::Commit { group, entries, waiters })
+    }
+
+    /// A majority has confirmed the read index `index`, which was requested with `context`. Four things are
+    /// requested in this way: reads with the lease, the end of a job, catching up after the start, and how
+    /// stale a follower is.
+    fn on_read_index(
+        &mut self,
+        group: GroupId,
+        context: u64,
+        index: LogIndex,
+    ) -> Result<(), Fatal> {
+        self.on_leadership_confirmed(group, context);
+        let lease_us = self.lease_us();
+        let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
+        if let CatchUp::Requested { context: own, since } = hosted.catch_up
+            && own == context
+        {
+            let is_applied = hosted.applied >= index;
+            hosted.catch_up =
+                if is_applied { CatchUp::Done } else { CatchUp::UpTo { index, since } };
+        }
+        hosted.on_freshness_index(context, index);
+        let Some(request) = hosted.read_index_requests.remove(&context) else { return Ok(()) };
+        if let Some(from_us) = request.lease_from_us.filter(|_| hosted.replica.may_lease()) {
+            hosted.lease.grant(from_us.saturating_add(lease_us));
+        }
+        if request.batches.is_empty() {
+            return Ok(());
+        }
+        let batches = request.batches.into_iter().map(|batch| (batch.reads, batch.answer));
+        let (batches, is_leader) = (batches.collect(), hosted.is_leader());
+        self.apply_queue.push(ApplyTask::Read { group, index, batches, is_leader })
+    }
+
+    fn on_role_change(&mut self, group: GroupId, change: RoleChange) {
+        let Some(hosted) = self.groups.get_mut(&group) else { return };
+        (hosted.job, hosted.leadership_check) = (None, None);
+        // Raft drops the read index requests of its old role without an answer.
+        hosted.expire_reads(u64::MAX);
+        debug!(%group, term = %change.term, role = %change.role, "role changed");
+        self.publish_leader(group);
+        self.report_due = true;
+    }
+
+    fn queue_messages(&mut self, group: GroupId, messages: Vec<Message>) {
+        for message in messages {
+            let Some(node) = self.node_of(group, message.to) else { continue };
+            if message.is_snapshot() {
+                self.deps.outbox.send_snapshot(node, message);
+            } else {
+                self.outgoing.entry(node).or_default().push(message);
+            }
+        }
+    }
+
+    fn flush_messages(&mut self) {
+        for (node, messages) in std::mem::take(&mut self.outgoing) {
+            let count = messages.len() as u64;
+            if self.deps.outbox.post(node, messages) {
+                self.deps.metrics.messages_sent.inc_by(count);
+            } else {
+                self.deps.metrics.messages_dropped.inc_by(count);
+            }
+        }
+    }
+}

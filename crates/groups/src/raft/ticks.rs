@@ -1,0 +1,203 @@
+//! What the worker does at every raft tick (10 times a second), and what it does at every few.
+
+use std::collections::BTreeSet;
+
+use flin_proto::peer::{LeaderReport, LedGroup};
+use flin_storage::ids::{GroupId, NodeId};
+use tracing::warn;
+
+use crate::apply::applier::ApplyTask;
+use crate::error::Fatal;
+use crate::raft::group::{CatchUp, Group};
+use crate::raft::worker::Worker;
+use crate::read::lease;
+use crate::routing::requests::RequestError;
+
+/// Ticks between two reports to the peers, and between two checks of placement and preferred leaders.
+const REPORT_TICKS: u64 = 10;
+/// Ticks between two sweeps for expired keys.
+const SWEEP_TICKS: u64 = 10;
+
+impl Worker {
+    /// Lets one raft tick pass in all groups, and does what is due.
+    pub(crate) fn tick(&mut self) -> Result<(), Fatal> {
+        self.tick += 1;
+        // One context is enough for all groups: each replica has its own requests.
+        let context = self.next_context();
+        for hosted in self.groups.values_mut() {
+            hosted.replica.tick();
+            hosted.applied_at_ticks = [hosted.applied_at_ticks[1], hosted.applied];
+            hosted.expire_reads(self.tick);
+            hosted.request_catch_up(context, self.tick);
+        }
+        self.catch_up_pace.tick(&mut self.groups, self.deps.clock.monotonic_us());
+        self.renew_leases();
+        self.refresh_followers();
+        for group in self.groups.keys() {
+            self.publish_leader(*group);
+        }
+        let busy = self.groups.iter().filter(|(_, hosted)| hosted.has_work());
+        self.dirty.extend(busy.map(|(group, _)| *group));
+        self.publish_readiness();
+        self.drive_moves();
+        self.check_applier();
+        if self.stepping_down {
+            self.transfer_all_leaders();
+        }
+        if self.tick.is_multiple_of(REPORT_TICKS) {
+            self.sync_placement()?;
+            let now_ms = self.deps.clock.monotonic_ms();
+            self.groups.values().for_each(|hosted| hosted.lease.traffic.measure(now_ms));
+        }
+        let is_short = self.deps.cluster_view.disk(self.deps.cluster_view.node()).is_short;
+        self.report_due |= is_short != std::mem::replace(&mut self.reported_short, is_short);
+        if self.report_due || self.tick.is_multiple_of(REPORT_TICKS) {
+            self.report_due = false;
+            if !self.stepping_down {
+                self.transfer_to_preferred();
+            }
+            self.report();
+        }
+        if self.tick.is_multiple_of(SWEEP_TICKS) {
+            let led = self
+                .groups
+                .iter()
+                .filter(|(group, hosted)| group.partition().is_some() && hosted.is_leader());
+            let groups = led.map(|(group, _)| *group).collect();
+            self.apply_queue.try_push(ApplyTask::Sweep { groups });
+        }
+        Ok(())
+    }
+
+    /// An applier that is stuck, as on a failing disk, stops no heartbeats. So after two election timeouts the node gives
+    /// its leaderships away, and the writes that wait here look for the next leader.
+    fn check_applier(&mut self) {
+        let is_full = self.apply_progress.backlog.is_full();
+        self.stalled_ticks = if is_full { self.stalled_ticks.saturating_add(1) } else { 0 };
+        let Some(overdue) = self.stalled_ticks.checked_sub(2 * self.deps.timing.election_ticks)
+        else {
+            return;
+        };
+        if overdue == 0 {
+            warn!("the engine takes no writes: transferring all leaderships to other nodes");
+        }
+        self.transfer_all_leaders();
+        for (_, answer) in self.groups.values_mut().flat_map(|hosted| hosted.writes.drain(..)) {
+            let _ = answer.send(Err(RequestError::NotLeader { leader: None }));
+        }
+    }
+
+    /// How long a lease of this node lasts: no longer than the election timeout of any node allows.
+    pub(crate) fn lease_us(&self) -> u64 {
+        let own = if self.deps.lease_reads { lease::length_us(self.deps.timing) } else { 0 };
+        self.deps.cluster_view.shortest_lease_us().map_or(own, |shortest| shortest.min(own))
+    }
+
+    /// Requests a read index in each group whose lease is in use and ends soon.
+    fn renew_leases(&mut self) {
+        let now_us = self.deps.clock.boot_us();
+        let margin_us = self.lease_us() / 2;
+        let is_due =
+            |hosted: &Group| hosted.is_leader() && hosted.lease.needs_renewal(now_us, margin_us);
+        let groups: Vec<GroupId> = self
+            .groups
+            .iter()
+            .filter(|(_, hosted)| is_due(hosted))
+            .map(|(group, _)| *group)
+            .collect();
+        for group in groups {
+            let (context, tick) = (self.next_context(), self.tick);
+            if let Some(hosted) = self.groups.get_mut(&group) {
+                hosted.request_read_index(context, tick, now_us);
+            }
+        }
+    }
+
+    /// Publishes which node leads a group, as far as the replica here knows.
+    pub(crate) fn publish_leader(&self, group: GroupId) {
+        let Some(hosted) = self.groups.get(&group) else { return };
+        let leader = hosted.replica.leader().and_then(|replica| self.node_of(group, replica));
+        self.deps.cluster_view.update_leader(group, hosted.replica.term(), leader);
+    }
+
+    /// Publishes whether this node is ready, which Kubernetes asks, or why not.
+    fn publish_readiness(&self) {
+        let is_behind = |hosted: &&Group| !hosted.is_removed() && hosted.catch_up != CatchUp::Done;
+        let behind = self.replicas().map(|(_, hosted)| hosted).filter(is_behind).count();
+        let replicas = self.replicas().count();
+        let reason = match &self.cluster {
+            None => Some("the cluster's state is not known here yet".to_owned()),
+            Some(state) if !state.formed => Some("the cluster is still forming".to_owned()),
+            Some(_) if behind > 0 => {
+                Some(format!("{behind} of {replicas} replicas have yet to catch up"))
+            }
+            Some(_) if self.stepping_down => Some("leaderships are being handed over".to_owned()),
+            Some(_) => None,
+        };
+        self.deps.cluster_view.set_ready(reason);
+        self.deps.cluster_view.set_replicas(replicas);
+    }
+
+    /// Reports to the peers, and to this node's own view, which groups this node leads and how they are.
+    pub(crate) fn report(&self) {
+        let cluster_view = &self.deps.cluster_view;
+        let live = self.live_nodes();
+        let led = self.groups.iter().filter(|(_, hosted)| hosted.is_leader());
+        let led: Vec<LedGroup> =
+            led.map(|(group, hosted)| self.led_group(*group, hosted, &live)).collect();
+        let metrics = &self.deps.metrics;
+        metrics.leaders.set(i64::try_from(led.len()).unwrap_or(i64::MAX));
+        metrics.replicas.set(i64::try_from(self.replicas().count()).unwrap_or(i64::MAX));
+        metrics.log_bytes.set(i64::try_from(self.deps.log.size_bytes()).unwrap_or(i64::MAX));
+        let disk = cluster_view.disk(cluster_view.node());
+        let report = LeaderReport {
+            node_id: cluster_view.node().0,
+            groups: led,
+            clock_ms: self.deps.clock.now().0,
+            leaving: self.stepping_down,
+            disk_total_bytes: disk.total,
+            disk_free_bytes: disk.free,
+            disk_is_short: disk.is_short,
+            version: self.deps.build.version.clone(),
+            feature_level: self.deps.build.feature_level.0,
+            lease_us: lease::length_us(self.deps.timing),
+            load: cluster_view.load(cluster_view.node()),
+        };
+        cluster_view.report(report, self.deps.clock.monotonic_ms());
+    }
+
+    fn led_group(&self, group: GroupId, hosted: &Group, live: &BTreeSet<NodeId>) -> LedGroup {
+        let voters = &hosted.configuration.voters;
+        let status = hosted.replica.status();
+        let healthy = status.peers.iter().filter(|peer| {
+            let node = hosted.configuration.nodes.get(&peer.replica);
+            peer.replica != hosted.id
+                && voters.contains(&peer.replica)
+                && peer.active
+                && peer.caught_up
+                && node.is_some_and(|node| live.contains(node))
+        });
+        let healthy = healthy.count() + usize::from(voters.contains(&hosted.id));
+        let (reads_per_second, writes_per_second) = hosted.lease.traffic.rates();
+        LedGroup {
+            group: u32::from(group.0),
+            term: status.term.0,
+            healthy: u32::try_from(healthy).unwrap_or(u32::MAX),
+            replicas: u32::try_from(voters.len()).unwrap_or(u32::MAX),
+            bytes: self.deps.cluster_view.estimated_bytes(group),
+            job: hosted.job,
+            members: hosted.members(&status),
+            applied: hosted.applied.0,
+            reads_per_second,
+            writes_per_second,
+        }
+    }
+
+    /// The nodes with replicas of groups that are hosted here, as far as they were heard from recently.
+    fn live_nodes(&self) -> BTreeSet<NodeId> {
+        let now_ms = self.deps.clock.monotonic_ms();
+        let nodes = self.groups.values().flat_map(|hosted| hosted.configuration.nodes.values());
+        let nodes: BTreeSet<NodeId> = nodes.copied().collect();
+        nodes.into_iter().filter(|node| self.deps.cluster_view.is_alive(*node, now_ms)).collect()
+    }
+}

@@ -1,0 +1,6 @@
+//! Reads that need no round trip: from a leader under its [`lease`], and from a [`follower`] that is fresh enough.
+
+pub(crate) mod follower;
+pub(crate) mod freshness;
+pub(crate) mod lease;
+pub(crate) mod local;

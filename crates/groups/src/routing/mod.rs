@@ -1,0 +1,10 @@
+//! The way of a request to the leader of its partition, on this node or another, and the way of its reply back.
+//!
+//! Start at [`router`]. It finds the leaders in the [`cluster_view`].
+
+pub mod cluster_view;
+pub mod completion;
+pub mod forward;
+pub mod in_flight;
+pub mod requests;
+pub mod router;

@@ -1,0 +1,445 @@
+//! Brings every request to the node that leads its partition, and tells honestly how that ended.
+//!
+//! A request is retried here only while it was surely not done: nobody led, the leader moved on, the
+//! connection was not there. Reads are retried whatever happened. A write that may have been proposed and
+//! whose outcome is lost ends in [`RequestError::Unknown`], once, and is never sent again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use flin_data::operation::{Read, Reply, Write};
+use flin_data::transaction::TransactionTable;
+use flin_meta::Change;
+use flin_mutant::{Bug, is_active};
+use flin_proto::peer::forward_result::Result as Outcome;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{GroupId, NodeId, PartitionId};
+use futures::future::{join, join_all};
+use tokio::sync::oneshot;
+
+use crate::clock::{Clock, within};
+use crate::mailbox::{Groups, stopped};
+use crate::raft::locked_writes::has_met_lock;
+use crate::routing::cluster_view::ClusterView;
+use crate::routing::forward::{Forward, Forwarded, Lost, Run};
+use crate::routing::requests::{
+    Batch, BatchResult, Operations, RequestError, Requests, Route, Topology,
+};
+
+/// How long a request looks for a leader that takes it.
+const SEARCH_TIME: Duration = Duration::from_secs(5);
+/// How long one that is not forwarded waits for the next leader, to redirect its client there. A transfer of the
+/// leadership takes milliseconds.
+const TRANSFER_TIME: Duration = Duration::from_millis(500);
+/// How long a request may take once a leader has taken it.
+const OUTCOME_TIME: Duration = Duration::from_secs(10);
+/// How long a read waits for a replica that does not lead to learn how old it is; then the leader is asked.
+const REPLICA_TIME: Duration = Duration::from_millis(500);
+/// The pause before a leader is looked for again, doubled each time up to the maximum.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// The way from a protocol to the leader of a partition. Cheap to clone.
+#[derive(Clone)]
+pub struct Router {
+    groups: Groups,
+    cluster_view: Arc<ClusterView>,
+    peers: Arc<dyn Forward>,
+    clock: Arc<dyn Clock>,
+}
+
+/// One attempt's end.
+enum Attempt {
+    Done(Result<Vec<Reply>, RequestError>),
+    /// Surely not done; the leader as the one asked knows it.
+    Retry(String),
+}
+
+/// A request that the leader of a group executes, here or on another node.
+trait Execute: Clone + Send + Sync + 'static {
+    /// Whether executing it twice does no harm.
+    fn is_idempotent(&self) -> bool;
+
+    /// As it is sent to another node.
+    fn encode(&self) -> Run;
+
+    /// Executes it if this node leads the group.
+    fn execute(self, groups: &Groups, group: GroupId) -> impl Future<Output = BatchResult> + Send;
+}
+
+impl Execute for Operations {
+    fn is_idempotent(&self) -> bool {
+        !self.are_writes()
+    }
+
+    fn encode(&self) -> Run {
+        match self {
+            Operations::Writes(writes) => Run::Writes(Write::encode_all(writes)),
+            Operations::Reads(reads) => Run::Reads(Read::encode_all(reads)),
+        }
+    }
+
+    async fn execute(self, groups: &Groups, group: GroupId) -> BatchResult {
+        match self {
+            Operations::Writes(writes) => groups.write(group, writes).await,
+            Operations::Reads(reads) => groups.read(group, reads).await,
+        }
+    }
+}
+
+/// A change of the meta state: proposing it again is refused or changes nothing.
+impl Execute for Change {
+    fn is_idempotent(&self) -> bool {
+        true
+    }
+
+    fn encode(&self) -> Run {
+        let json = serde_json::to_vec(self).expect("a change is plain data with string keys");
+        Run::Change(json.into())
+    }
+
+    async fn execute(self, groups: &Groups, _meta: GroupId) -> BatchResult {
+        groups.change(self).await.map(|()| vec![Reply::Ok])
+    }
+}
+
+impl Requests for Router {
+    async fn run(
+        &self,
+        partition: PartitionId,
+        operations: Operations,
+        route: Route,
+    ) -> BatchResult {
+        self.check_serving()?;
+        self.check_feature_level(&operations)?;
+        let group = partition.group();
+        if let Operations::Reads(reads) = &operations {
+            if route.stale_reads
+                && let Some(result) = self.read_replica(partition, reads).await
+            {
+                return result;
+            }
+            if let Some(result) = self.groups.read_at_once(group, reads) {
+                return result;
+            }
+        }
+        self.execute(group, operations, route).await
+    }
+
+    async fn run_all(&self, batches: Vec<Batch>) -> Vec<BatchResult> {
+        let (here, elsewhere): (Vec<_>, Vec<_>) =
+            batches.into_iter().enumerate().partition(|(_, batch)| {
+                !batch.route.stale_reads
+                    && !self.needs_handoff(batch)
+                    && self.check_feature_level(&batch.operations).is_ok()
+                    && self.leader_of(batch.partition.group()) == Some(self.cluster_view.node())
+            });
+        let run = |(position, batch): (usize, Batch)| async move {
+            (position, self.run(batch.partition, batch.operations, batch.route).await)
+        };
+        let (mut results, others) =
+            join(self.run_together(here), join_all(elsewhere.into_iter().map(run))).await;
+        results.extend(others);
+        results.sort_unstable_by_key(|(position, _)| *position);
+        results.into_iter().map(|(_, result)| result).collect()
+    }
+
+    fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
+        self.groups.read_now(partition.group(), read)
+    }
+
+    fn read_stale_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
+        let reads = std::slice::from_ref(read);
+        self.follows(partition)
+            .then(|| self.groups.leases.read_replica(partition.group(), reads)?.ok()?.pop())?
+    }
+
+    fn topology(&self) -> Arc<Topology> {
+        self.cluster_view.topology()
+    }
+}
+
+impl Router {
+    /// A router beside the groups of `cluster_view`'s node.
+    pub fn new(
+        groups: Groups,
+        cluster_view: Arc<ClusterView>,
+        peers: Arc<dyn Forward>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Router { groups, cluster_view, peers, clock }
+    }
+
+    /// Brings a change of the meta state to the meta group's leader.
+    ///
+    /// # Errors
+    /// [`RequestError::Refused`] with the reason; everything else is worth another try.
+    pub async fn change(&self, change: Change) -> Result<(), RequestError> {
+        self.execute(GroupId::META, change, Route::LEADER).await.map(|_| ())
+    }
+
+    /// Executes `reads` on this node's replica although another node leads; `None` if the leader has to be asked, because
+    /// this node leads itself, has no replica, or one that may be too old, or because a key has expired that only the leader
+    /// removes.
+    pub async fn read_replica(
+        &self,
+        partition: PartitionId,
+        reads: &[Read],
+    ) -> Option<BatchResult> {
+        if !self.follows(partition) {
+            return None;
+        }
+        let work = self.groups.read_replica(partition.group(), reads);
+        within(&*self.clock, REPLICA_TIME, work).await?
+    }
+
+    /// The transactions of the partitions that this node leads, as far as it has applied them.
+    pub(crate) fn transactions(&self) -> Vec<(PartitionId, TransactionTable)> {
+        let topology = self.cluster_view.topology();
+        let led = (0..)
+            .map(PartitionId)
+            .zip(&topology.leaders)
+            .filter(|(_, leader)| **leader == Some(topology.node));
+        led.filter_map(|(partition, _)| {
+            Some((partition, self.groups.leases.transactions(partition.group())?))
+        })
+        .collect()
+    }
+
+    /// Completes a batch that this node has not executed, or that has met a lock and got `replies` so far.
+    async fn resume(&self, batch: Batch, replies: Option<Vec<Reply>>) -> BatchResult {
+        if let (Operations::Writes(writes), Some(replies)) = (&batch.operations, replies) {
+            let work = self.groups.retry_locked(batch.partition.group(), writes, replies);
+            match within(&*self.clock, OUTCOME_TIME, work).await {
+                Some(Err(RequestError::NotLeader { .. })) => {}
+                result => return result.unwrap_or_else(|| Err(lost(false, TOO_LATE))),
+            }
+        }
+        self.run(batch.partition, batch.operations, batch.route).await
+    }
+
+    /// Executes batches of partitions that this node leads, which reach the worker as one message.
+    async fn run_together(&self, batches: Vec<(usize, Batch)>) -> Vec<(usize, BatchResult)> {
+        let resume = |(position, batch, replies)| async move {
+            (position, self.resume(batch, replies).await)
+        };
+        if let Err(error) = self.check_serving() {
+            let refused = |(position, _)| (position, Err(error.clone()));
+            return batches.into_iter().map(refused).collect();
+        }
+        let (mut results, mut sent) = (Vec::with_capacity(batches.len()), Vec::new());
+        for (position, batch) in batches {
+            let at_once = match &batch.operations {
+                Operations::Reads(reads) => {
+                    self.groups.read_at_once(batch.partition.group(), reads)
+                }
+                Operations::Writes(_) => None,
+            };
+            match at_once {
+                Some(result) => results.push((position, result)),
+                None => sent.push((position, batch)),
+            }
+        }
+        if sent.is_empty() {
+            return results;
+        }
+        let operations =
+            sent.iter().map(|(_, batch)| (batch.partition.group(), batch.operations.clone()));
+        let mut completion = match self.groups.submit(operations.collect()) {
+            Ok(completion) => completion,
+            Err(error) => {
+                results
+                    .extend(sent.into_iter().map(|(position, _)| (position, Err(error.clone()))));
+                return results;
+            }
+        };
+        let is_complete = within(&*self.clock, OUTCOME_TIME, &mut completion).await.is_some();
+        let mut unfinished = Vec::new();
+        for ((position, batch), result) in sent.into_iter().zip(completion.take_results()) {
+            match result {
+                // The leadership has moved since: this batch looks for the leader like any other.
+                Some(Err(RequestError::NotLeader { .. })) => {
+                    unfinished.push((position, batch, None))
+                }
+                Some(Ok(replies)) if has_met_lock(&replies) => {
+                    unfinished.push((position, batch, Some(replies)))
+                }
+                Some(result) => results.push((position, result)),
+                None if is_complete => {
+                    results.push((position, Err(stopped(batch.operations.are_writes()))));
+                }
+                None => {
+                    results.push((position, Err(lost(batch.operations.is_idempotent(), TOO_LATE))))
+                }
+            }
+        }
+        results.extend(join_all(unfinished.into_iter().map(resume)).await);
+        results
+    }
+
+    fn needs_handoff(&self, batch: &Batch) -> bool {
+        let Operations::Writes(writes) = &batch.operations else { return false };
+        self.groups.needs_handoff(batch.partition.group(), writes)
+    }
+
+    fn check_serving(&self) -> Result<(), RequestError> {
+        self.cluster_view.topology().serving.clone().map_err(RequestError::TryLater)
+    }
+
+    /// Refuses what older nodes of the cluster could not read.
+    fn check_feature_level(&self, operations: &Operations) -> Result<(), RequestError> {
+        let needed = operations.feature_level();
+        if needed == FeatureLevel::FIRST {
+            return Ok(());
+        }
+        match &self.cluster_view.topology().cluster {
+            Some(cluster) if !cluster.allows(needed) => Err(RequestError::Refused(format!(
+                "this needs feature level {needed}, and the cluster has {}: upgrade all nodes, then \
+                 finalize the upgrade",
+                cluster.feature_level
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Whether clients are served, and this node has a replica of a partition that another one leads, if any does.
+    fn follows(&self, partition: PartitionId) -> bool {
+        let (topology, node) = (self.cluster_view.topology(), self.cluster_view.node());
+        let leader = topology.leaders.get(usize::from(partition.0)).copied().flatten();
+        let placed = topology.cluster.as_ref().is_some_and(|cluster| {
+            cluster.replicas_of(partition.group()).iter().any(|placed| placed.node == node)
+        });
+        topology.serving.is_ok() && leader != Some(node) && placed
+    }
+
+    fn leader_of(&self, group: GroupId) -> Option<NodeId> {
+        match group.partition() {
+            Some(partition) => self
+                .cluster_view
+                .topology()
+                .leaders
+                .get(usize::from(partition.0))
+                .copied()
+                .flatten(),
+            None => self.cluster_view.leadership(group).leader,
+        }
+    }
+
+    /// Brings a request to the leader of its group, and looks for another one while it was surely not executed.
+    async fn execute(&self, group: GroupId, request: impl Execute, route: Route) -> BatchResult {
+        let begun_us = self.clock.monotonic_us();
+        let mut pause = PAUSE_MIN;
+        loop {
+            let attempt = match self.leader_of(group) {
+                Some(leader) if leader == self.cluster_view.node() => {
+                    self.settle(self.on_this_node(group, request.clone()).await)
+                }
+                leader @ Some(_) if !route.forward => {
+                    return Err(RequestError::NotLeader { leader });
+                }
+                Some(leader) => self.on_peer(leader, group, &request).await,
+                None => Attempt::Retry("no leader is known".into()),
+            };
+            let reason = match attempt {
+                Attempt::Done(result) => return result,
+                Attempt::Retry(reason) => reason,
+            };
+            let searched =
+                Duration::from_micros(self.clock.monotonic_us().saturating_sub(begun_us));
+            if !route.forward && searched + pause > TRANSFER_TIME {
+                return Err(RequestError::NotLeader { leader: None });
+            }
+            if searched + pause > SEARCH_TIME {
+                return Err(RequestError::TryLater(format!(
+                    "{} could not be reached within {} s: {reason}",
+                    name(group),
+                    SEARCH_TIME.as_secs()
+                )));
+            }
+            self.clock.sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    async fn on_this_node(&self, group: GroupId, request: impl Execute) -> BatchResult {
+        let is_idempotent = request.is_idempotent();
+        let work = request.execute(&self.groups, group);
+        within(&*self.clock, OUTCOME_TIME, work)
+            .await
+            .unwrap_or_else(|| Err(lost(is_idempotent, TOO_LATE)))
+    }
+
+    async fn on_peer(&self, leader: NodeId, group: GroupId, request: &impl Execute) -> Attempt {
+        let (answer, outcome) = oneshot::channel();
+        let forwarded = Forwarded { group, run: request.encode(), answer };
+        if self.peers.forward(leader, forwarded).is_err() {
+            return Attempt::Retry(format!(
+                "node {} takes no more requests",
+                self.cluster_view.name_of(leader)
+            ));
+        }
+        let outcome = match within(&*self.clock, OUTCOME_TIME, outcome).await {
+            Some(Ok(Ok(outcome))) => outcome,
+            // A request whose answer was dropped never left its queue.
+            Some(Err(_) | Ok(Err(Lost::NotSent))) => {
+                return Attempt::Retry(format!(
+                    "node {} cannot be reached",
+                    self.cluster_view.name_of(leader)
+                ));
+            }
+            Some(Ok(Err(Lost::Sent))) => {
+                return broken(request, "the connection to the leader broke");
+            }
+            None => return broken(request, TOO_LATE),
+        };
+        self.settle(match outcome {
+            Outcome::Reply(bytes) => Reply::decode_all(bytes).map_err(|error| {
+                lost(request.is_idempotent(), &format!("the reply is malformed: {error}"))
+            }),
+            Outcome::NotLeader(0) => Err(RequestError::NotLeader { leader: None }),
+            Outcome::NotLeader(node) => Err(RequestError::NotLeader { leader: Some(NodeId(node)) }),
+            Outcome::TryLater(words) => Err(RequestError::TryLater(words)),
+            Outcome::NoSpace(words) => Err(RequestError::NoSpace(words)),
+            Outcome::Unknown(words) => Err(RequestError::Unknown(words)),
+            Outcome::Refused(words) => Err(RequestError::Refused(words)),
+        })
+    }
+
+    fn settle(&self, result: BatchResult) -> Attempt {
+        match result {
+            Err(RequestError::NotLeader { leader }) => Attempt::Retry(match leader {
+                Some(node) => {
+                    format!("its leadership moved to node {}", self.cluster_view.name_of(node))
+                }
+                None => "it has no leader".into(),
+            }),
+            result => Attempt::Done(result),
+        }
+    }
+}
+
+const TOO_LATE: &str = "no majority confirmed it within 10 s";
+
+fn name(group: GroupId) -> String {
+    match group.partition() {
+        Some(partition) => format!("partition {partition}"),
+        None => "the meta group".into(),
+    }
+}
+
+/// What becomes of an attempt that may have been executed.
+fn broken(request: &impl Execute, reason: &str) -> Attempt {
+    if request.is_idempotent() || is_active(Bug::RetryWrites) {
+        Attempt::Retry(reason.to_owned())
+    } else {
+        Attempt::Done(Err(lost(request.is_idempotent(), reason)))
+    }
+}
+
+fn lost(is_idempotent: bool, reason: &str) -> RequestError {
+    if is_idempotent || is_active(Bug::ReportUnknownAsFailed) {
+        RequestError::TryLater(reason.to_owned())
+    } else {
+        RequestError::Unknown(reason.to_owned())
+    }
+}

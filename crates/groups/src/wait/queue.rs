@@ -1,0 +1,271 @@
+//! The clients that wait to take something from a key, in their order, and whose turn it is (ADR-0038).
+//!
+//! A turn reserves nothing: its waiter takes with an ordinary write. So all of this may be lost at any time.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use flin_data::operation::{WaitFor, WaiterId};
+use flin_storage::ids::GroupId;
+use tokio::sync::Notify;
+
+/// How often the waiters of failed nodes are looked for.
+const SWEEP_INTERVAL_MS: u64 = 1_000;
+
+/// The wait queues of all keys.
+#[derive(Debug, Default)]
+pub(crate) struct WaitQueues {
+    queues: Mutex<BTreeMap<(GroupId, Bytes), WaitQueue>>,
+    /// Whether there is any queue, so that writes need not take the lock otherwise.
+    is_used: AtomicBool,
+    next_push: AtomicU64,
+    next_sweep_ms: AtomicU64,
+}
+
+/// The waiters of one key.
+#[derive(Debug, Default)]
+pub(crate) struct WaitQueue {
+    waiters: BTreeMap<WaiterId, Waiter>,
+    /// The number of the last push.
+    pub(crate) last_push: Option<u64>,
+    /// Notified whenever a turn ends.
+    pub(crate) turn_ended: Arc<Notify>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    what: WaitFor,
+    /// When it is removed, unless its node asks again.
+    expires_ms: u64,
+    turn: Option<Turn>,
+    wake: Arc<Notify>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Turn {
+    /// The number of the push that it comes from.
+    push: u64,
+    /// Whether it stands for one item. Otherwise it goes from waiter to waiter until one finds nothing.
+    is_for_one: bool,
+    /// Whether the waiter was told of it.
+    is_accepted: bool,
+}
+
+impl WaitQueues {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(GroupId, Bytes), WaitQueue>> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether any client waits.
+    pub(crate) fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_waiters(&self, group: GroupId, key: &Bytes) -> bool {
+        self.lock().contains_key(&(group, key.clone()))
+    }
+
+    /// Pushes are numbered as they are applied; this is the number of the next one.
+    pub(crate) fn next_push(&self) -> u64 {
+        self.next_push.load(Ordering::SeqCst)
+    }
+
+    /// Works on the queue of a key, which is kept only while it has waiters.
+    pub(crate) fn with<T>(
+        &self,
+        group: GroupId,
+        key: &Bytes,
+        work: impl FnOnce(&mut WaitQueue) -> T,
+    ) -> T {
+        let (mut queues, key) = (self.lock(), (group, key.clone()));
+        let queue = queues.entry(key.clone()).or_default();
+        let output = work(queue);
+        if queue.waiters.is_empty() {
+            queues.remove(&key);
+        }
+        self.is_used.store(!queues.is_empty(), Ordering::Relaxed);
+        // Either the applier sees a new waiter, or the waiter sees what was applied.
+        fence(Ordering::SeqCst);
+        output
+    }
+
+    /// Gives turns for `count` new items; `usize::MAX` if their number is not known.
+    pub(crate) fn pushed(&self, group: GroupId, key: &Bytes, count: usize) {
+        if self.is_used()
+            && let Some(queue) = self.lock().get_mut(&(group, key.clone()))
+        {
+            queue.pushed(self.next_push.fetch_add(1, Ordering::SeqCst), count);
+        }
+    }
+
+    /// Removes expired waiters, unless that was done recently.
+    pub(crate) fn sweep(&self, now_ms: u64) {
+        if now_ms < self.next_sweep_ms.load(Ordering::Relaxed) {
+            return;
+        }
+        self.next_sweep_ms.store(now_ms + SWEEP_INTERVAL_MS, Ordering::Relaxed);
+        let mut queues = self.lock();
+        queues.retain(|_, queue| {
+            queue.remove_if(|_, waiter| waiter.expires_ms <= now_ms);
+            !queue.waiters.is_empty()
+        });
+        self.is_used.store(!queues.is_empty(), Ordering::Relaxed);
+    }
+}
+
+impl WaitQueue {
+    /// Adds a waiter or keeps it for longer. The result is notified when it gets a turn or is removed.
+    pub(crate) fn join(&mut self, id: WaiterId, what: &WaitFor, expires_ms: u64) -> Arc<Notify> {
+        let new = || Waiter { what: what.clone(), expires_ms, turn: None, wake: Arc::default() };
+        let waiter = self.waiters.entry(id).or_insert_with(new);
+        waiter.expires_ms = expires_ms;
+        // An earlier request of the same waiter may still be here, and must not get its notification.
+        waiter.wake = Arc::default();
+        waiter.wake.clone()
+    }
+
+    pub(crate) fn contains(&self, id: WaiterId) -> bool {
+        self.waiters.contains_key(&id)
+    }
+
+    fn pushed(&mut self, push: u64, count: usize) {
+        self.last_push = Some(push);
+        let turn = Turn { push, is_for_one: count != usize::MAX, is_accepted: false };
+        // Only those that wait for the same thing compete: each consumer group gets every entry.
+        let mut awaited = Vec::new();
+        for waiter in self.waiters.values() {
+            if !awaited.contains(&waiter.what) {
+                awaited.push(waiter.what.clone());
+            }
+        }
+        for what in &awaited {
+            self.give(turn, what, if turn.is_for_one { count } else { 1 });
+        }
+    }
+
+    fn give(&mut self, turn: Turn, what: &WaitFor, count: usize) {
+        let idle = self.waiters.values_mut().filter(|it| it.turn.is_none() && it.what == *what);
+        for waiter in idle.take(count) {
+            waiter.turn = Some(Turn { is_accepted: false, ..turn });
+            waiter.wake.notify_one();
+        }
+    }
+
+    /// Notes that a waiter is told to take something.
+    pub(crate) fn accept(&mut self, id: WaiterId) {
+        if let Some(Waiter { turn: Some(turn), .. }) = self.waiters.get_mut(&id) {
+            turn.is_accepted = true;
+        }
+    }
+
+    /// Ends the turn of a waiter that found nothing after `last_push`. Returns false if it has to look again.
+    pub(crate) fn decline(&mut self, id: WaiterId, last_push: Option<u64>) -> bool {
+        let Some(waiter) = self.waiters.get_mut(&id).filter(|it| it.turn.is_some()) else {
+            return true;
+        };
+        if self.last_push != last_push {
+            return false;
+        }
+        waiter.turn = None;
+        self.turn_ended.notify_waiters();
+        true
+    }
+
+    /// Removes a waiter. A turn that it has not used up goes to the next one.
+    pub(crate) fn leave(&mut self, id: WaiterId, has_taken: bool) {
+        let Some(waiter) = self.waiters.remove(&id) else { return };
+        waiter.wake.notify_one();
+        if let Some(turn) = waiter.turn {
+            if !(has_taken && turn.is_accepted && turn.is_for_one) {
+                self.give(turn, &waiter.what, 1);
+            }
+            self.turn_ended.notify_waiters();
+        }
+    }
+
+    /// The waiters that have a turn from one of `pushes`.
+    pub(crate) fn in_turn(&self, pushes: &Range<u64>) -> Vec<WaiterId> {
+        let has_turn =
+            |waiter: &Waiter| waiter.turn.is_some_and(|turn| pushes.contains(&turn.push));
+        self.waiters.iter().filter(|(_, waiter)| has_turn(waiter)).map(|(id, _)| *id).collect()
+    }
+
+    /// Removes all waiters of the nodes that have not used turns from `pushes`. Those of a live node join again.
+    pub(crate) fn evict(&mut self, pushes: &Range<u64>) {
+        let late = self.in_turn(pushes);
+        self.remove_if(|id, _| late.iter().any(|late| late.node == id.node));
+    }
+
+    fn remove_if(&mut self, is_gone: impl Fn(&WaiterId, &Waiter) -> bool) {
+        let gone = self.waiters.iter().filter(|(id, waiter)| is_gone(id, waiter));
+        let gone: Vec<WaiterId> = gone.map(|(id, _)| *id).collect();
+        for id in gone {
+            self.leave(id, false);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_storage::ids::{NodeId, Timestamp};
+
+    use super::*;
+
+    fn id(since: u64) -> WaiterId {
+        WaiterId { since: Timestamp(since), node: NodeId(since / 10), sequence: 0 }
+    }
+
+    fn queue_after_push(count: usize) -> WaitQueue {
+        let mut queue = WaitQueue::default();
+        for since in [21, 12, 11] {
+            queue.join(id(since), &WaitFor::Value, 100);
+        }
+        queue.pushed(0, count);
+        queue
+    }
+
+    #[test]
+    fn longest_waiters_get_the_turns() {
+        assert_eq!(queue_after_push(2).in_turn(&(0..1)), [id(11), id(12)]);
+    }
+
+    #[test]
+    fn turn_is_passed_on_unless_it_was_used_up() {
+        for (count, has_taken, next) in
+            [(1, true, None), (1, false, Some(id(12))), (usize::MAX, true, Some(id(12)))]
+        {
+            let mut queue = queue_after_push(count);
+            queue.accept(id(11));
+            queue.leave(id(11), has_taken);
+            assert_eq!(queue.in_turn(&(0..1)), next.as_slice());
+        }
+    }
+
+    #[test]
+    fn waiter_looks_again_after_a_push_that_it_may_have_missed() {
+        let mut queue = queue_after_push(1);
+        assert!(!queue.decline(id(11), None));
+        assert!(queue.decline(id(11), Some(0)));
+        assert!(queue.in_turn(&(0..1)).is_empty());
+    }
+
+    #[test]
+    fn turn_skips_all_waiters_of_a_silent_node() {
+        let mut queue = queue_after_push(1);
+        queue.evict(&(0..1));
+        assert_eq!(queue.in_turn(&(0..1)), [id(21)]);
+    }
+
+    #[test]
+    fn expired_waiters_leave_nothing_behind() {
+        let queues = WaitQueues::default();
+        queues.with(GroupId(1), &"jobs".into(), |queue| queue.join(id(11), &WaitFor::Value, 100));
+        queues.sweep(0);
+        assert!(queues.is_used());
+        queues.sweep(SWEEP_INTERVAL_MS);
+        assert!(!queues.is_used());
+    }
+}

@@ -1,0 +1,109 @@
+//! What people may change about a running cluster.
+
+use std::collections::BTreeSet;
+
+use crate::apply::{Effect, set};
+use crate::genesis::REPLICATION_FACTORS;
+use crate::{ClusterState, MOVES_MAX, MemberState, RebalanceSettings, Rejected};
+use flin_storage::ids::{FeatureLevel, NodeId};
+
+pub(super) fn set_replication_factor(
+    cluster: &mut ClusterState,
+    replication_factor: u8,
+) -> Result<Effect, Rejected> {
+    if !REPLICATION_FACTORS.contains(&replication_factor) {
+        return Err(Rejected::BadReplicationFactor(replication_factor));
+    }
+    if cluster.replication_factor == replication_factor {
+        return Ok(Effect::Nothing);
+    }
+    let serving = cluster.members.keys().filter(|node| cluster.serves(**node)).count();
+    if serving < usize::from(replication_factor) {
+        return Err(Rejected::TooFewServing { serving, replication_factor });
+    }
+    Ok(set(&mut cluster.replication_factor, replication_factor))
+}
+
+pub(super) fn set_rebalance(
+    cluster: &mut ClusterState,
+    settings: RebalanceSettings,
+) -> Result<Effect, Rejected> {
+    if !(1..=MOVES_MAX).contains(&settings.max_moves) {
+        return Err(Rejected::BadMaxMoves(settings.max_moves));
+    }
+    Ok(set(&mut cluster.rebalance, settings))
+}
+
+/// Checks that a node which knows `known` can read what the cluster uses.
+pub(super) fn check_feature_level(
+    cluster: &ClusterState,
+    known: Option<FeatureLevel>,
+) -> Result<(), Rejected> {
+    let (known, needed) = (known.unwrap_or(FeatureLevel::FIRST), cluster.feature_level);
+    if known < needed { Err(Rejected::TooOld { known, needed }) } else { Ok(()) }
+}
+
+pub(super) fn set_feature_level(
+    cluster: &mut ClusterState,
+    level: FeatureLevel,
+    prepared: &BTreeSet<NodeId>,
+) -> Result<Effect, Rejected> {
+    let mut members = cluster.members.iter().filter(|(_, m)| m.state != MemberState::Replaced);
+    if let Some((node, _)) = members.find(|(node, _)| !prepared.contains(node)) {
+        return Err(Rejected::NotPrepared { node: *node, level });
+    }
+    // A level never falls: what was written since could not be read.
+    let raised = level.max(cluster.feature_level);
+    Ok(set(&mut cluster.feature_level, raised))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Change;
+    use crate::apply::tests::{begun, refused, run};
+
+    #[test]
+    fn the_replication_factor_is_1_3_or_5_and_at_most_the_nodes_that_serve() {
+        let mut cluster = begun(8, 1, 4);
+        let set = |replication_factor| Change::SetReplicationFactor { replication_factor };
+        assert_eq!(run(&mut cluster, set(3)), Ok(true));
+        assert_eq!(run(&mut cluster, set(3)), Ok(false));
+        for factor in [0, 2, 4, 7] {
+            assert!(refused(&mut cluster, set(factor)).contains("must be 1, 3 or 5"));
+        }
+        let reason = "4 nodes would serve, and replicationFactor 5 needs as many: it takes 1 more";
+        assert!(refused(&mut cluster, set(5)).starts_with(reason));
+        assert_eq!(run(&mut cluster, set(1)), Ok(true));
+    }
+
+    #[test]
+    fn the_feature_level_rises_when_every_member_is_prepared_and_never_falls() {
+        let mut cluster = begun(8, 3, 3);
+        let raise = |level, prepared: &[u64]| Change::SetFeatureLevel {
+            level: FeatureLevel(level),
+            prepared: prepared.iter().copied().map(NodeId).collect(),
+        };
+        let reason = "node 2 is not prepared for feature level 2: try again";
+        assert_eq!(refused(&mut cluster, raise(2, &[1, 3])), reason);
+        assert_eq!(run(&mut cluster, raise(2, &[1, 2, 3])), Ok(true));
+        assert_eq!(run(&mut cluster, raise(2, &[1, 2, 3])), Ok(false));
+        assert_eq!(run(&mut cluster, raise(1, &[1, 2, 3])), Ok(false));
+        assert_eq!(cluster.feature_level, FeatureLevel(2));
+    }
+
+    #[test]
+    fn from_1_to_64_moves_at_a_time_can_be_asked_for() {
+        let mut cluster = begun(8, 1, 1);
+        let set = |max_moves| Change::SetRebalance {
+            settings: RebalanceSettings { max_moves, ..RebalanceSettings::default() },
+        };
+        assert_eq!(run(&mut cluster, set(4)), Ok(false));
+        assert_eq!(run(&mut cluster, set(64)), Ok(true));
+        assert_eq!(run(&mut cluster, set(1)), Ok(true));
+        for moves in [0, 65] {
+            let reason = format!("the moves at a time must be from 1 to 64, not {moves}");
+            assert_eq!(refused(&mut cluster, set(moves)), reason);
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The traits of the engine that stores the state: ordered keys and atomic write batches.
+//!
+//! `flin-engine` implements them twice: with RocksDB, and in memory with a `crash` that loses
+//! what was not flushed.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+/// The engine failed. The node stops then, because a state machine cannot return a deterministic result.
+#[derive(Debug, thiserror::Error)]
+#[error("{act}")]
+pub struct EngineError {
+    /// What was attempted, for example `write a batch of 12 edits`.
+    pub act: String,
+    /// Why it failed.
+    #[source]
+    pub source: Box<dyn std::error::Error + Send + Sync>,
+}
+
+impl EngineError {
+    /// An error with the action that failed.
+    pub fn new(
+        act: impl Into<String>,
+        source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Self {
+        EngineError { act: act.into(), source: source.into() }
+    }
+}
+
+/// The result of everything that touches an engine.
+pub type Result<T> = std::result::Result<T, EngineError>;
+
+/// Called with each pair of a scan until it breaks.
+pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
+
+/// A consistent view of ordered keys and values.
+pub trait Reader {
+    /// The value of `key`.
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
+
+    /// As [`Reader::get`], but only if the value is in memory; the outer `None`: unknown.
+    fn peek(&self, _key: &[u8]) -> Option<Option<Bytes>> {
+        None
+    }
+
+    /// Visits the pairs with `from <= key < to` in ascending order.
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()>;
+
+    /// Visits the same pairs in descending order.
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()>;
+}
+
+/// One change in a write batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Edit {
+    /// Sets `key` to `value`.
+    Put {
+        /// The whole engine key.
+        key: Bytes,
+        /// Its new value.
+        value: Bytes,
+    },
+    /// Removes `key`; removing an absent key is no error.
+    Delete {
+        /// The whole engine key.
+        key: Bytes,
+    },
+    /// Removes every key with `from <= key < to`.
+    DeleteRange {
+        /// The first key removed.
+        from: Bytes,
+        /// The first key kept.
+        to: Bytes,
+    },
+}
+
+impl Edit {
+    /// Sets `key` to `value`, or removes it if there is none.
+    pub fn of(key: Bytes, value: Option<Bytes>) -> Edit {
+        match value {
+            Some(value) => Edit::Put { key, value },
+            None => Edit::Delete { key },
+        }
+    }
+
+    /// The bytes of its keys and its value.
+    pub fn size_bytes(&self) -> usize {
+        match self {
+            Edit::Put { key, value } => key.len() + value.len(),
+            Edit::Delete { key } => key.len(),
+            Edit::DeleteRange { from, to } => from.len() + to.len(),
+        }
+    }
+}
+
+/// Edits that take effect together, in order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WriteBatch {
+    /// The edits, applied first to last.
+    pub edits: Vec<Edit>,
+}
+
+/// The storage of all groups of a node. Shared by threads; every method may block on a disk.
+pub trait Engine: Reader + Send + Sync + 'static {
+    /// Makes a batch visible at once. It is not durable before the next [`Engine::flush`]; what survives
+    /// a crash is always a prefix of the batches written, never a part of one.
+    fn write(&self, batch: WriteBatch) -> Result<()>;
+
+    /// Returns once everything written before the call is on stable storage.
+    fn flush(&self) -> Result<()>;
+
+    /// The value of `key` that would survive a power failure now.
+    fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>>;
+
+    /// Whether the record of `key` was read since the last call, as far as the engine knows.
+    fn was_read(&self, _key: &[u8]) -> bool {
+        false
+    }
+
+    /// Calls `read` with a view that later writes do not change.
+    fn with_snapshot(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<()>;
+
+    /// As [`Engine::with_snapshot`], but never waits for a disk. Returns false if `read` needed something that is not in
+    /// memory; its results are invalid then.
+    fn with_memory(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<bool>;
+
+    /// Compacts the range `from <= key < to` to free the space of deleted keys. It can take long and needs some disk space
+    /// meanwhile; what cannot be compacted now is skipped.
+    fn reclaim(&self, from: &[u8], to: &[u8]);
+
+    /// Says how much of the disk is free, so that compactions do not copy more than there is room for.
+    fn set_free_space(&self, _bytes: u64) {}
+
+    /// Begins to write the content of a range to a file that is invisible until it is installed. An earlier
+    /// stage of the same name is discarded. The name is a file name: `[a-z0-9-]+`.
+    fn stage(&self, name: &str) -> Result<Box<dyn Stage + Send>>;
+
+    /// Replaces everything in `from <= key < to` by the finished stage, durably and at once: after a
+    /// crash anywhere inside, opening the engine completes it. The caller has finished the stage.
+    fn install(&self, name: &str, from: &[u8], to: &[u8]) -> Result<()>;
+
+    /// Deletes a stage, finished or not. A missing one is not an error.
+    fn discard_stage(&self, name: &str) -> Result<()>;
+}
+
+/// A range being staged by [`Engine::stage`].
+pub trait Stage {
+    /// Adds a pair; keys come in strictly ascending order.
+    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()>;
+
+    /// Makes the stage durable. Without it the stage is lost, which is safe.
+    fn finish(self: Box<Self>) -> Result<()>;
+}

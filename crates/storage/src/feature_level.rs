@@ -1,0 +1,57 @@
+//! Feature levels: what nodes may write to disk and say to each other.
+//!
+//! During an upgrade nodes of two versions run side by side, and the older version may come back. So nothing that an
+//! older version cannot read is used before the cluster's feature level, which is a part of its
+//! state, has risen to that of the addition. It rises once every node runs a version that knows
+//! the level and has marked its data directory with it. From then on an older version refuses to start there.
+//!
+//! [`LEVELS`] has a line for each level. What belongs to one returns it from `feature_level`, such as
+//! `Change::feature_level` in `flin-meta` and `Write::feature_level` in `flin-data`.
+
+pub use crate::ids::FeatureLevel;
+
+/// What a feature level is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Level {
+    /// The first version that knows it.
+    pub version: &'static str,
+    /// What may be used from this level on.
+    pub adds: &'static str,
+}
+
+/// All levels that this version knows, from level 1 on. A level never changes after it was released.
+pub const LEVELS: [Level; 2] = [
+    Level { version: "0.1.0", adds: "everything in the first release" },
+    Level {
+        version: "0.2.0",
+        adds: "raising the level; transactions over partitions, sorted sets, databases",
+    },
+];
+
+impl FeatureLevel {
+    /// The level of every cluster at first, and of the first release.
+    pub const FIRST: FeatureLevel = FeatureLevel(1);
+    /// The level of transactions over partitions, sorted sets and databases.
+    pub const SECOND: FeatureLevel = FeatureLevel(2);
+    /// The newest level that this version knows.
+    pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
+
+    /// The first version that knows this level; `None` if this version does not.
+    pub fn version(self) -> Option<&'static str> {
+        let index = self.0.checked_sub(1).and_then(|index| usize::try_from(index).ok())?;
+        LEVELS.get(index).map(|level| level.version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_level_names_the_version_that_brought_it() {
+        assert_eq!(FeatureLevel::FIRST.version(), Some("0.1.0"));
+        assert_eq!(FeatureLevel::NEWEST.version(), LEVELS.last().map(|level| level.version));
+        assert_eq!(FeatureLevel(0).version(), None);
+        assert_eq!(FeatureLevel(FeatureLevel::NEWEST.0 + 1).version(), None);
+    }
+}
