@@ -20,6 +20,3 @@ pub mod peer {
 
 /// The descriptors of all services, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
-
-/// The largest HTTP/2 frame that nodes and `flin` accept. With the default of 16 KiB a large message takes a system call for each.
-pub const FRAME_BYTES_MAX: u32 = 256 << 10;

@@ -100,7 +100,7 @@ impl Connector {
         self.connect_for(address, None).await
     }
 
-    /// Connects a gRPC channel. The URI of `endpoint` begins with `http://` also for TLS.
+    /// Connects a gRPC channel to an endpoint from [`grpc_endpoint`](crate::grpc_endpoint).
     ///
     /// # Errors
     /// The innermost source is that of [`Connector::connect`].

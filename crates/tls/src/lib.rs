@@ -2,7 +2,7 @@
 //!
 //! A node has a [`NodeTls`], which follows the files of a directory, and an [`Acceptor`] for each port. Clients and nodes
 //! connect with a [`Connector`]. Both take the current certificates at each handshake, so a renewal needs no restart.
-//! An [`Authority`] issues certificates.
+//! An [`Authority`] issues certificates. Every gRPC connection, with or without TLS, starts from [`grpc_endpoint`].
 
 mod acceptor;
 mod authority;
@@ -10,6 +10,7 @@ mod configuration;
 mod connector;
 mod error;
 mod files;
+mod grpc;
 mod mode;
 mod node;
 mod pem;
@@ -23,6 +24,7 @@ pub use configuration::{Certificates, Configuration, Protocol};
 pub use connector::{Connector, host_of};
 pub use error::Error;
 pub use files::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE};
+pub use grpc::{FRAME_BYTES_MAX, grpc_endpoint};
 pub use mode::Mode;
 pub use node::NodeTls;
 pub use pem::{CertificateInfo, Pem, inspect, install_provider, read_ca_file};

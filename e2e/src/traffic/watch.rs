@@ -103,8 +103,7 @@ struct AdminConnection {
 
 impl AdminConnection {
     fn new(options: &Options) -> Result<Self> {
-        let endpoint = Endpoint::from_shared(format!("http://{}", options.admin))?;
-        let endpoint = endpoint.connect_timeout(CALL).timeout(CALL);
+        let endpoint = flin_tls::grpc_endpoint(&options.admin, CALL)?.timeout(CALL);
         Ok(Self { endpoint, login: options.target.login.clone(), connection: None, revision: 0 })
     }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{ConfirmFormedRequest, GetNodeRequest, ListPartitionsRequest, Node};
-use tonic::transport::{Channel, Endpoint};
+use flin_tls::grpc_endpoint;
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::DevError;
@@ -82,9 +83,8 @@ async fn not_ready_reason(plan: &Plan, node: &NodePlan) -> Option<String> {
 }
 
 fn client(plan: &Plan, node: &NodePlan) -> Result<AdminClient<Channel>, Status> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", node.grpc_address()))
+    let endpoint = grpc_endpoint(&node.grpc_address(), CALL_TIMEOUT)
         .map_err(|error| Status::internal(error.to_string()))?
-        .connect_timeout(CALL_TIMEOUT)
         .timeout(CALL_TIMEOUT);
     Ok(AdminClient::new(plan.connector.lazy_channel(&endpoint)))
 }

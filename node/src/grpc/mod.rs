@@ -106,7 +106,7 @@ pub async fn serve<R: Requests, A: Administration>(
         .concurrency_limit_per_connection(CALLS_PER_CONNECTION_MAX as usize)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(flin_proto::FRAME_BYTES_MAX)
+        .max_frame_size(flin_tls::FRAME_BYTES_MAX)
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .layer(InterceptorLayer::new(connections::refuse_plain))

@@ -257,7 +257,7 @@ fn serve_peers(
         let server = Server::builder()
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_frame_size(flin_proto::FRAME_BYTES_MAX)
+            .max_frame_size(flin_tls::FRAME_BYTES_MAX)
             .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .layer(InterceptorLayer::new(refuse_plain_peer))

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use flin_proto::peer::peer_client::PeerClient;
-use flin_tls::{Connector, Mode, NodeTls, host_of};
+use flin_tls::{Connector, Mode, NodeTls, grpc_endpoint, host_of};
 use tonic::transport::{Channel, Endpoint, Error};
 
 use super::{
@@ -50,7 +50,7 @@ impl Dialer {
         to: SocketAddr,
         timeout: Duration,
     ) -> Result<PeerConnection, Error> {
-        let endpoint = endpoint(to, timeout)?;
+        let endpoint = endpoint(to, timeout);
         if mode != Mode::Off {
             let connector = Connector::from_node(self.tls.clone());
             match connector.with_server_name(self.name_of(address)).channel(&endpoint).await {
@@ -59,7 +59,7 @@ impl Dialer {
                 Err(_) => {}
             }
         }
-        Ok(PeerConnection { channel: endpoint.connect().await?, is_plain: true })
+        Ok(PeerConnection { channel: Connector::plain().channel(&endpoint).await?, is_plain: true })
     }
 
     /// The name that the certificate of the node at `address` must have.
@@ -69,16 +69,14 @@ impl Dialer {
     }
 }
 
-fn endpoint(to: SocketAddr, connect_timeout: Duration) -> Result<Endpoint, Error> {
-    Ok(Endpoint::from_shared(format!("http://{to}"))?
-        .connect_timeout(connect_timeout)
+fn endpoint(to: SocketAddr, connect_timeout: Duration) -> Endpoint {
+    grpc_endpoint(&to.to_string(), connect_timeout)
+        .expect("a socket address has a host and a port")
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(flin_proto::FRAME_BYTES_MAX)
-        .tcp_nodelay(true))
 }
 
 fn is_ip(host: &str) -> bool {

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use flin_proto::admin::GetNodeRequest;
 use flin_proto::admin::admin_client::AdminClient;
+use flin_tls::grpc_endpoint;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::{Credentials, NodeError};
@@ -95,11 +96,9 @@ async fn open_channel(
 ) -> Result<Channel, NodeError> {
     let connector =
         credentials.connector().map_err(|error| invalid(address, &error.to_string()))?;
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+    let endpoint = grpc_endpoint(address, CONNECT_TIMEOUT)
         .map_err(|_| invalid(address, "the address is invalid"))?;
-    let channel =
-        connector.channel(&endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(timeout)).await;
-    channel.map_err(|source| NodeError::Connect {
+    connector.channel(&endpoint.timeout(timeout)).await.map_err(|source| NodeError::Connect {
         address: address.to_owned(),
         source: Box::new(source),
     })

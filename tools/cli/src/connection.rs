@@ -17,7 +17,7 @@ use flin_proto::admin::{
 use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::queues_client::QueuesClient;
 use flin_proto::keys::streams_client::StreamsClient;
-use flin_tls::{CA_FILE, Connector, Mode};
+use flin_tls::{CA_FILE, Connector, Mode, grpc_endpoint};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -257,14 +257,8 @@ impl Connection {
 }
 
 fn endpoint(address: &str) -> Result<Endpoint, Failure> {
-    let wrong = || Failure::Address(address.to_owned());
-    let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
-    if host.is_empty() || port.parse::<u16>().is_err() {
-        return Err(wrong());
-    }
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|_| wrong())?;
-    let endpoint = endpoint.max_frame_size(flin_proto::FRAME_BYTES_MAX);
-    Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT).tcp_nodelay(true))
+    let endpoint = grpc_endpoint(address, CONNECT_TIMEOUT);
+    Ok(endpoint.map_err(|_| Failure::Address(address.to_owned()))?.timeout(CALL_TIMEOUT))
 }
 
 /// The password to send: that of the URL; else of the file that was given; else of the first of two variables; else of the file that a

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use flin_proto::peer::JoinRequest;
 use flin_proto::peer::peer_client::PeerClient;
+use flin_tls::{Connector, grpc_endpoint};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
-use tonic::transport::Endpoint;
 
 /// How long a port may take to answer. It answered something before.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -78,9 +78,9 @@ async fn first_answer(address: &str, request: &[u8]) -> Option<Vec<u8>> {
 
 /// Whether the gRPC service for other nodes is there: it refuses whoever does not say which cluster it belongs to.
 async fn is_peer(address: &str) -> bool {
-    let Ok(endpoint) = Endpoint::from_shared(format!("http://{address}")) else { return false };
-    let endpoint = endpoint.connect_timeout(ANSWER_TIMEOUT).timeout(ANSWER_TIMEOUT);
-    let mut peer = PeerClient::new(endpoint.connect_lazy());
+    let Ok(endpoint) = grpc_endpoint(address, ANSWER_TIMEOUT) else { return false };
+    let channel = Connector::plain().lazy_channel(&endpoint.timeout(ANSWER_TIMEOUT));
+    let mut peer = PeerClient::new(channel);
     let answer = peer.join(JoinRequest { probe: true, ..JoinRequest::default() }).await;
     answer.is_err_and(|status| {
         matches!(status.code(), Code::Unauthenticated | Code::FailedPrecondition)
