@@ -1,9 +1,11 @@
 //! What became of a request, by the first word of an error (`docs/COMMANDS.md`, "Errors").
 
-use super::resp::Value;
+use redis::Value;
+
+use super::reply::Reply as _;
 
 /// What a client knows after one attempt.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Answer {
     /// Done.
     Done(Value),
@@ -27,7 +29,7 @@ pub(crate) struct Moved {
 impl Answer {
     /// Judges a reply. An undocumented error counts as unknown, because it proves nothing.
     pub(crate) fn of(reply: Value) -> Self {
-        let Value::Error(text) = reply else { return Self::Done(reply) };
+        let Some(text) = reply.error() else { return Self::Done(reply) };
         match text.split(' ').next().unwrap_or_default() {
             "MOVED" | "TRYAGAIN" | "CLUSTERDOWN" | "LOADING" | "OOM" => Self::NotDone(text),
             "ERR" | "WRONGTYPE" | "CROSSSLOT" | "NOAUTH" | "WRONGPASS" | "NOPERM" => {
@@ -54,7 +56,8 @@ mod tests {
 
     #[test]
     fn errors_tell_what_happened() {
-        let of = |text: &str| Answer::of(Value::Error(text.to_owned()));
+        let parse = |text| redis::parse_redis_value(format!("-{text}\r\n").as_bytes());
+        let of = |text| Answer::of(parse(text).expect("an error reply"));
         assert!(matches!(of("TRYAGAIN no leader yet"), Answer::NotDone(_)));
         assert!(matches!(of("UNKNOWNOUTCOME lost the leader"), Answer::Unknown(_)));
         assert!(matches!(of("WRONGTYPE no"), Answer::Refused(_)));

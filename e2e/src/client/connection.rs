@@ -4,15 +4,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context;
-use bytes::BytesMut;
-use futures::FutureExt;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use futures::stream::{BoxStream, unfold};
+use futures::{FutureExt, StreamExt};
+use redis::{Cmd, RedisResult, Value, parse_redis_value_async};
+use tokio::io::{AsyncRead, AsyncWriteExt, BufReader, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use super::credentials::Credentials;
-use super::resp::{self, Value};
+use super::reply::Reply as _;
 use super::stream::{Stream, secure};
 
 /// Limits the handshakes at the same time: of thousands, none would end before its timeout.
@@ -27,20 +28,21 @@ const READ_BYTES: usize = 16 * 1024;
 /// A connection with at most one request in flight. After a [`Fault`] it must be dropped: an answer to an
 /// earlier request could still arrive.
 pub(crate) struct Connection {
-    stream: Box<dyn Stream>,
+    requests: WriteHalf<Box<dyn Stream>>,
+    replies: BoxStream<'static, RedisResult<Value>>,
     pub(super) opened: Instant,
     /// The other end; none for a port-forward.
     pub(super) peer: Option<SocketAddr>,
-    incoming: BytesMut,
-    outgoing: Vec<u8>,
 }
 
 /// A request without an answer.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// Nothing was sent.
+    #[error("{0}")]
     Unsent(String),
     /// The request was sent, wholly or in part: it may have been done.
+    #[error("{0}")]
     Unanswered(String),
 }
 
@@ -90,14 +92,15 @@ impl Connection {
         stream: Box<dyn Stream>,
         credentials: &Credentials,
     ) -> Result<Self, String> {
-        let (incoming, outgoing) = (BytesMut::with_capacity(READ_BYTES), Vec::new());
-        let mut connection =
-            Self { stream, opened: Instant::now(), peer: None, incoming, outgoing };
+        let (incoming, requests) = tokio::io::split(stream);
+        let replies = parse_replies(BufReader::with_capacity(READ_BYTES, incoming));
+        let mut connection = Self { requests, replies, opened: Instant::now(), peer: None };
         if let Some(command) = credentials.auth_command() {
-            match connection.exchange(&command).await? {
-                reply if reply.is_ok() => {}
-                Value::Error(why) => return Err(why),
-                other => return Err(format!("AUTH was answered {other:?}")),
+            let reply = connection.exchange(&encode(&command)).await?;
+            if reply != Value::Okay {
+                return Err(reply
+                    .error()
+                    .unwrap_or_else(|| format!("AUTH was answered {reply:?}")));
             }
         }
         Ok(connection)
@@ -105,7 +108,7 @@ impl Connection {
 
     /// Whether the server has closed the connection. Like most client libraries, a client looks before it sends a request.
     pub(crate) fn is_closed(&mut self) -> bool {
-        self.stream.read(&mut [0]).now_or_never().is_some()
+        self.replies.next().now_or_never().is_some()
     }
 
     /// Sends a request and waits at most `time_limit` for its answer.
@@ -117,10 +120,8 @@ impl Connection {
         parts: &[&[u8]],
         time_limit: Duration,
     ) -> Result<Value, Fault> {
-        match timeout(time_limit, self.exchange(parts)).await {
-            Ok(answer) => answer.map_err(Fault::Unanswered),
-            Err(_) => Err(Fault::Unanswered(format!("no answer in {} ms", time_limit.as_millis()))),
-        }
+        let request = encode(parts);
+        self.send_raw(&request, time_limit).await
     }
 
     /// Sends bytes as they are and waits for one reply: for what no proper client would send.
@@ -132,34 +133,100 @@ impl Connection {
         bytes: &[u8],
         time_limit: Duration,
     ) -> Result<Value, Fault> {
-        let exchange = async {
-            self.stream.write_all(bytes).await.map_err(|e| e.to_string())?;
-            self.reply().await
-        };
-        match timeout(time_limit, exchange).await {
+        match timeout(time_limit, self.exchange(bytes)).await {
             Ok(answer) => answer.map_err(Fault::Unanswered),
             Err(_) => Err(Fault::Unanswered(format!("no answer in {} ms", time_limit.as_millis()))),
         }
     }
 
-    async fn exchange(&mut self, parts: &[&[u8]]) -> Result<Value, String> {
-        self.outgoing.clear();
-        resp::encode(parts, &mut self.outgoing);
-        self.stream.write_all(&self.outgoing).await.map_err(|e| e.to_string())?;
-        self.reply().await
+    async fn exchange(&mut self, request: &[u8]) -> Result<Value, String> {
+        self.requests.write_all(request).await.map_err(|e| e.to_string())?;
+        self.requests.flush().await.map_err(|e| e.to_string())?;
+        let reply = self.replies.next().await.expect("the replies have no end");
+        reply.map_err(|e| e.to_string())
+    }
+}
+
+fn encode(parts: &[&[u8]]) -> Vec<u8> {
+    Cmd::new().arg(parts).get_packed_command()
+}
+
+/// The replies of a server; errors once it has closed the connection. The stream keeps the state of the parser, so
+/// it can be polled without waiting for a reply.
+fn parse_replies(
+    incoming: impl AsyncRead + Send + Unpin + 'static,
+) -> BoxStream<'static, RedisResult<Value>> {
+    let replies =
+        unfold((Default::default(), incoming), |(mut decoder, mut incoming)| async move {
+            let reply = parse_redis_value_async(&mut decoder, &mut incoming).await;
+            Some((reply, (decoder, incoming)))
+        });
+    replies.boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, DuplexStream, duplex};
+
+    use super::*;
+
+    const REPLIES: &[u8] =
+        b"+OK\r\n-ERR no\r\n:-7\r\n$5\r\nhe\r\no\r\n$-1\r\n*2\r\n*1\r\n:1\r\n$0\r\n\r\n";
+
+    /// The replies up to the first error, read in pieces of so many bytes.
+    async fn parsed(bytes: &'static [u8], piece_bytes: usize) -> Vec<Value> {
+        let (incoming, mut server) = duplex(piece_bytes);
+        let replies = parse_replies(incoming).scan((), |(), reply| std::future::ready(reply.ok()));
+        tokio::join!(replies.collect(), async move { server.write_all(bytes).await }).0
     }
 
-    async fn reply(&mut self) -> Result<Value, String> {
-        self.stream.flush().await.map_err(|e| e.to_string())?;
-        loop {
-            if let Some(value) = resp::take(&mut self.incoming)? {
-                return Ok(value);
-            }
-            self.incoming.reserve(READ_BYTES);
-            let read = self.stream.read_buf(&mut self.incoming).await;
-            if read.map_err(|e| e.to_string())? == 0 {
-                return Err("the server closed the connection".to_owned());
-            }
+    async fn connect() -> (Connection, DuplexStream) {
+        let (client, server) = duplex(READ_BYTES);
+        let connection = Connection::log_in(Box::new(client), &Credentials::default()).await;
+        (connection.expect("there is no password"), server)
+    }
+
+    #[tokio::test]
+    async fn every_kind_of_reply_is_understood() {
+        let mut replies = parsed(REPLIES, READ_BYTES).await;
+        assert_eq!(replies.remove(1).error().as_deref(), Some("ERR no"));
+        let bulk = |bytes: &[u8]| Value::BulkString(bytes.to_vec());
+        let nested = Value::Array(vec![Value::Array(vec![Value::Int(1)]), bulk(b"")]);
+        assert_eq!(replies, [Value::Okay, Value::Int(-7), bulk(b"he\r\no"), Value::Nil, nested]);
+    }
+
+    #[tokio::test]
+    async fn replies_that_come_byte_by_byte_are_the_same() {
+        assert_eq!(parsed(REPLIES, 1).await, parsed(REPLIES, READ_BYTES).await);
+    }
+
+    #[tokio::test]
+    async fn nonsense_is_refused() {
+        for bytes in [&b"?\r\n"[..], b"$x\r\n", b"$1\r\nabc", b"*99999999999\r\n", b"\r\n"] {
+            assert_eq!(parsed(bytes, READ_BYTES).await, [], "{bytes:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_is_sent_once_and_its_outcome_is_unknown_without_a_reply() {
+        let (mut connection, mut server) = connect().await;
+        let answer = connection.call(&[b"GET", b""], LOGIN_TIMEOUT).await;
+        assert!(matches!(answer, Err(Fault::Unanswered(_))), "{answer:?}");
+
+        drop(connection);
+        let mut sent = Vec::new();
+        server.read_to_end(&mut sent).await.expect("the stream ends");
+        assert_eq!(sent, b"*2\r\n$3\r\nGET\r\n$0\r\n\r\n");
+    }
+
+    #[tokio::test]
+    async fn closed_connection_is_noticed_before_a_request() {
+        let (mut connection, mut server) = connect().await;
+        assert!(!connection.is_closed());
+        server.write_all(b"+OK\r\n").await.expect("there is room");
+        assert_eq!(connection.call(&[b"PING"], LOGIN_TIMEOUT).await.ok(), Some(Value::Okay));
+
+        drop(server);
+        assert!(connection.is_closed());
     }
 }

@@ -1,16 +1,16 @@
 //! Replies of the commands for queues (`docs/QUEUES.md`).
 
-use bytes::Bytes;
+use redis::Value;
 
-use super::resp::Value;
+use super::reply::Reply as _;
 
 /// A message in a reply of `Q.TAKE` or `Q.DEAD`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Message {
     pub(crate) id: u64,
     /// The receipt of a message that was taken, or why it is dead.
-    pub(crate) note: Bytes,
-    pub(crate) payload: Bytes,
+    pub(crate) note: Vec<u8>,
+    pub(crate) payload: Vec<u8>,
     /// How often it has been delivered.
     pub(crate) deliveries: u32,
 }
@@ -38,8 +38,13 @@ impl Message {
 
     fn parse(value: &Value) -> Option<Self> {
         let Value::Array(fields) = value else { return None };
-        let [Value::Integer(id), Value::Bulk(note), Value::Bulk(payload), Value::Integer(times), _] =
-            fields.as_slice()
+        let [
+            Value::Int(id),
+            Value::BulkString(note),
+            Value::BulkString(payload),
+            Value::Int(times),
+            _,
+        ] = fields.as_slice()
         else {
             return None;
         };
@@ -61,7 +66,7 @@ impl Lengths {
         let count = |name: &str| {
             let Value::Array(fields) = answer else { return None };
             let named = fields.chunks_exact(2).find(|pair| pair[0].text() == Some(name))?;
-            let Value::Integer(count) = named[1] else { return None };
+            let Value::Int(count) = named[1] else { return None };
             u64::try_from(count).ok()
         };
         let counts = || {
@@ -77,12 +82,12 @@ mod tests {
     use super::*;
 
     fn bulk(text: &'static str) -> Value {
-        Value::Bulk(Bytes::from_static(text.as_bytes()))
+        Value::BulkString(text.into())
     }
 
     #[test]
     fn a_message_is_understood_as_it_is_documented() {
-        let [id, deliveries] = [6_291_456, 1].map(Value::Integer);
+        let [id, deliveries] = [6_291_456, 1].map(Value::Int);
         let headers = Value::Array(Vec::new());
         let message =
             Value::Array(vec![id, bulk("6291456-1"), bulk("welcome ada"), deliveries, headers]);
@@ -102,9 +107,9 @@ mod tests {
     #[test]
     fn lengths_are_found_by_their_names() {
         let named = [("ready", 1), ("leased", 20), ("delayed", 300), ("dead", 4)];
-        let fields = named.iter().flat_map(|(name, count)| [bulk(name), Value::Integer(*count)]);
+        let fields = named.iter().flat_map(|(name, count)| [bulk(name), Value::Int(*count)]);
         let answer = Value::Array(fields.collect());
         assert_eq!(Lengths::parse(&answer), Ok(Lengths { alive: 321, dead: 4 }));
-        assert!(Lengths::parse(&Value::Array(vec![bulk("ready"), Value::Integer(1)])).is_err());
+        assert!(Lengths::parse(&Value::Array(vec![bulk("ready"), Value::Int(1)])).is_err());
     }
 }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use redis::Value;
 use tokio::time::Instant;
 
 use super::answer::{Answer, Moved};
 use super::connection::{Connection, Fault};
 use super::credentials::Login;
-use super::resp::Value;
+use super::reply::Reply as _;
 use super::topology::{Topology, slot_of};
 
 /// How many redirections one request follows.
@@ -76,15 +77,14 @@ impl Client {
         let mut address = self.address_of(slot).await;
         for _ in 0..=REDIRECTIONS_MAX {
             match self.exchange(&address, parts).await {
-                Ok(Value::Error(text)) => match Moved::parse(&text) {
+                Ok(reply) => match reply.error().and_then(|text| Moved::parse(&text)) {
                     Some(moved) => {
                         self.redirections += 1;
                         self.topology.moved(moved.slot, &moved.address);
                         address = moved.address.into();
                     }
-                    None => return Answer::of(Value::Error(text)),
+                    None => return Answer::of(reply),
                 },
-                Ok(value) => return Answer::Done(value),
                 Err(fault) => {
                     self.topology.forget(&address);
                     self.suspects.insert(address, Instant::now());
@@ -114,11 +114,8 @@ impl Client {
     /// Asks the target for a fresh topology; without one, requests go to the target and are passed on.
     pub(crate) async fn refresh(&mut self) -> Result<(), String> {
         let address: Arc<str> = self.target.address.as_str().into();
-        match self.exchange(&address, &[b"CLUSTER", b"SLOTS"]).await {
-            Ok(Value::Error(why)) => Err(why),
-            Ok(answer) => self.topology.learn(&answer),
-            Err(Fault::Unsent(why) | Fault::Unanswered(why)) => Err(why),
-        }
+        let answer = self.exchange(&address, &[b"CLUSTER", b"SLOTS"]).await;
+        self.topology.learn(&answer.map_err(|fault| fault.to_string())?)
     }
 
     async fn address_of(&mut self, slot: u16) -> Arc<str> {

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
 
-use super::resp::Value;
+use redis::Value;
+
+use super::reply::Reply as _;
 
 /// The number of hash slots of the Redis Cluster protocol.
 pub(crate) const SLOTS: u16 = 16_384;
@@ -82,12 +84,11 @@ pub(crate) fn parse_slots(answer: &Value) -> Result<Vec<(u16, u16, String)>, Str
 
 fn parse_range(range: &Value) -> Option<(u16, u16, String)> {
     let Value::Array(fields) = range else { return None };
-    let [Value::Integer(first), Value::Integer(last), Value::Array(owner), ..] = fields.as_slice()
-    else {
+    let [Value::Int(first), Value::Int(last), Value::Array(owner), ..] = fields.as_slice() else {
         return None;
     };
     let (first, last) = (u16::try_from(*first).ok()?, u16::try_from(*last).ok()?);
-    let [host, Value::Integer(port), ..] = owner.as_slice() else { return None };
+    let [host, Value::Int(port), ..] = owner.as_slice() else { return None };
     (first <= last && last < SLOTS).then_some((first, last, format!("{}:{port}", host.text()?)))
 }
 
@@ -96,8 +97,8 @@ mod tests {
     use super::*;
 
     fn range(first: i64, last: i64, host: &str) -> Value {
-        let owner = vec![Value::Bulk(host.to_owned().into()), Value::Integer(6_384)];
-        Value::Array(vec![Value::Integer(first), Value::Integer(last), Value::Array(owner)])
+        let owner = vec![Value::BulkString(host.into()), Value::Int(6_384)];
+        Value::Array(vec![Value::Int(first), Value::Int(last), Value::Array(owner)])
     }
 
     #[test]

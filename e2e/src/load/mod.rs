@@ -1,18 +1,17 @@
-//! The load generators of the benchmarks, run in Jobs inside the cluster or on loopback.
+//! The workloads of the benchmarks, run in Jobs inside the cluster or on loopback. `flin-load` drives and
+//! measures them.
 //!
 //! `load measure` compares Flin and its peers in alternation, `load outage` measures how long writes fail when a
 //! leader is killed, `load sustain` reads and writes until SIGTERM. `load work` and `load topic` measure queues
 //! and topics, and `load peer` stores that `flin bench` does not support.
 
-mod closed_loop;
+mod dataset;
 mod ledger;
-mod measure;
 mod messaging;
 mod nats;
 mod outage;
 mod peer;
 mod plan;
-mod pool;
 pub(crate) mod report;
 mod store;
 mod sustain;
@@ -23,11 +22,17 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
+use flin_load::{ClosedLoop, Requester};
 
+use self::report::Load;
 use crate::traffic::note::{self, Note};
 
 /// How long one request to any store may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait after a failed attempt.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// How long `peer`, `work` and `topic` run before they are measured.
+const WARM_UP: Duration = Duration::from_secs(2);
 
 /// The subcommands of `load`.
 #[derive(Debug, Subcommand)]
@@ -64,4 +69,11 @@ pub(crate) async fn run(command: Command) -> Result<()> {
         Err(error) => note::print(&Note::Problem { text: format!("{error:#}") }),
     }
     done
+}
+
+/// Measures clients as `flin bench` measures its connections.
+async fn bench(clients: Vec<impl Requester<Error = String>>, seconds: u64) -> Result<Load> {
+    let closed_loop = ClosedLoop { warm_up: WARM_UP, counts_errors: true, ..ClosedLoop::default() };
+    let ran = closed_loop.run(clients, Duration::from_secs(seconds)).await;
+    Ok(Load::from(ran.map_err(anyhow::Error::msg)?.0))
 }

@@ -4,17 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
-use tokio::task::JoinSet;
-use tokio::time::Instant;
+use flin_load::{ClosedLoop, Requester, Response};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::ledger::{FinalRead, Ledger};
+use super::dataset::{Worker, check};
+use super::ledger::Ledger;
 use super::plan::StoreOptions;
 use super::report::{Outage, System};
-use super::store::{Addresses, Put, Store};
+use super::store::{Addresses, Store};
 use crate::client::{Topology, keys_of_partitions};
-use crate::traffic::Tagged;
 use crate::traffic::note::{self, Note};
 
 /// How long to wait after a failed attempt: the resolution of the measurement.
@@ -23,6 +23,8 @@ const PAUSE: Duration = Duration::from_millis(10);
 const UNDISTURBED: Duration = Duration::from_secs(2);
 /// A wait this long is an interruption, not a slow write.
 const INTERRUPTION: Duration = Duration::from_millis(500);
+/// How long after the end a writer may still be without an acknowledgement.
+const RECOVERY_MAX: Duration = Duration::from_secs(30);
 const VALUE_BYTES: usize = 256;
 
 /// Options of `load outage`.
@@ -52,39 +54,41 @@ enum Which {
 /// # Errors
 /// When a writer does not recover by the end.
 pub(super) async fn run(options: Options) -> Result<()> {
-    let addresses = Arc::new(options.stores.addresses());
+    let addresses = options.stores.addresses();
     let end = Instant::now() + Duration::from_secs(options.seconds);
     let topology = Arc::new(Topology::default());
-    let mut writers = JoinSet::new();
+    let mut writers = Vec::new();
     for (at, key) in keys_of_partitions("outage:", options.partitions).into_iter().enumerate() {
-        let store = open(&addresses, options.store, at, &topology).await?;
-        writers.spawn(write_until(store, Ledger::of(std::iter::once(key)), end));
+        let worker = open(&addresses, options.store, at, &topology, key).await?;
+        let give_up = end + RECOVERY_MAX;
+        writers.push(Writer { worker, give_up, acknowledged: None, longest: Duration::ZERO });
     }
-    let leader = match options.store {
-        Which::Flin => None,
-        Which::Etcd => Some(leader(&addresses.etcd).await?),
+
+    let announce = async {
+        let leader = match options.store {
+            Which::Flin => None,
+            Which::Etcd => Some(leader(&addresses.etcd).await?),
+        };
+        sleep(UNDISTURBED).await;
+        note::print(&Note::Steady { leader });
+        Ok(())
     };
-    tokio::time::sleep(UNDISTURBED).await;
-    note::print(&Note::Steady { leader });
-    let (mut ledgers, mut waits) = (Vec::new(), Vec::new());
-    for done in writers.join_all().await {
-        let (ledger, longest) = done?;
-        ledgers.push(ledger);
-        waits.push(longest);
-    }
+    let write = ClosedLoop::default().run_until(writers, sleep_until(end));
+    let ((_, writers), ()) = tokio::try_join!(write, announce)?;
+
+    let mut waits: Vec<_> = writers.iter().map(|writer| writer.longest).collect();
     waits.sort_unstable();
     let longest = *waits.last().context("there is at least one writer")?;
-    let mut reader = open(&addresses, options.store, 0, &topology).await?;
-    let verdict = Ledger::judge(&ledgers, read_back(&mut reader, &ledgers).await?, VALUE_BYTES);
+    let checked = check(writers.into_iter().map(|writer| writer.worker).collect()).await?;
     note::print(&Note::Outage(Outage {
-        store: format!("{:?}", options.store).to_lowercase(),
+        store: checked.store,
         writers: u32::try_from(waits.len()).unwrap_or(u32::MAX),
         longest_ms: ms(longest),
         median_ms: ms(waits[waits.len() / 2]),
         interrupted: u32::try_from(waits.iter().filter(|wait| **wait > INTERRUPTION).count())?,
-        acknowledged: ledgers.iter().map(|ledger| ledger.acknowledged).sum(),
-        maybe: ledgers.iter().map(|ledger| ledger.maybe).sum(),
-        lost: verdict.map_err(|why| anyhow!(why))?.anomalies.len() as u64,
+        acknowledged: checked.acknowledged,
+        maybe: checked.maybe,
+        lost: checked.lost,
     }));
     Ok(())
 }
@@ -94,73 +98,49 @@ async fn open(
     which: Which,
     writer: usize,
     topology: &Arc<Topology>,
-) -> Result<Store> {
-    let opened = match which {
-        Which::Flin => addresses.open(System::FlinRouted, writer, topology).await,
+    key: String,
+) -> Result<Worker> {
+    let (system, opened) = match which {
+        Which::Flin => {
+            (System::FlinRouted, addresses.open(System::FlinRouted, writer, topology).await)
+        }
         // All members, so that one that is down is avoided; each writer begins with another.
         Which::Etcd => {
             let mut members = addresses.etcd.clone();
             let turns = writer % members.len().max(1);
             members.rotate_left(turns);
-            Store::open_etcd(&members).await
+            (System::Etcd, Store::open_etcd(&members).await)
         }
     };
-    opened.map_err(|why| anyhow!(why))
+    let store = opened.map_err(|why| anyhow!(why))?;
+    Ok(Worker::new(system, store, Ledger::of(std::iter::once(key)), VALUE_BYTES))
 }
 
-/// Writes one key without a break; returns the longest time between two acknowledgements.
-async fn write_until(
-    mut store: Store,
-    mut ledger: Ledger,
-    end: Instant,
-) -> Result<(Ledger, Duration)> {
-    let mut longest = Duration::ZERO;
-    let mut last = None;
-    let give_up = end + Duration::from_secs(30);
-    loop {
-        let (key, version, tag) = ledger.next(0);
-        let outcome = store.put(key, &Tagged::expand(&tag, VALUE_BYTES)).await;
-        let now = Instant::now();
-        let why = match outcome {
-            Put::Acknowledged => {
-                ledger.acknowledge(0, version);
-                // The first answer includes connecting and is no measure of anything.
-                longest = last.map_or(longest, |last| longest.max(now.duration_since(last)));
-                last = Some(now);
-                if now >= end {
-                    return Ok((ledger, longest));
-                }
-                continue;
-            }
-            Put::NotDone(why) => why,
-            Put::Maybe(why) => {
-                ledger.record_unknown(0, version);
-                why
-            }
-        };
-        if now >= give_up {
-            return Err(anyhow!("{} cannot be written any more: {why}", ledger.key(0)));
+/// Writes one key without a break.
+struct Writer {
+    worker: Worker,
+    give_up: Instant,
+    /// When the last write was acknowledged.
+    acknowledged: Option<Instant>,
+    /// The longest time between two acknowledgements.
+    longest: Duration,
+}
+
+impl Requester for Writer {
+    type Error = anyhow::Error;
+
+    async fn request(&mut self) -> Result<Response> {
+        while let Err(why) = self.worker.try_write(0).await {
+            let key = self.worker.ledger.key(0);
+            ensure!(Instant::now() < self.give_up, "{key} cannot be written any more: {why}");
+            sleep(PAUSE).await;
         }
-        tokio::time::sleep(PAUSE).await;
+        // The first answer includes connecting and is no measure of anything.
+        if let Some(last) = self.acknowledged.replace(Instant::now()) {
+            self.longest = self.longest.max(last.elapsed());
+        }
+        Ok(Response::Written)
     }
-}
-
-async fn read_back(store: &mut Store, ledgers: &[Ledger]) -> Result<Vec<FinalRead>> {
-    let mut seen = Vec::new();
-    for ledger in ledgers {
-        let key = ledger.key(0).to_owned();
-        let mut attempts = 0;
-        let value = loop {
-            match store.get(&key).await {
-                Ok(value) => break value,
-                Err(why) if attempts > 500 => return Err(anyhow!("{key} cannot be read: {why}")),
-                Err(_) => attempts += 1,
-            }
-            tokio::time::sleep(PAUSE).await;
-        };
-        seen.push(FinalRead { key, value });
-    }
-    Ok(seen)
 }
 
 /// The host name of the member that leads.

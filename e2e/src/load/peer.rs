@@ -6,19 +6,20 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
+use flin_load::{Requester, Response, ValuePool};
+use futures::future::try_join_all;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::closed_loop::{PAUSE, Worker, measure};
+use super::messaging::until_accepted;
 use super::nats::Bucket;
-use super::pool::ValuePool;
 use super::store::{Put, Store};
+use super::{RETRY_PAUSE, bench};
 
 /// How long writing every key once may take.
 const FILL_MAX: Duration = Duration::from_secs(600);
-/// Attempts to write a key, or to create the bucket, until filling is given up.
+/// Attempts to write a key until filling is given up.
 const ATTEMPTS_MAX: u32 = 10;
 
 /// Options of `load peer`.
@@ -80,7 +81,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if options.fill {
         return timeout(FILL_MAX, fill(&options, connect)).await.context("write every key once")?;
     }
-    println!("{}", serde_json::to_string(&measure(connect, options.seconds).await)?);
+    println!("{}", serde_json::to_string(&bench(connect, options.seconds).await?)?);
     Ok(())
 }
 
@@ -103,45 +104,31 @@ async fn connect(options: &Arc<Options>) -> Result<Vec<Connection>> {
 }
 
 /// Writes every key, each until it is acknowledged.
-async fn fill(options: &Options, connect: Vec<Connection>) -> Result<()> {
+async fn fill(options: &Options, connections: Vec<Connection>) -> Result<()> {
     if options.store == Peer::Nats {
-        create_bucket(&options.members[0]).await?;
+        let mut bucket = Bucket::new(&options.members[0]);
+        let created = until_accepted(async || bucket.create().await).await;
+        created.map_err(|why| anyhow!("create the bucket: {why}"))?;
     }
-    let mut tasks = JoinSet::new();
-    for (mut connection, first) in connect.into_iter().zip(0..) {
-        tasks.spawn(async move {
-            for key in
-                (first..connection.options.keys).step_by(connection.options.connections as usize)
-            {
-                connection.insist(key).await?;
-            }
-            anyhow::Ok(())
-        });
-    }
-    tasks.join_all().await.into_iter().collect()
-}
-
-async fn create_bucket(server: &str) -> Result<()> {
-    let mut bucket = Bucket::new(server);
-    let mut last = String::new();
-    for _ in 0..ATTEMPTS_MAX {
-        match bucket.create().await {
-            Ok(()) => return Ok(()),
-            Err(why) => last = why,
+    let write_share = async |(mut connection, first): (Connection, u32)| {
+        for key in (first..options.keys).step_by(options.connections as usize) {
+            connection.insist(key).await?;
         }
-        // Servers that have just found each other refuse for a moment.
-        sleep(Duration::from_secs(1)).await;
-    }
-    Err(anyhow!("the bucket was not created in {ATTEMPTS_MAX} attempts: {last}"))
+        anyhow::Ok(())
+    };
+    try_join_all(connections.into_iter().zip(0..).map(write_share)).await.map(drop)
 }
 
-impl Worker for Connection {
-    async fn act(&mut self) -> Result<bool, String> {
+impl Requester for Connection {
+    type Error = String;
+
+    async fn request(&mut self) -> Result<Response, String> {
         let key = self.rng.random_range(0..self.options.keys);
         if self.rng.random_range(0..100) < self.options.reads {
-            return self.read(key).await;
+            let value = self.store.get(&self.options.name(key)).await?;
+            return Ok(Response::Read { found: value.is_some() });
         }
-        self.write(key).await.map(|()| true)
+        self.write(key).await.map(|()| Response::Written)
     }
 }
 
@@ -162,14 +149,9 @@ impl Connection {
                 Ok(()) => return Ok(()),
                 Err(why) => last = why,
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_PAUSE).await;
         }
         Err(anyhow!("key {key} was not written in {ATTEMPTS_MAX} attempts: {last}"))
-    }
-
-    /// Whether there was a value.
-    async fn read(&mut self, key: u32) -> Result<bool, String> {
-        self.store.get(&self.options.name(key)).await.map(|value| value.is_some())
     }
 }
 

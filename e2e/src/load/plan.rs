@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use clap::Args;
+use flin_load::{ClosedLoop, Requester, Response};
+use rand::Rng;
 
-use super::ledger::Ledger;
-use super::measure::{Driver, LoadParameters};
-use super::report::{DurabilityResult, System, Workload};
+use super::dataset::{Dataset, Worker, key_name};
+use super::report::{Run, System, Workload};
 use super::store::Addresses;
 use crate::client::Login;
 use crate::traffic::note::{self, Note};
@@ -63,69 +65,91 @@ impl StoreOptions {
 /// # Errors
 /// When a store stops answering.
 pub(super) async fn run(options: Options) -> Result<()> {
-    let parameters = LoadParameters {
-        keys: options.keys,
-        value_bytes: options.value_bytes,
-        connections: options.connections,
-        seconds: options.seconds,
-        warmup_seconds: options.warmup_seconds,
-    };
-    let addresses = Arc::new(options.stores.addresses());
+    let addresses = Arc::new(options.stores.clone().addresses());
     let systems = addresses.systems();
-    let mut drivers = BTreeMap::new();
+    let mut datasets = BTreeMap::new();
     for system in &systems {
-        let fresh = || Driver::new(Arc::clone(&addresses), parameters.clone());
-        let store = store(*system);
-        if !drivers.contains_key(store) {
-            let driver = drivers.entry(store).or_insert_with(fresh);
-            driver.fill(*system).await.with_context(|| format!("fill {store}"))?;
+        let (store, Options { keys, value_bytes, connections, .. }) = (system.store(), &options);
+        if !datasets.contains_key(store) {
+            let fill =
+                Dataset::fill(Arc::clone(&addresses), *system, *keys, *value_bytes, *connections);
+            datasets.insert(store, fill.await.with_context(|| format!("fill {store}"))?);
         }
     }
+
     for round in 1..=options.rounds {
         for workload in Workload::ALL {
             for system in order(&systems, round) {
-                let driver = drivers.get_mut(store(system)).context("every store has a driver")?;
-                let run = driver.measure(system, workload, round).await;
+                let dataset = datasets.get_mut(system.store()).context("every store was filled")?;
+                let run = measure(dataset, &options, system, workload, round).await;
                 let run = run.with_context(|| format!("{workload:?} on {system:?}"))?;
                 note::print(&Note::Run(run));
             }
         }
     }
-    for (store, driver) in drivers {
-        let settled = settle(store, driver, parameters.value_bytes).await;
-        note::print(&Note::DurabilityResult(settled.with_context(|| format!("check {store}"))?));
+
+    for (store, dataset) in datasets {
+        let system = if store == System::Etcd.store() { System::Etcd } else { System::FlinProxied };
+        let checked = dataset.check(system).await.with_context(|| format!("check {store}"))?;
+        note::print(&Note::DurabilityResult(checked));
     }
     Ok(())
 }
 
-/// Reads everything back and judges it.
-pub(super) async fn settle(
-    store: &str,
-    driver: Driver,
-    value_bytes: usize,
-) -> Result<DurabilityResult> {
-    let system = if store == ETCD { System::Etcd } else { System::FlinProxied };
-    let (ledgers, seen) = driver.read_all(system).await?;
-    let verdict = Ledger::judge(&ledgers, seen, value_bytes).map_err(|why| anyhow!(why))?;
-    Ok(DurabilityResult {
-        store: store.to_owned(),
-        keys: verdict.counts.keys,
-        acknowledged: ledgers.iter().map(|ledger| ledger.acknowledged).sum(),
-        maybe: ledgers.iter().map(|ledger| ledger.maybe).sum(),
-        lost: verdict.anomalies.len() as u64,
-        verdict: verdict.to_string(),
+async fn measure(
+    dataset: &mut Dataset,
+    options: &Options,
+    system: System,
+    workload: Workload,
+    round: u32,
+) -> Result<Run> {
+    let workers = dataset.connect(|_| system, round.into()).await?;
+    let client = |worker| MeasuredClient { worker, workload, keys: options.keys };
+    let clients = workers.into_iter().map(client).collect();
+
+    let warm_up = Duration::from_secs(options.warmup_seconds);
+    let closed_loop = ClosedLoop { warm_up, ..ClosedLoop::default() };
+    let (outcome, clients) = closed_loop.run(clients, Duration::from_secs(options.seconds)).await?;
+    let retries = clients.iter().map(|client| client.worker.retries).sum();
+    dataset.disconnect(clients.into_iter().map(|client| client.worker));
+
+    let all = outcome.measurements.all();
+    let us = |quantile| all.latency_ns.value_at_quantile(quantile) / 1_000;
+    Ok(Run {
+        system,
+        workload,
+        round,
+        operations: all.answered,
+        seconds: outcome.seconds,
+        per_second: outcome.per_second(),
+        p50_us: us(0.5),
+        p99_us: us(0.99),
+        p999_us: us(0.999),
+        max_us: us(1.0),
+        retries,
     })
 }
 
-/// The name of the store that is Flin.
-pub(super) const FLIN: &str = "flin";
-const ETCD: &str = "etcd";
+/// Writes its own keys and reads all. The latency of a request includes its retries.
+struct MeasuredClient {
+    worker: Worker,
+    workload: Workload,
+    keys: u32,
+}
 
-/// Both ways to Flin write to the same cluster, hence share a ledger.
-fn store(system: System) -> &'static str {
-    match system {
-        System::FlinRouted | System::FlinProxied => FLIN,
-        System::Etcd => ETCD,
+impl Requester for MeasuredClient {
+    type Error = anyhow::Error;
+
+    async fn request(&mut self) -> Result<Response> {
+        let worker = &mut self.worker;
+        if worker.random.random_range(0..100) < self.workload.writes_percent() {
+            let at = worker.random.random_range(0..worker.ledger.len());
+            return worker.write(at).await.map(|()| Response::Written);
+        }
+        let key = key_name(worker.random.random_range(0..self.keys));
+        let found = worker.read(&key).await?;
+        found.with_context(|| format!("{key} is absent, though every key was written"))?;
+        Ok(Response::Read { found: true })
     }
 }
 

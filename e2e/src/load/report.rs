@@ -1,5 +1,6 @@
 //! What a benchmark reports; these shapes are the JSON of `flin-e2e bench --out`.
 
+use flin_load::{ErrorCount, Outcome};
 use serde::{Deserialize, Serialize};
 
 /// The system under load, and how clients reach it.
@@ -15,6 +16,14 @@ pub(crate) enum System {
 }
 
 impl System {
+    /// The name of the store. Both ways to Flin write to the same cluster.
+    pub(crate) const fn store(self) -> &'static str {
+        match self {
+            Self::FlinRouted | Self::FlinProxied => "flin",
+            Self::Etcd => "etcd",
+        }
+    }
+
     /// The name in tables.
     pub(crate) const fn title(self) -> &'static str {
         match self {
@@ -95,6 +104,23 @@ pub(crate) struct Load {
     pub(crate) ceiling_per_second: Option<f64>,
 }
 
+impl From<Outcome> for Load {
+    fn from(outcome: Outcome) -> Load {
+        let (all, per_second) = (outcome.measurements.all(), outcome.per_second());
+        let [p50_us, p99_us, p999_us] = [0.5, 0.99, 0.999]
+            .map(|quantile| all.latency_ns.value_at_quantile(quantile) as f64 / 1e3);
+        let failed = |ErrorCount { count, first }| Failed { count, first };
+        Load {
+            all: Latencies { answered: all.answered, per_second, p50_us, p99_us, p999_us },
+            answered_before: outcome.answered_before,
+            misses: outcome.measurements.misses,
+            errors: outcome.measurements.errors.into_values().map(failed).collect(),
+            generator_processors: outcome.cpu_seconds / outcome.seconds,
+            ceiling_per_second: None,
+        }
+    }
+}
+
 /// How many requests were answered, and how soon.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -164,4 +190,26 @@ pub(crate) struct Outage {
     pub(crate) acknowledged: u64,
     pub(crate) maybe: u64,
     pub(crate) lost: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_load::Measurements;
+
+    use super::*;
+
+    #[test]
+    fn load_has_the_figures_of_the_measured_time() {
+        let mut measurements = Measurements { misses: 1, ..Measurements::default() };
+        (measurements.reads.answered, measurements.reads.in_time) = (3, 2);
+        measurements.reads.latency_ns.saturating_record(10_000_000);
+        measurements.errors.insert("failed".into(), ErrorCount { count: 2, first: "no".into() });
+
+        let outcome = Outcome { measurements, seconds: 2.0, answered_before: 1, cpu_seconds: 1.0 };
+        let load = Load::from(outcome);
+        assert_eq!((load.all.answered, load.answered_before, load.misses), (3, 1, 1));
+        assert_eq!((load.all.per_second, load.generator_processors), (1.0, 0.5));
+        assert!((load.all.p50_us - 10_000.0).abs() < 10.0, "{load:?}");
+        assert_eq!(load.errors, [Failed { count: 2, first: "no".into() }]);
+    }
 }

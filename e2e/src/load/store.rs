@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcd_client::{ConnectOptions, Error, KvClient};
+use etcd_client::{ConnectOptions, KvClient};
 
 use super::REQUEST_TIMEOUT;
 use super::nats::Bucket;
 use super::report::System;
-use crate::client::{Answer, Client, Login, Mode, Target, Topology, Value};
+use crate::client::{Answer, Client, Login, Mode, Reply as _, Target, Topology, Value};
 
 /// What became of a write.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl Store {
             // Only a refusal before the proposal is certain, and etcd does not say which those are.
             Self::Etcd(client) => match client.put(key, value, None).await {
                 Ok(_) => Put::Acknowledged,
-                Err(error) => Put::Maybe(to_text(&error)),
+                Err(error) => Put::Maybe(error.to_string()),
             },
             Self::Nats(bucket) => match bucket.put(key, value).await {
                 Ok(()) => Put::Acknowledged,
@@ -121,13 +121,9 @@ impl Store {
             }
             Self::Etcd(client) => match client.get(key, None).await {
                 Ok(found) => Ok(found.kvs().first().map(|kv| kv.value().to_vec())),
-                Err(error) => Err(to_text(&error)),
+                Err(error) => Err(error.to_string()),
             },
             Self::Nats(bucket) => bucket.get(key).await,
         }
     }
-}
-
-fn to_text(error: &Error) -> String {
-    error.to_string()
 }

@@ -2,18 +2,19 @@
 //! half only the Service. Each checks what it reads, and all keys are read again at the end.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use flin_load::{ClosedLoop, Requester, Response};
 use rand::Rng;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::measure::{Driver, LoadParameters, Worker, read};
-use super::plan::{FLIN, StoreOptions, settle};
+use super::dataset::{Dataset, Worker};
+use super::plan::StoreOptions;
 use super::report::{Second, System};
 use crate::traffic::note::{self, Note};
 use crate::traffic::recorder::unix_us;
@@ -50,44 +51,32 @@ pub(crate) struct Options {
 /// # Errors
 /// When a request was not answered after many attempts, or a read saw what it must not.
 pub(super) async fn run(options: Options) -> Result<()> {
+    let Options { stores, keys, value_bytes, connections, think_ms, seconds_max } = options;
     let mut terminated = signal(SignalKind::terminate())?;
-    let value_bytes = options.value_bytes;
-    let parameters = LoadParameters {
-        keys: options.keys,
-        value_bytes,
-        connections: options.connections,
-        ..LoadParameters::default()
-    };
-    let mut driver = Driver::new(Arc::new(options.stores.addresses()), parameters);
-    driver.fill(System::FlinRouted).await?;
+    let addresses = Arc::new(stores.addresses());
+    let mut dataset =
+        Dataset::fill(addresses, System::FlinRouted, keys, value_bytes, connections).await?;
     note::print(&Note::Steady { leader: None });
-    let (meter, stop) = (Arc::new(Meter::default()), Arc::new(AtomicBool::new(false)));
-    let think = Duration::from_millis(options.think_ms);
-    let work = |mut worker: Worker| {
-        let (meter, stop) = (Arc::clone(&meter), Arc::clone(&stop));
-        async move {
-            let mut without = Duration::ZERO;
-            while !stop.load(Ordering::Relaxed) {
-                without = request(&mut worker, &meter, without).await?;
-                sleep(think).await;
-            }
-            Ok(worker)
-        }
-    };
-    let stop_signal = async {
+
+    let meter = Arc::new(Meter::default());
+    let client =
+        |worker| CheckingClient { worker, meter: Arc::clone(&meter), without: Duration::ZERO };
+    let clients = dataset.connect(system, 0).await?.into_iter().map(client).collect();
+    let stop = async {
         tokio::select! {
             _ = terminated.recv() => {}
-            () = sleep(Duration::from_secs(options.seconds_max)) => {}
+            () = sleep(Duration::from_secs(seconds_max)) => {}
         }
-        stop.store(true, Ordering::Relaxed);
-        std::future::pending::<()>().await;
     };
-    tokio::select! {
-        done = driver.on_all_workers(system, 0, work) => done?,
+    let closed_loop =
+        ClosedLoop { think_time: Duration::from_millis(think_ms), ..ClosedLoop::default() };
+    let (_, clients) = tokio::select! {
+        done = closed_loop.run_until(clients, stop) => done?,
         () = meter.report() => unreachable!("the report has no end"),
-        () = stop_signal => unreachable!("it waits for the workers to end"),
     };
-    let settled = settle(FLIN, driver, value_bytes).await?;
+    dataset.disconnect(clients.into_iter().map(|client| client.worker));
+
+    let settled = dataset.check(System::FlinProxied).await?;
     let problem = (settled.lost > 0).then(|| settled.verdict.clone());
     note::print(&Note::DurabilityResult(settled));
     match problem {
@@ -101,22 +90,38 @@ fn system(worker: usize) -> System {
     if worker.is_multiple_of(2) { System::FlinRouted } else { System::FlinProxied }
 }
 
-/// One request about a key of the worker's own, until it is answered. The worker has spent `without` on requests
-/// since its last write was acknowledged; returns for how long it has now.
-async fn request(worker: &mut Worker, meter: &Meter, without: Duration) -> Result<Duration> {
-    let at = worker.random.random_range(0..worker.ledger.len());
-    let writes = worker.random.random_range(0..100) < WRITES_PERCENT;
-    let (begin, retries) = (meter.begin(worker.system, without), worker.retries);
-    if writes {
-        worker.write(at).await?;
-    } else {
-        let key = worker.ledger.key(at).to_owned();
-        let found = read(&mut worker.store, &key, &mut worker.retries).await?;
-        let fit = worker.ledger.expect(at, found.as_deref(), worker.parameters.value_bytes);
-        fit.map_err(|why| anyhow!("a read saw what it must not: {why}"))?;
+/// Reads and writes its own keys, and checks what it reads.
+struct CheckingClient {
+    worker: Worker,
+    meter: Arc<Meter>,
+    /// The time spent on requests since the last write was acknowledged.
+    without: Duration,
+}
+
+impl Requester for CheckingClient {
+    type Error = anyhow::Error;
+
+    async fn request(&mut self) -> Result<Response> {
+        let Self { worker, meter, without } = self;
+        let at = worker.random.random_range(0..worker.ledger.len());
+        let writes = worker.random.random_range(0..100) < WRITES_PERCENT;
+        let (begin, retries) = (meter.begin(worker.system, *without), worker.retries);
+
+        let response = if writes {
+            worker.write(at).await?;
+            Response::Written
+        } else {
+            let key = worker.ledger.key(at).to_owned();
+            let found = worker.read(&key).await?;
+            let fit = worker.ledger.expect(at, found.as_deref(), worker.value_bytes);
+            fit.map_err(|why| anyhow!("a read saw what it must not: {why}"))?;
+            Response::Read { found: found.is_some() }
+        };
+
+        let waited = meter.end(begin, writes, worker.retries - retries);
+        *without = if writes { Duration::ZERO } else { waited };
+        Ok(response)
     }
-    let without = meter.end(begin, writes, worker.retries - retries);
-    Ok(if writes { Duration::ZERO } else { without })
 }
 
 /// Counts the requests of each second.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 
-use crate::client::{Connection, Credentials, Fault, Value};
+use crate::client::{Connection, Reply as _, Value};
 use crate::harness::{
     DEMO, DEMO_NAMESPACE, DEMO_RESP, FlinCluster, Kubernetes, TestNamespace, demo_credentials,
 };
@@ -41,58 +41,42 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let demo = FlinCluster::named(&namespace, DEMO);
     let restarts = restarts(&demo).await?;
     let credentials = demo_credentials(kubernetes).await?;
-    let mut client = open(&credentials).await?;
-    let set = call(&mut client, &[b"SET", b"bad:input", b"no number"]).await?;
-    ensure!(set.is_ok(), "SET was answered {set:?}");
+    let mut client = Connection::open(DEMO_RESP, &credentials).await?;
+    let set = client.call(&[b"SET", b"bad:input", b"no number"], TIMEOUT).await?;
+    ensure!(set == Value::Okay, "SET was answered {set:?}");
     for (request, words) in COMMANDS {
-        let reply = call(&mut client, request).await?;
+        let reply = client.call(request, TIMEOUT).await?;
         expect_error(&String::from_utf8_lossy(&request.join(&b' ')), &reply, words)?;
     }
     for (bytes, words) in FRAMES {
         // The server may close the connection after a protocol error.
-        let reply = open(&credentials).await?.send_raw(bytes, TIMEOUT).await;
-        expect_error(
-            &format!("{:?}", String::from_utf8_lossy(bytes)),
-            &reply.map_err(to_error)?,
-            words,
-        )?;
+        let reply =
+            Connection::open(DEMO_RESP, &credentials).await?.send_raw(bytes, TIMEOUT).await?;
+        expect_error(&format!("{:?}", String::from_utf8_lossy(bytes)), &reply, words)?;
     }
     // Unusual but valid.
     let binary: &[u8] = &[0, 255, b'\r', b'\n', 128];
     for key in [binary, b""] {
-        let set = call(&mut client, &[b"SET", key, binary]).await?;
-        ensure!(set.is_ok(), "SET of the key {key:?} was answered {set:?}");
-        let found = call(&mut client, &[b"GET", key]).await?;
+        let set = client.call(&[b"SET", key, binary], TIMEOUT).await?;
+        ensure!(set == Value::Okay, "SET of the key {key:?} was answered {set:?}");
+        let found = client.call(&[b"GET", key], TIMEOUT).await?;
         ensure!(found.bytes() == Some(binary), "the key {key:?} holds {found:?}");
-        call(&mut client, &[b"DEL", key]).await?;
+        client.call(&[b"DEL", key], TIMEOUT).await?;
     }
-    call(&mut client, &[b"DEL", b"bad:input"]).await?;
+    client.call(&[b"DEL", b"bad:input"], TIMEOUT).await?;
     let after = self::restarts(&demo).await?;
     ensure!(after == restarts, "nodes restarted: {restarts:?} before, {after:?} after");
     Ok(format!("{} requests refused with an error", COMMANDS.len() + FRAMES.len()))
 }
 
 fn expect_error(request: &str, reply: &Value, words: &str) -> Result<()> {
-    match reply {
-        Value::Error(text) if text.to_lowercase().contains(&words.to_lowercase()) => Ok(()),
-        other => bail!("{request} was answered {other:?}, not an error about {words:?}"),
-    }
+    let fits =
+        reply.error().is_some_and(|text| text.to_lowercase().contains(&words.to_lowercase()));
+    ensure!(fits, "{request} was answered {reply:?}, not an error about {words:?}");
+    Ok(())
 }
 
 async fn restarts(demo: &FlinCluster) -> Result<Vec<i32>> {
     let statuses = demo.pods().await?.into_iter().filter_map(|pod| pod.status);
     Ok(statuses.flat_map(|s| s.container_statuses).flatten().map(|c| c.restart_count).collect())
-}
-
-async fn open(credentials: &Credentials) -> Result<Connection> {
-    Connection::open(DEMO_RESP, credentials).await.map_err(to_error)
-}
-
-async fn call(client: &mut Connection, request: &[&[u8]]) -> Result<Value> {
-    client.call(request, TIMEOUT).await.map_err(to_error)
-}
-
-fn to_error(fault: Fault) -> anyhow::Error {
-    let (Fault::Unsent(why) | Fault::Unanswered(why)) = fault;
-    anyhow::Error::msg(why)
 }

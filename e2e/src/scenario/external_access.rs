@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use redis::AsyncCommands;
 
-use crate::client::{Connection, Credentials, Fault, Value};
+use crate::client::{Connection, Credentials, Fault, Reply as _, Value};
 use crate::harness::{DEMO_RESP, Kubernetes, connect_demo, demo_credentials};
 
 /// How long one request may take.
@@ -43,28 +43,19 @@ async fn wrong_password(credentials: &Credentials) -> Result<()> {
         Err(Fault::Unanswered(why)) => bail!("the error is: {why}"),
         Ok(_) => bail!("it was accepted"),
     }
-    let mut nameless = open(&credentials.with_password(None)).await?;
+    let mut nameless = Connection::open(DEMO_RESP, &credentials.with_password(None)).await?;
     for request in
         [[b"GET".as_slice(), b"external:0"], [b"DEL", b"external:0"], [b"CLUSTER", b"SLOTS"]]
     {
-        let reply = nameless.call(&request, TIMEOUT).await.map_err(to_error)?;
-        let refused = matches!(&reply, Value::Error(text) if text.starts_with("NOAUTH"));
+        let reply = nameless.call(&request, TIMEOUT).await?;
+        let refused = reply.error().is_some_and(|text| text.starts_with("NOAUTH"));
         ensure!(refused, "without a password {:?} was answered {reply:?}", request[0]);
     }
     // The same connection can still authenticate.
     let auth = credentials.auth_command().context("the user has a password")?;
-    let reply = nameless.call(&auth, TIMEOUT).await.map_err(to_error)?;
-    ensure!(reply.is_ok(), "the right password was answered {reply:?}");
-    let reply = nameless.call(&[b"PING"], TIMEOUT).await.map_err(to_error)?;
+    let reply = nameless.call(&auth, TIMEOUT).await?;
+    ensure!(reply == Value::Okay, "the right password was answered {reply:?}");
+    let reply = nameless.call(&[b"PING"], TIMEOUT).await?;
     ensure!(reply.text() == Some("PONG"), "PING was answered {reply:?}");
     Ok(())
-}
-
-async fn open(credentials: &Credentials) -> Result<Connection> {
-    Connection::open(DEMO_RESP, credentials).await.map_err(to_error)
-}
-
-fn to_error(fault: Fault) -> anyhow::Error {
-    let (Fault::Unsent(why) | Fault::Unanswered(why)) = fault;
-    anyhow::Error::msg(why)
 }

@@ -148,7 +148,7 @@ async fn rights(cluster: &FlinCluster) -> Result<()> {
     await_login(cluster, &credentials, "PONG").await?;
     let mut connection = cluster.namespace.connect(NODE, &credentials).await?;
     for (command, expected) in
-        [("GET shop:1", "Nil"), ("SET shop:1 a", "NOPERM"), ("GET other", "NOPERM")]
+        [("GET shop:1", "Ok(nil)"), ("SET shop:1 a", "NOPERM"), ("GET other", "NOPERM")]
     {
         let reply = call(&mut connection, command).await;
         ensure!(reply.contains(expected), "{command}: {reply}");
@@ -156,7 +156,7 @@ async fn rights(cluster: &FlinCluster) -> Result<()> {
     user.delete().await?;
     await_login(cluster, &credentials, "WRONGPASS").await?;
     let reply = call(&mut connection, "GET shop:1").await;
-    ensure!(!reply.contains("Nil"), "the connection of a deleted user still reads");
+    ensure!(!reply.contains("Ok(nil)"), "the connection of a deleted user still reads");
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::recorder::{Clock, print_records, with_progress};
 use super::{KeyOptions, Options, Tagged};
-use crate::client::{Answer, Client, Topology, Value};
+use crate::client::{Answer, Client, Reply as _, Topology, Value};
 
 /// How long to wait after a read that was not answered.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -14,8 +14,7 @@ use redis::cluster::ClusterClientBuilder;
 use super::Options;
 use super::note::{self, Note};
 use crate::client::{
-    Answer, Client, Connection, Credentials, Fault, Mode, SLOTS, Topology, Value, parse_slots,
-    slot_of,
+    Answer, Client, Connection, Mode, Reply as _, SLOTS, Topology, Value, parse_slots, slot_of,
 };
 
 /// How long one request may take.
@@ -35,8 +34,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
 /// The owners of all slots, checked to be complete: (first slot, last slot, address).
 async fn owners(options: &Options) -> Result<Vec<(u16, u16, String)>> {
     let target = options.target.target();
-    let mut connection = open(&target.address, &target.login.read()).await?;
-    let answer = call(&mut connection, &[b"CLUSTER", b"SLOTS"]).await?;
+    let mut connection = Connection::open(&target.address, &target.login.read()).await?;
+    let answer = connection.call(&[b"CLUSTER", b"SLOTS"], TIMEOUT).await?;
     let mut ranges = parse_slots(&answer).map_err(anyhow::Error::msg)?;
     ranges.sort();
     let mut next = 0;
@@ -76,7 +75,7 @@ async fn without_redirections(options: &Options) -> Result<()> {
     for key in 0..options.keys.keys {
         let name = options.keys.name(key);
         match client.attempt(name.as_bytes(), &[b"GET", name.as_bytes()]).await {
-            Answer::Done(Value::Bulk(_)) => {}
+            Answer::Done(Value::BulkString(_)) => {}
             other => bail!("GET {name} was answered {other:?}"),
         }
     }
@@ -93,9 +92,9 @@ async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result
     nodes.dedup();
     let (mut moved, mut answered) = (0, 0);
     for node in &nodes {
-        let mut routed = open(node, &credentials).await?;
+        let mut routed = Connection::open(node, &credentials).await?;
         let proxying = node.replace(":6384", ":6380");
-        let mut proxied = open(&proxying, &credentials).await?;
+        let mut proxied = Connection::open(&proxying, &credentials).await?;
         for key in 0..options.keys.keys.min(200) {
             let name = options.keys.name(key);
             let request: [&[u8]; 2] = [b"GET", name.as_bytes()];
@@ -103,34 +102,28 @@ async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result
             let owner = owners.iter().find(|(first, last, _)| (*first..=*last).contains(&slot));
             let owner =
                 owner.map(|(_, _, address)| address.as_str()).context("every slot is owned")?;
-            let reply = call(&mut routed, &request).await?;
+            let reply = routed.call(&request, TIMEOUT).await?;
             if owner == *node {
-                ensure!(matches!(reply, Value::Bulk(_)), "{node} leads {name} and said {reply:?}");
+                ensure!(
+                    matches!(reply, Value::BulkString(_)),
+                    "{node} leads {name} and said {reply:?}"
+                );
             } else {
-                let expected = Value::Error(format!("MOVED {slot} {owner}"));
-                ensure!(reply == expected, "{node} said {reply:?} about {name}, not {expected:?}");
+                let expected = format!("MOVED {slot} {owner}");
+                let is_moved = reply.error().as_ref() == Some(&expected);
+                ensure!(is_moved, "{node} said {reply:?} about {name}, not {expected:?}");
                 moved += 1;
             }
-            let reply = call(&mut proxied, &request).await?;
-            ensure!(matches!(reply, Value::Bulk(_)), "{proxying} said {reply:?} about {name}");
+            let reply = proxied.call(&request, TIMEOUT).await?;
+            ensure!(
+                matches!(reply, Value::BulkString(_)),
+                "{proxying} said {reply:?} about {name}"
+            );
             answered += 1;
         }
     }
     say(format!("{} nodes: 6384 moved {moved} requests, 6380 answered {answered}", nodes.len()));
     Ok(())
-}
-
-async fn open(address: &str, credentials: &Credentials) -> Result<Connection> {
-    Connection::open(address, credentials).await.map_err(to_error)
-}
-
-async fn call(connection: &mut Connection, parts: &[&[u8]]) -> Result<Value> {
-    connection.call(parts, TIMEOUT).await.map_err(to_error)
-}
-
-fn to_error(fault: Fault) -> anyhow::Error {
-    let (Fault::Unsent(why) | Fault::Unanswered(why)) = fault;
-    anyhow::Error::msg(why)
 }
 
 fn say(text: String) {

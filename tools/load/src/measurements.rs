@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
+use rustix::time::{ClockId, clock_gettime};
 
 /// The resolution of short latencies.
 const LATENCY_NS_MIN: u64 = 1_000;
@@ -116,6 +117,12 @@ pub(crate) fn add_errors(errors: &mut Errors, others: &Errors) {
     for (kind, failed) in others {
         add_error(errors, kind, failed.count, || failed.first.clone());
     }
+}
+
+/// The processor time of this thread or process so far.
+pub(crate) fn cpu_seconds(clock: ClockId) -> f64 {
+    let time = clock_gettime(clock);
+    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 
 #[cfg(test)]

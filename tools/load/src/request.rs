@@ -1,13 +1,12 @@
 //! Encodes requests from prepared templates.
 
+use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+
+use crate::value_pool::ValuePool;
 
 /// The number of digits in the name of a key.
 const DIGITS: usize = 12;
-
-/// How much longer than a value the pool of random bytes is.
-const POOL_BYTES: usize = 1 << 20;
 
 /// Encodes GET and SET requests.
 #[derive(Debug)]
@@ -20,17 +19,12 @@ pub(crate) struct Encoder {
     set: Vec<u8>,
     /// What comes between the name of the key and the value.
     value_header: Vec<u8>,
-    value_bytes: usize,
-    /// Random bytes, of which each value is a part: neither a value nor several together can be compressed.
-    pool: Vec<u8>,
+    pool: ValuePool,
     rng: SmallRng,
 }
 
 impl Encoder {
     pub(crate) fn new(prefix: &str, value_bytes: usize, seed: u64) -> Encoder {
-        let mut rng = SmallRng::seed_from_u64(seed);
-        let mut pool = vec![0; value_bytes + POOL_BYTES];
-        rng.fill_bytes(&mut pool);
         let name_bytes = prefix.len() + DIGITS;
         Encoder {
             prefix_bytes: prefix.len(),
@@ -38,9 +32,8 @@ impl Encoder {
             get: format!("*2\r\n$3\r\nGET\r\n${name_bytes}\r\n").into_bytes(),
             set: format!("*3\r\n$3\r\nSET\r\n${name_bytes}\r\n").into_bytes(),
             value_header: format!("\r\n${value_bytes}\r\n").into_bytes(),
-            value_bytes,
-            pool,
-            rng,
+            pool: ValuePool::new(value_bytes),
+            rng: SmallRng::seed_from_u64(seed),
         }
     }
 
@@ -63,12 +56,11 @@ impl Encoder {
 
     /// Appends a SET of the current key with a random value, into which `stamp` may write.
     pub(crate) fn set(&mut self, out: &mut Vec<u8>, stamp: impl FnOnce(&mut [u8])) {
-        let from = self.rng.random_range(0..POOL_BYTES);
         for part in [&self.set[..], &self.name, &self.value_header] {
             out.extend_from_slice(part);
         }
         let value = out.len();
-        out.extend_from_slice(&self.pool[from..from + self.value_bytes]);
+        out.extend_from_slice(self.pool.value(&mut self.rng));
         stamp(&mut out[value..]);
         out.extend_from_slice(b"\r\n");
     }

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use mio::{Events, Poll, Token};
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::ClockId;
 
 use crate::connection::Connection;
 use crate::error::LoadError;
-use crate::measurements::Measurements;
+use crate::measurements::{Measurements, cpu_seconds};
 use crate::pipeline::Pipeline;
 use crate::plan::Plan;
 use crate::schedule::Schedule;
@@ -123,7 +123,7 @@ impl<'a> Worker<'a> {
 
     /// Runs one phase, until all requests have responses.
     pub(crate) fn run(&mut self, phase: Phase) -> PhaseResult {
-        let cpu_seconds = cpu_seconds();
+        let cpu_before = cpu_seconds(ClockId::ThreadCPUTime);
         let begin_ns = self.begin(phase);
         while !self.is_over() {
             self.poll_once();
@@ -139,7 +139,8 @@ impl<'a> Worker<'a> {
             _ => (self.workload.answered_ns - begin_ns) as f64 / 1e9,
         };
         let measurements = std::mem::take(&mut self.workload.measurements);
-        PhaseResult { measurements, seconds, cpu_seconds: self::cpu_seconds() - cpu_seconds }
+        let cpu_seconds = cpu_seconds(ClockId::ThreadCPUTime) - cpu_before;
+        PhaseResult { measurements, seconds, cpu_seconds }
     }
 
     fn begin(&mut self, phase: Phase) -> u64 {
@@ -245,10 +246,4 @@ impl<'a> Worker<'a> {
         }
         self.published = now;
     }
-}
-
-/// The processor time of this thread so far.
-fn cpu_seconds() -> f64 {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }

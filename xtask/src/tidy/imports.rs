@@ -18,7 +18,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("acl", &["resp", "data"]),
     ("script", &["resp"]),
     ("rdb", &["resp"]),
-    ("migrate", &["rdb", "resp", "tls"]),
+    ("resp-client", &["resp", "tls"]),
+    ("migrate", &["rdb", "resp", "resp-client", "tls"]),
     ("check", &[]),
     ("proto", &[]),
     ("tls", &[]),
@@ -55,9 +56,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("operator", &["crds", "proto", "settings", "tls"]),
     ("load", &["resp", "tls"]),
-    ("cli", &["backup", "migrate", "proto", "load", "resp", "tls"]),
+    ("cli", &["backup", "migrate", "proto", "load", "resp", "resp-client", "tls"]),
     ("client", &["resp", "batch", "tls"]),
-    ("e2e", &["crds", "proto", "check", "client", "tls"]),
+    ("e2e", &["crds", "proto", "check", "client", "load", "tls"]),
 ];
 
 /// Libraries that only these parts may depend on.

@@ -7,9 +7,8 @@ use flin_client::{Retention, Topic};
 use futures::StreamExt as _;
 use tokio::time::sleep;
 
-use crate::load::closed_loop::PAUSE;
 use crate::load::messaging::{Kind, Member};
-use crate::load::nats;
+use crate::load::{RETRY_PAUSE, nats};
 
 /// The group that all consumers are in.
 const GROUP: &str = "readers";
@@ -101,7 +100,7 @@ impl Consumer {
             Consumer::Nats { mut topic, number } => loop {
                 match topic.read(number).await {
                     Ok(count) => drop(read.fetch_add(count, Ordering::Relaxed)),
-                    Err(_) => sleep(PAUSE).await,
+                    Err(_) => sleep(RETRY_PAUSE).await,
                 }
             },
         }

@@ -9,16 +9,15 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
+use flin_load::{Requester, Response, ValuePool};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use self::log::{Consumer, Publisher};
-use super::REQUEST_TIMEOUT;
-use super::closed_loop::{Worker, measure};
 use super::messaging::{MessagingOptions, until_accepted};
-use super::pool::ValuePool;
+use super::{REQUEST_TIMEOUT, bench};
 
 /// How many keys entries have: those of one key stay in order.
 const KEYS: u32 = 1_000;
@@ -78,7 +77,7 @@ pub(super) async fn run(
         let consumer = Consumer::join(&member, &name, number).await.map_err(failed)?;
         at_work.spawn(consumer.read(Arc::clone(&read)));
     }
-    let mut load = measure(workers, common.seconds).await;
+    let mut load = bench(workers, common.seconds).await?;
     load.all.answered *= u64::from(together);
     load.answered_before *= u64::from(together);
     load.all.per_second *= f64::from(together);
@@ -92,10 +91,12 @@ pub(super) async fn run(
     Ok(())
 }
 
-impl Worker for TopicWorker {
-    async fn act(&mut self) -> Result<bool, String> {
+impl Requester for TopicWorker {
+    type Error = String;
+
+    async fn request(&mut self) -> Result<Response, String> {
         let entry = |_| (self.rng.random_range(0..KEYS), self.pool.value(&mut self.rng));
         let entries: Vec<_> = (0..self.together).map(entry).collect();
-        self.publisher.publish(&entries).await.map(|()| true)
+        self.publisher.publish(&entries).await.map(|()| Response::Written)
     }
 }

@@ -66,7 +66,7 @@ impl Broker {
                 let taken = Message::all(&ask(client, queue, &take).await?)?;
                 let Some(message) = taken.first() else { return Ok(false) };
                 match ask(client, queue, &[b"Q.ACK", name, &message.note]).await? {
-                    Value::Integer(1) => Ok(true),
+                    Value::Int(1) => Ok(true),
                     other => Err(format!("an acknowledgement was answered {other:?}")),
                 }
             }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
+use flin_load::{Requester, Response, ValuePool};
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
 use self::broker::Broker;
-use super::closed_loop::{Worker, measure};
+use super::bench;
 use super::messaging::{MessagingOptions, until_accepted};
-use super::pool::ValuePool;
 use crate::client::Topology;
 
 /// Options of `load work`.
@@ -51,14 +51,16 @@ pub(super) async fn run(Options { common, queues }: Options) -> Result<()> {
         }
         workers.push(QueueWorker { broker, pool: pool.clone(), rng: SmallRng::from_os_rng() });
     }
-    println!("{}", serde_json::to_string(&measure(workers, common.seconds).await)?);
+    println!("{}", serde_json::to_string(&bench(workers, common.seconds).await?)?);
     Ok(())
 }
 
-impl Worker for QueueWorker {
+impl Requester for QueueWorker {
+    type Error = String;
+
     /// There is always a message to take: no worker takes more than it has pushed.
-    async fn act(&mut self) -> Result<bool, String> {
+    async fn request(&mut self) -> Result<Response, String> {
         self.broker.push(self.pool.value(&mut self.rng)).await?;
-        self.broker.take_and_acknowledge().await
+        self.broker.take_and_acknowledge().await.map(|found| Response::Read { found })
     }
 }

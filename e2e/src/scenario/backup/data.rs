@@ -3,10 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Connection, Value};
+use crate::client::{Connection, Reply as _, Value};
 use crate::harness::FlinCluster;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,19 +47,15 @@ impl Session {
         };
         let start = Instant::now();
         loop {
-            match self
-                .0
-                .call(&words, TIMEOUT)
-                .await
-                .map_err(|fault| anyhow!("{command}: {fault:?}"))?
-            {
-                Value::Error(error) if is_transient(&error) && start.elapsed() < TIMEOUT => {
+            let reply = self.0.call(&words, TIMEOUT).await.with_context(|| command.to_owned())?;
+            match reply.error() {
+                Some(error) if is_transient(&error) && start.elapsed() < TIMEOUT => {
                     sleep(Duration::from_millis(100)).await
                 }
-                Value::Error(error) if !error.starts_with("BUSYGROUP") => {
+                Some(error) if !error.starts_with("BUSYGROUP") => {
                     bail!("{command}: {error}")
                 }
-                reply => return Ok(reply),
+                _ => return Ok(reply),
             }
         }
     }
@@ -122,7 +118,7 @@ impl Session {
         for (set, receipts) in written.receipts.chunks(ROUNDS_PER_SET).enumerate() {
             let valid = self.call(&format!("Q.ACK jobs{set} {}", receipts.join(" "))).await?;
             ensure!(
-                valid == Value::Integer(receipts.len().try_into()?),
+                valid == Value::Int(receipts.len().try_into()?),
                 "{valid:?} receipts of jobs{set} are valid"
             );
         }

@@ -182,7 +182,7 @@ impl<'a> RecordingClient<'a> {
 /// The number of an answer that is one, or a list of one.
 fn number(answer: &Value) -> Option<u64> {
     match answer {
-        Value::Integer(number) => u64::try_from(*number).ok(),
+        Value::Int(number) => u64::try_from(*number).ok(),
         Value::Array(values) if values.len() == 1 => number(&values[0]),
         _ => None,
     }

@@ -1,20 +1,24 @@
 //! Clients with one request in flight each. They share one thread and parse next to nothing, so that they do not limit Redis.
 
-use std::cell::Cell;
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
-use futures::stream::{FuturesUnordered, StreamExt as _};
+use anyhow::{Context, Result, bail, ensure};
+use flin_load::{ClosedLoop, Outcome, Requester, Response};
 use redis::{Cmd, cmd};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 /// How many clients send.
 pub(super) const CONNECTIONS: u32 = 64;
 const WARM_UP: Duration = Duration::from_millis(500);
+/// How long a run may take beside its measured time. A timeout for each request would slow the clients.
+const OVERHEAD_MAX: Duration = Duration::from_secs(60);
 
 /// Returns once a write is synced on the primary and on one of its replicas.
 const WAITAOF: &[u8] = b"*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n0\r\n";
@@ -32,62 +36,67 @@ pub(super) async fn request(
     waits_for_replica: bool,
     time: Duration,
 ) -> Result<f64> {
-    let answered = Cell::new(0);
-    rate(send_all(port, request, waits_for_replica, &answered), &answered, time).await
+    let sending = send_all(port, request, waits_for_replica, async { sleep(time).await });
+    Ok(timeout(time + OVERHEAD_MAX, sending).await.context("no reply")??.per_second())
 }
 
 /// Publishes messages, and returns how many a subscriber received per second.
 pub(super) async fn publish(port: u16, subscribers: u32, time: Duration) -> Result<f64> {
-    let (published, received_bytes) = (Cell::new(0), Cell::new(0));
-    let mut receiving = FuturesUnordered::new();
+    let received_bytes = Arc::new(AtomicUsize::new(0));
+    let mut receiving = JoinSet::new();
     for _ in 0..subscribers {
         let mut connection = Connection::open(port).await?;
         connection.call(&cmd("SUBSCRIBE").arg("c").get_packed_command(), SUBSCRIBE_LINES).await?;
-        receiving.push(connection.receive(&received_bytes));
+        receiving.spawn(connection.receive(Arc::clone(&received_bytes)));
     }
-    let load = async {
-        tokio::select! {
-            failed = send_all(port, || Cmd::publish("c", "hello"), false, &published) => failed,
-            Some(failed) = receiving.next() => failed,
-        }
-    };
-    Ok(rate(load, &received_bytes, time).await? / MESSAGE.len() as f64 / f64::from(subscribers))
-}
 
-/// How fast `count` grows while `load` runs.
-async fn rate(
-    load: impl Future<Output = Result<Infallible>>,
-    count: &Cell<usize>,
-    time: Duration,
-) -> Result<f64> {
+    let mut measured_bytes = 0;
     let measured = async {
-        sleep(WARM_UP).await;
-        let (began, before) = (Instant::now(), count.get());
+        received_bytes.store(0, Relaxed);
         sleep(time).await;
-        (count.get() - before) as f64 / began.elapsed().as_secs_f64()
+        measured_bytes = received_bytes.load(Relaxed);
     };
-    tokio::select! {
-        Err(error) = load => Err(error),
-        rate = measured => Ok(rate),
-    }
+    let publishing = send_all(port, || Cmd::publish("c", "hello"), false, measured);
+    let outcome = tokio::select! {
+        outcome = timeout(time + OVERHEAD_MAX, publishing) => outcome.context("no reply")??,
+        Some(failed) = receiving.join_next() => match failed?? {},
+    };
+    Ok((measured_bytes / MESSAGE.len()) as f64 / f64::from(subscribers) / outcome.seconds)
 }
 
+/// Sends on all connections, and measures while `measured` runs.
 async fn send_all(
     port: u16,
     request: fn() -> Cmd,
     waits_for_replica: bool,
-    answered: &Cell<usize>,
-) -> Result<Infallible> {
+    measured: impl Future<Output = ()>,
+) -> Result<Outcome> {
     let (suffix, lines) =
         if waits_for_replica { (WAITAOF, 1 + WAITAOF_LINES) } else { (&[][..], 1) };
-    let send = async |_| {
-        let mut connection = Connection::open(port).await?;
-        loop {
-            connection.call(&[&request().get_packed_command(), suffix].concat(), lines).await?;
-            answered.update(|count| count + 1);
-        }
-    };
-    FuturesUnordered::from_iter((0..CONNECTIONS).map(send)).select_next_some().await
+    let mut senders = Vec::new();
+    for _ in 0..CONNECTIONS {
+        senders.push(Sender { connection: Connection::open(port).await?, request, suffix, lines });
+    }
+    let closed_loop = ClosedLoop { warm_up: WARM_UP, ..ClosedLoop::default() };
+    Ok(closed_loop.run_until(senders, measured).await?.0)
+}
+
+struct Sender {
+    connection: Connection,
+    request: fn() -> Cmd,
+    /// What is sent after each request.
+    suffix: &'static [u8],
+    /// The lines of both replies.
+    lines: usize,
+}
+
+impl Requester for Sender {
+    type Error = anyhow::Error;
+
+    async fn request(&mut self) -> Result<Response> {
+        let requests = [&(self.request)().get_packed_command(), self.suffix].concat();
+        self.connection.call(&requests, self.lines).await.map(|()| Response::Written)
+    }
 }
 
 struct Connection(BufReader<TcpStream>);
@@ -111,10 +120,10 @@ impl Connection {
         Ok(())
     }
 
-    async fn receive(mut self, received_bytes: &Cell<usize>) -> Result<Infallible> {
+    async fn receive(mut self, received_bytes: Arc<AtomicUsize>) -> Result<Infallible> {
         let mut buffer = vec![0; 64 << 10];
         while let bytes @ 1.. = self.0.read(&mut buffer).await? {
-            received_bytes.update(|sum| sum + bytes);
+            received_bytes.fetch_add(bytes, Relaxed);
         }
         bail!("a subscriber was disconnected")
     }
@@ -130,16 +139,11 @@ mod tests {
     async fn refused_waitaof_ends_the_run_and_is_not_counted() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let port = listener.local_addr().expect("an address").port();
-        let answered = Cell::new(0);
-        let (sent, _connection) = tokio::join!(send_all(port, Cmd::ping, true, &answered), async {
+        let (sent, _connection) = tokio::join!(request(port, Cmd::ping, true, WARM_UP), async {
             let (mut stream, _) = listener.accept().await.expect("a client");
             stream.write_all(b"+OK\r\n-ERR unknown command\r\n").await.expect("it reads");
             stream
         });
-        let Err(error) = sent;
-        assert_eq!(
-            (error.to_string().as_str(), answered.get()),
-            ("the reply is -ERR unknown command", 0)
-        );
+        assert_eq!(sent.expect_err("no rate").to_string(), "the reply is -ERR unknown command");
     }
 }

@@ -1,33 +1,33 @@
-//! What is written by loads: random bytes, so that no store gains by compressing them, or text that can be compressed.
+//! The values that loads write.
 
 use std::sync::Arc;
 
 use rand::rngs::SmallRng;
 use rand::{Rng as _, RngCore as _, SeedableRng as _};
 
-/// So many bytes are made, and every value is cut from them.
+/// How much longer than a value the pool is.
 const POOL_BYTES: usize = 1 << 20;
 
 /// How many words there are in texts. That lets LZ4 make about half of them.
 const WORDS: usize = 256;
 
-/// Values of one length, for all connections of a load.
+/// Bytes from which values of one length are cut. Clones share the bytes.
 #[derive(Debug, Clone)]
-pub(super) struct ValuePool {
+pub struct ValuePool {
     bytes: Arc<[u8]>,
     value_bytes: usize,
 }
 
 impl ValuePool {
-    /// Values of so many bytes.
-    pub(super) fn new(value_bytes: usize) -> ValuePool {
+    /// Random bytes: neither a value nor several together can be compressed.
+    pub fn new(value_bytes: usize) -> ValuePool {
         let mut bytes = vec![0_u8; POOL_BYTES + value_bytes];
         SmallRng::from_os_rng().fill_bytes(&mut bytes);
         ValuePool { bytes: bytes.into(), value_bytes }
     }
 
-    /// Values of so many bytes that are words.
-    pub(super) fn of_text(value_bytes: usize) -> ValuePool {
+    /// Words, which can be compressed.
+    pub fn of_text(value_bytes: usize) -> ValuePool {
         let mut rng = SmallRng::from_os_rng();
         let mut word = |_| -> Vec<u8> {
             let length = rng.random_range(3..10);
@@ -39,8 +39,8 @@ impl ValuePool {
         ValuePool { bytes: bytes.into(), value_bytes }
     }
 
-    /// One of them.
-    pub(super) fn value(&self, rng: &mut SmallRng) -> &[u8] {
+    /// A random value.
+    pub fn value(&self, rng: &mut SmallRng) -> &[u8] {
         let at = rng.random_range(0..POOL_BYTES);
         &self.bytes[at..at + self.value_bytes]
     }

@@ -1,0 +1,220 @@
+//! A closed loop for requests of any protocol: each client sends its next request when it has its response.
+//!
+//! It is for what [`run()`](crate::run()) cannot send: the protocols of other stores, and requests that take
+//! several round trips. Both have the same [`Outcome`], so their figures can be compared.
+
+use std::fmt::Display;
+use std::ops::Range;
+use std::panic::resume_unwind;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use rustix::time::ClockId;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::measurements::{Measurements, add_error, cpu_seconds};
+use crate::run::Outcome;
+
+/// How long a client waits after a failed request.
+const ERROR_PAUSE: Duration = Duration::from_millis(20);
+
+/// How clients are driven.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClosedLoop {
+    /// How long the clients run before they are measured.
+    pub warm_up: Duration,
+    /// The pause of each client between two requests.
+    pub think_time: Duration,
+    /// Whether failed requests are counted. Otherwise the first one ends the run.
+    pub counts_errors: bool,
+}
+
+/// A client with one request in flight.
+pub trait Requester: Send + 'static {
+    /// Why a request failed.
+    type Error: Display + Send;
+
+    /// Does one request. The client needs its own timeout: a run waits for all requests in flight.
+    fn request(&mut self) -> impl Future<Output = Result<Response, Self::Error>> + Send;
+}
+
+/// The result of a successful request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Response {
+    /// A write was acknowledged.
+    Written,
+    /// A read was answered.
+    Read {
+        /// Whether there was a value.
+        found: bool,
+    },
+}
+
+impl ClosedLoop {
+    /// Warms up, and measures for `time`.
+    ///
+    /// # Errors
+    /// As [`ClosedLoop::run_until`].
+    pub async fn run<C: Requester>(
+        self,
+        clients: Vec<C>,
+        time: Duration,
+    ) -> Result<(Outcome, Vec<C>), C::Error> {
+        self.run_until(clients, async { sleep(time).await }).await
+    }
+
+    /// Runs each client in a task of its own, and returns the clients in any order. `measured` is first polled
+    /// after the warm-up, and the measured time ends when it completes. The processor time is that of the whole
+    /// process, because client libraries have tasks of their own.
+    ///
+    /// # Errors
+    /// That of the first failed request, unless errors are counted. The other requests are cancelled.
+    pub async fn run_until<C: Requester>(
+        self,
+        clients: Vec<C>,
+        measured: impl Future<Output = ()>,
+    ) -> Result<(Outcome, Vec<C>), C::Error> {
+        let begin = Instant::now() + self.warm_up;
+        let tally = Arc::new(Mutex::new(Tally::new(begin)));
+        let tasks = clients.into_iter().map(|client| self.drive(client, Arc::clone(&tally)));
+
+        let clock = async {
+            sleep_until(begin).await;
+            let before = cpu_seconds(ClockId::ProcessCPUTime);
+            measured.await;
+            let end = *lock(&tally).end.insert(Instant::now());
+            Ok(((end - begin).as_secs_f64(), cpu_seconds(ClockId::ProcessCPUTime) - before))
+        };
+        let ((seconds, cpu_seconds), clients) = tokio::try_join!(clock, join(tasks.collect()))?;
+
+        let Tally { measurements, answered_before, .. } = lock(&tally).clone();
+        Ok((Outcome { measurements, seconds, answered_before, cpu_seconds }, clients))
+    }
+
+    async fn drive<C: Requester>(
+        self,
+        mut client: C,
+        tally: Arc<Mutex<Tally>>,
+    ) -> Result<C, C::Error> {
+        while lock(&tally).end.is_none() {
+            let began = Instant::now();
+            let (result, pause) = match client.request().await {
+                Ok(response) => (Ok(response), self.think_time),
+                Err(error) if self.counts_errors => (Err(error.to_string()), ERROR_PAUSE),
+                Err(error) => return Err(error),
+            };
+            lock(&tally).record(began..Instant::now(), result);
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+        }
+        Ok(client)
+    }
+}
+
+/// Waits for all tasks, or for the first that fails.
+async fn join<T: 'static, E: 'static>(mut tasks: JoinSet<Result<T, E>>) -> Result<Vec<T>, E> {
+    let mut done = Vec::new();
+    while let Some(joined) = tasks.join_next().await {
+        done.push(joined.unwrap_or_else(|error| resume_unwind(error.into_panic()))?);
+    }
+    Ok(done)
+}
+
+/// The measured time, and the results of all clients.
+#[derive(Clone)]
+struct Tally {
+    /// Requests that began before this count as warm-up.
+    begin: Instant,
+    /// `None` until the measured time is over.
+    end: Option<Instant>,
+    measurements: Measurements,
+    answered_before: u64,
+}
+
+impl Tally {
+    fn new(begin: Instant) -> Tally {
+        Tally { begin, end: None, measurements: Measurements::default(), answered_before: 0 }
+    }
+
+    fn record(&mut self, took: Range<Instant>, result: Result<Response, String>) {
+        let latency_ns = (took.end - took.start).as_nanos() as u64;
+        let in_time = self.end.is_none_or(|end| took.end <= end);
+        match result {
+            Err(why) => add_error(&mut self.measurements.errors, "failed", 1, || why),
+            Ok(_) if took.start < self.begin => self.answered_before += 1,
+            Ok(Response::Written) => self.measurements.writes.record(latency_ns, in_time),
+            Ok(Response::Read { found }) => {
+                self.measurements.reads.record(latency_ns, in_time);
+                self.measurements.misses += u64::from(!found);
+            }
+        }
+    }
+}
+
+fn lock(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
+    tally.lock().expect("no holder of the lock panics")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::measurements::ErrorCount;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Takes 30 ms for each request, and fails one of them.
+    struct Slow {
+        sent: u32,
+        failing: u32,
+    }
+
+    impl Requester for Slow {
+        type Error = &'static str;
+
+        async fn request(&mut self) -> Result<Response, &'static str> {
+            self.sent += 1;
+            sleep(30 * MS).await;
+            if self.sent == self.failing { Err("closed") } else { Ok(Response::Written) }
+        }
+    }
+
+    #[test]
+    fn only_what_begins_in_the_measured_time_is_measured() {
+        let start = Instant::now();
+        let at = |ms: u32| start + ms * MS;
+        let mut tally = Tally { end: Some(at(3_000)), ..Tally::new(at(1_000)) };
+        tally.record(at(990)..at(1_010), Ok(Response::Written));
+        tally.record(at(1_000)..at(1_010), Ok(Response::Written));
+        tally.record(at(1_500)..at(1_510), Ok(Response::Read { found: false }));
+        tally.record(at(2_990)..at(3_500), Ok(Response::Read { found: true }));
+        tally.record(at(2_000)..at(2_001), Err("no quorum".into()));
+        tally.record(at(2_000)..at(2_001), Err("closed".into()));
+
+        let (all, Measurements { misses, errors, .. }) =
+            (tally.measurements.all(), tally.measurements);
+        assert_eq!((all.answered, all.in_time, tally.answered_before, misses), (3, 2, 1, 1));
+        assert!(all.latency_ns.value_at_quantile(0.5).abs_diff(10_000_000) < 10_000);
+        assert_eq!(errors["failed"], ErrorCount { count: 2, first: "no quorum".into() });
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_in_flight_at_the_end_is_awaited() {
+        let closed_loop = ClosedLoop { warm_up: 60 * MS, think_time: 20 * MS, counts_errors: true };
+        let clients = vec![Slow { sent: 0, failing: 3 }];
+        let (outcome, clients) = closed_loop.run(clients, 200 * MS).await.unwrap();
+
+        // Requests begin every 50 ms. The last one begins at 250 ms, and the time ends at 260 ms.
+        let Measurements { writes, errors, .. } = &outcome.measurements;
+        assert_eq!((clients[0].sent, outcome.answered_before, errors["failed"].count), (6, 2, 1));
+        assert_eq!((writes.answered, outcome.per_second()), (3, 10.0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn error_that_is_not_counted_ends_the_run() {
+        let clients = vec![Slow { sent: 0, failing: 0 }, Slow { sent: 0, failing: 2 }];
+        let ended = ClosedLoop::default().run_until(clients, std::future::pending()).await;
+        assert_eq!(ended.err(), Some("closed"));
+    }
+}
