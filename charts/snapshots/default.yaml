@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 automountServiceAccountToken: false
 
 ---
@@ -24,9 +24,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -1233,9 +1233,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -1466,9 +1466,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -1695,9 +1695,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -1907,9 +1907,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -2192,9 +2192,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -2490,9 +2490,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
@@ -2568,9 +2568,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 rules:
   # The zones of machines, and whether volumes can grow.
   - apiGroups: [""]
@@ -2590,9 +2590,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [flin.io]
@@ -2609,9 +2609,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [flin.io]
@@ -2628,9 +2628,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -2650,9 +2650,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -2673,9 +2673,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 rules:
   # The lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
@@ -2697,9 +2697,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -2720,9 +2720,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 spec:
   replicas: 1
   selector:
@@ -2736,9 +2736,9 @@ spec:
         app.kubernetes.io/name: flin
         app.kubernetes.io/instance: flin
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: flin-0.2.0
+        helm.sh/chart: flin-0.3.0
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "8080"
@@ -2756,7 +2756,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "flin-operator:0.2.0"
+          image: "flin-operator:0.3.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: FLIN_OPERATOR_NAMESPACE
@@ -2768,7 +2768,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.name
             - name: FLIN_OPERATOR_NODE_IMAGE
-              value: "flin-node:0.2.0"
+              value: "flin-node:0.3.0"
             - name: FLIN_OPERATOR_WATCH_NAMESPACE
               value: ""
             - name: FLIN_OPERATOR_CLUSTER_DOMAIN
@@ -2819,9 +2819,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 spec:
   matchConstraints:
     resourceRules:
@@ -2842,9 +2842,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 spec:
   # Namespaces can be deleted also if the kind FlinCluster does not exist.
   failurePolicy: Ignore
@@ -2867,9 +2867,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 spec:
   policyName: protect-clusters.flin.io
   validationActions: [Deny]
@@ -2884,9 +2884,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 spec:
   policyName: protect-namespaces.flin.io
   validationActions: [Deny]

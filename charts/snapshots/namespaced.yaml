@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -37,9 +37,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
@@ -81,9 +81,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
@@ -125,9 +125,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
   annotations:
     example.com/role: flin
 automountServiceAccountToken: false
@@ -143,9 +143,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
@@ -225,9 +225,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
@@ -307,9 +307,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 rules:
   # The lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
@@ -331,9 +331,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -354,9 +354,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -377,9 +377,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -400,9 +400,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: flin
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: flin-0.2.0
+    helm.sh/chart: flin-0.3.0
 spec:
   replicas: 2
   selector:
@@ -416,9 +416,9 @@ spec:
         app.kubernetes.io/name: flin
         app.kubernetes.io/instance: flin
         app.kubernetes.io/component: operator
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: flin-0.2.0
+        helm.sh/chart: flin-0.3.0
         team: storage
       annotations:
         prometheus.io/scrape: "true"
@@ -524,8 +524,8 @@ metadata:
     app.kubernetes.io/instance: flin
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: flin
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: flin-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: flin-0.3.0
     release: prometheus
 spec:
   selector:
@@ -550,8 +550,8 @@ metadata:
     app.kubernetes.io/instance: flin
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: flin
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: flin-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: flin-0.3.0
     release: prometheus
 spec:
   groups:

@@ -1,127 +1,226 @@
-//! The programs of released versions, which tests run beside those of this version. They are built once and kept.
+//! The released versions and their programs, which tests run beside those of this version. They are built once and kept.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
 
 use crate::architecture::Architecture;
 use crate::cargo::{SELECTION, cargo_without_rocksdb};
+use crate::cluster;
+use crate::images::{self, NODE, OPERATOR};
 use crate::progress::Step;
 use crate::rocksdb;
-use crate::shell::run;
+use crate::shell::{Run, run};
 use crate::workspace::Workspace;
 
+/// The file that lists the releases, from the root.
+const LIST: &str = "releases.toml";
+
+/// The programs that tests of nodes need.
+pub(crate) const PROGRAMS: [&str; 2] = ["flin", "flin-node"];
+
+/// The variable that names the folder with a folder for each release. Nodes would refuse one that begins with `FLIN_`.
+const VARIABLE: &str = "RELEASES_DIR";
+
 /// A released version.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Release {
-    pub(crate) version: &'static str,
+    pub(crate) version: String,
     /// What it was built from.
-    commit: &'static str,
+    pub(crate) commit: String,
+    /// The newest format of a data directory that it writes, which is its feature level.
+    pub(crate) format: u32,
+    /// The format of its backups, if it has backups.
+    pub(crate) backup_format: Option<u32>,
 }
 
-/// All releases that tests use, the last one at the end.
-pub(crate) const RELEASES: [Release; 1] =
-    [Release { version: "0.1.0", commit: "c0c503d58c8aabc07f55fba930b9ffec74aa17e6" }];
-
-/// The programs that are kept.
-const PROGRAMS: [&str; 2] = ["flin", "flin-node"];
-
-/// The variable by which tests of nodes find the program of the last release.
-pub(crate) const NODE_VARIABLE: &str = "RELEASED_NODE";
+#[derive(Deserialize, Serialize)]
+struct ReleaseList {
+    release: Vec<Release>,
+}
 
 impl Release {
     /// The folder of its programs, whether or not they are there yet.
-    pub(crate) fn folder(&self, workspace: &Workspace) -> PathBuf {
-        workspace.cache.join("released").join(self.version)
+    fn folder(&self, workspace: &Workspace) -> PathBuf {
+        folder(workspace).join(&self.version)
     }
 }
 
-/// The program `flin-node` of the last release.
-pub(crate) fn last_node(workspace: &Workspace) -> PathBuf {
-    RELEASES[RELEASES.len() - 1].folder(workspace).join("flin-node")
+fn folder(workspace: &Workspace) -> PathBuf {
+    workspace.cache.join("released")
+}
+
+/// All releases, the last one at the end.
+pub(crate) fn list(workspace: &Workspace) -> Result<Vec<Release>> {
+    let list: ReleaseList =
+        toml::from_str(&read_list(workspace)?).with_context(|| format!("understand {LIST}"))?;
+    Ok(list.release)
+}
+
+/// Adds a release to the end of the list.
+pub(crate) fn append(workspace: &Workspace, release: &Release) -> Result<()> {
+    let entry = toml::to_string(&ReleaseList { release: vec![release.clone()] })?;
+    let text = format!("{}\n{entry}", read_list(workspace)?);
+    std::fs::write(workspace.root.join(LIST), text).with_context(|| format!("write {LIST}"))
+}
+
+fn read_list(workspace: &Workspace) -> Result<String> {
+    std::fs::read_to_string(workspace.root.join(LIST)).with_context(|| format!("read {LIST}"))
+}
+
+/// The numbers of a version, by which versions are ordered.
+pub(crate) fn version_numbers(version: &str) -> Result<[u32; 3]> {
+    let numbers: Option<Vec<u32>> = version.split('.').map(|part| part.parse().ok()).collect();
+    let numbers = numbers.and_then(|numbers| numbers.try_into().ok());
+    numbers.with_context(|| format!("{version} is not a version of three numbers"))
+}
+
+/// The environment by which tests and scenarios find the programs and charts of releases.
+pub(crate) fn variables(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
+    Ok(vec![(VARIABLE, folder(workspace))])
+}
+
+/// Builds the programs of the last release, if they are not there yet.
+pub(crate) fn ensure_last(workspace: &Workspace, step: &Step) -> Result<()> {
+    ensure_programs(workspace, step, list(workspace)?.pop().as_slice(), &PROGRAMS)
 }
 
 /// Builds the programs of all releases that are not there yet.
-pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
-    let mut built = Vec::new();
-    for release in RELEASES {
+pub(crate) fn ensure_all(workspace: &Workspace, step: &Step) -> Result<()> {
+    ensure_programs(workspace, step, &list(workspace)?, &PROGRAMS)
+}
+
+/// Brings the node and the operator of each release into the cluster, and extracts its chart, for scenarios that upgrade.
+pub(crate) fn load_images(workspace: &Workspace, step: &Step) -> Result<()> {
+    let releases = list(workspace)?;
+    let programs: Vec<_> = NODE.programs().chain(OPERATOR.programs()).collect();
+    ensure_programs(workspace, step, &releases, &programs)?;
+
+    let mut loaded = Vec::new();
+    for release in &releases {
         let folder = release.folder(workspace);
-        if PROGRAMS.iter().any(|name| !folder.join(name).is_file()) {
-            build(workspace, step, &release, &PROGRAMS)
-                .with_context(|| format!("build {}", release.version))?;
-            built.push(release.version);
+        extract_source(workspace, step, release, &folder.join("source"))?;
+        for program in [NODE, OPERATOR] {
+            let image = program.image_of(&release.version);
+            let key = images::ensure_from(workspace, step, program, &folder, &image)?;
+            loaded.push((image, key));
+        }
+    }
+    cluster::load_images(workspace, step, &loaded)
+}
+
+fn ensure_programs(
+    workspace: &Workspace,
+    step: &Step,
+    releases: &[Release],
+    programs: &[&str],
+) -> Result<()> {
+    let mut built = Vec::new();
+    for release in releases {
+        let folder = release.folder(workspace);
+        let missing: Vec<_> =
+            programs.iter().copied().filter(|name| !folder.join(name).is_file()).collect();
+        if !missing.is_empty() {
+            let checkout = Checkout::extract(workspace, step, release)?;
+            checkout.build(step, &missing).with_context(|| format!("build {}", release.version))?;
+            checkout.remove()?;
+            built.push(release.version.as_str());
         }
     }
     step.note(if built.is_empty() { "cached".to_owned() } else { built.join(", ") });
     Ok(())
 }
 
-/// The chart of the last release, once [`ensure_operator`] has run.
-pub(crate) fn last_chart(workspace: &Workspace) -> PathBuf {
-    RELEASES[RELEASES.len() - 1].folder(workspace).join("source/charts/flin")
+/// The sources of a release in the cache, while they are compiled.
+pub(crate) struct Checkout {
+    /// Has the sources, and whatever is made of them.
+    pub(crate) work: PathBuf,
+    /// The root of the release's workspace.
+    pub(crate) source: PathBuf,
+    /// Where its programs are kept.
+    programs: PathBuf,
+    cargo: Run,
 }
 
-/// Makes sure of the operator and the chart of the last release, which only long tests need.
-pub(crate) fn ensure_operator(workspace: &Workspace, step: &Step) -> Result<Release> {
-    let release = RELEASES[RELEASES.len() - 1];
-    let folder = release.folder(workspace);
-    if !folder.join("flin-operator").is_file() {
-        build(workspace, step, &release, &["flin-operator"])?;
+impl Checkout {
+    /// Writes the sources, in place of an earlier checkout.
+    pub(crate) fn extract(workspace: &Workspace, step: &Step, release: &Release) -> Result<Self> {
+        let work = folder(workspace).join("build");
+        std::fs::remove_dir_all(&work).ok();
+        let source = work.join("source");
+        extract_source(workspace, step, release, &source)?;
+
+        // What the user's environment says about RocksDB is meant for this version.
+        let mut cargo = cargo_without_rocksdb(workspace)
+            .without_env("ROCKSDB_LIB_DIR")
+            .without_env("ROCKSDB_STATIC")
+            .dir(&source)
+            .env("CARGO_TARGET_DIR", work.join("target"))
+            // Selected and configured as this version is, so that the third-party crates are compiled once for both.
+            .env("CARGO_BUILD_BUILD_DIR", workspace.target())
+            .args(["--config", r#"profile.release.package."*".debug=false"#])
+            .low_priority();
+        let lock = std::fs::read_to_string(source.join("Cargo.lock")).context("read Cargo.lock")?;
+        if rocksdb::is_locked_in(workspace, &lock)? {
+            let library = rocksdb::folder(workspace, Architecture::HOST)?;
+            cargo = cargo.env("ROCKSDB_LIB_DIR", library).env("ROCKSDB_STATIC", "1");
+        }
+        Ok(Self { work, source, programs: release.folder(workspace), cargo })
     }
-    extract_source(workspace, step, &release, &folder.join("source"))?;
-    Ok(release)
+
+    /// Builds programs, and keeps them for tests.
+    pub(crate) fn build(&self, step: &Step, programs: &[&str]) -> Result<()> {
+        let bins = programs.iter().flat_map(|program| ["--bin", program]);
+        self.cargo.clone().args(SELECTION).args(bins).logged(step.log())?;
+
+        let folder = &self.programs;
+        std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
+        for program in programs {
+            let unfinished = folder.join("unfinished");
+            let built = self.work.join("target/release").join(program);
+            std::fs::copy(&built, &unfinished)
+                .with_context(|| format!("copy {}", built.display()))?;
+            std::fs::rename(&unfinished, folder.join(program))?;
+        }
+        Ok(())
+    }
+
+    /// `cargo test` of the integration tests with this name. It uses the crates that [`Checkout::build`] has compiled.
+    pub(crate) fn cargo_test(&self, name: &str) -> Run {
+        let selection = ["test", "--release", "--workspace", "--exclude", "xtask"];
+        self.cargo.clone().args(selection).args(["--test", name])
+    }
+
+    pub(crate) fn remove(self) -> Result<()> {
+        std::fs::remove_dir_all(&self.work)
+            .with_context(|| format!("remove {}", self.work.display()))
+    }
 }
 
-fn build(workspace: &Workspace, step: &Step, release: &Release, programs: &[&str]) -> Result<()> {
-    let work = workspace.cache.join("released/build");
-    std::fs::remove_dir_all(&work).ok();
-    let (source, target) = (work.join("source"), work.join("target"));
-    extract_source(workspace, step, release, &source)?;
-    // What the user's environment says about RocksDB is meant for this version.
-    let mut cargo = cargo_without_rocksdb(workspace)
-        .without_env("ROCKSDB_LIB_DIR")
-        .without_env("ROCKSDB_STATIC")
-        .dir(&source)
-        .env("CARGO_TARGET_DIR", &target)
-        // Selected and configured as this version is, so that the third-party crates are compiled once for both.
-        .env("CARGO_BUILD_BUILD_DIR", workspace.target());
-    let lock = std::fs::read_to_string(source.join("Cargo.lock")).context("read Cargo.lock")?;
-    if rocksdb::is_locked_in(workspace, &lock)? {
-        let library = rocksdb::folder(workspace, Architecture::HOST)?;
-        cargo = cargo.env("ROCKSDB_LIB_DIR", library).env("ROCKSDB_STATIC", "1");
-    }
-    let bins = programs.iter().flat_map(|program| ["--bin", program]);
-    let same_profile = ["--config", r#"profile.release.package."*".debug=false"#];
-    cargo.args(SELECTION).args(bins).args(same_profile).low_priority().logged(step.log())?;
-    let folder = release.folder(workspace);
-    std::fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
-    for program in programs {
-        let unfinished = folder.join("unfinished");
-        let built = target.join("release").join(program);
-        std::fs::copy(&built, &unfinished).with_context(|| format!("copy {}", built.display()))?;
-        std::fs::rename(&unfinished, folder.join(program))?;
-    }
-    std::fs::remove_dir_all(&work).with_context(|| format!("remove {}", work.display()))
+/// Git in the repository.
+pub(crate) fn git(workspace: &Workspace) -> Run {
+    run("git").arg("-C").arg(&workspace.root)
 }
 
-/// Writes the files of the release's commit to the new folder `source`.
+/// Writes the files of the release's commit to the folder `source`.
 fn extract_source(
     workspace: &Workspace,
     step: &Step,
     release: &Release,
     source: &Path,
 ) -> Result<()> {
-    let Release { version, commit } = release;
-    let git = || run("git").arg("-C").arg(&workspace.root);
-    if !git().args(["cat-file", "-e", &format!("{commit}^{{commit}}")]).succeeds() {
-        bail!(
-            "the repository does not have the commit {commit} of version {version}; if it is a shallow clone, run \
-             `git fetch --unshallow`"
-        );
-    }
+    let Release { version, commit, .. } = release;
+    ensure!(
+        git(workspace).args(["cat-file", "-e", &format!("{commit}^{{commit}}")]).succeeds(),
+        "the repository does not have the commit {commit} of version {version}; if it is a shallow clone, run \
+         `git fetch --unshallow`"
+    );
     std::fs::create_dir_all(source).with_context(|| format!("make {}", source.display()))?;
     let archive = source.with_extension("tar");
-    git().args(["archive", "--format=tar", "--output"]).arg(&archive).arg(commit).quiet()?;
+    let export = git(workspace).args(["archive", "--format=tar", "--output"]);
+    export.arg(&archive).arg(commit).quiet()?;
     // With the present time: cargo would take sources of the commit's time for compiled already.
     run("tar").arg("-C").arg(source).arg("-xmf").arg(&archive).logged(step.log())
 }
@@ -130,19 +229,21 @@ fn extract_source(
 mod tests {
     use super::*;
 
+    fn releases() -> Vec<Release> {
+        list(&Workspace::open().unwrap()).unwrap()
+    }
+
     #[test]
     fn releases_are_in_order_and_older_than_this_version() {
-        let number = |version: &str| -> Vec<u32> {
-            version.split('.').map(|part| part.parse().unwrap()).collect()
-        };
-        let mut versions: Vec<_> = RELEASES.iter().map(|r| number(r.version)).collect();
-        versions.push(number(env!("CARGO_PKG_VERSION")));
+        let mut versions: Vec<_> =
+            releases().iter().map(|release| version_numbers(&release.version).unwrap()).collect();
+        versions.push(version_numbers(env!("CARGO_PKG_VERSION")).unwrap());
         assert!(versions.is_sorted_by(|one, next| one < next), "{versions:?}");
     }
 
     #[test]
     fn commits_are_written_in_full() {
-        for Release { version, commit } in RELEASES {
+        for Release { version, commit, .. } in releases() {
             let is_full =
                 commit.len() == 40 && commit.bytes().all(|digit| digit.is_ascii_hexdigit());
             assert!(is_full, "{version}: {commit}");

@@ -1,4 +1,4 @@
-//! `helm upgrade` from the released chart and operator leaves every pod of a cluster as it is.
+//! `helm upgrade` from the chart and operator of each release leaves every pod of a cluster as it is.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,34 @@ use serde_json::json;
 
 use crate::harness::{
     CHART, FlinCluster, Kubernetes, OPERATOR, OPERATOR_NAMESPACE, OPERATOR_TIMEOUT, Release,
-    TestNamespace, small_spec, summary, with_namespace,
+    ReleasedVersion, TestNamespace, small_spec, summary, with_namespace,
 };
 
 /// A rollout would have begun after so many passes.
 const PASSES: u64 = 6;
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    let released = std::env::var("RELEASED_CHART").context(
-        "RELEASED_CHART must name the released chart; `cargo xtask test --long` sets it",
-    )?;
+    let releases = ReleasedVersion::all()?;
     // The released operator has no class, so the two would manage the same cluster.
     scale_main_operator(kubernetes, 0).await?;
-    let scenario = async |namespace: &TestNamespace| upgrade(namespace, &released).await;
-    let result = with_namespace(kubernetes, "e2e-chart-upgrade", scenario).await;
+    let result = upgrade_from_each(kubernetes, &releases).await;
     scale_main_operator(kubernetes, 1).await?;
     result
+}
+
+async fn upgrade_from_each(
+    kubernetes: &Kubernetes,
+    releases: &[ReleasedVersion],
+) -> Result<String> {
+    let mut reports = Vec::new();
+    for release in releases {
+        let (chart, from) = (release.chart()?, format!("from {}", release.version));
+        let scenario = async |namespace: &TestNamespace| upgrade(namespace, &chart).await;
+        let name = release.namespace("e2e-chart-upgrade");
+        let report = with_namespace(kubernetes, &name, scenario).await.context(from.clone())?;
+        reports.push(format!("{from}: {report}"));
+    }
+    Ok(reports.join("; "))
 }
 
 async fn upgrade(namespace: &TestNamespace, released: &str) -> Result<String> {

@@ -1,20 +1,20 @@
-//! An upgrade from the released version under load: half of the way and back, then forward. Once it is final, the
-//! released version is refused and the cluster serves on.
+//! An upgrade from each release under load: half of the way and back, then forward. If finalizing it raises the feature level,
+//! the release is refused afterwards and the cluster serves on. Otherwise the cluster goes back to the release once more.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::harness::{FlinCluster, Kubernetes, Observation, small_spec_with, with_namespace};
+use crate::harness::{
+    FlinCluster, Kubernetes, Observation, ReleasedVersion, small_spec_with, with_namespace,
+};
 use crate::traffic::recorder::unix_us;
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
 const KEYS: u32 = 1_000;
 const PARTITIONS: u32 = 8;
 const NODES: u32 = 3;
-/// The released version, whose image must be in the cluster.
-const RELEASED: &str = "0.1.0";
 /// The version of this checkout.
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
 /// How long a rollout may take.
@@ -23,9 +23,19 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    with_namespace(kubernetes, "e2e-upgrade", async |namespace| {
+    let mut reports = Vec::new();
+    for release in ReleasedVersion::all()? {
+        let report = upgrade(kubernetes, &release).await;
+        reports.push(report.with_context(|| format!("from {}", release.version))?);
+    }
+    Ok(reports.join("; "))
+}
+
+async fn upgrade(kubernetes: &Kubernetes, release: &ReleasedVersion) -> Result<String> {
+    let released = release.version.as_str();
+    with_namespace(kubernetes, &release.namespace("e2e-upgrade"), async |namespace| {
         let fields = json!({
-            "replicas": NODES, "partitions": PARTITIONS, "image": image(RELEASED), "tls": {"mode": "Off"},
+            "replicas": NODES, "partitions": PARTITIONS, "image": image(released), "tls": {"mode": "Off"},
         });
         let cluster =
             FlinCluster::create_available(namespace, "upgraded", small_spec_with(fields)).await?;
@@ -34,15 +44,19 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             loaded.settled(NODES, TIMEOUT).await?;
             let begin_us = unix_us();
             half_way(loaded).await.context("upgrade half of the nodes")?;
-            roll_out(loaded, RELEASED).await.context("go back")?;
+            roll_out(loaded, released).await.context("go back")?;
             roll_out(loaded, CURRENT).await.context("upgrade all nodes")?;
-            finalize(loaded).await.context("finalize the upgrade")?;
-            refuse(loaded).await.context("go back after the upgrade is final")?;
+            if known_level(&loaded.cluster).await? > release.level {
+                finalize(loaded).await.context("finalize the upgrade")?;
+                refuse(loaded, released).await.context("go back after the upgrade is final")?;
+            } else {
+                return_to(loaded, release).await.context("go back with nothing to finalize")?;
+            }
             loaded.impact(begin_us, unix_us()).await
         })
         .await?;
         Ok(format!(
-            "{RELEASED} -> {CURRENT}, once half of the way and back: {impact}; {}",
+            "{released} -> {CURRENT}, once half of the way and back: {impact}; {}",
             summarize(&settled)
         ))
     })
@@ -72,15 +86,37 @@ async fn roll_out(loaded: &LoadedCluster, version: &str) -> Result<()> {
     Ok(())
 }
 
+/// The newest feature level that a node knows.
+async fn known_level(cluster: &FlinCluster) -> Result<i64> {
+    let members = cluster.flin_json(&["cluster", "members"]).await?;
+    let levels = members.as_array().into_iter().flatten().map(|node| node["featureLevel"].as_i64());
+    levels.flatten().max().with_context(|| format!("no node has a feature level: {members}"))
+}
+
+/// The feature level that is in force.
+fn level(observation: &Observation) -> i64 {
+    observation.object["status"]["upgrade"]["featureLevel"].as_i64().unwrap_or_default()
+}
+
+/// Nothing waits to be finalized, and asking for it does not close the way back.
+async fn return_to(loaded: &LoadedCluster, release: &ReleasedVersion) -> Result<()> {
+    let is_unchanged = |observation: &Observation| {
+        level(observation) == release.level
+            && observation.word("/status/upgrade/pendingVersion").is_empty()
+    };
+    loaded.observer.until("nothing waits to be finalized", DECISION_TIMEOUT, is_unchanged).await?;
+    let finalized = loaded.cluster.flin_json(&["cluster", "finalize"]).await?;
+    ensure!(finalized["raised"] == false, "the feature level has risen: {finalized}");
+    loaded.cluster.change(json!({"upgrade": {"finalizeVersion": CURRENT}})).await?;
+    roll_out(loaded, &release.version).await
+}
+
 async fn finalize(loaded: &LoadedCluster) -> Result<()> {
     let is_pending =
         |observation: &Observation| observation.word("/status/upgrade/pendingVersion") == CURRENT;
     let what = "the upgrade waits to be finalized";
     let before = loaded.observer.until(what, DECISION_TIMEOUT, is_pending).await?;
     loaded.cluster.change(json!({"upgrade": {"finalizeVersion": CURRENT}})).await?;
-    let level = |observation: &Observation| {
-        observation.object["status"]["upgrade"]["featureLevel"].as_i64().unwrap_or_default()
-    };
     let is_final = |observation: &Observation| {
         level(observation) > level(&before)
             && observation.word("/status/upgrade/pendingVersion").is_empty()
@@ -90,12 +126,12 @@ async fn finalize(loaded: &LoadedCluster) -> Result<()> {
 }
 
 /// The released version is refused with the oldest version that is possible, and no pod is touched.
-async fn refuse(loaded: &LoadedCluster) -> Result<()> {
+async fn refuse(loaded: &LoadedCluster, released: &str) -> Result<()> {
     loaded.observer.forget_pods();
-    loaded.cluster.change(json!({"image": image(RELEASED)})).await?;
+    loaded.cluster.change(json!({"image": image(released)})).await?;
     let message = loaded.cluster.await_reason("Progressing", "False", "VersionTooOld").await?;
     ensure!(
-        message.contains(&image(RELEASED)) && message.contains("Set spec.image to version"),
+        message.contains(&image(released)) && message.contains("Set spec.image to version"),
         "the message does not say what to do: {message}"
     );
     let serves =

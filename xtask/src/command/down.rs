@@ -12,7 +12,7 @@ use crate::network;
 use crate::nodeimage;
 use crate::packages::docker_answers;
 use crate::progress::{Progress, format_duration};
-use crate::released::RELEASES;
+use crate::released;
 use crate::workspace::Workspace;
 
 /// What else to remove.
@@ -32,7 +32,9 @@ pub(crate) fn down(workspace: &Workspace, options: Options) -> Result<()> {
         progress.step("images", |step| {
             let mut names: Vec<String> =
                 [NODE, OPERATOR, E2E].iter().map(|program| program.image(workspace)).collect();
-            names.extend(RELEASES.map(|release| NODE.image_of(release.version)));
+            for release in released::list(workspace)? {
+                names.extend([NODE, OPERATOR].map(|program| program.image_of(&release.version)));
+            }
             names.extend(images::all_tags(nodeimage::NAME));
             names.extend(images::all_tags("etcd"));
             names.retain(|name| docker().args(["image", "inspect", name]).succeeds());

@@ -10,6 +10,7 @@ pub(crate) mod fuzz;
 pub(crate) mod generate;
 pub(crate) mod images;
 pub(crate) mod package;
+pub(crate) mod record_release;
 pub(crate) mod sim;
 pub(crate) mod test;
 pub(crate) mod tidy;

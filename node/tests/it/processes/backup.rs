@@ -7,67 +7,21 @@ use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
 use flin_backup::{
-    Archiver, Error, Folder, GrpcCluster, Passphrase, Position, Positions, Repository, Selection,
-    Source, Until,
+    Archiver, Error, GrpcCluster, Position, Positions, Repository, Selection, Source, Until,
 };
 use flin_storage::ids::PartitionId;
+use flin_tls::Connector;
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, Value};
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Endpoint;
 use tonic::{Request, Status};
 
 use super::cluster::{Cluster, TIMEOUT};
 use super::{retried, settled};
+use crate::stored_data::backup::{READS, WRITES, command, encrypted};
 
-/// One of everything. A `~` stands for a space.
-const WRITES: [&str; 21] = [
-    "SET text hello PXAT 4102444800000",
-    "HSET hash a 1 b 2",
-    "HPEXPIREAT hash 4102444800000 FIELDS 1 a",
-    "SADD set a b c",
-    "RPUSH list a b c",
-    "ZADD ranks 2 b 1 a 3 c",
-    "XADD stream 1-1 n 1",
-    "XADD stream 2-1 n 2",
-    "XGROUP CREATE stream readers 0",
-    "XREADGROUP GROUP readers ada COUNT 1 STREAMS stream >",
-    "Q.PUSH jobs VALUES first second",
-    "Q.CONFIG spread shards 4",
-    "Q.PUSH spread VALUES a b c d",
-    "T.CREATE topic 2",
-    "XADD topic[0] 5-1 n 1",
-    "T.SEEK topic billing 3-0",
-    "SCRIPT LOAD return~1",
-    "FUNCTION LOAD #!lua~name=library\nredis.register_function('two',function()~return~2~end)",
-    "SELECT 7",
-    "SET text seven",
-    "SELECT 0",
-];
-const READS: [&str; 20] = [
-    "GET text",
-    "PEXPIRETIME text",
-    "HGETALL hash",
-    "HPEXPIRETIME hash FIELDS 2 a b",
-    "SMEMBERS set",
-    "LRANGE list 0 -1",
-    "ZRANGE ranks 0 -1 WITHSCORES",
-    "XRANGE stream - +",
-    "XINFO GROUPS stream",
-    "XPENDING stream readers",
-    "Q.LEN jobs",
-    "Q.LEN spread",
-    "Q.CONFIG spread",
-    "T.GROUP topic billing",
-    "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0",
-    "FCALL two 0",
-    "SELECT 7",
-    "GET text",
-    "KEYS *",
-    "SELECT 0",
-];
 /// Changes keys of several partitions, once for each argument.
 const TRANSFER: &str = "EVAL if~redis.call('SADD','done',ARGV[1])==1~then~redis.call('DECR','a')~redis.call('INCR','b')~\
                         redis.call('Q.PUSH','journal',ARGV[1])~end 0";
@@ -75,8 +29,7 @@ const TRANSFER: &str = "EVAL if~redis.call('SADD','done',ARGV[1])==1~then~redis.
 type Remote = GrpcCluster<fn(Request<()>) -> Result<Request<()>, Status>>;
 
 async fn say<T: FromRedisValue>(redis: &MultiplexedConnection, line: &str) -> T {
-    let mut command = redis::Cmd::new();
-    command.arg(line.split(' ').map(|word| word.replace('~', " ")).collect::<Vec<_>>());
+    let command = command(line);
     retried(|| async { command.query_async(&mut redis.clone()).await }).await
 }
 
@@ -94,18 +47,9 @@ async fn start(nodes: usize, partitions: u16) -> (Cluster, Remote, MultiplexedCo
 
 async fn connect(cluster: Cluster, nodes: usize) -> (Cluster, Remote, MultiplexedConnection) {
     cluster.wait_for(0, |answer| settled(answer, nodes)).await;
-    let channel = Endpoint::from_shared(cluster.grpc_address(0))
-        .expect("a URL")
-        .timeout(TIMEOUT)
-        .connect_lazy();
+    let channel = Connector::plain().lazy_channel(&cluster.grpc_endpoint(0).timeout(TIMEOUT));
     let redis = cluster.redis(0).await;
     (cluster, Remote::new(InterceptedService::new(channel, Ok), Handle::current()), redis)
-}
-
-fn encrypted(folder: &Path) -> Repository {
-    let passphrase =
-        Passphrase::new("a passphrase for tests").expect("it is long enough").without_stretching();
-    Repository { passphrase: Some(passphrase), ..Repository::new(Folder::new(folder)) }
 }
 
 fn restore(repository: &Repository, until: Until, target: &Remote) {
@@ -242,22 +186,19 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
     assert_eq!(repository.verify(&Selection::default()).unwrap().keys, 2);
 }
 
-/// `NEW_BACKUP_FORMAT=1` writes the sample first: half of it in the snapshots, and half in the log.
+/// Each sample is a folder, and beside it a file with requests and their replies.
 #[tokio::test(flavor = "multi_thread")]
-async fn stored_backup_of_format_1_is_restored() {
-    let folder =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/backup/tests/stored-data/format-1");
-    let (repository, replies) = (encrypted(&folder), folder.with_extension("txt"));
-    if std::env::var("NEW_BACKUP_FORMAT").is_ok_and(|format| format == "1") {
-        let (_cluster, source, redis) = start(1, 2).await;
-        say_all(&redis, &WRITES[..11]).await;
-        block_in_place(|| repository.create(&source, Some("sample"))).unwrap();
-        say_all(&redis, &WRITES[11..]).await;
-        std::fs::write(&replies, say_all(&redis, &READS).await).unwrap();
-        block_in_place(|| Archiver::new(&repository, &source).round(|gap| panic!("{gap}")))
-            .unwrap();
+async fn stored_backups_of_every_format_are_restored() {
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/backup/tests/stored-data");
+    let entries = std::fs::read_dir(samples).unwrap().map(|entry| entry.unwrap().path());
+    let folders: Vec<_> = entries.filter(|path| path.is_dir()).collect();
+    assert!(!folders.is_empty());
+    for folder in folders {
+        println!("{}", folder.display());
+        let expected = std::fs::read_to_string(folder.with_extension("txt")).unwrap();
+        let reads: Vec<_> = expected.lines().map(|line| line.split_once(": ").unwrap().0).collect();
+        let (_cluster, target, redis) = start(3, 7).await;
+        restore(&encrypted(&folder), Until::Latest, &target);
+        assert_eq!(say_all(&redis, &reads).await, expected);
     }
-    let (_cluster, target, redis) = start(3, 7).await;
-    restore(&repository, Until::Latest, &target);
-    assert_eq!(say_all(&redis, &READS).await, std::fs::read_to_string(replies).unwrap());
 }

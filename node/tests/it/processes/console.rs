@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use flin_proto::admin::GetBacklogRequest;
 use flin_proto::admin::catalog_client::CatalogClient;
+use flin_storage::feature_level::FeatureLevel;
 
 use super::cluster::{Cluster, TIMEOUT};
 use super::place::Place;
-use super::version::Version;
+use super::version::{Release, Version};
 
 async fn call(cluster: &Cluster, name: &str, body: &str) -> String {
     let head = "HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Type: application/json";
@@ -19,10 +20,9 @@ async fn call(cluster: &Cluster, name: &str, body: &str) -> String {
         .await
 }
 
-#[tokio::test]
-async fn nothing_is_stored_that_the_last_release_would_store_differently() {
+async fn assert_only_what_the_release_knows_is_stored(release: &'static Release) {
     let mut cluster =
-        Cluster::start_version(Version::Released, vec![Place::default()], 2, &[]).await;
+        Cluster::start_version(Version::Released(release), vec![Place::default()], 2, &[]).await;
     cluster.terminate(0).await;
     cluster.set_version(0, Version::Current);
     cluster.launch(0);
@@ -34,13 +34,24 @@ async fn nothing_is_stored_that_the_last_release_would_store_differently() {
         ("message/remove", r#"{"name":"q","shard":0,"id":"1"}"#),
     ] {
         let response = call(&cluster, name, body).await;
-        assert!(
-            response.starts_with("HTTP/1.1 400") && response.contains("finalize"),
-            "{response}"
-        );
+        let is_refused = response.starts_with("HTTP/1.1 400") && response.contains("finalize");
+        assert_eq!(is_refused, release.level() < FeatureLevel::SECOND, "{response}");
     }
     let response = call(&cluster, "key/command", r#"{"words":["SET","k","v"]}"#).await;
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+}
+
+#[tokio::test]
+async fn nothing_is_stored_that_the_last_release_would_store_differently() {
+    assert_only_what_the_release_knows_is_stored(Release::last()).await;
+}
+
+#[tokio::test]
+#[ignore = "long: needs the programs of older releases"]
+async fn nothing_is_stored_that_older_releases_would_store_differently() {
+    for release in Release::older() {
+        assert_only_what_the_release_knows_is_stored(release).await;
+    }
 }
 
 #[tokio::test]
@@ -54,8 +65,7 @@ async fn node_without_a_console_still_has_the_backlog_for_flin_top() {
         .exec_async(&mut cluster.redis(0).await)
         .await
         .unwrap();
-    let mut catalog =
-        CatalogClient::connect(format!("http://{}", cluster.addresses(0)[1])).await.unwrap();
+    let mut catalog = CatalogClient::new(cluster.channel(0));
     let deadline = Instant::now() + TIMEOUT;
     let backlog = loop {
         let backlog =

@@ -10,15 +10,18 @@ use flin_storage::ids::PartitionId;
 use super::cluster::Cluster;
 use super::place::Place;
 use super::scale::settled;
-use super::version::Version;
-use crate::resp::wire::{Wire, shown};
+use super::version::{Release, Version};
+use crate::resp::wire::{Wire, encode, shown};
 
 const NODES: usize = 3;
 const PARTITIONS: u16 = 4;
 
-/// Requests that together have every command on keys, with replies of every form. `K` stands for the hash tag of the keys.
-/// The receipts, ids and generations in it are those of a queue, a stream and a topic that are new.
-const REQUESTS: &str = "
+/// Requests that together have every command on keys, with replies of every form, by the first version that has their commands.
+/// `K` stands for the hash tag of the keys.
+const REQUESTS: [(&str, &str); 2] = [("0.1.0", SINCE_0_1_0), ("0.2.0", SINCE_0_2_0)];
+
+/// The receipts, ids and generations are those of a queue, a stream and a topic that are new.
+const SINCE_0_1_0: &str = "
     SET K:s hello | GET K:s | APPEND K:s x | STRLEN K:s | GETRANGE K:s 1 2 | SETRANGE K:s 1 y | GETSET K:s v | GETEX K:s EX 100
     TTL K:s | PTTL K:s | PEXPIRE K:s 100000 | EXPIRE K:s 100 | EXPIREAT K:s 9999999999 | PEXPIREAT K:s 9999999999999
     EXPIRETIME K:s | PEXPIRETIME K:s | PERSIST K:s | TYPE K:s | EXISTS K:s K:none | TOUCH K:s | DELIFEQ K:s v | SETNX K:s 1
@@ -43,8 +46,7 @@ const REQUESTS: &str = "
     T.READ STREAMS K:t[0] K:t[1] 0 0 | T.FORGET K:t g | T.DELETE K:t
 ";
 
-/// The same for the commands that version 0.1.0 lacks.
-const NEWER_REQUESTS: &str = "
+const SINCE_0_2_0: &str = "
     RPUSH K:mp a b c | LPOS K:mp b | LMPOP 2 K:mp K:l LEFT | BLMPOP 1 1 K:mp RIGHT COUNT 2
     MSETNX K:c 1 K:d 2 | INCRBYFLOAT K:c 0.5 | SUBSTR K:c 0 1 | LCS K:c K:d IDX | HINCRBYFLOAT K:h 2 0.5 | XSETID K:x 9-9
     HEXPIRE K:h 900 FIELDS 1 2 | HPEXPIRE K:h 900000 FIELDS 1 2 | HEXPIREAT K:h 9000000000 FIELDS 1 2 | HEXPIRETIME K:h FIELDS 1 2
@@ -93,13 +95,7 @@ fn form(reply: &str) -> String {
 }
 
 async fn ask(wire: &mut Wire, words: &[Bytes]) -> String {
-    let mut request = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        request.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        request.extend_from_slice(word);
-        request.extend_from_slice(b"\r\n");
-    }
-    wire.send(request).await;
+    wire.send(encode(words)).await;
     form(&shown(&wire.reply().await.expect("a reply")))
 }
 
@@ -110,7 +106,7 @@ const TOO_DEEP_FOR_0_1_0: [&str; 4] = ["XAUTOCLAIM", "T.GROUPS", "T.GROUP", "EXE
 async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
     let split =
         |text: &'static str| text.split(['|', '\n']).map(str::trim).filter(|it| !it.is_empty());
-    let mut requests: Vec<&str> = split(REQUESTS).chain(split(NEWER_REQUESTS)).collect();
+    let requests: Vec<&str> = REQUESTS.iter().flat_map(|(_, text)| split(text)).collect();
     for command in commands::all().iter().filter(|command| command.scope != Scope::Connection) {
         let is_asked = |request: &&str| {
             request.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case(command.name))
@@ -121,9 +117,9 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
             || matches!(command.group, Group::Scripting | Group::PubSub);
         assert!(is_elsewhere || requests.iter().any(is_asked), "{} is not tried", command.name);
     }
-    if (0..NODES).any(|node| cluster.version(node) == Version::Released) {
-        requests = split(REQUESTS).collect();
-    }
+    let all_nodes_know = |since| !(0..NODES).any(|node| cluster.version(node).is_before(since));
+    let known = REQUESTS.into_iter().filter(|(since, _)| all_nodes_know(*since));
+    let requests: Vec<&str> = known.flat_map(|(_, text)| split(text)).collect();
     for partition in 0..PARTITIONS {
         let mut expected: Option<Vec<(String, String)>> = None;
         for node in 0..NODES {
@@ -134,7 +130,7 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
             };
             for (expected, reply) in expected.iter().zip(&replies) {
                 let command = reply.0.split(' ').next().unwrap_or_default();
-                let is_known = cluster.version(node) == Version::Released
+                let is_known = cluster.version(node).is_before("0.2.0")
                     && TOO_DEEP_FOR_0_1_0.contains(&command)
                     && reply.1.starts_with("-UNKNOWNOUTCOME");
                 if !is_known {
@@ -167,7 +163,7 @@ async fn replies(
         let reply = ask(&mut wire, &words(request)).await;
         let is_lost = reply.contains("OUTCOME") || reply.contains("malformed");
         assert!(
-            !is_lost || cluster.version(node) == Version::Released,
+            !is_lost || cluster.version(node).is_before("0.2.0"),
             "{request} through node {node}: {reply}"
         );
         // What other nodes and partitions have is different.
@@ -194,8 +190,21 @@ async fn reply_of_every_command_is_the_same_through_every_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
+    assert_replies_are_the_same_beside(Release::last()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: needs the programs of older releases"]
+async fn reply_of_every_command_is_the_same_through_nodes_of_older_releases() {
+    for release in Release::older() {
+        assert_replies_are_the_same_beside(release).await;
+    }
+}
+
+async fn assert_replies_are_the_same_beside(release: &'static Release) {
     let places = (0..NODES).map(|_| Place::default()).collect();
-    let mut cluster = Cluster::start_version(Version::Released, places, PARTITIONS, &[]).await;
+    let mut cluster =
+        Cluster::start_version(Version::Released(release), places, PARTITIONS, &[]).await;
     // The first node is the one whose replies are expected of the others.
     cluster.terminate(0).await;
     cluster.set_version(0, Version::Current);

@@ -1,17 +1,31 @@
 //! The versions of Flin that nodes run in tests.
 
-use std::path::PathBuf;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
-/// Names the program `flin-node` of the last release. Nodes would refuse a variable that begins with `FLIN_`.
-const RELEASED_NODE: &str = "RELEASED_NODE";
+use flin_storage::feature_level::FeatureLevel;
+use serde::Deserialize;
+
+/// Names the folder that has a folder with the programs of each release.
+const RELEASES_DIR: &str = "RELEASES_DIR";
+
+static RELEASES: LazyLock<Vec<Release>> = LazyLock::new(|| {
+    #[derive(Deserialize)]
+    struct ReleaseList {
+        release: Vec<Release>,
+    }
+    let list = toml::from_str::<ReleaseList>(include_str!("../../../../releases.toml"));
+    list.expect("a list of releases").release
+});
 
 /// A version of Flin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
     /// The one under test.
     Current,
-    /// The last release.
-    Released,
+    /// An earlier one.
+    Released(&'static Release),
 }
 
 impl Version {
@@ -19,13 +33,60 @@ impl Version {
     pub fn program(self) -> PathBuf {
         match self {
             Version::Current => env!("CARGO_BIN_EXE_flin-node").into(),
-            Version::Released => {
-                let program = std::env::var_os(RELEASED_NODE).map(PathBuf::from);
-                program.filter(|program| program.is_file()).expect(
-                    "RELEASED_NODE has to name the program of the last release: run `cargo xtask test`, \
-                     which builds it",
-                )
-            }
+            Version::Released(release) => release.program(),
         }
+    }
+
+    /// Whether this is a release before `version`.
+    pub fn is_before(self, version: &str) -> bool {
+        let numbers = |version: &str| -> Vec<u32> {
+            version.split('.').map(|part| part.parse().expect("a number")).collect()
+        };
+        matches!(self, Version::Released(release) if numbers(&release.version) < numbers(version))
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Version::Current => f.write_str("this version"),
+            Version::Released(release) => f.write_str(&release.version),
+        }
+    }
+}
+
+/// An entry of `releases.toml`.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub struct Release {
+    pub version: String,
+    format: u32,
+}
+
+impl Release {
+    /// The last release, which usual tests run.
+    pub fn last() -> &'static Release {
+        RELEASES.last().expect("there is a release")
+    }
+
+    /// All releases before the last, which only long tests run.
+    pub fn older() -> &'static [Release] {
+        &RELEASES[..RELEASES.len() - 1]
+    }
+
+    /// The newest feature level that it knows.
+    pub fn level(&self) -> FeatureLevel {
+        FeatureLevel(self.format)
+    }
+
+    fn program(&self) -> PathBuf {
+        let program = std::env::var_os(RELEASES_DIR)
+            .map(|releases| Path::new(&releases).join(&self.version).join("flin-node"));
+        program.filter(|program| program.is_file()).unwrap_or_else(|| {
+            let tier = if self == Release::last() { "" } else { " --long" };
+            panic!(
+                "${RELEASES_DIR}/{}/flin-node is missing: run `cargo xtask test{tier}`, which builds it",
+                self.version
+            )
+        })
     }
 }

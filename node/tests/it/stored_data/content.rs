@@ -9,23 +9,24 @@ use sha2::{Digest as _, Sha256};
 use super::notation::{bytes, items, list, pairs, text, value};
 
 /// The first millisecond of 2100.
-const FAR_MS: u64 = 4_102_444_800_000;
+pub const FAR_MS: u64 = 4_102_444_800_000;
 /// Longer texts are described by their hash.
 const TEXT_BYTES_MAX: usize = 2_000;
 
-async fn ask<T: FromRedisValue>(redis: &mut MultiplexedConnection, request: &Cmd) -> T {
+/// Sends a request that has to succeed.
+pub async fn ask<T: FromRedisValue>(redis: &mut MultiplexedConnection, request: &Cmd) -> T {
     let reply = request.query_async(redis).await;
     reply.unwrap_or_else(|error| panic!("{:?}: {error}", request.args_iter().next()))
 }
 
 /// Sends a request that is written in words.
-async fn say(redis: &mut MultiplexedConnection, request: &str) -> Value {
+pub async fn say(redis: &mut MultiplexedConnection, request: &str) -> Value {
     let mut words = request.split(' ');
     let mut command = cmd(words.next().unwrap_or_default());
     ask(redis, command.arg(words.collect::<Vec<_>>())).await
 }
 
-/// Writes everything into a new cluster.
+/// Writes everything that format 1 has into a new cluster.
 pub async fn write(redis: &mut MultiplexedConnection) {
     write_strings(redis).await;
     write_collections(redis).await;
@@ -115,7 +116,7 @@ pub async fn write_late(redis: &mut MultiplexedConnection, numbers: impl Iterato
     }
 }
 
-/// A line for each key, in the order of the keys.
+/// A line for each key of the selected database, in the order of the keys.
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
     let (mut keys, mut cursor) = (Vec::<Vec<u8>>::new(), 0_u64);
     loop {
@@ -141,6 +142,9 @@ pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
                 list(members.iter().map(|member| bytes(member)))
             }
             "list" => value(&ask(redis, cmd("LRANGE").arg(&key).arg(0).arg(-1)).await),
+            "zset" => {
+                value(&ask(redis, cmd("ZRANGE").arg(&key).arg(&["0", "-1", "WITHSCORES"])).await)
+            }
             "stream" => read_stream(redis, &key).await,
             "queue" => read_queue(redis, &key).await,
             "topic" => value(&ask(redis, cmd("T.SHARDS").arg(&key)).await),

@@ -10,11 +10,13 @@ use redis::aio::MultiplexedConnection;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::processes::cluster::TIMEOUT;
+/// How long anything may take on a machine that is busy with other tests.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The addresses of the nodes are a part of stored data, so all use the same ports.
 const FIRST_PORT: &str = "7380";
-const PARTITIONS: &str = "16";
+/// Where the first node serves gRPC.
+pub const GRPC_URL: &str = "http://127.0.0.1:7381";
 static PORTS: Mutex<()> = Mutex::const_new(());
 
 /// A running cluster. Its nodes end with it.
@@ -28,10 +30,19 @@ pub struct DevCluster {
 impl DevCluster {
     /// Starts the cluster in a directory, or a new one, and returns once it serves.
     pub async fn start(data: &Path) -> Self {
+        Self::start_with(data, &["--partitions", "16"]).await
+    }
+
+    /// Starts one node with two partitions, whose backup has few files.
+    pub async fn start_small(data: &Path) -> Self {
+        Self::start_with(data, &["--nodes", "1", "--partitions", "2"]).await
+    }
+
+    async fn start_with(data: &Path, size: &[&str]) -> Self {
         let ports = PORTS.lock().await;
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            match start(data) {
+            match start(data, size) {
                 Ok((process, output)) => {
                     return DevCluster { process, _output: output, _ports: ports };
                 }
@@ -84,9 +95,11 @@ impl Drop for DevCluster {
 }
 
 /// Starts the program and waits until it is ready.
-fn start(data: &Path) -> Result<(Child, BufReader<ChildStdout>), String> {
+fn start(data: &Path, size: &[&str]) -> Result<(Child, BufReader<ChildStdout>), String> {
     let mut process = Command::new(env!("CARGO_BIN_EXE_flin-node"))
-        .args(["dev", "--base-port", FIRST_PORT, "--partitions", PARTITIONS, "--data"])
+        .args(["dev", "--base-port", FIRST_PORT])
+        .args(size)
+        .arg("--data")
         .arg(data)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

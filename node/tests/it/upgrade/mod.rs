@@ -1,8 +1,8 @@
-//! A cluster is upgraded from the last release to this version, while clients use it.
+//! A cluster is upgraded from a release to this version, while clients use it.
 //!
 //! Nodes of both versions run side by side for a while. They restart in random order, some of them go back to the release, one
-//! node joins and another is removed, so that snapshots go in both directions. Then all run this version, the upgrade is
-//! finalized, and the release does not start any more.
+//! node joins and another is removed, so that snapshots go in both directions. Then all run this version, and the upgrade
+//! is finalized. If that raises the feature level, the release does not start any more. Otherwise all nodes go back to it.
 
 mod keys;
 mod queues;
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use crate::processes::cluster::{Cluster, wait_for_exit};
 use crate::processes::place::Place;
-use crate::processes::version::Version;
+use crate::processes::version::{Release, Version};
 use crate::processes::{RETIRED, UNUSABLE_DATA, settled};
 use crate::resp::wire::Wire;
 use crate::storm::clients::Client;
@@ -44,6 +44,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A cluster that is upgraded.
 struct Upgrade {
+    release: &'static Release,
     cluster: Cluster,
     random: StdRng,
     recorder: Arc<HistoryRecorder>,
@@ -52,18 +53,24 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    async fn begin(seed: u64) -> Self {
+    async fn begin(release: &'static Release, seed: u64) -> Self {
         let places = (0..FIRST_MEMBERS).map(|_| Place::default()).collect();
-        let released = Version::Released;
+        let released = Version::Released(release);
         let mut cluster = Cluster::start_version(released, places, PARTITIONS, &SETTINGS).await;
         assert_eq!(cluster.reserve(), JOINING);
         Upgrade {
+            release,
             cluster,
             random: StdRng::seed_from_u64(seed),
             recorder: Arc::new(HistoryRecorder::new()),
             keys: Keys::default(),
             began: Instant::now(),
         }
+    }
+
+    /// Whether this version knows a feature level that the release does not.
+    fn raises_level(&self) -> bool {
+        self.release.level() < FeatureLevel::NEWEST
     }
 
     /// Runs nodes of both versions at the same time. In the end all but one run this version.
@@ -75,7 +82,7 @@ impl Upgrade {
         self.all_settled().await;
         self.assert_got_snapshots(JOINING).await;
 
-        for (node, version) in restarts(&mut self.random) {
+        for (node, version) in restarts(self.release, &mut self.random) {
             self.restart(node, version).await;
         }
         let leaving = self.random.random_range(0..FIRST_MEMBERS);
@@ -85,17 +92,33 @@ impl Upgrade {
             }
         }
         // Now it is the other way round.
-        self.replace(leaving, Version::Released).await;
+        self.replace(leaving, Version::Released(self.release)).await;
         self.assert_got_snapshots(leaving).await;
 
-        let mut wire = Wire::connect(self.cluster.resp_address(JOINING).parse().unwrap()).await;
-        let refused = wire.ask("ACL SETUSER ada").await;
-        assert!(refused.contains("finalize the upgrade"), "{refused}");
-        let older = self.cluster.finalize_upgrade(JOINING).await.expect_err("a node is older");
-        let reason = format!("n{leaving} runs Flin 0.1.0, which is older than others");
-        assert!(older.message().starts_with(&reason), "{older}");
+        self.assert_level_stays(leaving).await;
         self.stop_clients(queues, streams).await;
         self.compare_replicas().await;
+    }
+
+    /// While the node `older` runs the release, the cluster offers what the level of the release has, and no more.
+    async fn assert_level_stays(&self, older: usize) {
+        let mut wire = Wire::connect(self.cluster.resp_address(JOINING).parse().unwrap()).await;
+        let reply = wire.ask("ACL SETUSER ada").await;
+        if self.release.level() < FeatureLevel::SECOND {
+            assert!(reply.contains("finalize the upgrade"), "{reply}");
+        } else {
+            assert_eq!(reply, "OK");
+        }
+
+        let finalized = self.cluster.finalize_upgrade(JOINING).await;
+        if self.raises_level() {
+            let refused = finalized.expect_err("a node is older");
+            let version = &self.release.version;
+            let reason = format!("n{older} runs Flin {version}, which is older than others");
+            assert!(refused.message().starts_with(&reason), "{refused}");
+        } else {
+            assert_eq!(finalized.expect("there is nothing to finalize"), self.release.level());
+        }
     }
 
     /// Upgrades the last node and finalizes the upgrade.
@@ -106,7 +129,7 @@ impl Upgrade {
         }
         self.all_settled().await;
         let (queues, streams) = self.start_clients("finalized").await;
-        self.cluster.ask(JOINING, |answer| answer.feature_level == FeatureLevel::FIRST.0).await;
+        self.cluster.ask(JOINING, |answer| answer.feature_level == self.release.level().0).await;
         let level = self.cluster.finalize_upgrade(self.random.random_range(0..NODES)).await;
         assert_eq!(level.expect("all nodes run this version"), FeatureLevel::NEWEST);
         for node in 0..NODES {
@@ -133,18 +156,32 @@ impl Upgrade {
         for node in 0..NODES {
             let data = self.cluster.data(node);
             let before = files(&data);
-            self.cluster.set_version(node, Version::Released);
+            self.cluster.set_version(node, Version::Released(self.release));
             let mut process = self.cluster.command(node).spawn().expect("flin-node starts");
             assert_eq!(wait_for_exit(&mut process).await.code(), Some(UNUSABLE_DATA));
             let reason = format!(
-                "the data directory {} has format 2, this version reads up to 1; start the newer version of \
+                "the data directory {} has format {}, this version reads up to {}; start the newer version of \
                  Flin again",
-                data.display()
+                data.display(),
+                FeatureLevel::NEWEST,
+                self.release.level()
             );
             let log = self.cluster.log(node);
             assert!(log.contains(&reason), "{reason}\nis not in\n{log}");
             assert!(before == files(&data), "the release changed {}", data.display());
         }
+    }
+
+    /// All nodes run the release again, which has everything that was ever written and serves clients.
+    async fn go_back(&mut self) {
+        for node in 0..NODES {
+            self.cluster.set_version(node, Version::Released(self.release));
+            self.cluster.launch(node);
+        }
+        self.all_settled().await;
+        let (queues, streams) = self.start_clients("returned").await;
+        self.stop_clients(queues, streams).await;
+        self.read_after_kill().await;
     }
 
     async fn start_clients(&mut self, phase: &str) -> (Queues, Streams) {
@@ -180,7 +217,7 @@ impl Upgrade {
         }
         self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.recorder)).await;
         let end = if crash { "a crash" } else { "an orderly end" };
-        self.report(&format!("node {node} runs {version:?} after {end}"));
+        self.report(&format!("node {node} runs {version} after {end}"));
     }
 
     /// Removes a node from the cluster. It joins again as a new node with a version.
@@ -197,7 +234,7 @@ impl Upgrade {
         self.cluster.launch(node);
         self.all_settled().await;
         assert!(self.cluster.member(JOINING, node).await.node_id > member.node_id);
-        self.report(&format!("node {node} was removed, and joined again with {version:?}"));
+        self.report(&format!("node {node} was removed, and joined again with {version}"));
     }
 
     async fn assert_got_snapshots(&self, node: usize) {
@@ -245,7 +282,7 @@ fn client(cluster: &Cluster, random: &mut StdRng, recorder: &Arc<HistoryRecorder
 }
 
 /// Which node restarts with which version: every first member is upgraded, and at least one node goes back in between.
-fn restarts(random: &mut StdRng) -> Vec<(usize, Version)> {
+fn restarts(release: &'static Release, random: &mut StdRng) -> Vec<(usize, Version)> {
     let mut nodes: Vec<usize> = (0..FIRST_MEMBERS).collect();
     nodes.shuffle(random);
     let mut upgraded = vec![JOINING];
@@ -255,7 +292,7 @@ fn restarts(random: &mut StdRng) -> Vec<(usize, Version)> {
         upgraded.push(node);
         if position == 0 || random.random_bool(0.5) {
             let back = upgraded.swap_remove(random.random_range(0..upgraded.len()));
-            restarts.push((back, Version::Released));
+            restarts.push((back, Version::Released(release)));
         }
     }
     restarts
@@ -275,19 +312,35 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cluster_is_upgraded_while_clients_use_it_and_the_release_may_come_back_until_the_end() {
+async fn upgrade_from(release: &'static Release) {
     let seed = std::env::var("UPGRADE_SEED").map_or_else(
         |_| rand::random::<u32>().into(),
         |seed| seed.parse::<u64>().expect("UPGRADE_SEED is a number"),
     );
-    println!("UPGRADE_SEED={seed}");
+    println!("from {}, UPGRADE_SEED={seed}", release.version);
     let all = async {
-        let mut upgrade = Upgrade::begin(seed).await;
+        let mut upgrade = Upgrade::begin(release, seed).await;
         upgrade.mix_versions().await;
         upgrade.finalize().await;
         upgrade.read_after_kill().await;
-        upgrade.assert_release_is_refused().await;
+        if upgrade.raises_level() {
+            upgrade.assert_release_is_refused().await;
+        } else {
+            upgrade.go_back().await;
+        }
     };
     timeout(TIMEOUT, all).await.expect("the upgrade ends in time");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_is_upgraded_while_clients_use_it_and_the_release_may_come_back_until_the_end() {
+    upgrade_from(Release::last()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: needs the programs of older releases"]
+async fn cluster_is_upgraded_from_each_older_release() {
+    for release in Release::older() {
+        upgrade_from(release).await;
+    }
 }

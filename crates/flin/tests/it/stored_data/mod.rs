@@ -1,30 +1,28 @@
 //! Databases that released versions have stored, opened by this version.
 //!
-//! `crates/flin/tests/stored-data` has an archive for each format: a database that was closed, and one whose process was killed
-//! after it had written more. `docs/FORMATS.md` says how to add a format.
+//! `crates/flin/tests/stored-data` has an archive for each format: a database that was closed, one whose process was killed
+//! after it had written more, and from format 2 on one that was restored from a backup, which alone raises the format of a
+//! directory. `cargo xtask record-release` adds an archive: it compiles this module against the crates of the release, so the
+//! module uses no other one of these tests.
 
 mod content;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use flin::Flin;
+use flin::{Backups, Flin};
 
 /// Keys that were written just before the process ended without closing the database: `late/0` is `0`, and so on.
 const LATE_KEYS: u64 = 300;
 /// An environment variable with the directory for a process that ends like this.
 const CHILD_DIR: &str = "FLIN_TEST_STORED_DATA_DIR";
 
-fn archive(format: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/stored-data/format-{format}.tar.zst"))
-}
-
 fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
     let mut tar = Command::new("tar");
     tar.args(arguments).arg("--file").arg(archive).arg("--directory").arg(folder);
     if arguments.contains(&"--create") {
         // Without the messages of RocksDB, which name the machine.
-        tar.args(["--exclude=LOG*", "closed", "killed"]);
+        tar.args(["--exclude=LOG*", "closed", "killed", "restored"]);
     }
     let output = tar.output().expect("tar starts");
     let said = String::from_utf8_lossy(&output.stderr);
@@ -41,27 +39,49 @@ fn check(folder: &Path) {
     }
 }
 
-#[test]
-fn databases_of_format_1_are_all_there() {
-    let directory = tempfile::tempdir().unwrap();
-    tar(&["--extract"], &archive("1"), directory.path());
-    check(directory.path());
+fn check_restored(folder: &Path) {
+    content::check(&Flin::open(folder.join("restored")).unwrap(), 0);
 }
 
-/// With `NEW_FORMAT=N` this writes the archive for format N.
+/// A test of `xtask` checks that the format of each release has an archive.
+#[test]
+fn databases_of_every_format_are_all_there() {
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored-data");
+    let archives: Vec<_> = samples.read_dir().unwrap().map(|file| file.unwrap().path()).collect();
+    assert!(!archives.is_empty());
+    for archive in archives {
+        println!("{}", archive.display());
+        let directory = tempfile::tempdir().unwrap();
+        tar(&["--extract"], &archive, directory.path());
+        check(directory.path());
+        if !archive.ends_with("format-1.tar.zst") {
+            check_restored(directory.path());
+        }
+    }
+}
+
+/// With `NEW_SAMPLE` this keeps the databases as a sample.
 #[test]
 fn new_databases_have_the_content_of_stored_ones() {
     let directory = tempfile::tempdir().unwrap();
-    content::write(&Flin::open(directory.path().join("closed")).unwrap()).unwrap();
+    let open = |name: &str| Flin::open(directory.path().join(name)).unwrap();
+    let (db, backups) = (open("closed"), Backups::folder(directory.path().join("backups")));
+    content::write(&db).unwrap();
+    db.backup(&backups).unwrap();
+    drop(db);
+    open("restored").restore(&backups, None).unwrap();
+
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.args(["--exact", "stored_data::child_process_ends_without_closing_the_database"]);
     let status = child.env(CHILD_DIR, directory.path().join("killed")).status().unwrap();
     assert!(!status.success(), "it aborts");
-    if let Ok(format) = std::env::var("NEW_FORMAT") {
+
+    if let Ok(sample) = std::env::var("NEW_SAMPLE") {
         let create = ["--create", "--sparse", "--zstd", "--owner=0", "--group=0"];
-        tar(&create, &archive(&format), directory.path());
+        tar(&create, format!("{sample}.tar.zst").as_ref(), directory.path());
     }
     check(directory.path());
+    check_restored(directory.path());
 }
 
 #[test]

@@ -1,0 +1,114 @@
+//! The content of stored backups, and the test that writes one. `processes/backup.rs` restores them.
+
+use std::path::Path;
+
+use flin_backup::{Archiver, Folder, GrpcCluster, Passphrase, Repository, Selection};
+use redis::aio::MultiplexedConnection;
+use redis::{Cmd, Value};
+use tempfile::TempDir;
+use tokio::runtime::Handle;
+use tokio::task::block_in_place;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Endpoint;
+use tonic::{Request, Status};
+
+use super::dev_cluster::{DevCluster, GRPC_URL, TIMEOUT};
+use super::{FOLDER, format_of, new_sample};
+
+/// One of everything. A `~` stands for a space.
+pub const WRITES: [&str; 21] = [
+    "SET text hello PXAT 4102444800000",
+    "HSET hash a 1 b 2",
+    "HPEXPIREAT hash 4102444800000 FIELDS 1 a",
+    "SADD set a b c",
+    "RPUSH list a b c",
+    "ZADD ranks 2 b 1 a 3 c",
+    "XADD stream 1-1 n 1",
+    "XADD stream 2-1 n 2",
+    "XGROUP CREATE stream readers 0",
+    "XREADGROUP GROUP readers ada COUNT 1 STREAMS stream >",
+    "Q.PUSH jobs VALUES first second",
+    "Q.CONFIG spread shards 4",
+    "Q.PUSH spread VALUES a b c d",
+    "T.CREATE topic 2",
+    "XADD topic[0] 5-1 n 1",
+    "T.SEEK topic billing 3-0",
+    "SCRIPT LOAD return~1",
+    "FUNCTION LOAD #!lua~name=library\nredis.register_function('two',function()~return~2~end)",
+    "SELECT 7",
+    "SET text seven",
+    "SELECT 0",
+];
+/// Requests that show all of it.
+pub const READS: [&str; 20] = [
+    "GET text",
+    "PEXPIRETIME text",
+    "HGETALL hash",
+    "HPEXPIRETIME hash FIELDS 2 a b",
+    "SMEMBERS set",
+    "LRANGE list 0 -1",
+    "ZRANGE ranks 0 -1 WITHSCORES",
+    "XRANGE stream - +",
+    "XINFO GROUPS stream",
+    "XPENDING stream readers",
+    "Q.LEN jobs",
+    "Q.LEN spread",
+    "Q.CONFIG spread",
+    "T.GROUP topic billing",
+    "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0",
+    "FCALL two 0",
+    "SELECT 7",
+    "GET text",
+    "KEYS *",
+    "SELECT 0",
+];
+/// So many of the writes are in the snapshots of a sample. The others are in its log.
+const WRITES_IN_SNAPSHOTS: usize = 11;
+
+/// A request that is written as those of [`WRITES`] are.
+pub fn command(line: &str) -> Cmd {
+    let mut command = Cmd::new();
+    command.arg(line.split(' ').map(|word| word.replace('~', " ")).collect::<Vec<_>>());
+    command
+}
+
+/// The backups in a folder, with the passphrase of the samples.
+pub fn encrypted(folder: &Path) -> Repository {
+    let passphrase =
+        Passphrase::new("a passphrase for tests").expect("it is long enough").without_stretching();
+    Repository { passphrase: Some(passphrase), ..Repository::new(Folder::new(folder)) }
+}
+
+/// A line for each request, with its reply.
+async fn transcript(redis: &mut MultiplexedConnection, lines: &[&str]) -> String {
+    let mut replies = String::new();
+    for line in lines {
+        let reply: Value = command(line).query_async(redis).await.expect(line);
+        replies += &format!("{line}: {reply:?}\n");
+    }
+    replies
+}
+
+/// With `NEW_SAMPLE` this keeps the backup as a sample.
+#[tokio::test(flavor = "multi_thread")]
+async fn new_backup_is_complete() {
+    let directory = TempDir::new().expect("a temporary directory");
+    let data = directory.path().join(FOLDER);
+    let cluster = DevCluster::start_small(&data).await;
+    let folder = new_sample(format_of(&data)).unwrap_or_else(|| directory.path().join("backup"));
+    let repository = encrypted(&folder);
+    let channel = Endpoint::from_static(GRPC_URL).timeout(TIMEOUT).connect_lazy();
+    let without_credentials: fn(Request<()>) -> Result<Request<()>, Status> = Ok;
+    let service = InterceptedService::new(channel, without_credentials);
+    let source = GrpcCluster::new(service, Handle::current());
+
+    let mut redis = cluster.redis().await;
+    transcript(&mut redis, &WRITES[..WRITES_IN_SNAPSHOTS]).await;
+    block_in_place(|| repository.create(&source, Some("sample"))).unwrap();
+    transcript(&mut redis, &WRITES[WRITES_IN_SNAPSHOTS..]).await;
+    std::fs::write(folder.with_extension("txt"), transcript(&mut redis, &READS).await).unwrap();
+    block_in_place(|| Archiver::new(&repository, &source).round(|gap| panic!("{gap}"))).unwrap();
+    cluster.stop();
+
+    assert_eq!(repository.verify(&Selection::default()).unwrap().keys, 7);
+}
