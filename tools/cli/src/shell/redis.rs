@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use clap::CommandFactory as _;
-use flin_resp::{Limits, Protocol, ReplyDecoder, RequestDecoder, Value, commands};
-use flin_tls::{Connector, Stream};
+use flin_resp::{Limits, RequestDecoder, Value, commands};
+use flin_resp_client::{self as client, Connection};
+use flin_tls::Connector;
 use serde::{Serialize, Serializer};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::timeout;
 
 use super::ShellLine;
 use crate::connection::{Target, password};
@@ -50,18 +49,16 @@ pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>, Failure> {
 pub(crate) struct Redis {
     address: String,
     connector: Connector,
-    /// The request AUTH, if there is a password.
-    auth: Option<Vec<Bytes>>,
-    connection: Option<RespConnection>,
+    user: Option<Bytes>,
+    password: Option<Bytes>,
+    connection: Option<Connection>,
 }
 
 impl Redis {
     pub(super) fn new(address: String, target: &Target) -> Result<Redis, Failure> {
-        let auth = password(target, |name| std::env::var(name).ok())?.map(|password| {
-            let words = ["AUTH"].into_iter().chain(target.user()).chain([password.as_str()]);
-            words.map(|word| Bytes::from(word.to_owned())).collect()
-        });
-        Ok(Redis { address, connector: target.connector()?, auth, connection: None })
+        let user = target.user().map(|user| Bytes::from(user.to_owned()));
+        let password = password(target, |name| std::env::var(name).ok())?.map(Bytes::from);
+        Ok(Redis { address, connector: target.connector()?, user, password, connection: None })
     }
 
     /// Sends a command, and prints the reply.
@@ -75,7 +72,7 @@ impl Redis {
             Some(connection) => connection,
             None => self.connect().await?,
         };
-        let reply = connection.ask(words).await.map_err(|error| self.broken(&error))?;
+        let reply = connection.call(&words).await.map_err(|error| self.broken(&error))?;
         self.connection = Some(connection);
         match reply {
             Value::Error(words) => Err(Failure::Reply(words.into_owned())),
@@ -86,51 +83,30 @@ impl Redis {
         }
     }
 
-    async fn connect(&self) -> Result<RespConnection, Failure> {
-        let failed = |error: io::Error| Failure::ConnectResp {
+    async fn connect(&self) -> Result<Connection, Failure> {
+        // A blocking command may wait for ever.
+        let options = client::Options {
+            connect_timeout: CONNECT_TIMEOUT,
+            io_timeout: Duration::MAX,
+            limits: Limits::default(),
+        };
+        let connection = Connection::open(&self.connector, &self.address, options).await;
+        let mut connection = connection.map_err(|error| Failure::ConnectResp {
             address: self.address.clone(),
             reason: error.to_string(),
-        };
-        let connecting = timeout(CONNECT_TIMEOUT, self.connector.connect(&self.address));
-        let stream = connecting.await.map_err(|_| failed(io::ErrorKind::TimedOut.into()))?;
-        let stream = stream.map_err(failed)?;
-        let mut connection = RespConnection { stream, input: BytesMut::new() };
-        if let Some(words) = self.auth.clone() {
-            let reply = connection.ask(words).await.map_err(|error| self.broken(&error))?;
-            if let Value::Error(words) = reply {
-                let (address, words) = (self.address.clone(), words.into_owned());
-                return Err(Failure::Password { address, words });
+        })?;
+        let Some(password) = self.password.clone() else { return Ok(connection) };
+        match connection.log_in(self.user.clone(), password).await {
+            Ok(Value::Error(words)) => {
+                Err(Failure::Password { address: self.address.clone(), words: words.into_owned() })
             }
+            Ok(_) => Ok(connection),
+            Err(error) => Err(self.broken(&error)),
         }
-        Ok(connection)
     }
 
-    fn broken(&self, error: &io::Error) -> Failure {
+    fn broken(&self, error: &client::Error) -> Failure {
         Failure::Unclear { address: self.address.clone(), words: error.to_string() }
-    }
-}
-
-struct RespConnection {
-    stream: Stream,
-    input: BytesMut,
-}
-
-impl RespConnection {
-    async fn ask(&mut self, words: Vec<Bytes>) -> io::Result<Value> {
-        let mut request = BytesMut::new();
-        let words = words.into_iter().map(Value::Bulk).collect();
-        Value::Array(words).encode(Protocol::Resp2, &mut request);
-        self.stream.write_all(&request).await?;
-        self.stream.flush().await?;
-        loop {
-            let reply = ReplyDecoder::default().decode(&mut self.input);
-            if let Some(reply) = reply.map_err(io::Error::other)? {
-                return Ok(reply);
-            }
-            if self.stream.read_buf(&mut self.input).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
     }
 }
 

@@ -93,7 +93,7 @@ impl Replica {
     }
 
     fn decode(&mut self) -> Result<Vec<Request>, Error> {
-        let (input, mut requests) = (&mut self.connection.input, Vec::new());
+        let (input, mut requests) = (self.connection.input(), Vec::new());
         while requests.len() < REQUESTS_MAX {
             let before = input.len();
             let request =

@@ -1,0 +1,136 @@
+//! One connection to a RESP server, with or without TLS, for the commands of `flin`.
+//!
+//! It returns replies as they are, and neither reconnects nor retries. Applications use `flin-client`.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use flin_resp::{Limits, Protocol, ReplyDecoder, ReplyError, Value};
+use flin_tls::{Connector, Stream};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+const READ_BYTES: usize = 256 << 10;
+
+/// A connection to a server. After an [`Error`] or a cancelled call, replies no longer match requests.
+pub struct Connection {
+    stream: Stream,
+    options: Options,
+    /// What was received and not decoded yet. A replica reads the stream after `PSYNC` from here.
+    pub input: BytesMut,
+}
+
+/// The deadlines and limits of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// How long connecting may take, with the TLS handshake.
+    pub connect_timeout: Duration,
+    /// How long sending may take, and how long the server may be silent while a reply is due.
+    pub io_timeout: Duration,
+    /// The limits of one reply.
+    pub limits: Limits,
+}
+
+/// Why a request got no reply.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The network or TLS failed, or a deadline passed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The server closed the connection.
+    #[error("unexpected end of file")]
+    Closed,
+    /// The server sent something that is not a reply within the limits.
+    #[error(transparent)]
+    Protocol(#[from] ReplyError),
+}
+
+impl Connection {
+    /// Connects to `address`, host and port.
+    ///
+    /// # Errors
+    /// Those of [`Connector::connect`], and [`io::ErrorKind::TimedOut`].
+    pub async fn open(connector: &Connector, address: &str, options: Options) -> io::Result<Self> {
+        let stream = tokio::time::timeout(options.connect_timeout, connector.connect(address));
+        Ok(Connection { stream: stream.await??, options, input: BytesMut::new() })
+    }
+
+    /// Logs in, as the default user without `user`. Returns the reply, which is an error if the server refuses.
+    pub async fn log_in(&mut self, user: Option<Bytes>, password: Bytes) -> Result<Value, Error> {
+        let request: Vec<_> = ["AUTH".into()].into_iter().chain(user).chain([password]).collect();
+        self.call(&request).await
+    }
+
+    /// Sends a request and returns its reply.
+    pub async fn call(&mut self, request: &[Bytes]) -> Result<Value, Error> {
+        Ok(self.pipeline([request]).await?.remove(0))
+    }
+
+    /// Returns one reply for each request. It reads while it writes, because a server may stop
+    /// reading until its replies are taken.
+    pub async fn pipeline(
+        &mut self,
+        requests: impl IntoIterator<Item = impl AsRef<[Bytes]>>,
+    ) -> Result<Vec<Value>, Error> {
+        let (mut output, mut count) = (BytesMut::new(), 0);
+        for request in requests {
+            encode(request.as_ref(), &mut output);
+            count += 1;
+        }
+
+        let Options { io_timeout, limits, .. } = self.options;
+        let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
+        let receiving = async {
+            let mut replies = Vec::with_capacity(count);
+            while replies.len() < count {
+                match ReplyDecoder::new(limits).decode(&mut self.input)? {
+                    Some(reply) => replies.push(reply),
+                    None => receive(&mut reader, &mut self.input, io_timeout).await?,
+                }
+            }
+            Ok(replies)
+        };
+        Ok(tokio::try_join!(send(&mut writer, &output, io_timeout), receiving)?.1)
+    }
+
+    /// Sends a request without waiting for a reply.
+    pub async fn send(&mut self, request: &[Bytes]) -> Result<(), Error> {
+        let mut output = BytesMut::new();
+        encode(request, &mut output);
+        send(&mut self.stream, &output, self.options.io_timeout).await
+    }
+
+    /// Waits for more [`input`](Self::input). The connection stays usable if `timeout` passes.
+    pub async fn receive(&mut self, timeout: Duration) -> Result<(), Error> {
+        receive(&mut self.stream, &mut self.input, timeout).await
+    }
+}
+
+fn encode(request: &[Bytes], output: &mut BytesMut) {
+    Value::Array(request.iter().cloned().map(Value::Bulk).collect())
+        .encode(Protocol::Resp2, output);
+}
+
+async fn send(
+    stream: &mut (impl AsyncWrite + Unpin),
+    output: &[u8],
+    timeout: Duration,
+) -> Result<(), Error> {
+    let sending = async {
+        stream.write_all(output).await?;
+        stream.flush().await
+    };
+    Ok(tokio::time::timeout(timeout, sending).await.map_err(io::Error::from)??)
+}
+
+async fn receive(
+    stream: &mut (impl AsyncRead + Unpin),
+    input: &mut BytesMut,
+    timeout: Duration,
+) -> Result<(), Error> {
+    input.reserve(READ_BYTES);
+    match tokio::time::timeout(timeout, stream.read_buf(input)).await.map_err(io::Error::from)?? {
+        0 => Err(Error::Closed),
+        _ => Ok(()),
+    }
+}
