@@ -32,11 +32,12 @@ use flin_proto::keys::{
     ScanRequest, SetRequest,
 };
 use flin_storage::ids::ClusterId;
+use flin_tls::{Connector, grpc_endpoint};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
@@ -92,9 +93,9 @@ impl TestServer {
         let serving =
             serve(listener, cluster.clone(), node.clone(), node.clone(), options, stop.clone());
         let task = tokio::spawn(async move { serving.await.unwrap() });
-        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+        let endpoint = grpc_endpoint(&address.to_string(), Duration::from_secs(60)).unwrap();
         let endpoint = endpoint.initial_stream_window_size(WINDOW_BYTES);
-        let channel = endpoint.connect().await.unwrap();
+        let channel = Connector::plain().channel(&endpoint).await.unwrap();
         TestServer { cluster, node, memory, channel, stop, task }
     }
 

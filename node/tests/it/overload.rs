@@ -13,7 +13,7 @@ use tokio::sync::Barrier;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::processes::cluster::{Cluster, TIMEOUT};
-use crate::resp::wire::Wire;
+use crate::resp::wire::{Wire, encode};
 
 const MIB: usize = 1 << 20;
 /// The largest value.
@@ -39,13 +39,7 @@ async fn assert_peak(cluster: &Cluster, nodes: usize, mebibytes: f64) {
 
 /// A request as bulk strings.
 fn request(parts: &[&[u8]]) -> Vec<u8> {
-    let mut request = format!("*{}\r\n", parts.len()).into_bytes();
-    for part in parts {
-        request.extend_from_slice(format!("${}\r\n", part.len()).as_bytes());
-        request.extend_from_slice(part);
-        request.extend_from_slice(b"\r\n");
-    }
-    request
+    encode(parts)
 }
 
 /// A value that cannot be taken for that of another `number`.

@@ -1,36 +1,29 @@
-//! A connection that says exactly what it is told.
+//! A [`Wire`] to Redis or to Flin, for requests that are lists of words.
 
 use std::io;
 use std::path::Path;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use flin_resp::{Protocol, ReplyDecoder, Value};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use bytes::Bytes;
+use flin_resp::{Protocol, Value};
 use tokio::net::{TcpStream, UnixStream};
-use tokio::time::timeout;
+use tokio_util::either::Either;
 
 use super::{Request, shown};
-use crate::processes::cluster::TIMEOUT;
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+use crate::resp::wire::{Wire, encode};
 
 pub struct Connection {
-    stream: Box<dyn Stream>,
-    input: BytesMut,
+    pub wire: Wire<Either<UnixStream, TcpStream>>,
 }
 
 impl Connection {
     pub async fn unix(path: &Path) -> io::Result<Self> {
-        let stream = UnixStream::connect(path).await?;
-        Ok(Connection { stream: Box::new(stream), input: BytesMut::new() })
+        Ok(Connection { wire: Wire::new(Either::Left(UnixStream::connect(path).await?)) })
     }
 
     pub async fn tcp(address: &str) -> Self {
         let stream = TcpStream::connect(address).await.expect("the node listens");
         stream.set_nodelay(true).expect("a socket option");
-        Connection { stream: Box::new(stream), input: BytesMut::new() }
+        Connection { wire: Wire::new(Either::Right(stream)) }
     }
 
     /// Chooses the protocol.
@@ -41,9 +34,8 @@ impl Connection {
     }
 
     pub async fn send(&mut self, requests: &[Request]) {
-        let mut wire = BytesMut::new();
-        requests.iter().for_each(|request| encode(request, &mut wire));
-        self.stream.write_all(&wire).await.expect("the server reads");
+        let encoded: Vec<_> = requests.iter().map(|request| encode(request)).collect();
+        self.wire.send(encoded.concat()).await;
     }
 
     /// Everything that the server sends before its reply to a PING.
@@ -76,36 +68,7 @@ impl Connection {
 
     /// The next reply or message; a failure names `request`.
     pub async fn reply(&mut self, request: &[Bytes]) -> Value {
-        loop {
-            if let Some(reply) =
-                ReplyDecoder::default().decode(&mut self.input).expect("replies are RESP")
-            {
-                return reply;
-            }
-            let read = timeout(TIMEOUT, self.stream.read_buf(&mut self.input)).await;
-            let read = read.unwrap_or_else(|_| panic!("no reply in time to {}", shown(request)));
-            let read = read.expect("the connection lasts");
-            assert!(read > 0, "the connection was closed upon {}", shown(request));
-        }
-    }
-
-    /// Sends bytes, says that nothing follows, and returns all that comes back.
-    pub async fn answer_to(mut self, stream: &[u8]) -> Vec<u8> {
-        self.stream.write_all(stream).await.expect("the server reads");
-        // Whoever was told that the stream is broken may have closed it already.
-        let _ = self.stream.shutdown().await;
-        let mut answer = Vec::new();
-        let read = timeout(TIMEOUT, self.stream.read_to_end(&mut answer)).await;
-        let _ = read.expect("an end in time");
-        answer
-    }
-}
-
-fn encode(request: &[Bytes], wire: &mut BytesMut) {
-    wire.put_slice(format!("*{}\r\n", request.len()).as_bytes());
-    for argument in request {
-        wire.put_slice(format!("${}\r\n", argument.len()).as_bytes());
-        wire.put_slice(argument);
-        wire.put_slice(b"\r\n");
+        let reply = self.wire.try_reply().await;
+        reply.unwrap_or_else(|error| panic!("no reply to {}: {error}", shown(request)))
     }
 }

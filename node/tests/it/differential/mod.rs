@@ -66,8 +66,8 @@ async fn broken_and_inline_requests_are_answered_as_redis_does() {
     let address = cluster.resp_address(0);
     let mut wrong = Vec::new();
     for (stream, reason) in differences::STREAMS {
-        let expected = redis.connect().await.answer_to(stream).await;
-        let answer = Connection::tcp(&address).await.answer_to(stream).await;
+        let expected = redis.connect().await.wire.answer_to(stream).await;
+        let answer = Connection::tcp(&address).await.wire.answer_to(stream).await;
         if (expected == answer) != reason.is_none() {
             let [stream, expected, answer] =
                 [*stream, &expected, &answer].map(|bytes| bytes.escape_ascii().to_string());

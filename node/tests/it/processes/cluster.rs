@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{Cluster as Answer, ConfirmFormedRequest, GetClusterRequest};
+use flin_tls::{Connector, grpc_endpoint};
 use redis::aio::MultiplexedConnection;
 use rustix::process::{Pid, Signal};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::timeout;
+use tonic::transport::{Channel, Endpoint};
 
 use super::place::{Place, free_ports};
 use super::version::Version;
@@ -357,17 +359,16 @@ impl Cluster {
         &self,
         node: usize,
         wanted: impl Fn(&Answer) -> bool,
-    ) -> AdminClient<tonic::transport::Channel> {
+    ) -> AdminClient<Channel> {
         self.ask(node, wanted).await;
-        AdminClient::connect(self.grpc_address(node)).await.expect("it has just answered")
+        AdminClient::new(self.channel(node))
     }
 
     /// Asks a node about the cluster until the answer is as wanted; that is returned.
     pub async fn ask(&self, node: usize, wanted: impl Fn(&Answer) -> bool) -> Answer {
-        let address = self.grpc_address(node);
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let answer = match timeout(ANSWER_TIME, get_cluster(address.clone())).await {
+            let answer = match timeout(ANSWER_TIME, get_cluster(self.channel(node))).await {
                 Ok(Ok(answer)) if wanted(&answer) => return answer,
                 Ok(Ok(answer)) => format!("{answer:?}"),
                 Ok(Err(error)) => error,
@@ -396,9 +397,14 @@ impl Cluster {
         }
     }
 
-    /// The URL of a node's gRPC port.
-    pub fn grpc_address(&self, node: usize) -> String {
-        format!("http://{}", self.nodes[node].addresses()[1])
+    /// A node's gRPC port.
+    pub fn grpc_endpoint(&self, node: usize) -> Endpoint {
+        grpc_endpoint(&self.nodes[node].addresses()[1], TIMEOUT).expect("an address")
+    }
+
+    /// A gRPC channel to a node, without TLS. It connects at its first call.
+    pub fn channel(&self, node: usize) -> Channel {
+        Connector::plain().lazy_channel(&self.grpc_endpoint(node))
     }
 
     /// What a node answers on its HTTP port.
@@ -471,9 +477,8 @@ impl Drop for Cluster {
     }
 }
 
-async fn get_cluster(address: String) -> Result<Answer, String> {
-    let mut admin = AdminClient::connect(address).await.map_err(|error| error.to_string())?;
-    let answer = admin.get_cluster(GetClusterRequest {}).await;
+async fn get_cluster(channel: Channel) -> Result<Answer, String> {
+    let answer = AdminClient::new(channel).get_cluster(GetClusterRequest {}).await;
     answer.map(tonic::Response::into_inner).map_err(|status| status.to_string())
 }
 

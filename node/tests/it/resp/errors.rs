@@ -5,7 +5,7 @@ use flin_node::resp::Mode;
 use tokio::net::TcpStream;
 
 use super::fake::{Store, open, options, proxy, proxy_with_stall_timeout};
-use super::wire::{Wire, converse, shown};
+use super::wire::{Wire, converse, encode, shown};
 
 #[tokio::test]
 async fn mistakes_are_answered_in_the_words_of_redis() {
@@ -165,11 +165,7 @@ async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
     for request in ["GET k", "SET k v", "DEL a k", "MGET a k", "MSET a 1 k 2", "EXPIRE k 1"] {
         let words: Vec<&str> =
             request.split(' ').map(|w| if w == "k" { &key } else { w }).collect();
-        let mut wire_request = format!("*{}\r\n", words.len());
-        for word in words {
-            wire_request.push_str(&format!("${}\r\n{word}\r\n", word.len()));
-        }
-        wire.send(wire_request).await;
+        wire.send(encode(&words)).await;
         let reply = shown(&wire.reply().await.unwrap());
         assert_eq!(reply, "-ERR key exceeds maximum allowed size (65536 bytes)", "{request}");
     }

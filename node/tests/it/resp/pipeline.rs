@@ -113,24 +113,15 @@ async fn a_long_pipeline_is_answered_whole() {
     let (_store, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let requests: String = (0..5_000).map(|i| format!("SET k{i} {i}\r\nGET k{i}\r\n")).collect();
-    let (mut reading, mut writing) = wire.stream.into_split();
+    let (reading, mut writing) = wire.stream.into_split();
     let sending = tokio::spawn(async move {
         tokio::io::AsyncWriteExt::write_all(&mut writing, requests.as_bytes()).await.unwrap();
         writing
     });
-    let mut input = bytes::BytesMut::new();
-    let decoder = flin_resp::ReplyDecoder::default();
-    let mut next = 0;
-    while next < 10_000 {
-        while let Some(reply) = decoder.decode(&mut input).unwrap() {
-            let expected = if next % 2 == 0 { "OK".into() } else { format!("\"{}\"", next / 2) };
-            assert_eq!(shown(&reply), expected);
-            next += 1;
-        }
-        if next < 10_000 {
-            let read = tokio::io::AsyncReadExt::read_buf(&mut reading, &mut input).await.unwrap();
-            assert!(read > 0);
-        }
+    let mut reading = Wire::new(reading);
+    for i in 0..5_000 {
+        assert_eq!(shown(&reading.reply().await.unwrap()), "OK");
+        assert_eq!(shown(&reading.reply().await.unwrap()), format!("\"{i}\""));
     }
     let writing = sending.await.unwrap();
     wire = Wire::connect(port.address).await;

@@ -1,44 +1,61 @@
-//! A client that says exactly what it is told, byte by byte.
+//! The one raw RESP client of these tests; the other client is the `redis` crate.
+//!
+//! It is for what that crate cannot do: send inline, partial or malformed requests, leave replies unread, and see replies
+//! as they were sent. The crate merges the kinds of null, takes errors apart, and sets pushes aside.
 
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use flin_resp::{ReplyDecoder, Value};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub struct Wire {
-    pub stream: TcpStream,
+pub struct Wire<S = TcpStream> {
+    pub stream: S,
     input: BytesMut,
 }
 
 impl Wire {
     pub async fn connect(address: SocketAddr) -> Wire {
-        let stream = TcpStream::connect(address).await.unwrap();
-        Wire { stream, input: BytesMut::new() }
+        Wire::new(TcpStream::connect(address).await.unwrap())
     }
+}
 
-    pub async fn send(&mut self, bytes: impl AsRef<[u8]>) {
-        self.stream.write_all(bytes.as_ref()).await.unwrap();
+impl<S: AsyncRead + Unpin> Wire<S> {
+    pub fn new(stream: S) -> Self {
+        Wire { stream, input: BytesMut::new() }
     }
 
     /// The next reply; `None` when the other side closed.
     pub async fn reply(&mut self) -> Option<Value> {
+        match self.try_reply().await {
+            Err(error) if error.kind() == ErrorKind::TimedOut => panic!("no reply in time"),
+            reply => reply.ok(),
+        }
+    }
+
+    /// The next reply, or why none came.
+    pub async fn try_reply(&mut self) -> io::Result<Value> {
         loop {
             let decoder = ReplyDecoder::default();
             if let Some(reply) = decoder.decode(&mut self.input).expect("replies are RESP") {
-                return Some(reply);
+                return Ok(reply);
             }
-            let read = self.stream.read_buf(&mut self.input);
-            match timeout(TIMEOUT, read).await.expect("a reply in time") {
-                Ok(0) | Err(_) => return None,
-                Ok(_) => {}
+            if timeout(TIMEOUT, self.stream.read_buf(&mut self.input)).await?? == 0 {
+                return Err(ErrorKind::UnexpectedEof.into());
             }
         }
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
+    pub async fn send(&mut self, bytes: impl AsRef<[u8]>) {
+        self.stream.write_all(bytes.as_ref()).await.unwrap();
     }
 
     /// Sends an inline request and returns its reply, written as `redis-cli` would.
@@ -46,6 +63,26 @@ impl Wire {
         self.send(format!("{request}\r\n")).await;
         shown(&self.reply().await.expect("a reply"))
     }
+
+    /// Sends bytes, says that nothing follows, and returns all that comes back.
+    pub async fn answer_to(mut self, bytes: &[u8]) -> Vec<u8> {
+        self.send(bytes).await;
+        // A server that has found the request malformed may have closed the connection already.
+        let _ = self.stream.shutdown().await;
+        let mut answer = Vec::new();
+        let read = timeout(TIMEOUT, self.stream.read_to_end(&mut answer)).await;
+        let _ = read.expect("an end in time");
+        answer
+    }
+}
+
+/// A request as an array of bulk strings.
+pub fn encode(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut command = redis::Cmd::new();
+    for word in words {
+        command.arg(word.as_ref());
+    }
+    command.get_packed_command()
 }
 
 /// A reply on one line.

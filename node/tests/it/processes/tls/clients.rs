@@ -8,11 +8,11 @@ use flin_proto::admin::GetNodeRequest;
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::peer::JoinRequest;
 use flin_proto::peer::peer_client::PeerClient;
-use flin_tls::{Connector, Mode, NodeTls, Pem};
+use flin_tls::{Connector, Mode, NodeTls, Pem, grpc_endpoint};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use super::{Cluster, DAY, TIMEOUT, assert_has, authority, certificate, exchange, start};
 use crate::processes::soak;
@@ -26,7 +26,7 @@ async fn closed_node() -> (Cluster, Pem) {
 }
 
 fn channel(connector: &Connector, address: &str) -> Channel {
-    connector.lazy_channel(&Endpoint::from_shared(format!("http://{address}")).expect("an address"))
+    connector.lazy_channel(&grpc_endpoint(address, TIMEOUT).expect("an address"))
 }
 
 /// Waits until a refusal is counted and logged.

@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 
-use super::{PASSWORD, channel, expect, log_in, sent_by, set_user, with_user};
+use super::{PASSWORD, expect, log_in, sent_by, set_user, with_user};
 
 fn code<T>(result: Result<T, Status>) -> Code {
     result.err().map_or(Code::Ok, |status| status.code())
@@ -60,7 +60,7 @@ async fn allowed_methods(channel: &Channel) -> String {
 #[tokio::test]
 async fn every_method_checks_its_caller() {
     let (cluster, mut admin, _) = with_user("role:write ~a").await;
-    let channel = channel(&cluster, 0);
+    let channel = cluster.channel(0);
     // Empty messages of these name no key.
     assert_eq!(
         allowed_methods(&channel).await,
@@ -78,7 +78,7 @@ async fn every_method_checks_its_caller() {
 async fn calls_on_several_keys_touch_only_those_of_their_user() {
     let (cluster, mut admin, _) = with_user("role:write ~a").await;
     expect(&mut admin, "MSET a 1 b 2 => OK").await;
-    let mut keys = KeysClient::new(channel(&cluster, 0));
+    let mut keys = KeysClient::new(cluster.channel(0));
     let delete = DeleteRequest { keys: vec!["a".into(), "b".into()] };
     let writes = vec![Write { write: Some(write::Write::Delete(delete.clone())) }];
     let conditional =
@@ -100,15 +100,15 @@ async fn calls_on_several_keys_touch_only_those_of_their_user() {
 #[tokio::test]
 async fn revocation_ends_waiting_calls_and_streams() {
     let (cluster, mut admin, _) = with_user("role:admin ~*").await;
-    let mut queues = QueuesClient::new(channel(&cluster, 0));
-    let mut streams = StreamsClient::new(channel(&cluster, 0));
+    let mut queues = QueuesClient::new(cluster.channel(0));
+    let mut streams = StreamsClient::new(cluster.channel(0));
     let take = TakeRequest { queue: "q".into(), wait_ms: 600_000, ..Default::default() };
     let fetch =
         FetchRequest { stream: "s".into(), count: 1, wait_ms: 600_000, ..Default::default() };
     let (taken, fetched, streamed, ()) = tokio::join!(
         queues.take(sent_by("ada", take)),
         streams.fetch(sent_by("ada", fetch)),
-        call(channel(&cluster, 0), "/flin.admin.v1.Users/ListUsers", stream::pending()),
+        call(cluster.channel(0), "/flin.admin.v1.Users/ListUsers", stream::pending()),
         async {
             cluster.wait_for_metric(0, "flin_auth_logins_total", 4.0).await;
             expect(&mut admin, "ACL DELUSER ada => :1\nXADD s 1-1 f v => \"1-1").await;
@@ -121,7 +121,7 @@ async fn revocation_ends_waiting_calls_and_streams() {
 #[tokio::test]
 async fn managed_user_is_changed_only_by_its_manager() {
     let (cluster, mut admin, mut ada) = with_user("role:admin ~*").await;
-    let mut users = UsersClient::new(channel(&cluster, 0));
+    let mut users = UsersClient::new(cluster.channel(0));
     let managed = PutUserRequest {
         name: "ada".into(),
         role: "read".into(),

@@ -7,7 +7,6 @@ mod resp;
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use tonic::transport::Channel;
 
 use super::cluster::{Cluster, TIMEOUT};
 use crate::resp::wire::Wire;
@@ -56,10 +55,6 @@ async fn expect(wire: &mut Wire, script: &str) {
         let reply = wire.ask(request).await;
         assert!(reply.starts_with(expected), "{request}: {reply}");
     }
-}
-
-fn channel(cluster: &Cluster, node: usize) -> Channel {
-    Channel::from_shared(format!("http://{}", cluster.addresses(node)[1])).unwrap().connect_lazy()
 }
 
 fn basic(user: &str) -> String {

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::{
-    PASSWORD, basic, channel, connect, expect, log_in, sent_by, set_user, wait_for_reply, with_user,
+    PASSWORD, basic, connect, expect, log_in, sent_by, set_user, wait_for_reply, with_user,
 };
 use crate::processes::cluster::{CLUSTER_ID, Cluster};
 
@@ -68,7 +68,7 @@ async fn node_that_missed_a_revocation_admits_only_built_in_users() {
     expect(&mut client, "AUTH ada s3cret => -TRYAGAIN\nPING => -NOAUTH\nAUTH s3cret => OK").await;
     let (cluster_id, lost_node_ids) = (CLUSTER_ID.into(), vec![1, 2]);
     let survey = RecoverRequest { cluster_id, lost_node_ids, accept_data_loss: false };
-    AdminClient::new(channel(&cluster, 2)).recover(sent_by("flin-operator", survey)).await.unwrap();
+    AdminClient::new(cluster.channel(2)).recover(sent_by("flin-operator", survey)).await.unwrap();
 
     cluster.launch(0);
     cluster.launch(1);
