@@ -21,7 +21,9 @@ pub(crate) fn cargo(workspace: &Workspace) -> Result<Run> {
     Ok(cargo_without_rocksdb(workspace)
         .env("RUSTC_WORKSPACE_WRAPPER", workspace.root.join("xtask/rustc-wrapper.sh"))
         .env("ROCKSDB_LIB_DIR", rocksdb::folder(workspace, Architecture::HOST)?)
-        .env("ROCKSDB_STATIC", "1"))
+        .env("ROCKSDB_STATIC", "1")
+        // After a change in one crate, the crates above it keep most of their optimized code.
+        .env("CARGO_PROFILE_RELEASE_INCREMENTAL", "true"))
 }
 
 /// Cargo for packages that link nothing of C++.

@@ -106,11 +106,14 @@ fn folder(workspace: &Workspace) -> PathBuf {
 fn read_tap(log: &str) -> Tests {
     let failed = log.lines().filter_map(|line| line.strip_prefix("not ok ")?.split_once(" - "));
     let failures: Vec<_> = failed.map(|(_, name)| format!("console: {name}")).collect();
+    let ok = log.lines().filter_map(|line| line.strip_prefix("ok ")?.split_once(" - "));
+    let (skipped, passed): (Vec<_>, Vec<_>) =
+        ok.map(|(_, name)| format!("console: {name}")).partition(|name| name.contains(" # SKIP"));
     Tests {
-        passed: log.lines().filter(|line| line.starts_with("ok ")).count(),
+        passed: passed.len(),
         failed: failures.len(),
-        ignored: 0,
         failures,
+        skipped,
         programs: log.lines().filter(|line| line.starts_with("# tests ")).count(),
     }
 }
@@ -124,5 +127,7 @@ mod tests {
         let tests = read_tap("ok 1 - a\n  ---\nnot ok 2 - b - c\nok 3 - d\n1..3\n# tests 3\n");
         assert_eq!((tests.passed, tests.failed, tests.programs), (2, 1, 1));
         assert_eq!(tests.failures, ["console: b - c"]);
+        let tests = read_tap("ok 1 - a # SKIP no browser\n1..1\n# tests 1\n");
+        assert_eq!((tests.passed, tests.skipped), (0, vec!["console: a # SKIP no browser".into()]));
     }
 }

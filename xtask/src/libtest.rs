@@ -1,5 +1,9 @@
 //! Runs tests and counts their results, from the output of Rust's test harness or of our end-to-end scenarios.
+//!
+//! The harness cannot skip a test that has begun. So a test that lacks a server or a right panics with `SKIPPED: reason`. It is
+//! counted as skipped here, and it never passes under a plain `cargo test`.
 
+use std::fmt;
 use std::ops::AddAssign;
 use std::time::Duration;
 
@@ -11,13 +15,20 @@ use crate::shell::Run;
 /// A test program without output for this long hangs. It is killed, so that the other stages can run.
 const SILENCE: Duration = Duration::from_secs(600);
 
+/// How the message of a skipped test begins.
+const SKIPPED: &str = "SKIPPED: ";
+
+/// How the reason of an ignored test begins if the long tier runs it.
+const LONG: &str = "long: ";
+
 /// How many tests did what, and the names of those that failed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tests {
     pub(crate) passed: usize,
     pub(crate) failed: usize,
-    pub(crate) ignored: usize,
     pub(crate) failures: Vec<String>,
+    /// The name and the reason of each test that could not run.
+    pub(crate) skipped: Vec<String>,
     /// How many programs reported a result. With none, nothing ran, whatever the counts are.
     pub(crate) programs: usize,
 }
@@ -26,9 +37,15 @@ impl AddAssign<&Tests> for Tests {
     fn add_assign(&mut self, other: &Tests) {
         self.passed += other.passed;
         self.failed += other.failed;
-        self.ignored += other.ignored;
         self.programs += other.programs;
         self.failures.extend(other.failures.iter().cloned());
+        self.skipped.extend(other.skipped.iter().cloned());
+    }
+}
+
+impl fmt::Display for Tests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped.len())
     }
 }
 
@@ -41,9 +58,34 @@ pub(crate) fn read(log: &str) -> Tests {
             add_result(&mut tests, result);
         } else if let Some(name) = failure(line) {
             tests.failures.push(name.to_owned());
+        } else if let Some((name, reason)) = ignored(line).filter(|(_, why)| !why.starts_with(LONG))
+        {
+            tests.skipped.push(format!("{name}: {reason}"));
+        }
+    }
+
+    for (name, reason) in skips(log) {
+        if let Some(at) = tests.failures.iter().position(|failure| failure == name) {
+            tests.failures.remove(at);
+            tests.failed = tests.failed.saturating_sub(1);
+            tests.skipped.push(format!("{name}: {reason}"));
         }
     }
     tests
+}
+
+/// The names and reasons of the tests that panicked with [`SKIPPED`].
+fn skips(log: &str) -> impl Iterator<Item = (&str, &str)> {
+    log.lines().zip(log.lines().skip(1)).filter_map(|(panic, message)| {
+        let (name, _) = panic.strip_prefix("thread '")?.split_once('\'')?;
+        Some((name, message.strip_prefix(SKIPPED)?))
+    })
+}
+
+/// The name and the reason in a line like `test soak ... ignored, long: three minutes`.
+fn ignored(line: &str) -> Option<(&str, &str)> {
+    let (name, reason) = line.strip_prefix("test ")?.split_once(" ... ignored")?;
+    Some((name, reason.strip_prefix(", ").unwrap_or("it is ignored without a reason")))
 }
 
 /// Adds a line like `ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.01s`.
@@ -57,7 +99,6 @@ fn add_result(tests: &mut Tests, result: &str) {
         match what {
             "passed" => tests.passed += count,
             "failed" => tests.failed += count,
-            "ignored" => tests.ignored += count,
             _ => {}
         }
     }
@@ -128,6 +169,7 @@ pub(crate) fn run_to_end(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Re
     let counts = read(&log);
     // Failed tests make the program fail too; without any, something else went wrong.
     match ended {
+        Err(_) if counts.failed == 0 && only_skips_failed(&log) => Ok(counts),
         Err(error) if counts.failed == 0 => Err(match unfinished(&log)[..] {
             [] => error,
             ref names => error.context(format!("not ended: {}", names.join(", "))),
@@ -142,6 +184,17 @@ pub(crate) fn run_to_end(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Re
     }
 }
 
+/// Whether skipped tests explain the failure of cargo: no program has crashed or hung before it printed its results.
+fn only_skips_failed(log: &str) -> bool {
+    let count = |start: &str| log.lines().filter(|line| line.trim().starts_with(start)).count();
+    let failed_programs = count("error: test failed") + count("error: doctest failed");
+    let has_ended = log.lines().any(|line| {
+        line.starts_with("error: ")
+            && (line.ends_with(" target failed:") || line.ends_with(" targets failed:"))
+    });
+    has_ended && failed_programs == count("test result: FAILED")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,7 +205,7 @@ mod tests {
 running 3 tests
 test slot::braces_choose_the_slot ... ok
 test apply::expired_key_is_absent ... FAILED
-test apply::slow ... ignored
+test apply::slow ... ignored, long: a minute
 
 test result: FAILED. 1 passed; 1 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.00s
 
@@ -164,8 +217,45 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
     #[test]
     fn results_of_all_programs_are_added() {
         let tests = read(LOG);
-        assert_eq!((tests.passed, tests.failed, tests.ignored, tests.programs), (3, 1, 1, 2));
+        assert_eq!((tests.passed, tests.failed, tests.skipped.len(), tests.programs), (3, 1, 0, 2));
         assert_eq!(tests.failures, ["apply::expired_key_is_absent"]);
+    }
+
+    const SKIP_LOG: &str = "\
+test s3::upload ... FAILED
+test folder::upload ... ok
+
+failures:
+
+---- s3::upload stdout ----
+
+thread 's3::upload' (17) panicked at tests/it/s3.rs:27:13:
+SKIPPED: rclone is missing
+
+test result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s
+
+error: test failed, to rerun pass `-p flin-backup --test it`
+";
+
+    #[test]
+    fn skipped_test_has_neither_passed_nor_failed() {
+        let tests = read(SKIP_LOG);
+        assert_eq!((tests.passed, tests.failed, tests.failures.len()), (1, 0, 0));
+        assert_eq!(tests.skipped, ["s3::upload: rclone is missing"]);
+    }
+
+    #[test]
+    fn ignored_test_is_skipped_unless_the_long_tier_runs_it() {
+        let log = "test a ... ignored\ntest b ... ignored, flaky\ntest c ... ignored, long: slow\n";
+        assert_eq!(read(log).skipped, ["a: it is ignored without a reason", "b: flaky"]);
+    }
+
+    #[test]
+    fn skip_hides_no_program_that_crashed_or_was_killed() {
+        assert!(only_skips_failed(&format!("{SKIP_LOG}error: 1 target failed:\n")));
+        assert!(!only_skips_failed(SKIP_LOG));
+        let crash = "error: test failed, to rerun pass `-p flin-node --lib`\n";
+        assert!(!only_skips_failed(&format!("{SKIP_LOG}{crash}error: 2 targets failed:\n")));
     }
 
     #[test]

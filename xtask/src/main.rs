@@ -7,6 +7,7 @@ mod chart;
 mod clients;
 mod cluster;
 mod command;
+mod conda;
 mod console;
 mod distribution;
 mod docker;
@@ -17,6 +18,7 @@ mod gotools;
 mod images;
 mod ip_family;
 mod libtest;
+mod lint;
 mod loaded_images;
 mod monitoring;
 mod network;
@@ -33,7 +35,6 @@ mod server;
 mod shell;
 mod stages;
 mod suites;
-mod test_servers;
 mod tidy;
 mod versions;
 mod workspace;
@@ -88,6 +89,8 @@ enum Command {
     Monitoring(server::ServerOptions),
     /// Write the chart, the images and their SBOMs as files to publish
     Package(command::package::Options),
+    /// After a release: keep samples of what it stores, test upgrades from it, and begin the next version
+    RecordRelease(command::record_release::Options),
 }
 
 fn main() -> ExitCode {
@@ -133,6 +136,10 @@ fn act(command: Command) -> Result<ExitCode> {
                 }
                 Command::Package(options) => {
                     command::package::package(&workspace, options).map(|()| ExitCode::SUCCESS)
+                }
+                Command::RecordRelease(options) => {
+                    command::record_release::record_release(&workspace, &options)
+                        .map(|()| ExitCode::SUCCESS)
                 }
                 Command::Monitoring(options) => progress::Progress::start(&workspace)
                     .step("monitoring", |step| monitoring::check(&workspace, step, &options))

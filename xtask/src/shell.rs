@@ -79,6 +79,11 @@ impl Run {
         self.through(run("nice"))
     }
 
+    /// Gives the program only the processor time that nothing else wants.
+    pub(crate) fn when_idle(self) -> Self {
+        self.through(run("chrt").args(["--idle", "0"]))
+    }
+
     /// Lets `launcher` start the program, whose command line becomes its last arguments.
     pub(crate) fn through(self, launcher: Self) -> Self {
         let Self { program, args, .. } = launcher.arg(&self.program).args(&self.args);

@@ -1,9 +1,11 @@
-//! The stages of a test run. A failed stage does not stop the next one; a table at the end has all results.
+//! The results of a test run. A failed stage does not stop the next one; a table at the end has all results.
 
 use std::fmt::Write as _;
+use std::process::ExitCode;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::libtest::Tests;
 use crate::progress::{Progress, Step, error_chain, format_duration};
@@ -13,51 +15,58 @@ use crate::progress::{Progress, Step, error_chain, format_duration};
 enum Outcome {
     Passed,
     Failed,
-    Skipped(String),
+    /// Another stage has failed, for this reason.
+    NotRun(String),
 }
 
 /// One line of the table.
 #[derive(Debug, Clone)]
-struct Stage {
+struct Row {
     name: String,
     took: Duration,
     tests: Option<Tests>,
     outcome: Outcome,
 }
 
-/// All stages so far.
+/// All stages so far. Stages may run in parallel.
 #[derive(Debug)]
 pub(crate) struct Stages<'a> {
     progress: &'a Progress,
-    stages: Vec<Stage>,
+    denies_skips: bool,
+    rows: Mutex<Vec<Row>>,
 }
 
 impl<'a> Stages<'a> {
     pub(crate) fn new(progress: &'a Progress) -> Self {
-        Self { progress, stages: Vec::new() }
+        Self { progress, denies_skips: false, rows: Mutex::default() }
+    }
+
+    /// Whether a skipped test fails its stage.
+    pub(crate) fn denying_skips(self, denies_skips: bool) -> Self {
+        Self { denies_skips, ..self }
     }
 
     /// Runs a stage that holds no tests. Returns whether it passed.
-    pub(crate) fn check(&mut self, name: &str, act: impl FnOnce(&Step) -> Result<()>) -> bool {
+    pub(crate) fn check(&self, name: &str, act: impl FnOnce(&Step) -> Result<()>) -> bool {
         let started = Instant::now();
         let result = self.progress.step(name, act);
         self.record(name, started, None, result)
     }
 
     /// Runs a stage of tests. It fails if a test does, or if none ran.
-    pub(crate) fn tests(&mut self, name: &str, act: impl FnOnce(&Step) -> Result<Tests>) -> bool {
+    pub(crate) fn tests(&self, name: &str, act: impl FnOnce(&Step) -> Result<Tests>) -> bool {
         let started = Instant::now();
         let mut counted = None;
         let result = self.progress.step(name, |step| {
             let tests = counted.insert(act(step)?);
-            step.note(format!("{} passed, {} failed", tests.passed, tests.failed));
-            check_tests(tests)
+            step.note(tests.to_string());
+            self.judge(tests)
         });
         self.record(name, started, counted, result)
     }
 
     /// Runs a stage that prints its own steps.
-    pub(crate) fn group(&mut self, name: &str, act: impl FnOnce() -> Result<()>) -> bool {
+    pub(crate) fn group(&self, name: &str, act: impl FnOnce() -> Result<()>) -> bool {
         let started = Instant::now();
         let result = act();
         if let Err(error) = &result {
@@ -70,18 +79,33 @@ impl<'a> Stages<'a> {
     }
 
     /// Records a stage that cannot run because another one failed.
-    pub(crate) fn skip(&mut self, name: &str, why: &str) {
-        println!("          -- {name}: skipped, {why}");
-        self.stages.push(Stage {
-            name: name.to_owned(),
-            took: Duration::ZERO,
-            tests: None,
-            outcome: Outcome::Skipped(why.to_owned()),
-        });
+    pub(crate) fn not_run(&self, name: &str, why: &str) {
+        println!("          -- {name}: not run, {why}");
+        let outcome = Outcome::NotRun(why.to_owned());
+        self.rows().push(Row { name: name.to_owned(), took: Duration::ZERO, tests: None, outcome });
+    }
+
+    /// Prints the summary, and returns success if every stage passed.
+    pub(crate) fn finish(self, command: &str) -> ExitCode {
+        println!("\n{}", self.summary(command));
+        if self.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
+    fn judge(&self, tests: &Tests) -> Result<()> {
+        let Tests { failed, failures, skipped, programs, .. } = tests;
+        ensure!(*failed == 0, "{failed} tests failed:\n  {}", failures.join("\n  "));
+        ensure!(*programs > 0, "no test ran");
+        ensure!(
+            skipped.is_empty() || !self.denies_skips,
+            "{} tests were skipped, which --deny-skips forbids:\n  {}",
+            skipped.len(),
+            skipped.join("\n  ")
+        );
+        Ok(())
     }
 
     fn record(
-        &mut self,
+        &self,
         name: &str,
         started: Instant,
         tests: Option<Tests>,
@@ -95,72 +119,56 @@ impl<'a> Stages<'a> {
             }
         }
         let outcome = if passed { Outcome::Passed } else { Outcome::Failed };
-        self.stages.push(Stage { name: name.to_owned(), took: started.elapsed(), tests, outcome });
+        self.rows().push(Row { name: name.to_owned(), took: started.elapsed(), tests, outcome });
         passed
     }
 
-    /// Whether every stage passed.
-    pub(crate) fn passed(&self) -> bool {
-        self.stages.iter().all(|stage| stage.outcome == Outcome::Passed)
+    fn rows(&self) -> MutexGuard<'_, Vec<Row>> {
+        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The table of stages, with a summary as the last line.
-    pub(crate) fn summary(&self, command: &str) -> String {
-        let width = self.stages.iter().map(|stage| stage.name.len()).max().unwrap_or(0).max(5);
-        let mut text = format!("{:<width$}  {:>7}  {:>6}  result\n", "stage", "time", "tests");
+    fn passed(&self) -> bool {
+        self.rows().iter().all(|row| row.outcome == Outcome::Passed)
+    }
+
+    /// The table of stages, every test that failed or was skipped, and the totals.
+    fn summary(&self, command: &str) -> String {
+        let rows = self.rows();
+        let mut text = table(&rows);
+
         let mut all = Tests::default();
-        for stage in &self.stages {
-            let count =
-                stage.tests.as_ref().map_or("-".to_owned(), |t| (t.passed + t.failed).to_string());
-            let result = match &stage.outcome {
-                Outcome::Passed => "ok".to_owned(),
-                Outcome::Failed => "FAILED".to_owned(),
-                Outcome::Skipped(why) => format!("skipped: {why}"),
-            };
-            let _ = writeln!(
-                text,
-                "{:<width$}  {:>7}  {count:>6}  {result}",
-                stage.name,
-                format_duration(stage.took)
-            );
-            if let Some(tests) = &stage.tests {
-                all += tests;
-            }
+        rows.iter().filter_map(|row| row.tests.as_ref()).for_each(|tests| all += tests);
+        for (verdict, tests) in [("skipped", &all.skipped), ("failed", &all.failures)] {
+            text.extend(tests.iter().map(|test| format!("{verdict}: {test}\n")));
         }
-        for failure in &all.failures {
-            let _ = writeln!(text, "failed: {failure}");
-        }
-        let count = |outcome: fn(&Outcome) -> bool| {
-            self.stages.iter().filter(|stage| outcome(&stage.outcome)).count()
+
+        let verdict = match rows.iter().filter(|row| row.outcome != Outcome::Passed).count() {
+            0 => "all ok".to_owned(),
+            failed => format!("{failed} FAILED"),
         };
-        let failed = count(|outcome| *outcome == Outcome::Failed);
-        let skipped = count(|outcome| matches!(outcome, Outcome::Skipped(_)));
-        let stages = match (failed, skipped) {
-            (0, 0) => format!("{} stages", self.stages.len()),
-            (failed, 0) => format!("{} stages ({failed} failed)", self.stages.len()),
-            (failed, skipped) => {
-                format!("{} stages ({failed} failed, {skipped} skipped)", self.stages.len())
-            }
-        };
-        let _ = write!(
-            text,
-            "\n{command}: {stages}, {} tests passed, {} failed, {}",
-            all.passed,
-            all.failed,
-            format_duration(self.progress.elapsed())
-        );
-        text
+        let time = format_duration(self.progress.elapsed());
+        format!("{text}\n{} stages in {time}, {verdict}\n{command}: {all}", rows.len())
     }
 }
 
-fn check_tests(tests: &Tests) -> Result<()> {
-    if tests.failed > 0 {
-        anyhow::bail!("{} tests failed:\n  {}", tests.failed, tests.failures.join("\n  "));
+fn table(rows: &[Row]) -> String {
+    let width = rows.iter().map(|row| row.name.len()).max().unwrap_or(0).max(5);
+    let mut text = format!("{:<width$}  {:>7}  {:>6}  result\n", "stage", "time", "tests");
+    for Row { name, took, tests, outcome } in rows {
+        let count = tests.as_ref().map_or("-".to_owned(), |t| (t.passed + t.failed).to_string());
+        let result = match outcome {
+            Outcome::Passed => "ok".to_owned(),
+            Outcome::Failed => "FAILED".to_owned(),
+            Outcome::NotRun(why) => format!("not run: {why}"),
+        };
+        let skipped = match tests.as_ref().map_or(0, |tests| tests.skipped.len()) {
+            0 => String::new(),
+            skipped => format!(", {skipped} skipped"),
+        };
+        let took = format_duration(*took);
+        let _ = writeln!(text, "{name:<width$}  {took:>7}  {count:>6}  {result}{skipped}");
     }
-    if tests.programs == 0 {
-        anyhow::bail!("no test ran");
-    }
-    Ok(())
+    text
 }
 
 fn indented(text: &str) -> String {
@@ -172,40 +180,54 @@ mod tests {
     use super::*;
     use crate::workspace::Workspace;
 
-    fn three_stages(progress: &Progress) -> Stages<'_> {
-        let mut stages = Stages::new(progress);
-        stages.check("format", |_| Ok(()));
-        stages.tests("unit tests", |_| {
-            Ok(Tests {
-                passed: 3,
-                failed: 1,
-                programs: 1,
-                failures: vec!["a::b".into()],
-                ..Tests::default()
-            })
-        });
-        stages.skip("scenarios", "no cluster");
-        stages
+    fn progress() -> Progress {
+        Progress::start(&Workspace::open().unwrap())
+    }
+
+    fn one_skipped() -> Tests {
+        let skipped = vec!["s3::upload: rclone is missing".into()];
+        Tests { passed: 2, skipped, programs: 1, ..Tests::default() }
     }
 
     #[test]
-    fn last_line_summarizes_the_run() {
-        let workspace = Workspace::open().unwrap();
-        let progress = Progress::start(&workspace);
-        let stages = three_stages(&progress);
+    fn last_lines_summarize_the_run() {
+        let progress = progress();
+        let stages = Stages::new(&progress);
+        stages.check("example check", |_| Ok(()));
+        stages.tests("example tests", |_| {
+            let failures = vec!["a::b".into()];
+            Ok(Tests { passed: 3, failed: 1, programs: 1, failures, ..Tests::default() })
+        });
+        stages.not_run("scenarios", "no cluster");
         let summary = stages.summary("test");
-        let last = summary.lines().last().unwrap();
-        assert!(
-            last.starts_with("test: 3 stages (1 failed, 1 skipped), 3 tests passed, 1 failed, "),
-            "{last}"
-        );
-        assert!(summary.contains("failed: a::b"), "{summary}");
+        assert!(summary.contains("failed: a::b\n\n3 stages in "), "{summary}");
+        assert!(summary.ends_with(", 2 FAILED\ntest: 3 passed, 1 failed, 0 skipped"), "{summary}");
+        assert!(!stages.passed());
+    }
+
+    #[test]
+    fn skipped_test_is_counted_and_named_with_its_reason() {
+        let progress = progress();
+        let stages = Stages::new(&progress);
+        assert!(stages.tests("example tests", |_| Ok(one_skipped())));
+        let summary = stages.summary("test");
+        assert!(summary.contains("ok, 1 skipped\nskipped: s3::upload: rclone is missing\n"));
+        assert!(summary.ends_with("all ok\ntest: 2 passed, 0 failed, 1 skipped"), "{summary}");
+    }
+
+    #[test]
+    fn skipped_test_fails_a_run_that_denies_skips() {
+        let progress = progress();
+        let stages = Stages::new(&progress).denying_skips(true);
+        assert!(!stages.tests("example tests", |_| Ok(one_skipped())));
         assert!(!stages.passed());
     }
 
     #[test]
     fn stage_of_tests_without_any_fails() {
-        assert!(check_tests(&Tests::default()).is_err());
-        assert!(check_tests(&Tests { programs: 1, ..Tests::default() }).is_ok());
+        let progress = progress();
+        let stages = Stages::new(&progress);
+        assert!(stages.judge(&Tests::default()).is_err());
+        assert!(stages.judge(&Tests { programs: 1, ..Tests::default() }).is_ok());
     }
 }

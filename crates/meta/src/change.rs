@@ -219,3 +219,20 @@ impl Change {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_decoded_or_refused(mut bytes: Vec<u8>, versioned: bool) {
+            if let Some(first) = bytes.first_mut().filter(|_| versioned) {
+                *first = CHANGE_VERSION;
+            }
+            let _ = Change::decode(&bytes);
+        }
+    }
+}

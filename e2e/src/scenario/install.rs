@@ -171,10 +171,8 @@ async fn zones(demo: &FlinCluster) -> Result<()> {
     let mut zone_of = BTreeMap::new();
     for pod in demo.pods().await? {
         let name = pod.metadata.name.unwrap_or_default();
-        let Some(zone) = pod.metadata.labels.unwrap_or_default().remove(ZONE) else {
-            println!("    {name} has no label {ZONE}: zones are not checked");
-            return Ok(());
-        };
+        let zone = pod.metadata.labels.unwrap_or_default().remove(ZONE);
+        let zone = zone.with_context(|| format!("{name} has no label {ZONE}"))?;
         let member = members.iter().find(|member| member["name"] == *name);
         let member = member.with_context(|| format!("{name} is no member"))?;
         ensure!(member["zone"] == *zone, "{name} runs in zone {zone} and says {}", member["zone"]);

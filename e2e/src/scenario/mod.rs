@@ -70,9 +70,9 @@ impl Options {
 /// When a scenario runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 enum Tier {
-    /// Always: within a quarter of an hour all together.
+    /// Before each push: install, write, and scale under load.
     Default,
-    /// Also those that take long or stop machines.
+    /// All of them.
     Long,
 }
 
@@ -110,37 +110,37 @@ const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "bad-input",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "malformed requests get a clear error and no node restarts",
         run: |kubernetes| bad_input::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "invalid-specs",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "a FlinCluster that breaks a rule is refused with the reason",
         run: |kubernetes| invalid_specs::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "collections",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "a FlinQueue and a FlinTopic are created, counted, changed, and deleted with their data",
         run: |kubernetes| collections::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "topology",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "a Redis Cluster client inside the cluster routes itself",
         run: |kubernetes| topology::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "durability",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "50,000 acknowledged keys survive SIGKILL of a leader under load and of all nodes",
         run: |kubernetes| durability::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "backup",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "a backup under load is restored into another shape, to a moment between two writes",
         run: |kubernetes| backup::run(kubernetes).boxed_local(),
     },
@@ -158,37 +158,37 @@ const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "scale-faults",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "operator and nodes are killed and changes are reverted while replicas move; the cluster still settles",
         run: |kubernetes| scale_faults::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "bad-scale",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "invalid numbers of nodes are refused; of two changes within a second the last counts",
         run: |kubernetes| bad_scale::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "no-room",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "more replicas than the disks hold are refused with the sizes; an unschedulable node is waited for",
         run: |kubernetes| no_room::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "rollout",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "a change restarts one pod at a time under load; a bad image stops the rollout at the first pod",
         run: |kubernetes| rollout::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "upgrade",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "from the released version half of the way, back, and forward under load; final, it cannot go back",
         run: |kubernetes| upgrade::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "security",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "plain clients, wrong passwords and missing rights are refused; CA and passwords change under load",
         run: |kubernetes| security::run(kubernetes).boxed_local(),
     },
@@ -206,37 +206,37 @@ const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "workers",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "queues and topics through 3 -> 5 -> 3 nodes and a restart of each: every message done once, or dead",
         run: |kubernetes| workers::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "replication-factor",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "1 -> 3 -> 1 replicas of each partition under load",
         run: |kubernetes| replication_factor::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "volume-lost",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "a node whose volume is deleted is replaced by a new one, which gets its replicas again",
         run: |kubernetes| volume_lost::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "recreate",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "a FlinCluster that is deleted and created again waits, and adopts the old volumes when told to",
         run: |kubernetes| recreate::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "quorum-lost",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "two of three volumes are lost: `flin cluster recover` keeps every key on the last one",
         run: |kubernetes| quorum_lost::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "interrupted-install",
-        tier: Tier::Default,
+        tier: Tier::Long,
         about: "an operator killed while it creates a cluster continues with the same cluster",
         run: |kubernetes| interrupted_install::run(kubernetes).boxed_local(),
     },

@@ -8,6 +8,7 @@ use clap::Args;
 
 use crate::cargo;
 use crate::cluster;
+use crate::conda;
 use crate::gotools;
 use crate::images;
 use crate::nodeimage;
@@ -17,7 +18,6 @@ use crate::programs::{Language, Programs};
 use crate::progress::{Progress, Step};
 use crate::rocksdb;
 use crate::shell::{Run, run};
-use crate::test_servers;
 use crate::versions::{self, Versions};
 use crate::workspace::Workspace;
 
@@ -70,7 +70,20 @@ pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
         return beside_redis(workspace, &progress, &options);
     }
     super::up::bring_up_for_tests(workspace, &progress)?;
-    run_in(workspace, &progress, &options)
+    let bench = in_kind(workspace, &progress, &options)?;
+    println!();
+    bench.shown()
+}
+
+/// Runs the benchmarks in a kind cluster that is up, as a test: they fail if a write is lost. The figures go to the cache, and
+/// the published ones stay as they are.
+pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<()> {
+    let folder = workspace.cache.join("benchmarks");
+    fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
+    let options = Options::long(folder.join("kind.json"));
+    let bench = in_kind(workspace, &Progress::start(workspace), &options)?;
+    step.note(format!("the figures are in {}", folder.display()));
+    bench.arg("--page").arg(folder.join("no-page.md")).logged(step.log())
 }
 
 fn refuse_unknown(peers: &[String], local: bool) -> Result<()> {
@@ -152,9 +165,9 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
 /// Measures what programs written for Redis send.
 fn beside_redis(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<()> {
     progress.step("packages", |step| packages::ensure(step, Purpose::Frameworks))?;
-    progress.step("Redis 8", |step| test_servers::ensure(workspace, step))?;
-    let servers = test_servers::programs(workspace)
-        .context("Debian's Redis has no WAITAOF: install micromamba, which fetches a newer one")?;
+    progress.step("Redis 8", |step| conda::ensure(workspace, step))?;
+    let servers = conda::programs(workspace)
+        .with_context(|| format!("Redis 8 is missing: {}", conda::REMEDY))?;
     let bullmq = Programs::new(workspace, "frameworks", Language::Node)?;
     progress.step("BullMQ", |step| bullmq.install(step))?;
     progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
@@ -171,8 +184,8 @@ fn beside_redis(workspace: &Workspace, progress: &Progress, options: &Options) -
         .shown()
 }
 
-/// Measures in a cluster that is up.
-pub(crate) fn run_in(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<()> {
+/// Brings the peers into a cluster that is up, and returns the command that measures there.
+fn in_kind(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<Run> {
     let mut bench = options.program(workspace, "bench", 20, "kind.json").arg("--kind");
     if options.has_peer("etcd") {
         let binary = progress.step("etcd", |step| nodeimage::ensure_etcd(workspace, step))?;
@@ -185,8 +198,7 @@ pub(crate) fn run_in(workspace: &Workspace, progress: &Progress, options: &Optio
     if !options.peers.is_empty() {
         bench = bench.args(["--peers", &options.peers.join(",")]);
     }
-    println!();
-    bench.shown()
+    Ok(bench)
 }
 
 /// Brings the program of a peer into the cluster, as an image with its name and version.
@@ -206,7 +218,7 @@ fn load(
 
 impl Options {
     /// What the long tests measure.
-    pub(crate) fn long() -> Self {
+    fn long(out: PathBuf) -> Self {
         Self {
             kind: true,
             local: false,
@@ -216,7 +228,7 @@ impl Options {
             only: None,
             seconds: None,
             rounds: 3,
-            out: None,
+            out: Some(out),
         }
     }
 

@@ -44,14 +44,10 @@ pub(crate) fn clients(workspace: &Workspace, options: Options) -> Result<ExitCod
         })?;
     }
     progress.step("client libraries", |step| clients::install(workspace, step, &selection))?;
-    let mut stages = Stages::new(&progress);
+    let stages = Stages::new(&progress);
     stages.tests("clients", |step| clients::run(workspace, step, &selection));
-    println!(
-        "\n{}\n{}",
-        std::fs::read_to_string(workspace.log("clients"))?,
-        stages.summary("clients")
-    );
-    Ok(if stages.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    println!("\n{}", std::fs::read_to_string(workspace.log("clients"))?.trim_end());
+    Ok(stages.finish("clients"))
 }
 
 /// All libraries, the whole scenario, both servers. Each run of a library counts as a test.

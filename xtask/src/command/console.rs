@@ -34,9 +34,8 @@ pub(crate) fn console(workspace: &Workspace, options: &Options) -> Result<ExitCo
         return Ok(ExitCode::SUCCESS);
     }
     let screenshots = options.screenshots.then(|| workspace.root.join("docs/images"));
-    let mut stages = Stages::new(&progress);
+    let stages = Stages::new(&progress);
     stages.check("console sources", |step| console::check(workspace, step));
     stages.tests("console", |step| console::test(workspace, step, servers, screenshots.as_deref()));
-    println!("\n{}", stages.summary("console"));
-    Ok(if stages.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(stages.finish("console"))
 }

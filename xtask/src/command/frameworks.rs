@@ -33,7 +33,7 @@ pub(crate) struct Options {
 pub(crate) fn frameworks(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     let progress = Progress::start(workspace);
     progress.step("packages", |step| packages::ensure(step, Purpose::Frameworks))?;
-    let mut stages = Stages::new(&progress);
+    let stages = Stages::new(&progress);
     if options.suites {
         stages.tests("framework suites", |step| suites_stage(workspace, step, options));
     } else {
@@ -41,8 +41,7 @@ pub(crate) fn frameworks(workspace: &Workspace, options: &Options) -> Result<Exi
         let log = std::fs::read_to_string(workspace.log("frameworks")).unwrap_or_default();
         log.lines().filter(|line| line.starts_with("ok ")).for_each(|line| println!("{line}"));
     }
-    println!("\n{}", stages.summary("frameworks"));
-    Ok(if stages.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(stages.finish("frameworks"))
 }
 
 /// Runs the programs. Each counts as one test for each setup.

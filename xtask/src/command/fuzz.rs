@@ -31,7 +31,7 @@ const RUSTFLAGS: [&str; 9] = [
     "-Coverflow-checks",
 ];
 
-/// Targets that depend on the types of Kubernetes, which take longest to compile. A usual test skips them.
+/// Targets that depend on the types of Kubernetes, which take longest to compile.
 const KUBERNETES: [&str; 1] = ["flincluster"];
 
 /// An input that takes longer than this is as bad as one that panics.
@@ -79,11 +79,9 @@ pub(crate) fn fuzz(workspace: &Workspace, options: &Options) -> Result<ExitCode>
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs the targets, `all` or those that are compiled soon, over their committed inputs and for `seconds` more.
-/// Each counts as a test.
-pub(crate) fn stage(workspace: &Workspace, step: &Step, all: bool, seconds: u32) -> Result<Tests> {
-    let mut chosen = targets(workspace)?;
-    chosen.retain(|target| all || !KUBERNETES.contains(&target.as_str()));
+/// Runs all targets over their committed inputs and for `seconds` more. Each counts as a test.
+pub(crate) fn stage(workspace: &Workspace, step: &Step, seconds: u32) -> Result<Tests> {
+    let chosen = targets(workspace)?;
     let folder = build(workspace, step, &chosen)?;
     let runs = in_parallel(&chosen, |target| {
         run_target(workspace, &folder, target, seconds, &workspace.log(&format!("fuzz-{target}")))

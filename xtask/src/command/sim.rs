@@ -74,7 +74,7 @@ pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
 
 /// Simulates every seed that ever failed and `seeds` new ones. Each counts as a test.
 pub(crate) fn stage(workspace: &Workspace, step: &Step, seeds: u64) -> Result<Tests> {
-    let ended = play(workspace, seeds).logged(step.log());
+    let ended = play(workspace, seeds).when_idle().logged(step.log());
     let said = std::fs::read_to_string(step.log())
         .with_context(|| format!("read {}", step.log().display()))?;
     let tests = count(&said);
@@ -95,7 +95,7 @@ pub(crate) fn mutants(workspace: &Workspace, step: &Step) -> Result<Tests> {
         .env("CARGO_TARGET_DIR", workspace.cache.join("mutants-target"))
         .args(["test", "--release", "--package", "flin-sim", "--features", "mutants"])
         .args(["--test", "mutants"]);
-    libtest::run(tests, &["--nocapture"], step)
+    libtest::run(tests.when_idle(), &["--nocapture"], step)
 }
 
 fn program(workspace: &Workspace) -> Run {

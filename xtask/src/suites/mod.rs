@@ -31,7 +31,7 @@ pub(crate) struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Expected failures count as ignored, and a suite that cannot run counts as one failure.
+    /// Expected failures are not counted, and a suite that cannot run counts as one failure.
     pub(crate) fn run(self, suites: &[Suite]) -> Tests {
         let mut all = Tests::default();
         for suite in suites {
@@ -66,7 +66,7 @@ impl Runner<'_> {
             format!("{}: {test}{remark}", suite.name)
         };
         let failures = unexpected.iter().map(describe).collect();
-        Ok(Tests { passed, failed, ignored, failures, programs: 1 })
+        Ok(Tests { passed, failed, failures, programs: 1, ..Tests::default() })
     }
 
     /// Runs the tests in `only`, or all, against a new server on port 6379.

@@ -21,11 +21,10 @@ struct Server {
 }
 
 impl Server {
-    /// A server with the bucket `backups`; `None` if it is not installed.
-    fn start() -> Option<Self> {
+    /// A server with the bucket `backups`. Skips the test if it is not installed.
+    fn start() -> Self {
         let Some(programs) = std::env::var_os("TEST_SERVERS") else {
-            println!("NOT TESTED: TEST_SERVERS names no folder with rclone");
-            return None;
+            panic!("SKIPPED: rclone is missing; `cargo xtask test` installs it with micromamba");
         };
         let directory = tempfile::tempdir().unwrap();
         std::fs::create_dir(directory.path().join("backups")).unwrap();
@@ -42,7 +41,7 @@ impl Server {
         });
         std::thread::spawn(move || log.for_each(drop));
         let endpoint = format!("http://127.0.0.1:{}", port.expect("rclone logs its address"));
-        Some(Server { process, endpoint, runtime: Runtime::new().unwrap(), _directory: directory })
+        Server { process, endpoint, runtime: Runtime::new().unwrap(), _directory: directory }
     }
 
     fn store(&self, location: &str, secret: &str) -> S3 {
@@ -65,7 +64,7 @@ impl Drop for Server {
 
 #[test]
 fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
-    let Some(server) = Server::start() else { return };
+    let server = Server::start();
     let passphrase = Passphrase::new("a passphrase for tests").unwrap().without_stretching();
     let repository = Repository {
         passphrase: Some(passphrase),
@@ -84,7 +83,7 @@ fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
 
 #[test]
 fn deleted_folder_leaves_folders_with_a_longer_name() {
-    let Some(server) = Server::start() else { return };
+    let server = Server::start();
     let store = server.store("backups/demo", SECRET);
     for name in ["full/1/a", "full/1/b/c", "full/10/a"] {
         store.put(name, name.into()).unwrap();
@@ -99,7 +98,7 @@ fn deleted_folder_leaves_folders_with_a_longer_name() {
 
 #[test]
 fn wrong_secret_and_missing_bucket_are_named() {
-    let Some(server) = Server::start() else { return };
+    let server = Server::start();
     for (location, secret, cause) in
         [("backups", "hunter2", "SignatureDoesNotMatch"), ("absent", SECRET, "NoSuchBucket")]
     {

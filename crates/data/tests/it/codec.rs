@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use flin_data::command::Command;
 use flin_data::operation::{KeyPage, Kind, PairPage, QueueWrite, Read, Refusal, Reply, Write};
-use flin_meta::Change;
 use flin_storage::ids::Timestamp;
 use proptest::prelude::*;
 
@@ -104,7 +103,7 @@ proptest! {
         }
         let bytes = Bytes::from(bytes);
         let _ = (Write::decode_all(bytes.clone()), Read::decode_all(bytes.clone()));
-        let _ = (Reply::decode_all(bytes.clone()), Change::decode(&bytes), Command::decode(bytes));
+        let _ = (Reply::decode_all(bytes.clone()), Command::decode(bytes));
     }
 
     #[test]

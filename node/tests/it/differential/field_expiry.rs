@@ -49,7 +49,7 @@ fn random_request(rng: &mut StdRng) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fields_expire_as_in_redis() {
-    let Some(redis) = RedisServer::start_recent("").await else { return };
+    let redis = RedisServer::start_recent("").await;
     let cluster = Cluster::start(1, 8, &[]).await;
     cluster.ready().await;
     let (mut redis, mut flin) =

@@ -34,13 +34,12 @@ impl RedisServer {
         Self::start_program(program(), options).await
     }
 
-    /// Starts Redis 8.8, if it is installed.
-    pub async fn start_recent(options: &str) -> Option<Self> {
+    /// Starts Redis 8.8. Skips the test if it is not installed.
+    pub async fn start_recent(options: &str) -> Self {
         let Some(programs) = env::var_os("TEST_SERVERS") else {
-            println!("NOT TESTED: TEST_SERVERS names no folder with a recent redis-server");
-            return None;
+            panic!("SKIPPED: Redis 8 is missing; `cargo xtask test` installs it with micromamba");
         };
-        Some(Self::start_program(PathBuf::from(programs).join("redis-server"), options).await)
+        Self::start_program(PathBuf::from(programs).join("redis-server"), options).await
     }
 
     async fn start_program(program: PathBuf, options: &str) -> Self {

@@ -250,9 +250,7 @@ impl Storm {
 
 /// Has real processes go through `rounds` of faults, with every kind of `faults` once before any comes again.
 fn storm(nodes: usize, seed: u64, faults: &[Fault], rounds: usize, faults_per_round: usize) {
-    if let Err(obstacle) = prerequisites::check() {
-        return prerequisites::report_skipped(&obstacle);
-    }
+    prerequisites::require();
     println!("the seed is {seed}");
     let rounds = forecast(seed, faults, rounds, faults_per_round);
     let limit = LIMIT * u32::try_from(rounds.len() * (faults_per_round + 1)).expect("a few");

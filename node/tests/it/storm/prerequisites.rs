@@ -1,7 +1,5 @@
 //! Whether this machine lets a test make networks and disks.
 
-use std::io::Write as _;
-
 use super::network::PREFIX;
 use super::shell::try_shell;
 
@@ -20,18 +18,11 @@ mount -o loop "$directory.image" "$directory"
 fsfreeze --freeze "$directory"
 fsfreeze --unfreeze "$directory""#;
 
-/// Makes a small network and a small disk and removes them; says what is in the way.
-pub fn check() -> Result<(), String> {
-    if !rustix::process::geteuid().is_root() {
-        return Err("only root may make networks and disks".to_owned());
+/// Skips the test unless a small network and a small disk can be made and removed.
+pub fn require() {
+    assert!(rustix::process::geteuid().is_root(), "SKIPPED: only root may make networks and disks");
+    if let Err(obstacle) = try_shell(CHECK_SCRIPT, &[PREFIX]) {
+        let obstacle = obstacle.replace('\n', " ");
+        panic!("SKIPPED: this machine cannot make networks and disks: {obstacle}");
     }
-    try_shell(CHECK_SCRIPT, &[PREFIX]).map(drop)
-}
-
-/// Says that nothing was tested, and why, past what the harness keeps of tests that pass.
-pub fn report_skipped(obstacle: &str) {
-    let _ = writeln!(
-        std::io::stderr(),
-        "NOT TESTED: real processes under faults (storm) need networks and disks of their own: {obstacle}"
-    );
 }

@@ -29,9 +29,7 @@ async fn set(
 
 #[tokio::test]
 async fn node_refuses_to_grow_before_its_disk_is_full_and_grows_again_once_there_is_room() {
-    if let Err(obstacle) = prerequisites::check() {
-        return prerequisites::report_skipped(&obstacle);
-    }
+    prerequisites::require();
     let disk = Disk::make();
     let place = Place { data: Some(disk.data()), ..Place::default() };
     let mut cluster = Cluster::start_at(vec![place], 4, &SETTINGS).await;

@@ -45,7 +45,7 @@ async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
 
 #[tokio::test]
 async fn redis_8_is_followed_with_its_released_entries_but_without_its_arrays() {
-    let Some(mut redis) = Server::recent_redis().await else { return };
+    let mut redis = Server::recent_redis().await;
     let mut flin = Server::flin().await;
     let script = "XADD K 1-1 f 1 | XADD K 2-1 f 2 | XADD K 3-1 f 3 | XADD K IDMP shop order * f 4
         XGROUP CREATE K g 0 | XREADGROUP GROUP g ada COUNT 3 STREAMS K > | XNACK K g FAIL IDS 1 2-1

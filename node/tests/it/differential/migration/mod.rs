@@ -47,28 +47,24 @@ impl Server {
     }
 
     async fn redis(options: &str) -> Self {
-        let start = async |options: &str| Some(RedisServer::start_with(options).await);
-        Self::redis_from(start, options).await.unwrap()
+        Self::redis_from(RedisServer::start_with, options).await
     }
 
-    /// Redis 8.8, if it is installed.
-    async fn recent_redis() -> Option<Self> {
+    /// Redis 8.8.
+    async fn recent_redis() -> Self {
         Self::redis_from(RedisServer::start_recent, "").await
     }
 
-    async fn redis_from(
-        start: impl AsyncFn(&str) -> Option<RedisServer>,
-        options: &str,
-    ) -> Option<Self> {
+    async fn redis_from(start: impl AsyncFn(&str) -> RedisServer, options: &str) -> Self {
         let [port, bus, ..] = free_ports();
         let options = format!(
             "--bind 127.0.0.1 --port {port} --cluster-port {bus} --enable-debug-command yes --sanitize-dump-payload yes \
              --repl-diskless-sync-delay 0 --proto-max-bulk-len 512mb {options}"
         );
-        let process = start(&options).await?;
+        let process = start(&options).await;
         let mut server = Self::at(format!("127.0.0.1:{port}"), Box::new(process)).await;
         server.wait_for("INFO persistence", "\\nloading:0").await;
-        Some(server)
+        server
     }
 
     /// A Redis that loads and saves `dump.rdb` in `folder`.

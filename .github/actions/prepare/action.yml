@@ -1,0 +1,29 @@
+name: Prepare
+description: Installs what `cargo xtask` does not install itself, and restores its cache.
+inputs:
+  rust:
+    description: The version of Rust.
+    default: "1.95"
+runs:
+  using: composite
+  steps:
+    - uses: dtolnay/rust-toolchain@master
+      with:
+        toolchain: ${{ inputs.rust }}
+        components: clippy, rustfmt
+    - uses: actions/setup-go@v5
+      with:
+        go-version: stable
+        cache: false
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
+    # What takes long to build and rarely changes.
+    - uses: actions/cache@v4
+      with:
+        path: |
+          ~/.cache/flin/rocksdb
+          ~/.cache/flin/released
+          ~/.cache/flin/bin
+        key: flin-${{ runner.arch }}-${{ github.job }}-${{ hashFiles('Cargo.lock', 'releases.toml', 'e2e/nodeimage/versions.toml') }}
+        restore-keys: flin-${{ runner.arch }}-

@@ -1,0 +1,49 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    # As root, `cargo xtask` installs missing packages, and tests can make networks and disks.
+    shell: sudo --preserve-env --preserve-env=PATH,HOME bash -e {0}
+
+jobs:
+  long:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # Upgrades are tested with releases, which are built from their commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: cargo xtask test --long --deny-skips
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs
+          path: |
+            ~/.cache/flin/log
+            testing/fuzz/crashes
+            testing/sim/seeds.txt
+
+  oldest-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+        with:
+          # `rust-version` in Cargo.toml.
+          rust: "1.89"
+      - run: cargo xtask test --only unit-tests --deny-skips

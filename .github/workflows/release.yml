@@ -1,0 +1,43 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    # As root, `cargo xtask` installs missing packages, and tests can make networks and disks.
+    shell: sudo --preserve-env --preserve-env=PATH,HOME bash -e {0}
+
+jobs:
+  test:
+    uses: ./.github/workflows/nightly.yml
+
+  package:
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: cargo xtask package
+      # The images, which a maintainer copies to a registry (docs/INSTALL.md).
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: target/dist
+          if-no-files-found: error
+      - uses: softprops/action-gh-release@v2
+        with:
+          draft: true
+          fail_on_unmatched_files: true
+          files: |
+            target/dist/*.tgz
+            target/dist/sbom/*

@@ -1,0 +1,207 @@
+//! The stages of `cargo xtask test`: the tier of each, what it needs, and what it runs.
+
+use anyhow::{Context, Result};
+
+use super::{cargo_tests, scenarios};
+use crate::command::{bench, clients, frameworks, fuzz, sim};
+use crate::libtest::Tests;
+use crate::progress::Step;
+use crate::server::ServerOptions;
+use crate::workspace::Workspace;
+use crate::{chart, console, generated, gotools, lint, monitoring, porcupine, tidy};
+
+/// How much is tested. Each tier includes those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Tier {
+    /// After each change: five minutes on two cores, with the compiler.
+    Fast,
+    /// Before each push: a quarter of an hour, without the compiler.
+    Default,
+    /// Every night, and before a release.
+    Long,
+}
+
+impl Tier {
+    /// How many new seeds are simulated.
+    fn seeds(self) -> u64 {
+        match self {
+            Self::Fast => 10,
+            Self::Default => 150,
+            Self::Long => 5_000,
+        }
+    }
+}
+
+/// How long each fuzz target runs beyond its committed inputs.
+const FUZZ_SECONDS: u32 = 60;
+
+/// When a stage runs, which follows from what it needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Phase {
+    /// It reads the sources, and needs no build.
+    Sources,
+    /// It needs the build.
+    Build,
+    /// It only computes, so it runs beside the stages of `Build`, in the time that they spend waiting.
+    Background,
+    /// It needs the kind cluster.
+    Cluster,
+}
+
+/// What a stage does.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Action {
+    /// It passes or fails as a whole.
+    Check(fn(&Workspace, &Step) -> Result<()>),
+    /// It counts its tests.
+    Tests(fn(&Workspace, &Step, &Scope) -> Result<Tests>),
+}
+
+/// How much the stages of a run test.
+#[derive(Debug)]
+pub(super) struct Scope {
+    pub(super) tier: Tier,
+    /// The scenarios to run instead of those of the tier.
+    pub(super) scenarios: Vec<String>,
+}
+
+/// A stage, and the first tier that runs it.
+#[derive(Debug)]
+pub(super) struct Stage {
+    pub(super) name: &'static str,
+    tier: Tier,
+    pub(super) phase: Phase,
+    pub(super) action: Action,
+}
+
+const fn check(
+    name: &'static str,
+    tier: Tier,
+    phase: Phase,
+    run: fn(&Workspace, &Step) -> Result<()>,
+) -> Stage {
+    Stage { name, tier, phase, action: Action::Check(run) }
+}
+
+const fn tests(
+    name: &'static str,
+    tier: Tier,
+    phase: Phase,
+    run: fn(&Workspace, &Step, &Scope) -> Result<Tests>,
+) -> Stage {
+    Stage { name, tier, phase, action: Action::Tests(run) }
+}
+
+/// All stages. Those of one phase run in this order. `docs/DEVELOPMENT.md` has the times from which the tiers were chosen.
+const STAGES: &[Stage] = {
+    use Phase::{Background, Build, Cluster, Sources};
+    use Tier::{Default, Fast, Long};
+    &[
+        check("format", Fast, Sources, lint::format),
+        check("tidy", Fast, Sources, |workspace, _| tidy::check(&workspace.root)),
+        tests("xtask-tests", Fast, Sources, |workspace, step, _| {
+            cargo_tests::xtask(workspace, step)
+        }),
+        tests("unit-tests", Fast, Build, |workspace, step, _| cargo_tests::unit(workspace, step)),
+        tests("simulation", Fast, Background, |workspace, step, scope| {
+            sim::stage(workspace, step, scope.tier.seeds())
+        }),
+        check("clippy", Default, Build, lint::clippy),
+        tests("dependencies", Default, Build, |workspace, step, _| {
+            lint::dependencies(workspace, step)
+        }),
+        tests("workflows", Default, Build, |workspace, step, _| lint::workflows(workspace, step)),
+        check("generated-files", Default, Build, generated::compare),
+        check("chart", Default, Build, |workspace, step| {
+            gotools::ensure_helm(workspace, step)?;
+            chart::lint(workspace, step)?;
+            chart::compare_snapshots(workspace)
+        }),
+        check("console-sources", Default, Build, console::check),
+        tests("process-tests", Default, Build, |workspace, step, _| {
+            cargo_tests::processes(workspace, step)
+        }),
+        tests("frameworks", Default, Build, |workspace, step, _| {
+            frameworks::stage(workspace, step, &frameworks::Options::default())
+        }),
+        tests("scenarios", Default, Cluster, |workspace, step, scope| {
+            scenarios::run(workspace, step, scope.tier == Long, &scope.scenarios)
+        }),
+        tests("long-tests", Long, Build, |workspace, step, _| cargo_tests::long(workspace, step)),
+        tests("porcupine", Long, Build, |workspace, step, _| porcupine::compare(workspace, step)),
+        tests("clients", Long, Build, |workspace, step, _| clients::stage(workspace, step)),
+        tests("framework-suites", Long, Build, |workspace, step, _| {
+            frameworks::suites_stage(workspace, step, &frameworks::Options::default())
+        }),
+        tests("console", Long, Build, |workspace, step, _| {
+            console::test(workspace, step, &ServerOptions::default(), None)
+        }),
+        check("monitoring", Long, Build, |workspace, step| {
+            gotools::ensure_helm(workspace, step)?;
+            monitoring::check(workspace, step, &ServerOptions::default())
+        }),
+        tests("mutants", Long, Background, |workspace, step, _| sim::mutants(workspace, step)),
+        tests("fuzz", Long, Build, |workspace, step, _| fuzz::stage(workspace, step, FUZZ_SECONDS)),
+        tests("soak", Long, Cluster, |workspace, step, _| scenarios::soak(workspace, step)),
+        check("benchmarks", Long, Cluster, bench::stage),
+    ]
+};
+
+/// The stages with these names, or those of `tier` if there are no names.
+pub(super) fn choose(tier: Tier, names: &[String]) -> Result<Vec<&'static Stage>> {
+    for name in names {
+        STAGES.iter().find(|stage| stage.name == name).with_context(|| {
+            let known: Vec<_> = STAGES.iter().map(|stage| stage.name).collect();
+            format!("no stage is called `{name}`; there are: {}", known.join(", "))
+        })?;
+    }
+    let is_chosen = |stage: &&Stage| match names {
+        [] => stage.tier <= tier,
+        names => names.iter().any(|name| name == stage.name),
+    };
+    Ok(STAGES.iter().filter(is_chosen).collect())
+}
+
+impl Stage {
+    /// Whether it needs more than a compiler: servers, other languages, a browser or Docker.
+    pub(super) fn needs_other_programs(&self) -> bool {
+        self.tier > Tier::Fast
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(tier: Tier, only: &[&str]) -> Result<Vec<&'static str>> {
+        let only: Vec<_> = only.iter().map(ToString::to_string).collect();
+        Ok(choose(tier, &only)?.iter().map(|stage| stage.name).collect())
+    }
+
+    #[test]
+    fn long_tier_runs_every_stage_and_the_fast_one_needs_only_a_compiler() {
+        assert_eq!(names(Tier::Long, &[]).unwrap().len(), STAGES.len());
+        let fast = ["format", "tidy", "xtask-tests", "unit-tests", "simulation"];
+        assert_eq!(names(Tier::Fast, &[]).unwrap(), fast);
+    }
+
+    #[test]
+    fn named_stages_run_whatever_their_tier() {
+        assert_eq!(names(Tier::Default, &["fuzz", "tidy"]).unwrap(), ["tidy", "fuzz"]);
+    }
+
+    #[test]
+    fn unknown_stage_is_refused_with_the_names_of_all() {
+        let error = names(Tier::Default, &["tidy", "fuz"]).unwrap_err().to_string();
+        assert!(error.starts_with("no stage is called `fuz`; there are: format, tidy,"), "{error}");
+    }
+
+    #[test]
+    fn manual_lists_every_stage_with_its_tier() {
+        let page = include_str!("../../../../docs/DEVELOPMENT.md");
+        for Stage { name, tier, .. } in STAGES {
+            let row = format!("| `{name}` | {} |", format!("{tier:?}").to_lowercase());
+            assert!(page.contains(&row), "docs/DEVELOPMENT.md has no row {row}");
+        }
+    }
+}
