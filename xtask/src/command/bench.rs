@@ -80,7 +80,7 @@ pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
 pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<()> {
     let folder = workspace.cache.join("benchmarks");
     fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
-    let options = Options::long(folder.join("kind.json"));
+    let options = Options::brief(folder.join("kind.json"));
     let bench = in_kind(workspace, &Progress::start(workspace), &options)?;
     step.note(format!("the figures are in {}", folder.display()));
     bench.arg("--page").arg(folder.join("no-page.md")).logged(step.log())
@@ -217,8 +217,8 @@ fn load(
 }
 
 impl Options {
-    /// What the long tests measure.
-    fn long(out: PathBuf) -> Self {
+    /// Every benchmark in kind, once and briefly.
+    fn brief(out: PathBuf) -> Self {
         Self {
             kind: true,
             local: false,
@@ -226,8 +226,8 @@ impl Options {
             embedded: false,
             peers: vec!["etcd".to_owned(), "nats".to_owned()],
             only: None,
-            seconds: None,
-            rounds: 3,
+            seconds: Some(5),
+            rounds: 1,
             out: Some(out),
         }
     }

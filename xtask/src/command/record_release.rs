@@ -18,8 +18,8 @@ use crate::shell::run;
 use crate::workspace::Workspace;
 
 /// The packages with tests that write samples, and the folder of these tests in each.
-const WRITING_PACKAGES: [&str; 2] = ["node", "crates/flin"];
-const WRITING_TESTS: &str = "tests/it/stored_data";
+const WRITING_TESTS: [(&str, &str); 2] =
+    [("node", "tests/it/processes/stored_data"), ("crates/flin", "tests/it/stored_data")];
 
 /// The files that name the version of the workspace, with the text before and after the version.
 const VERSION_MENTIONS: [(&str, &str, &str); 8] = [
@@ -182,8 +182,8 @@ fn missing_samples(root: &Path, release: &Release) -> Result<Vec<Sample>> {
 }
 
 fn write_samples(root: &Path, step: &Step, checkout: &Checkout, samples: &[Sample]) -> Result<()> {
-    for package in WRITING_PACKAGES {
-        let tests = root.join(package).join(WRITING_TESTS).join("mod.rs");
+    for (package, tests) in WRITING_TESTS {
+        let tests = root.join(package).join(tests).join("mod.rs");
         let program = format!("//! Writes samples.\n#[path = {tests:?}]\nmod stored_data;\n");
         let path = checkout.source.join(package).join("tests/samples.rs");
         fs::write(&path, program).with_context(|| format!("write {}", path.display()))?;
@@ -281,8 +281,8 @@ mod tests {
     fn tests_that_write_samples_exist_and_need_no_other_module() {
         let root = Workspace::open().unwrap().root;
         let mut sources = String::new();
-        for package in WRITING_PACKAGES {
-            for file in files_below(&root.join(package).join(WRITING_TESTS)).unwrap() {
+        for (package, tests) in WRITING_TESTS {
+            for file in files_below(&root.join(package).join(tests)).unwrap() {
                 let source = fs::read_to_string(&file).unwrap();
                 assert!(!source.contains("crate::"), "{} uses other tests", file.display());
                 sources += &source;

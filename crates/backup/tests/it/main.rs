@@ -5,8 +5,7 @@
 mod archive;
 mod cluster;
 mod damage;
+mod processes;
 mod restore;
-#[cfg(feature = "remote")]
-mod s3;
 mod store;
 mod transactions;

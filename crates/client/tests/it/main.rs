@@ -2,13 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod cluster;
-mod examples;
 mod group;
 mod groups;
-mod keys;
 mod outcomes;
-mod queues;
+mod processes;
 mod server;
-mod topics;
-mod traces;

@@ -7,5 +7,4 @@ mod log_damage;
 mod log_reclaim;
 mod log_use;
 mod model;
-#[cfg(feature = "rocksdb")]
-mod rocks_crash;
+mod processes;

@@ -6,7 +6,7 @@ mod backup;
 mod directory;
 mod examples;
 mod guide;
-mod killed;
 mod model;
+mod processes;
 mod stored_data;
 mod threads;

@@ -2,7 +2,7 @@
 
 mod catch_up;
 mod follower_reads;
-mod power;
+mod processes;
 mod routing;
 mod test_cluster;
 mod test_node;

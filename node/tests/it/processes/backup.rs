@@ -20,7 +20,7 @@ use tonic::{Request, Status};
 
 use super::cluster::{Cluster, TIMEOUT};
 use super::{retried, settled};
-use crate::stored_data::backup::{READS, WRITES, command, encrypted};
+use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
 
 /// Changes keys of several partitions, once for each argument.
 const TRANSFER: &str = "EVAL if~redis.call('SADD','done',ARGV[1])==1~then~redis.call('DECR','a')~redis.call('INCR','b')~\

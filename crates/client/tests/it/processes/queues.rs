@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use flin_client::{Lengths, Push, QueueSettings, Take};
 
-use crate::cluster::Cluster;
+use crate::processes::cluster::Cluster;
 
 const WAIT: Take = Take { lease: None, wait: Duration::from_secs(30) };
 

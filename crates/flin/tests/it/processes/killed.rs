@@ -42,7 +42,11 @@ fn survive(relaxed: bool) {
     let mut written = Vec::new();
     for _run in 0..3 {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "killed::child_process_writes_until_it_is_killed", "--nocapture"]);
+        command.args([
+            "--exact",
+            "processes::killed::child_process_writes_until_it_is_killed",
+            "--nocapture",
+        ]);
         command.env(CHILD_DIR, directory.path()).stdout(Stdio::piped());
         if relaxed {
             command.env(CHILD_RELAXED, "yes");

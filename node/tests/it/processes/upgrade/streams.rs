@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use redis::{Cmd, Value, from_redis_value};
 use tokio::task::JoinSet;
 
-use crate::storm::clients::{Client, Reply};
+use crate::processes::storm::clients::{Client, Reply};
 
 /// Each topic has one shard, which is a stream.
 const TOPICS: usize = 2;

@@ -22,12 +22,12 @@ use tokio::time::timeout;
 
 use crate::processes::cluster::{Cluster, wait_for_exit};
 use crate::processes::place::Place;
+use crate::processes::storm::clients::Client;
+use crate::processes::storm::recorder::HistoryRecorder;
+use crate::processes::storm::replicas;
 use crate::processes::version::{Release, Version};
 use crate::processes::{RETIRED, UNUSABLE_DATA, settled};
 use crate::resp::wire::Wire;
-use crate::storm::clients::Client;
-use crate::storm::recorder::HistoryRecorder;
-use crate::storm::replicas;
 use keys::Keys;
 use queues::Queues;
 use streams::Streams;

@@ -8,7 +8,7 @@ use flin_check::queue::{Action, Delivery, History, Record, check};
 use redis::{Cmd, Value, from_redis_value};
 use tokio::task::JoinSet;
 
-use crate::storm::clients::{Client, Reply};
+use crate::processes::storm::clients::{Client, Reply};
 
 const QUEUES: usize = 2;
 /// How many messages a worker takes at a time.

@@ -119,7 +119,8 @@ fn check(crashes: CrashPoints) {
     let folder = scratch_dir();
     // Its groups are there already: a crash while they are founded has tests of its own.
     drop(Node::open(folder.path()));
-    let trial = CrashTest::record("power::recorded_process_writes_to_a_node", folder.path());
+    let trial =
+        CrashTest::record("processes::power::recorded_process_writes_to_a_node", folder.path());
     trial.check(crashes, |folder| Node::open(folder).last_write());
 }
 

@@ -2,17 +2,17 @@
 
 use flin_client::{Client, Lengths};
 
-use crate::cluster::Cluster;
 use crate::group::Topics;
+use crate::processes::cluster::Cluster;
 
 #[allow(dead_code)]
-#[path = "../../examples/consumer_group.rs"]
+#[path = "../../../examples/consumer_group.rs"]
 mod consumer_group;
 #[allow(dead_code)]
-#[path = "../../examples/first_steps.rs"]
+#[path = "../../../examples/first_steps.rs"]
 mod first_steps;
 #[allow(dead_code)]
-#[path = "../../examples/worker.rs"]
+#[path = "../../../examples/worker.rs"]
 mod worker;
 
 #[tokio::test]
@@ -46,12 +46,12 @@ fn flush_left(text: &str) -> String {
 
 #[test]
 fn pages_show_only_what_is_run_here() {
-    let first_steps = include_str!("../../examples/first_steps.rs");
-    let consumer_group = include_str!("../../examples/consumer_group.rs");
+    let first_steps = include_str!("../../../examples/first_steps.rs");
+    let consumer_group = include_str!("../../../examples/consumer_group.rs");
     let pages = [
-        (include_str!("../../src/lib.rs"), first_steps),
-        (include_str!("../../../../docs/CLIENTS.md"), first_steps),
-        (include_str!("../../../../docs/TOPICS.md"), consumer_group),
+        (include_str!("../../../src/lib.rs"), first_steps),
+        (include_str!("../../../../../docs/CLIENTS.md"), first_steps),
+        (include_str!("../../../../../docs/TOPICS.md"), consumer_group),
     ];
     for (page, run) in pages {
         let (page, run) = (flush_left(page), flush_left(run));

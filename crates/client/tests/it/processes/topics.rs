@@ -5,7 +5,7 @@ use std::time::Duration;
 use flin_client::{Entry, EntryId, Error, Once, Place, Retention};
 use futures::TryStreamExt;
 
-use crate::cluster::Cluster;
+use crate::processes::cluster::Cluster;
 
 const KEYS: [&str; 5] = ["ada", "bob", "eve", "joe", "zoe"];
 

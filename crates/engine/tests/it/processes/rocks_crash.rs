@@ -125,7 +125,8 @@ fn open(dir: &Path, contents: &HashMap<u64, usize>) -> Result<usize, String> {
 
 fn check(points: CrashPoints) {
     let dir = scratch_dir();
-    let test = CrashTest::record("rocks_crash::recorded_process_uses_the_engine", dir.path());
+    let test =
+        CrashTest::record("processes::rocks_crash::recorded_process_uses_the_engine", dir.path());
     let contents = contents();
     test.check(points, |dir| open(dir, &contents));
 }

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 use crate::processes::cluster::TIMEOUT;
-use crate::storm::clients::Client;
-use crate::storm::recorder::HistoryRecorder;
+use crate::processes::storm::clients::Client;
+use crate::processes::storm::recorder::HistoryRecorder;
 
 const CLIENTS: usize = 4;
 /// The objects of one period. Short histories are checked sooner.

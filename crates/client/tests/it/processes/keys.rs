@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flin_client::{Condition, Entry, EntryId, Error, Set};
 use futures::{StreamExt, TryStreamExt};
 
-use crate::cluster::Cluster;
+use crate::processes::cluster::Cluster;
 
 #[tokio::test]
 async fn conditions_decide_whether_a_key_is_set() {

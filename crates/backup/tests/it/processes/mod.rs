@@ -1,0 +1,4 @@
+//! Tests that start a server.
+
+#[cfg(feature = "remote")]
+mod s3;

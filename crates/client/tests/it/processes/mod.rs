@@ -1,0 +1,8 @@
+//! The client against real nodes.
+
+mod cluster;
+mod examples;
+mod keys;
+mod queues;
+mod topics;
+mod traces;

@@ -1,0 +1,4 @@
+//! Tests that record a process with `strace`.
+
+#[cfg(feature = "rocksdb")]
+mod rocks_crash;

@@ -1,0 +1,3 @@
+//! Tests that kill a process.
+
+mod killed;

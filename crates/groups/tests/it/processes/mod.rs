@@ -1,0 +1,3 @@
+//! Tests that record a process with `strace`.
+
+mod power;
