@@ -6,6 +6,7 @@
 mod report;
 mod suite;
 
+use std::panic::resume_unwind;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -31,20 +32,28 @@ pub(crate) struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Expected failures are not counted, and a suite that cannot run counts as one failure.
+    /// Runs the suites at the same time, because they mostly wait. Expected failures are not counted, and a suite that cannot run
+    /// counts as one failure.
     pub(crate) fn run(self, suites: &[Suite]) -> Tests {
         let mut all = Tests::default();
-        for suite in suites {
-            all += &self.check(suite).unwrap_or_else(|error| {
-                println!("FAILED  {}: {}", suite.name, error_chain(&error));
-                Tests { failed: 1, failures: vec![suite.name.clone()], ..Tests::default() }
-            });
-        }
+        std::thread::scope(|scope| {
+            // The suites share their Python packages, so they are installed one after the other.
+            let start = |suite| {
+                let installed = Suite::install(suite, self.workspace, self.step);
+                (suite, scope.spawn(move || installed.and_then(|()| self.check(suite))))
+            };
+            for (suite, running) in suites.iter().map(start).collect::<Vec<_>>() {
+                let tests = running.join().unwrap_or_else(|panic| resume_unwind(panic));
+                all += &tests.unwrap_or_else(|error| {
+                    println!("FAILED  {}: {}", suite.name, error_chain(&error));
+                    Tests { failed: 1, failures: vec![suite.name.clone()], ..Tests::default() }
+                });
+            }
+        });
         all
     }
 
     fn check(self, suite: &Suite) -> Result<Tests> {
-        suite.install(self.workspace, self.step)?;
         let report = self.execute(suite, &[])?;
         let is_expected = |test: &String| suite.expected_failures().any(|n| n == short_name(test));
         let (expected, unexpected): (Vec<_>, Vec<_>) =

@@ -6,7 +6,8 @@ use crate::{command, failure};
 
 /// The exit code, and the last line of the output.
 fn run(line: &str, key: &str) -> (i32, Value) {
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../backup/tests/stored-data/format-1");
+    let sample =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/backup/tests/stored-data/format-1");
     let output = command(line)
         .envs([("FLIN_BACKUP_STORE", sample), ("FLIN_BACKUP_KEY", key)])
         .output()

@@ -69,7 +69,7 @@ pub(super) struct Scope {
 #[derive(Debug)]
 pub(super) struct Stage {
     pub(super) name: &'static str,
-    tier: Tier,
+    pub(super) tier: Tier,
     pub(super) phase: Phase,
     pub(super) action: Action,
 }
@@ -160,13 +160,6 @@ pub(super) fn choose(tier: Tier, names: &[String]) -> Result<Vec<&'static Stage>
         names => names.iter().any(|name| name == stage.name),
     };
     Ok(STAGES.iter().filter(is_chosen).collect())
-}
-
-impl Stage {
-    /// Whether it needs more than a compiler: servers, other languages, a browser or Docker.
-    pub(super) fn needs_other_programs(&self) -> bool {
-        self.tier > Tier::Fast
-    }
 }
 
 #[cfg(test)]

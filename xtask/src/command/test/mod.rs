@@ -123,6 +123,11 @@ impl TestRun<'_> {
         self.chosen.iter().any(|stage| stage.phase >= phase)
     }
 
+    /// Whether all stages are of the fast tier, which needs no servers, other languages, browser or Docker.
+    fn is_fast(&self) -> bool {
+        self.chosen.iter().all(|stage| stage.tier == Tier::Fast)
+    }
+
     fn run_phase(&self, phase: Phase) {
         for stage in self.chosen.iter().filter(|stage| stage.phase == phase) {
             match stage.action {
@@ -138,7 +143,7 @@ impl TestRun<'_> {
 
     /// Installs what the stages need. Returns whether that worked.
     fn install(&self) -> bool {
-        if !self.chosen.iter().any(|stage| stage.needs_other_programs()) {
+        if self.is_fast() {
             return self.results.check("packages", |step| packages::ensure(step, Purpose::Build));
         }
         let purpose =
@@ -167,7 +172,10 @@ impl TestRun<'_> {
                     released::ensure_last(workspace, step)
                 })?;
             }
-            progress.step("compile programs", |step| cargo::build_all(workspace, step))
+            progress.step("compile programs", |step| match self.is_fast() {
+                true => cargo::build(workspace, step, &["flin-sim"]),
+                false => cargo::build_all(workspace, step),
+            })
         };
         // If Kubernetes fails here, it fails again when the cluster starts, and counts then.
         let kubernetes = || self.needs(Phase::Cluster).then(kubernetes);
