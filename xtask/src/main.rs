@@ -24,6 +24,7 @@ mod monitoring;
 mod network;
 mod nodeimage;
 mod packages;
+mod parallel;
 mod peers;
 mod porcupine;
 mod process_tree;

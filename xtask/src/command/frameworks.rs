@@ -62,5 +62,5 @@ pub(super) fn suites_stage(workspace: &Workspace, step: &Step, options: &Options
     ensure!(setup != Setup::Failover, "the suites run against `redis` or `flin`");
     let suites = Suite::select(workspace, &options.only)?;
     options.servers.build(workspace, step, setup.kind())?;
-    Ok(Runner { workspace, step, server: setup.kind(), options: &options.servers }.run(&suites))
+    Runner { workspace, step, server: setup.kind(), options: &options.servers }.run(&suites)
 }

@@ -6,7 +6,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -14,6 +13,7 @@ use clap::Args;
 
 use crate::cargo::cargo_without_rocksdb;
 use crate::libtest::Tests;
+use crate::parallel::on_each_core;
 use crate::progress::{Progress, Step};
 use crate::shell::{run, tail_of_file};
 use crate::workspace::Workspace;
@@ -62,7 +62,7 @@ pub(crate) fn fuzz(workspace: &Workspace, options: &Options) -> Result<ExitCode>
         }
     }
     let folder = progress.step("fuzz targets", |step| build(workspace, step, &chosen))?;
-    let runs = in_parallel(&chosen, |target| {
+    let runs = on_each_core(&chosen, |target| {
         progress.step(target, |step| {
             let found = run_target(workspace, &folder, target, options.seconds, step.log())?;
             step.note(found.summary());
@@ -83,7 +83,7 @@ pub(crate) fn fuzz(workspace: &Workspace, options: &Options) -> Result<ExitCode>
 pub(crate) fn stage(workspace: &Workspace, step: &Step, seconds: u32) -> Result<Tests> {
     let chosen = targets(workspace)?;
     let folder = build(workspace, step, &chosen)?;
-    let runs = in_parallel(&chosen, |target| {
+    let runs = on_each_core(&chosen, |target| {
         run_target(workspace, &folder, target, seconds, &workspace.log(&format!("fuzz-{target}")))
     });
     let mut tests = Tests { programs: runs.len(), ..Tests::default() };
@@ -140,28 +140,6 @@ fn host() -> Result<String> {
     let said = run("rustc").arg("-vV").output()?;
     let host = said.lines().find_map(|line| line.strip_prefix("host: "));
     host.map(str::to_owned).context("rustc names no host")
-}
-
-/// Calls `act` for all targets, as many at a time as there are processors.
-fn in_parallel<T: Send>(targets: &[String], act: impl Fn(&str) -> T + Sync) -> Vec<(String, T)> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let (waiting, done) = (Mutex::new(targets.iter()), Mutex::new(Vec::new()));
-    let next = || waiting.lock().ok()?.next();
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                while let Some(target) = next() {
-                    let result = act(target);
-                    if let Ok(mut done) = done.lock() {
-                        done.push((target.clone(), result));
-                    }
-                }
-            });
-        }
-    });
-    let mut done = done.into_inner().unwrap_or_default();
-    done.sort_by(|one: &(String, T), other| one.0.cmp(&other.0));
-    done
 }
 
 /// Runs one target over its inputs, and on from them for `seconds`.

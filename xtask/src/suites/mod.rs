@@ -6,12 +6,12 @@
 mod report;
 mod suite;
 
-use std::panic::resume_unwind;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
 use crate::libtest::Tests;
+use crate::parallel::on_each_core;
 use crate::progress::{Step, error_chain};
 use crate::server::{Kind, ServerOptions};
 use crate::shell::{self, tail_of_file};
@@ -32,25 +32,18 @@ pub(crate) struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Runs the suites at the same time, because they mostly wait. Expected failures are not counted, and a suite that cannot run
-    /// counts as one failure.
-    pub(crate) fn run(self, suites: &[Suite]) -> Tests {
+    /// Runs one suite on each core: they mostly wait, but some of their tests fail on a busy machine. Expected failures are not
+    /// counted, and a suite that cannot run counts as one failure.
+    pub(crate) fn run(self, suites: &[Suite]) -> Result<Tests> {
+        suites.iter().try_for_each(|suite| suite.install(self.workspace, self.step))?;
         let mut all = Tests::default();
-        std::thread::scope(|scope| {
-            // The suites share their Python packages, so they are installed one after the other.
-            let start = |suite| {
-                let installed = Suite::install(suite, self.workspace, self.step);
-                (suite, scope.spawn(move || installed.and_then(|()| self.check(suite))))
-            };
-            for (suite, running) in suites.iter().map(start).collect::<Vec<_>>() {
-                let tests = running.join().unwrap_or_else(|panic| resume_unwind(panic));
-                all += &tests.unwrap_or_else(|error| {
-                    println!("FAILED  {}: {}", suite.name, error_chain(&error));
-                    Tests { failed: 1, failures: vec![suite.name.clone()], ..Tests::default() }
-                });
-            }
-        });
-        all
+        for (suite, tests) in on_each_core(suites, |suite| self.check(suite)) {
+            all += &tests.unwrap_or_else(|error| {
+                println!("FAILED  {}: {}", suite.name, error_chain(&error));
+                Tests { failed: 1, failures: vec![suite.name.clone()], ..Tests::default() }
+            });
+        }
+        Ok(all)
     }
 
     fn check(self, suite: &Suite) -> Result<Tests> {

@@ -10,7 +10,7 @@ use crate::libtest::{self, Tests};
 use crate::progress::Step;
 use crate::shell::Run;
 use crate::workspace::Workspace;
-use crate::{conda, released};
+use crate::{conda, parallel, released};
 
 /// A test that starts servers or other slow processes lies in a module of this name.
 const PROCESSES: &str = "processes::";
@@ -30,8 +30,7 @@ pub(super) fn unit(workspace: &Workspace, step: &Step) -> Result<Tests> {
 
 /// The tests that [`unit`] leaves out.
 pub(super) fn processes(workspace: &Workspace, step: &Step) -> Result<Tests> {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let threads = format!("--test-threads={}", cores * PROCESS_TESTS_PER_CORE);
+    let threads = format!("--test-threads={}", parallel::cores() * PROCESS_TESTS_PER_CORE);
     libtest::run(of_workspace(workspace)?.arg("--tests"), &[PROCESSES, &threads], step)
 }
 

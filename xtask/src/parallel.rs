@@ -1,0 +1,32 @@
+//! Runs jobs at the same time.
+
+use std::sync::Mutex;
+
+/// The number of processors.
+pub(crate) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Calls `act` for all jobs in their order, as many at a time as there are processors. Returns each job with its result, in that order.
+pub(crate) fn on_each_core<J: Sync, T: Send>(
+    jobs: &[J],
+    act: impl Fn(&J) -> T + Sync,
+) -> Vec<(&J, T)> {
+    let (waiting, done) = (Mutex::new(jobs.iter().enumerate()), Mutex::new(Vec::new()));
+    let next = || waiting.lock().ok()?.next();
+    std::thread::scope(|scope| {
+        for _ in 0..cores() {
+            scope.spawn(|| {
+                while let Some((number, job)) = next() {
+                    let result = act(job);
+                    if let Ok(mut done) = done.lock() {
+                        done.push((number, (job, result)));
+                    }
+                }
+            });
+        }
+    });
+    let mut done = done.into_inner().unwrap_or_default();
+    done.sort_by_key(|(number, _)| *number);
+    done.into_iter().map(|(_, ended)| ended).collect()
+}
