@@ -27,7 +27,7 @@ const VOLUME: &str = "failpoints";
 const CONTAINER: &str = "operator";
 /// The exit code of the operator at a failpoint. Its log then has these words and the failpoint's name.
 const EXIT_FAILPOINT: i32 = 86;
-const WORDS: &str = "ending at the failpoint";
+const WORDS: &str = "exiting at a failpoint";
 /// How long the operator may take to exit at all failpoints.
 const ENDED_TIMEOUT: Duration = Duration::from_secs(240);
 /// How long the API server may be unavailable when the Deployment is restored.
@@ -203,8 +203,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn operator_logs_the_words_that_are_looked_for() {
+        let source = include_str!("../../../operator/src/failpoint.rs");
+        assert!(source.contains(&format!("\"{WORDS}\"")));
+    }
+
+    #[test]
     fn operator_exited_at_the_failpoint_that_it_logged_last() {
-        let log = "INFO starting\nERROR ending at the failpoint failpoint=\"after-grow\"\n";
+        let log = "INFO starting\nERROR exiting at a failpoint failpoint=\"after-grow\"\n";
         let end = |code: i32| json!({"terminated": {"exitCode": code, "message": log}});
         let pod = |states: Value| -> Pod {
             let mut status = json!({"name": "operator", "image": "", "imageID": "", "ready": false,
