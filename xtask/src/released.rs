@@ -21,7 +21,7 @@ const LIST: &str = "releases.toml";
 pub(crate) const PROGRAMS: [&str; 2] = ["flin", "flin-node"];
 
 /// The variable that names the folder with a folder for each release. Nodes would refuse one that begins with `FLIN_`.
-const VARIABLE: &str = "RELEASES_DIR";
+pub(crate) const VARIABLE: &str = "RELEASES_DIR";
 
 /// A released version.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
@@ -48,7 +48,8 @@ impl Release {
     }
 }
 
-fn folder(workspace: &Workspace) -> PathBuf {
+/// Where tests and scenarios find the programs and charts of releases.
+pub(crate) fn folder(workspace: &Workspace) -> PathBuf {
     workspace.cache.join("released")
 }
 
@@ -75,11 +76,6 @@ pub(crate) fn version_numbers(version: &str) -> Result<[u32; 3]> {
     let numbers: Option<Vec<u32>> = version.split('.').map(|part| part.parse().ok()).collect();
     let numbers = numbers.and_then(|numbers| numbers.try_into().ok());
     numbers.with_context(|| format!("{version} is not a version of three numbers"))
-}
-
-/// The environment by which tests and scenarios find the programs and charts of releases.
-pub(crate) fn variables(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
-    Ok(vec![(VARIABLE, folder(workspace))])
 }
 
 /// Builds the programs of the last release, if they are not there yet.

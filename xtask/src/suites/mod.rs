@@ -49,9 +49,11 @@ impl Runner<'_> {
     fn check(self, suite: &Suite) -> Result<Tests> {
         let report = self.execute(suite, &[])?;
         let is_expected = |test: &String| suite.expected_failures().any(|n| n == short_name(test));
-        let (expected, unexpected): (Vec<_>, Vec<_>) =
+        let (expected, first_failures): (Vec<_>, Vec<_>) =
             report.failed.into_iter().partition(is_expected);
-        let (passed, ignored, failed) = (report.passed.len(), expected.len(), unexpected.len());
+        let unexpected = self.rerun(suite, first_failures.clone())?;
+        let (ignored, failed) = (expected.len(), unexpected.len());
+        let passed = report.passed.len() + first_failures.len() - failed;
         println!("{}: {passed} passed, {ignored} failed as expected, {failed} failed", suite.name);
         let mut on_redis = Report::default();
         if self.server == Kind::Flin {
@@ -69,6 +71,18 @@ impl Runner<'_> {
         };
         let failures = unexpected.iter().map(describe).collect();
         Ok(Tests { passed, failed, failures, programs: 1, ..Tests::default() })
+    }
+
+    /// Runs failed tests again as often as the suite allows, and returns those that have never passed.
+    fn rerun(self, suite: &Suite, mut failed: Vec<String>) -> Result<Vec<String>> {
+        for _ in 0..suite.reruns {
+            if !failed.is_empty() {
+                println!("{}: running again: {}", suite.name, failed.join(", "));
+                let passed = self.execute(suite, &failed)?.passed;
+                failed.retain(|test| !passed.contains(test));
+            }
+        }
+        Ok(failed)
     }
 
     /// Runs the tests in `only`, or all, against a new server on port 6379.

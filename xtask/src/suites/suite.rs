@@ -32,6 +32,9 @@ pub(crate) struct Suite {
     arguments: Vec<String>,
     #[serde(default)]
     environment: BTreeMap<String, String>,
+    /// How often failed tests are run again, for a suite that has races of its own.
+    #[serde(default)]
+    pub(super) reruns: u32,
     /// Names of tests, without file, class and parameters, by the reason why they fail.
     #[serde(default)]
     expected_failures: BTreeMap<String, Vec<String>>,

@@ -47,9 +47,11 @@ pub(super) fn xtask(workspace: &Workspace, step: &Step) -> Result<Tests> {
 
 /// `cargo test`, with the variables by which tests find other programs.
 pub(super) fn cargo_test(workspace: &Workspace) -> Result<Run> {
-    let servers = conda::programs(workspace).map(|folder| (conda::SERVERS_VARIABLE, folder));
-    let variables = released::variables(workspace)?.into_iter().chain(servers);
-    Ok(variables.fold(cargo(workspace)?.arg("test"), |tests, (name, path)| tests.env(name, path)))
+    let tests = cargo(workspace)?.arg("test").env(released::VARIABLE, released::folder(workspace));
+    Ok(match conda::programs(workspace) {
+        Some(folder) => tests.env(conda::SERVERS_VARIABLE, folder),
+        None => tests,
+    })
 }
 
 fn of_workspace(workspace: &Workspace) -> Result<Run> {

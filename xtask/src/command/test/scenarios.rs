@@ -24,9 +24,8 @@ pub(super) fn run(
         .dir(&workspace.root)
         .args(["run", "--tier", if long { "long" } else { "default" }])
         .args(names.iter().flat_map(|name| ["--scenario", name]))
-        .env("HELM", workspace.tool("helm"));
-    let variables = released::variables(workspace)?.into_iter();
-    let scenarios = variables.fold(scenarios, |scenarios, (name, path)| scenarios.env(name, path));
+        .env("HELM", workspace.tool("helm"))
+        .env(released::VARIABLE, released::folder(workspace));
     libtest::run_to_end(scenarios, step, libtest::read_scenarios)
 }
 
