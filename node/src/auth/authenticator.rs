@@ -90,6 +90,11 @@ impl Auth {
         self.accounts.send_modify(|accounts| accounts.is_stale = is_stale);
     }
 
+    /// Whether the node may have missed changes of users.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.accounts.borrow().is_stale
+    }
+
     /// Has an item whenever logins may have ended or have other rights.
     pub(crate) fn changes(&self) -> impl Stream<Item = ()> + use<> {
         stream::unfold(self.accounts.subscribe(), |mut accounts| async move {

@@ -13,7 +13,8 @@ use flin_meta::ClusterState;
 use flin_proto::admin::backup_server::{Backup, BackupServer};
 use flin_proto::admin::{
     GetPositionRequest, GetPositionsRequest, GetPositionsResponse, ReadLogRequest, ReadLogResponse,
-    ReadSnapshotRequest, ReadSnapshotResponse, RestoreRequest, RestoreResponse,
+    ReadSnapshotRequest, ReadSnapshotResponse, ReadUsersRequest, ReadUsersResponse, RestoreRequest,
+    RestoreResponse, StoredUser,
 };
 use flin_storage::ids::{NodeId, PartitionId};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -22,6 +23,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::relay::{Answer, Relay};
 use super::replica::{LocalReplicas, partition_id, unavailable};
+use crate::auth::Auth;
 use crate::keyspace::OperationError;
 use crate::transport::peers::Peers;
 
@@ -34,6 +36,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct BackupService {
     router: Router,
     relay: Relay,
+    auth: Arc<Auth>,
     clock: Arc<dyn Clock>,
 }
 
@@ -42,10 +45,15 @@ impl BackupService {
     pub(crate) fn routes(
         local: Arc<LocalReplicas>,
         peers: Arc<Peers>,
+        auth: Arc<Auth>,
         clock: Arc<dyn Clock>,
     ) -> Routes {
-        let service =
-            BackupService { router: local.router.clone(), relay: Relay::new(local, peers), clock };
+        let service = BackupService {
+            router: local.router.clone(),
+            relay: Relay::new(local, peers),
+            auth,
+            clock,
+        };
         Routes::new(BackupServer::new(service).max_decoding_message_size(REQUEST_BYTES_MAX))
     }
 
@@ -108,6 +116,19 @@ impl Backup for BackupService {
             }
         }
         Err(gone)
+    }
+
+    async fn read_users(&self, _: Request<ReadUsersRequest>) -> Answer<ReadUsersResponse> {
+        if self.auth.is_stale() {
+            return Err(unavailable("the node may not know the latest users"));
+        }
+        let cluster = self.cluster()?;
+        let users = cluster.users.iter().map(|(name, user)| StoredUser {
+            name: name.clone(),
+            rules: user.rules.clone(),
+            managed_by: user.managed_by.clone(),
+        });
+        Ok(Response::new(ReadUsersResponse { users: users.collect() }))
     }
 
     async fn restore(&self, request: Request<RestoreRequest>) -> Answer<RestoreResponse> {

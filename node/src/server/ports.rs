@@ -111,7 +111,8 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
     });
     let console = start_console(node, admin_handler.clone());
     console_slot.get_or_init(|| console.clone());
-    let routes = BackupService::routes(replicas, node.peers.clone(), node.clock.clone());
+    let routes =
+        BackupService::routes(replicas, node.peers.clone(), node.auth.clone(), node.clock.clone());
     let options = GrpcOptions {
         routes: routes.add_service(console.catalog_service()),
         auth: node.auth.clone(),
