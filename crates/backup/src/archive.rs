@@ -1,7 +1,9 @@
 //! Continues the log of a cluster's newest backup, so that every later time can be restored.
 
+use std::mem;
+
 use crate::catalog::Selection;
-use crate::cluster::Source;
+use crate::cluster::{Positions, Source};
 use crate::create::default_name;
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
@@ -14,12 +16,18 @@ use crate::repository::Repository;
 pub(crate) const NAME_PREFIX: &str = "gap-";
 
 /// Archives the log of one cluster. All its state is in the store, so a new one continues where the last one ended.
+///
+/// Its passphrase is taken for the current one when it starts, so it answers a backup with another key by making one with its
+/// own. If such a backup appears later, the passphrase may have changed, and the archiver fails instead.
 pub struct Archiver<'a> {
     repository: &'a Repository,
     source: &'a dyn Source,
     current: Option<Archive<'a>>,
     /// The backups that the store had when `current` was chosen.
     known: Vec<(String, String)>,
+    /// The ids of the backups that were there in the first round, or have the key of this archiver.
+    accepted: Vec<String>,
+    is_first_round: bool,
 }
 
 /// The log of one backup.
@@ -32,39 +40,69 @@ struct Archive<'a> {
 impl<'a> Archiver<'a> {
     /// An archiver that has done nothing yet.
     pub fn new(repository: &'a Repository, source: &'a dyn Source) -> Self {
-        Archiver { repository, source, current: None, known: Vec::new() }
+        Archiver {
+            repository,
+            source,
+            current: None,
+            known: Vec::new(),
+            accepted: Vec::new(),
+            is_first_round: true,
+        }
     }
 
     /// Makes the present time restorable, and returns it. If no log can be continued, it calls `on_gap` with the reason and makes
     /// a full backup.
     ///
     /// # Errors
-    /// Those of the cluster and of the store. The next round continues.
+    /// Those of the cluster and of the store. The next round continues, except after [`Error::Denied`] and
+    /// [`Error::KeyChanged`], which need a process with other secrets.
     pub fn round(&mut self, on_gap: impl FnOnce(&Error)) -> Result<u64> {
-        match self.continue_newest() {
+        let is_first_round = mem::take(&mut self.is_first_round);
+        match self.continue_newest(is_first_round) {
+            Err(error @ Error::KeyChanged(_)) => Err(error),
             Err(reason) if matches!(reason, Error::Gap(_)) || !reason.is_transient() => {
                 on_gap(&reason);
                 self.current = None;
                 let name =
                     format!("{NAME_PREFIX}{}", default_name(self.source.positions()?.time_ms));
-                Ok(self.repository.create(self.source, Some(&name))?.time_ms)
+                Ok(self.repository.create(self.source, Some(&name))?.backup.time_ms)
             }
             done => done,
         }
     }
 
-    fn continue_newest(&mut self) -> Result<u64> {
-        let selection = Selection::of_cluster(&self.source.positions()?.cluster_id);
-        let names = self.repository.names(&selection)?;
+    fn continue_newest(&mut self, is_first_round: bool) -> Result<u64> {
+        let Positions { cluster_id, time_ms, .. } = self.source.positions()?;
+        let names = self.repository.names(&Selection::of_cluster(&cluster_id))?;
         if names != self.known || !self.is_current_stored()? {
-            self.switch(self.repository.list(&selection)?.backups)?;
+            let mut backups = self.repository.read_catalog(&names)?.backups;
+            if !is_first_round {
+                self.check_keys(&backups)?;
+            }
+            self.accepted = backups.iter().map(|backup| backup.id.clone()).collect();
+            // The log of such a backup could restore no time before its date.
+            backups.retain(|backup| !backup.is_from_future(time_ms));
+            self.switch(backups)?;
             self.known = names;
         }
         let current = self
             .current
             .as_mut()
             .ok_or_else(|| Error::Refused("the cluster has no backup yet".into()))?;
-        current.writer.checkpoint(self.source, &current.objects)
+        // The backup may have the time of a node whose clock is a little ahead.
+        Ok(current.writer.checkpoint(self.source, &current.objects)?.max(current.backup.time_ms))
+    }
+
+    /// Looks at all new backups, because one may have been finished while this archiver made a newer one.
+    fn check_keys(&self, backups: &[Manifest]) -> Result<()> {
+        for backup in backups.iter().filter(|backup| !self.accepted.contains(&backup.id)) {
+            match self.repository.open(backup) {
+                Err(Error::Key(_)) => return Err(Error::KeyChanged(backup.name.clone())),
+                Err(error) if error.is_transient() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// A backup may have been deleted and made again under the same name.

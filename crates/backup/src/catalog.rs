@@ -31,7 +31,7 @@ pub enum Until {
     /// That of the backup.
     #[default]
     Backup,
-    /// This one, in milliseconds since 1970.
+    /// This one, in milliseconds since 1970. A whole second that nothing covers stands for the first backup made within it.
     Time(u64),
     /// The end of the archived log.
     Latest,
@@ -48,15 +48,21 @@ impl Repository {
     /// The selected backups.
     ///
     /// # Errors
-    /// Those of the store.
+    /// Those of the store, and [`Error::Refused`] if it does not exist.
     pub fn list(&self, selection: &Selection) -> Result<Catalog> {
+        self.store.check_exists()?;
+        self.read_catalog(&self.names(selection)?)
+    }
+
+    /// The backups with these [names](Repository::names).
+    pub(crate) fn read_catalog(&self, names: &[(String, String)]) -> Result<Catalog> {
         let read =
             |(cluster_id, name): &(String, String)| match self.read_manifest(cluster_id, name) {
                 Err(error) if error.is_transient() => Err(error),
                 read => Ok(read),
             };
         let mut catalog = Catalog::default();
-        for read in parallel::map(&self.names(selection)?, read)? {
+        for read in parallel::map(names, read)? {
             match read {
                 Ok(found) => catalog.backups.extend(found.map(|(manifest, _)| manifest)),
                 Err(error) => catalog.unreadable.push(error),
@@ -83,22 +89,14 @@ impl Repository {
             return Err(error);
         }
         check_one_cluster(backups.iter().map(|backup| &backup.cluster_id))?;
-        let mut best: Option<(&Manifest, u64)> = None;
-        for backup in backups.iter().rev() {
-            match until {
-                Until::Backup => return Ok((backup.clone(), backup.time_ms)),
-                Until::Time(time)
-                    if backup.time_ms <= time && time <= self.restorable_until_ms(backup)? =>
-                {
-                    return Ok((backup.clone(), time));
-                }
-                Until::Time(_) => {}
-                Until::Latest => {
-                    let end = self.restorable_until_ms(backup)?;
-                    best = best.filter(|(_, latest)| *latest >= end).or(Some((backup, end)));
-                }
-            }
+        if !matches!(until, Until::Time(_)) {
+            check_order(&backups)?;
         }
+        let found = match until {
+            Until::Backup => backups.last().map(|backup| (backup, backup.time_ms)),
+            Until::Time(time_ms) => self.find_time(&backups, time_ms)?,
+            Until::Latest => self.find_latest(&backups)?,
+        };
         let missing = || match &selection.name {
             _ if !backups.is_empty() => {
                 "no backup covers that time: `flin backup list` shows which they cover".into()
@@ -106,7 +104,36 @@ impl Repository {
             Some(name) => format!("the store has no backup {name}"),
             None => "the store has no such backup".into(),
         };
-        best.map(|(backup, end)| (backup.clone(), end)).ok_or_else(|| Error::Refused(missing()))
+        found.map(|(backup, end)| (backup.clone(), end)).ok_or_else(|| Error::Refused(missing()))
+    }
+
+    /// The backup whose log ends last, the newest of them, and that end.
+    fn find_latest<'a>(&self, backups: &'a [Manifest]) -> Result<Option<(&'a Manifest, u64)>> {
+        let ends = parallel::map(backups, |backup| self.restorable_until_ms(backup))?;
+        Ok(backups.iter().zip(ends).max_by_key(|(_, end)| *end))
+    }
+
+    fn find_time<'a>(
+        &self,
+        backups: &'a [Manifest],
+        time_ms: u64,
+    ) -> Result<Option<(&'a Manifest, u64)>> {
+        // Kubernetes cuts the milliseconds off the times in a status.
+        let within_second = backups
+            .iter()
+            .find(|backup| backup.time_ms > time_ms && backup.time_ms / 1_000 * 1_000 == time_ms)
+            .map(|backup| (backup, backup.time_ms));
+        for backup in backups.iter().rev().filter(|backup| backup.time_ms <= time_ms) {
+            if time_ms <= self.restorable_until_ms(backup)? {
+                // The log before the first backup with a new passphrase has the old one.
+                let is_useless =
+                    within_second.is_some() && matches!(self.open(backup), Err(Error::Key(_)));
+                if !is_useless {
+                    return Ok(Some((backup, time_ms)));
+                }
+            }
+        }
+        Ok(within_second)
     }
 
     /// The cluster and the name of each selected backup, sorted.
@@ -128,6 +155,21 @@ impl Repository {
         names.sort();
         Ok(names)
     }
+}
+
+/// Refuses to take a backup for the newest that is only dated so.
+fn check_order(backups: &[Manifest]) -> Result<()> {
+    let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    let Some(last) = backups.last().filter(|last| last.is_from_future(now_ms)) else {
+        return Ok(());
+    };
+    let later = backups.iter().rfind(|backup| backup.log_entries() > last.log_entries());
+    later.map_or(Ok(()), |later| {
+        Err(Error::Refused(format!(
+            "the backup {} is dated in the future, and {} has later writes: name the backup that you mean",
+            last.name, later.name
+        )))
+    })
 }
 
 /// Refuses to guess which of several clusters is meant.

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use flin_data::operation::{Reply, Write};
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
-use crate::error::Result;
-use crate::format::payload::Position;
+use crate::error::{Error, Result};
+use crate::format::payload::{Position, User};
 
 /// A cluster to back up. The contracts are those of `backup.proto`.
 pub trait Source: Sync {
@@ -22,6 +22,11 @@ pub trait Source: Sync {
     /// The commands of at least one entry after `after` and up to `until`, and the term of the last.
     fn log(&self, partition: PartitionId, after: Position, until: u64)
     -> Result<(Vec<Bytes>, u64)>;
+
+    /// The users now; `None` if the source cannot tell.
+    fn users(&self) -> Result<Option<Vec<User>>> {
+        Ok(None)
+    }
 }
 
 /// The end of each partition's log.
@@ -47,4 +52,14 @@ impl Positions {
 pub trait Target: Sync {
     /// Applies a [`Write::Restore`]: rows in the partitions of their keys, other steps in all. Returns the reply of each.
     fn restore(&self, write: Write) -> Result<Vec<Reply>>;
+
+    /// The names of its users. An embedded database has none.
+    fn user_names(&self) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    /// Creates a user that nobody manages. [`Error::Refused`] says why the target cannot have this one.
+    fn put_user(&self, _: &User) -> Result<()> {
+        Err(Error::Refused("the target has no users".into()))
+    }
 }

@@ -29,6 +29,15 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 const SNAPSHOT_ATTEMPTS: usize = 4;
 const NAME_BYTES_MAX: usize = 200;
 
+/// The result of [`Repository::create`].
+#[derive(Clone, Debug)]
+pub struct Created {
+    /// The backup.
+    pub backup: Manifest,
+    /// Whether the store had it already, so that nothing was written.
+    pub existed: bool,
+}
+
 /// What the objects of a backup hold.
 struct Content {
     snapshots: Vec<Snapshot>,
@@ -41,8 +50,8 @@ impl Repository {
     /// returned and nothing is written.
     ///
     /// # Errors
-    /// Those of the cluster and of the store.
-    pub fn create(&self, source: &dyn Source, name: Option<&str>) -> Result<Manifest> {
+    /// Those of the cluster and of the store; [`Error::Key`] if the backup exists and has another key.
+    pub fn create(&self, source: &dyn Source, name: Option<&str>) -> Result<Created> {
         let start = source.positions()?;
         self.write_backup(&start, name, |objects, log| {
             let snapshots = self.copy_snapshots(source, start.ends.len(), objects, log)?;
@@ -65,14 +74,15 @@ impl Repository {
             time_ms,
             ends,
         };
-        self.write_backup(&at, None, |objects, log| {
+        let created = self.write_backup(&at, None, |objects, log| {
             let snapshot = self.write_snapshot(objects, partition, |take| {
                 take(state.encode())?;
                 read_pages(view, partition.group(), take)?
             })?;
             log.put_checkpoint(objects, Vec::new(), &at, &at.ends)?;
             Ok(Content { snapshots: vec![snapshot], floors: at.indexes(), time_ms })
-        })
+        });
+        Ok(created?.backup)
     }
 
     /// Lets `write` store the objects, then stores the manifest.
@@ -81,7 +91,7 @@ impl Repository {
         start: &Positions,
         name: Option<&str>,
         write: impl FnOnce(&Objects<'_>, &mut LogWriter) -> Result<Content>,
-    ) -> Result<Manifest> {
+    ) -> Result<Created> {
         let Positions { cluster_id, feature_level, .. } = start.clone();
         let name = name.map_or_else(|| default_name(start.time_ms), str::to_owned);
         check_name(&name)?;
@@ -90,15 +100,16 @@ impl Repository {
                 "the cluster is newer than this program: use the same version".into(),
             ));
         }
-        if let Some((existing, _)) = self.read_manifest(&cluster_id, &name)? {
-            return self.open(&existing).map(|_| existing);
+        if let Some((backup, _)) = self.read_manifest(&cluster_id, &name)? {
+            return self.open(&backup).map(|_| Created { backup, existed: true });
         }
         let id = format!("{}-{}", start.time_ms, hex::encode(random::<16>()));
         let passphrase = self.passphrase.as_ref();
         let key = passphrase.map(|passphrase| passphrase.key(&id, passphrase.iterations));
         let objects = Objects::new(&*self.store, &cluster_id, &id, key);
         self.progress.begin(start.ends.len());
-        let written = write(&objects, &mut LogWriter::new(&cluster_id, start.ends.clone(), 0));
+        let mut log = LogWriter::new(&cluster_id, start.ends.clone(), 0);
+        let written = write(&objects, &mut log);
         // What cannot be deleted now is deleted by `prune`.
         let Content { snapshots, floors, time_ms } =
             written.inspect_err(|_| drop(objects.delete_all()))?;
@@ -107,6 +118,7 @@ impl Repository {
             cluster_id,
             time_ms,
             keys: snapshots.iter().map(|snapshot| snapshot.keys).sum(),
+            users: log.user_count(),
             data_bytes: objects.data_bytes.load(Relaxed),
             stored_bytes: objects.stored_bytes.load(Relaxed),
             id,
@@ -117,7 +129,7 @@ impl Repository {
         };
         let path = Manifest::path(&manifest.cluster_id, &manifest.name);
         self.store.put(&path, manifest.encode(objects.key.as_ref()))?;
-        Ok(manifest)
+        Ok(Created { backup: manifest, existed: false })
     }
 
     /// Copies all snapshots, and meanwhile the log, which nodes do not keep for long.

@@ -22,6 +22,10 @@ pub enum Error {
     /// The cluster cannot do it now.
     #[error("{0}")]
     Unavailable(String),
+    /// The cluster or the store refuses the credentials. This process will not get further; one with other credentials may, and so may a
+    /// later one, because a changed password takes a while to reach all nodes.
+    #[error("{0}")]
+    Denied(String),
     /// The nodes have dropped log entries that were not copied yet.
     #[error(
         "the nodes no longer have the log of partition {0}: the store was too slow for their log budget, or the \
@@ -42,6 +46,11 @@ pub enum Error {
     /// The key is wrong, missing, or given for a backup without encryption.
     #[error("{0}")]
     Key(String),
+    /// Somebody has made this backup with another key than that of a running archiver, whose key may therefore be outdated.
+    #[error(
+        "the new backup {0} does not have the key of this archive: start the archive again with the current passphrase"
+    )]
+    KeyChanged(String),
     /// The request does not fit the store or the cluster.
     #[error("{0}")]
     Refused(String),
@@ -50,7 +59,10 @@ pub enum Error {
 impl Error {
     /// Whether the same request may succeed later.
     pub fn is_transient(&self) -> bool {
-        !matches!(self, Error::Damaged { .. } | Error::Key(_) | Error::Refused(_))
+        !matches!(
+            self,
+            Error::Damaged { .. } | Error::Key(_) | Error::KeyChanged(_) | Error::Refused(_)
+        )
     }
 
     pub(crate) fn storage(act: impl Display, reason: impl Display) -> Error {

@@ -1,12 +1,15 @@
 //! A cluster behind the gRPC port of any of its nodes.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flin_data::operation::{Reply, Write};
 use flin_proto::admin::backup_client::BackupClient;
+use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{
-    GetPositionsRequest, LogPosition, ReadLogRequest, ReadSnapshotRequest, RestoreRequest,
+    GetPositionsRequest, ListUsersRequest, LogPosition, PutUserRequest, ReadLogRequest,
+    ReadSnapshotRequest, ReadUsersRequest, RestoreRequest, StoredUser,
 };
 use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
 use tokio::runtime::Handle;
@@ -17,40 +20,54 @@ use tonic::{Code, Response, Status};
 
 use crate::cluster::{Positions, Source, Target};
 use crate::error::{Error, Result};
-use crate::format::payload::Position;
+use crate::format::payload::{Position, User};
 
 /// How long a call is repeated: long enough for an election, or the restart of a node.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How long one attempt may take. The timeout of a channel ends with the headers of the response.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest entry of a log.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
-type Client<I> = BackupClient<InterceptedService<Channel, I>>;
+type Connection<I> = InterceptedService<Channel, I>;
 type Answer<T> = std::result::Result<T, Status>;
 
 /// A cluster as source and target. Its methods must not be called on the threads of an asynchronous runtime.
 pub struct GrpcCluster<I> {
-    client: Client<I>,
+    channel: Mutex<Connection<I>>,
     runtime: Handle,
 }
 
 impl<I: Interceptor + Clone> GrpcCluster<I> {
-    /// The cluster at `channel`, which has to limit the time of each call.
+    /// The cluster at `channel`.
     pub fn new(channel: InterceptedService<Channel, I>, runtime: Handle) -> Self {
-        GrpcCluster {
-            client: BackupClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX),
-            runtime,
-        }
+        GrpcCluster { channel: Mutex::new(channel), runtime }
+    }
+
+    /// Sends all further calls over another channel.
+    pub fn set_channel(&self, channel: InterceptedService<Channel, I>) {
+        *self.channel() = channel;
+    }
+
+    fn channel(&self) -> MutexGuard<'_, Connection<I>> {
+        self.channel.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn call<T>(
         &self,
         retry_time: Duration,
-        call: impl AsyncFn(Client<I>) -> Answer<Response<T>>,
+        call: impl AsyncFn(Connection<I>) -> Answer<Response<T>>,
     ) -> Answer<T> {
         let deadline = Instant::now() + retry_time;
         loop {
-            match self.runtime.block_on(call(self.client.clone())) {
+            let channel = self.channel().clone();
+            let answer = self
+                .runtime
+                .block_on(async { tokio::time::timeout(CALL_TIMEOUT, call(channel)).await });
+            match answer
+                .unwrap_or_else(|_| Err(Status::deadline_exceeded("the node does not answer")))
+            {
                 Err(status) if is_transient(&status) && Instant::now() < deadline => {
                     std::thread::sleep(RETRY_PAUSE)
                 }
@@ -60,10 +77,10 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
     }
 }
 
-impl<I: Interceptor + Clone + Sync> Source for GrpcCluster<I> {
+impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
     fn positions(&self) -> Result<Positions> {
-        let answer = self.call(RETRY_TIME, async |mut client| {
-            client.get_positions(GetPositionsRequest {}).await
+        let answer = self.call(RETRY_TIME, async |channel| {
+            client(channel).get_positions(GetPositionsRequest {}).await
         })?;
         // It becomes a part of paths.
         answer
@@ -91,8 +108,8 @@ impl<I: Interceptor + Clone + Sync> Source for GrpcCluster<I> {
         loop {
             // Repeating a call with a cursor could skip a page.
             let retry_time = if request.cursor.is_some() { Duration::ZERO } else { RETRY_TIME };
-            let answer =
-                self.call(retry_time, async |mut client| client.read_snapshot(request).await)?;
+            let answer = self
+                .call(retry_time, async |channel| client(channel).read_snapshot(request).await)?;
             if answer.cursor.is_none() {
                 return Ok(());
             }
@@ -112,21 +129,60 @@ impl<I: Interceptor + Clone + Sync> Source for GrpcCluster<I> {
             after: Some(LogPosition { index, term }),
             until,
         };
-        match self.call(RETRY_TIME, async |mut client| client.read_log(request).await) {
+        match self.call(RETRY_TIME, async |channel| client(channel).read_log(request).await) {
             Ok(answer) => Ok((answer.commands, answer.term)),
             Err(status) if status.code() == Code::OutOfRange => Err(Error::Gap(partition)),
             Err(status) => Err(status.into()),
         }
     }
+
+    fn users(&self) -> Result<Option<Vec<User>>> {
+        let user = |StoredUser { name, rules, managed_by }| User { name, rules, managed_by };
+        match self
+            .call(RETRY_TIME, async |channel| client(channel).read_users(ReadUsersRequest {}).await)
+        {
+            Ok(answer) => Ok(Some(answer.users.into_iter().map(user).collect())),
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Err(status) => Err(status.into()),
+        }
+    }
 }
 
-impl<I: Interceptor + Clone + Sync> Target for GrpcCluster<I> {
+impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
     fn restore(&self, write: Write) -> Result<Vec<Reply>> {
         let request = RestoreRequest { write: Write::encode_all(&[write]) };
         let answer =
-            self.call(RETRY_TIME, async |mut client| client.restore(request.clone()).await)?;
+            self.call(RETRY_TIME, async |channel| client(channel).restore(request.clone()).await)?;
         Reply::decode_all(answer.replies).map_err(|error| Error::Unavailable(error.to_string()))
     }
+
+    fn user_names(&self) -> Result<Vec<String>> {
+        let answer = self.call(RETRY_TIME, async |channel| {
+            UsersClient::new(channel).list_users(ListUsersRequest {}).await
+        })?;
+        Ok(answer.users.into_iter().map(|user| user.name).collect())
+    }
+
+    fn put_user(&self, user: &User) -> Result<()> {
+        let request = PutUserRequest {
+            name: user.name.clone(),
+            rules: user.rules.clone(),
+            ..PutUserRequest::default()
+        };
+        match self.call(RETRY_TIME, async |channel| {
+            UsersClient::new(channel).put_user(request.clone()).await
+        }) {
+            Ok(_) => Ok(()),
+            Err(status) if status.code() == Code::FailedPrecondition => {
+                Err(Error::Refused(status.message().into()))
+            }
+            Err(status) => Err(status.into()),
+        }
+    }
+}
+
+fn client<I: Interceptor>(channel: Connection<I>) -> BackupClient<Connection<I>> {
+    BackupClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 fn is_transient(status: &Status) -> bool {
@@ -146,6 +202,16 @@ impl From<Status> for Error {
             Code::Unimplemented => {
                 Error::Refused("backups need version 0.2.0 or later on all nodes".into())
             }
+            Code::Unauthenticated => Error::Denied(format!(
+                "the cluster refuses the password: {}\n\
+                 start again with the current one; a changed password can take a minute to reach all nodes",
+                status.message()
+            )),
+            Code::PermissionDenied => Error::Denied(format!(
+                "the cluster refuses the user: {}\n\
+                 start again as a user with the role `admin`, whom --user names",
+                status.message()
+            )),
             Code::InvalidArgument => Error::Refused(status.message().into()),
             _ => {
                 Error::Unavailable(format!("the cluster cannot do this now: {}", status.message()))

@@ -3,7 +3,7 @@
 //!
 //! A backup is a snapshot of each partition, and the log of all partitions from before the first snapshot until after the last.
 //! An [`Archiver`] continues that log. A restore cuts the log at one time, replays it on the snapshots, and sends the resulting
-//! rows to the partitions of its target.
+//! rows to the partitions of its target. Users are in no log: each checkpoint of the log names a copy of them.
 //!
 //! Everything is a method of [`Repository`], and blocks. The feature `remote` adds S3 and clusters over gRPC.
 
@@ -28,16 +28,16 @@ mod verify;
 pub use archive::Archiver;
 pub use catalog::{Catalog, Selection, Until};
 pub use cluster::{Positions, Source, Target};
-pub use create::check_name;
+pub use create::{Created, check_name};
 pub use error::{Error, Result};
 pub use format::key::Passphrase;
 pub use format::manifest::Manifest;
-pub use format::payload::Position;
+pub use format::payload::{Position, User};
 #[cfg(feature = "remote")]
 pub use grpc::GrpcCluster;
 pub use progress::{Counts, Progress};
 pub use repository::Repository;
-pub use restore::Restored;
+pub use restore::{Restored, RestoredUsers};
 pub use retention::Retention;
 pub use store::Store;
 pub use store::folder::Folder;

@@ -7,8 +7,8 @@ use flin_storage::ids::PartitionId;
 use crate::cluster::{Positions, Source};
 use crate::error::{Error, Result};
 use crate::format::key::random;
-use crate::format::payload::{Checkpoint, Chunk, PAYLOAD_BYTES, Position, Run};
-use crate::objects::{ChunkName, Objects};
+use crate::format::payload::{Checkpoint, Chunk, PAYLOAD_BYTES, Position, Run, User, Users};
+use crate::objects::{ChunkName, Objects, USERS_FOLDER};
 use crate::parallel::{self, WORKERS};
 
 /// The end of a backup's log. After an error it continues with what is not stored yet.
@@ -17,13 +17,15 @@ pub(crate) struct LogWriter {
     /// The last entry of each partition that is in the store.
     stored: Vec<Position>,
     next: ChunkName,
+    /// The users as they were last read, and the object that has them.
+    users: Option<(Vec<User>, String)>,
 }
 
 impl LogWriter {
     /// Continues after the entries at `stored`, with the chunk of this number.
     pub fn new(cluster_id: &str, stored: Vec<Position>, sequence: u64) -> LogWriter {
         let next = ChunkName { sequence, writer: u64::from_be_bytes(random()), time_ms: None };
-        LogWriter { cluster_id: cluster_id.to_owned(), stored, next }
+        LogWriter { cluster_id: cluster_id.to_owned(), stored, next, users: None }
     }
 
     /// Copies what is committed now.
@@ -40,6 +42,8 @@ impl LogWriter {
     /// Makes the present time restorable, and returns it.
     pub fn checkpoint(&mut self, source: &dyn Source, objects: &Objects<'_>) -> Result<u64> {
         let ceilings = self.positions(source)?;
+        // Between two readings of the positions, which show that the same cluster answers.
+        self.copy_users(source, objects)?;
         let ends = self.positions(source)?.ends;
         let runs = self.copy(source, objects, &ends)?;
         self.put_checkpoint(objects, runs, &ceilings, &ends)?;
@@ -53,8 +57,29 @@ impl LogWriter {
         ceilings: &Positions,
         ends: &[Position],
     ) -> Result<()> {
-        let checkpoint = Some(Checkpoint { ceilings: ceilings.indexes(), ends: ends.to_vec() });
+        let users = self.users.as_ref().map(|(_, path)| path.clone());
+        let checkpoint =
+            Some(Checkpoint { ceilings: ceilings.indexes(), ends: ends.to_vec(), users });
         self.put(objects, Chunk { runs, checkpoint }, Some(ceilings.time_ms), ends)
+    }
+
+    /// The number of users at the last checkpoint.
+    pub fn user_count(&self) -> Option<usize> {
+        self.users.as_ref().map(|(users, _)| users.len())
+    }
+
+    /// Stores the users if they have changed.
+    fn copy_users(&mut self, source: &dyn Source, objects: &Objects<'_>) -> Result<()> {
+        match source.users()? {
+            None => self.users = None,
+            Some(users) if self.users.as_ref().is_some_and(|(stored, _)| *stored == users) => {}
+            Some(users) => {
+                let path = format!("{USERS_FOLDER}/{}", hex::encode(random::<16>()));
+                objects.put(&path, Users { users: users.clone() })?;
+                self.users = Some((users, path));
+            }
+        }
+        Ok(())
     }
 
     fn positions(&self, source: &dyn Source) -> Result<Positions> {
@@ -126,6 +151,9 @@ fn read_run(
         return Err(Error::Gap(partition));
     }
     let (commands, term) = source.log(partition, after, end.index)?;
+    if commands.is_empty() {
+        return Err(Error::Unavailable(format!("partition {partition} has sent no log entries")));
+    }
     let last = Position { index: after.index + commands.len() as u64, term };
     Ok((Run { partition: partition.0.into(), after: after.index, commands }, last))
 }

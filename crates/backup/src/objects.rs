@@ -10,11 +10,13 @@ use crate::error::{Error, Result};
 use crate::format::key::Key;
 use crate::format::manifest::{Manifest, Snapshot};
 use crate::format::object;
-use crate::format::payload::{Checkpoint, Chunk};
+use crate::format::payload::{Checkpoint, Chunk, User, Users};
 use crate::parallel::{self, WORKERS};
 use crate::store::Store;
 
-/// The folder with the rows and the log of a backup.
+pub(crate) const USERS_FOLDER: &str = "users";
+
+/// The folder with the rows, the log and the users of a backup.
 pub(crate) struct Objects<'a> {
     store: &'a dyn Store,
     folder: String,
@@ -69,10 +71,18 @@ impl<'a> Objects<'a> {
 
     pub fn get<M: Message + Default>(&self, path: &str) -> Result<M> {
         let name = format!("{}/{path}", self.folder);
-        let object =
-            self.store.get(&name)?.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
-        M::decode(object::decode(&name, self.key.as_ref(), object)?)
+        M::decode(object::decode(&name, self.key.as_ref(), self.read(&name)?)?)
             .map_err(|error| Error::damaged(&name, error))
+    }
+
+    /// Checks that an object is there and has its checksum, which needs no key.
+    pub fn check(&self, path: &str) -> Result<()> {
+        let name = format!("{}/{path}", self.folder);
+        object::checked(&name, &mut Vec::from(self.read(&name)?)).map(drop)
+    }
+
+    fn read(&self, name: &str) -> Result<Bytes> {
+        self.store.get(name)?.ok_or_else(|| Error::damaged(name, "it is missing"))
     }
 
     pub fn delete_all(&self) -> Result<()> {
@@ -87,14 +97,46 @@ impl<'a> Objects<'a> {
         Ok(chunks)
     }
 
+    /// The paths of all objects with users.
+    pub fn user_paths(&self) -> Result<Vec<String>> {
+        let names = self.store.list(&format!("{}/{USERS_FOLDER}", self.folder))?;
+        let names = names.iter().filter(|name| hex::decode(name).is_ok());
+        Ok(names.map(|name| format!("{USERS_FOLDER}/{name}")).collect())
+    }
+
+    /// The users of the last checkpoint at or before `time_ms`; `None` if it has none.
+    pub fn users_at(&self, time_ms: u64) -> Result<Option<Vec<User>>> {
+        let chunks = self.chunks()?.into_iter();
+        let earlier = chunks.filter(|chunk| chunk.time_ms.is_some_and(|time| time <= time_ms));
+        let last = earlier.max_by_key(|chunk| chunk.time_ms).ok_or_else(|| self.incomplete())?;
+        let path =
+            self.get::<Chunk>(&last.path())?.checkpoint.and_then(|checkpoint| checkpoint.users);
+        path.map(|path| Ok(self.get::<Users>(&path)?.users)).transpose()
+    }
+
+    pub fn incomplete(&self) -> Error {
+        Error::damaged(format!("{}/log", self.folder), "a chunk is missing")
+    }
+
     /// Calls `take` once with each entry from the snapshots on to the first checkpoint at or after `time_ms`, which it returns.
     pub fn read_log(
         &self,
         manifest: &Manifest,
         time_ms: u64,
-        mut take: impl FnMut(PartitionId, u64, Bytes) -> Result<()>,
+        take: impl FnMut(PartitionId, u64, Bytes) -> Result<()>,
     ) -> Result<Checkpoint> {
-        let incomplete = || Error::damaged(format!("{}/log", self.folder), "a chunk is missing");
+        self.read_log_and_checkpoints(manifest, time_ms, take, |_| {})
+    }
+
+    /// As [`Objects::read_log`], and calls `visit` with each checkpoint on the way.
+    pub fn read_log_and_checkpoints(
+        &self,
+        manifest: &Manifest,
+        time_ms: u64,
+        mut take: impl FnMut(PartitionId, u64, Bytes) -> Result<()>,
+        mut visit: impl FnMut(&Checkpoint),
+    ) -> Result<Checkpoint> {
+        let incomplete = || self.incomplete();
         let chunks = self.chunks()?;
         let last = chunks
             .iter()
@@ -105,6 +147,7 @@ impl<'a> Objects<'a> {
         let mut checkpoint = None;
         for names in chunks[..=last].chunks(WORKERS) {
             let mut chunks = parallel::map(names, |name| self.get::<Chunk>(&name.path()))?;
+            chunks.iter().filter_map(|chunk| chunk.checkpoint.as_ref()).for_each(&mut visit);
             checkpoint = chunks.last_mut().and_then(|chunk| chunk.checkpoint.take());
             for run in chunks.into_iter().flat_map(|chunk| chunk.runs) {
                 let reached = reached.get_mut(run.partition as usize).ok_or_else(incomplete)?;
@@ -115,7 +158,7 @@ impl<'a> Objects<'a> {
                 }
             }
         }
-        let is_reached = |Checkpoint { ceilings, ends }: &Checkpoint| {
+        let is_reached = |Checkpoint { ceilings, ends, .. }: &Checkpoint| {
             [ceilings.len(), ends.len()] == [reached.len(); 2]
                 && ends.iter().zip(&reached).all(|(end, reached)| end.index <= *reached)
         };

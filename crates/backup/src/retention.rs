@@ -1,28 +1,43 @@
 //! Deletes backups, each with its archived log.
+//!
+//! The rules of a [`Retention`] look at names and times, which say nothing about what a backup is worth. So whatever they say,
+//! these stay:
+//!
+//! - the newest backup that is intact, and the newest that can be restored with the key at hand;
+//! - the same two among the backups that have keys, because those of an emptied cluster are intact too;
+//! - the backup that has come furthest in the log, and the one that was just made, because clocks can be wrong.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use crate::archive;
 use crate::catalog::{Catalog, Selection, check_one_cluster};
-use crate::error::Result;
+use crate::create::Created;
+use crate::error::{Error, Result};
 use crate::format::manifest::{Manifest, begun_ms};
 use crate::repository::Repository;
+use crate::verify::Integrity;
 
 /// Objects without a manifest are abandoned once a backup is complete that is so much newer.
 const ABANDONED_AFTER_MS: u64 = 3 * 24 * 3_600_000;
 
 /// Which backups stay: those that either rule keeps, and always the newest.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct Retention {
     /// So many of the newest. Those that the archiver made between them stay too and do not count, or a bad day would displace a week.
     pub count: usize,
-    /// Those that are needed to restore this time and all later ones, in milliseconds since 1970.
-    pub since_ms: Option<u64>,
+    /// Those that are needed to restore any time so far back from `now_ms`.
+    pub window_ms: Option<u64>,
+    /// The present time, in milliseconds since 1970. Backups that are dated well after it stay and do not count.
+    pub now_ms: u64,
 }
 
 impl Retention {
     /// How many of the backups with these names and ascending times are not kept.
     fn expired(&self, backups: &[(&str, u64)]) -> usize {
+        let since_ms = self.window_ms.map(|window| self.now_ms.saturating_sub(window));
         let before =
-            backups.partition_point(|(_, time)| self.since_ms.is_none_or(|since| *time <= since));
+            backups.partition_point(|(_, time)| since_ms.is_none_or(|since| *time <= since));
         let mut counted =
             (0..backups.len()).filter(|at| !backups[*at].0.starts_with(archive::NAME_PREFIX));
         let oldest_kept = match self.count {
@@ -35,22 +50,26 @@ impl Retention {
 
 impl Repository {
     /// Deletes the backups of a cluster that `retention` does not keep, and what interrupted ones have left. Returns their names.
+    /// Before it deletes any, it reads the newest ones until it has found one that can be restored.
     ///
     /// # Errors
-    /// Those of the store; and the cluster has to be named if there are several.
+    /// Those of the store; the cluster has to be named if there are several; and nothing is deleted if all backups are damaged, or
+    /// none has the given key.
     pub fn prune(&self, cluster_id: Option<String>, retention: Retention) -> Result<Vec<String>> {
-        let Catalog { backups, unreadable } = self.list(&Selection { cluster_id, name: None })?;
-        check_one_cluster(backups.iter().map(|backup| &backup.cluster_id))?;
-        let named: Vec<_> = backups.iter().map(|backup| (&*backup.name, backup.time_ms)).collect();
-        let (expired, kept) = backups.split_at(retention.expired(&named));
-        expired
-            .iter()
-            .try_for_each(|backup| self.delete_backup(&backup.cluster_id, &backup.name))?;
-        // Nobody knows which objects belong to a manifest that cannot be read.
-        if unreadable.is_empty() {
-            self.delete_abandoned(kept)?;
-        }
-        Ok(expired.iter().map(|backup| backup.name.clone()).collect())
+        self.store.check_exists()?;
+        self.apply_retention(cluster_id, retention, None)
+    }
+
+    /// Prunes the cluster of a backup that was just made, which stays and need not be read. A backup that existed before is no
+    /// reason to delete another.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub fn prune_after(&self, created: &Created, retention: Retention) -> Result<Vec<String>> {
+        let Created { backup, existed: false } = created else { return Ok(Vec::new()) };
+        // A backup is old only if the clock of the cluster says so too.
+        let retention = Retention { now_ms: retention.now_ms.min(backup.time_ms), ..retention };
+        self.apply_retention(Some(backup.cluster_id.clone()), retention, Some(backup))
     }
 
     /// Deletes a backup, also one that cannot be read. Returns whether it existed.
@@ -58,10 +77,78 @@ impl Repository {
     /// # Errors
     /// Those of the store; and the cluster has to be named if several have such a backup.
     pub fn delete(&self, cluster_id: Option<String>, name: &str) -> Result<bool> {
+        self.store.check_exists()?;
         let found = self.names(&Selection { cluster_id, name: Some(name.to_owned()) })?;
         check_one_cluster(found.iter().map(|(cluster_id, _)| cluster_id))?;
         let Some((cluster_id, _)) = found.first() else { return Ok(false) };
         self.delete_backup(cluster_id, name).map(|()| true)
+    }
+
+    fn apply_retention(
+        &self,
+        cluster_id: Option<String>,
+        retention: Retention,
+        created: Option<&Manifest>,
+    ) -> Result<Vec<String>> {
+        // By names, so that a cluster counts whose manifests cannot be read.
+        let names = self.names(&Selection { cluster_id, name: None })?;
+        check_one_cluster(names.iter().map(|(cluster_id, _)| cluster_id))?;
+        let Catalog { backups, unreadable } = self.read_catalog(&names)?;
+
+        let past =
+            &backups[..backups.partition_point(|backup| !backup.is_from_future(retention.now_ms))];
+        let named: Vec<_> = past.iter().map(|backup| (&*backup.name, backup.time_ms)).collect();
+        let mut expired: Vec<_> = past[..retention.expired(&named)].iter().collect();
+        if !expired.is_empty() {
+            let protected = self.protected(past, created)?;
+            expired.retain(|backup| !protected.contains(backup));
+        }
+
+        for backup in &expired {
+            self.delete_backup(&backup.cluster_id, &backup.name)?;
+        }
+        // Nobody knows which objects belong to a manifest that cannot be read.
+        if let Some(newest) = past.last().filter(|_| unreadable.is_empty()) {
+            self.delete_abandoned(newest, &backups)?;
+        }
+        Ok(expired.iter().map(|backup| backup.name.clone()).collect())
+    }
+
+    /// The backups that stay whatever the rules say. It reads as few as it can, and each once.
+    fn protected<'a>(
+        &self,
+        backups: &'a [Manifest],
+        created: Option<&'a Manifest>,
+    ) -> Result<Vec<&'a Manifest>> {
+        let mut known =
+            BTreeMap::from_iter(created.map(|backup| (&backup.id, Integrity::Restorable)));
+        let mut newest = |least: Integrity, keys_min: u64| -> Result<Option<&'a Manifest>> {
+            for backup in backups.iter().rev().filter(|backup| backup.keys >= keys_min) {
+                let needs_other_key = backup.is_encrypted() != self.passphrase.is_some();
+                let integrity = match known.entry(&backup.id) {
+                    Entry::Occupied(entry) => *entry.get(),
+                    Entry::Vacant(_) if needs_other_key && least == Integrity::Restorable => {
+                        continue;
+                    }
+                    Entry::Vacant(entry) => *entry.insert(self.integrity(backup)?),
+                };
+                if integrity >= least {
+                    return Ok(Some(backup));
+                }
+            }
+            Ok(None)
+        };
+        let intact = newest(Integrity::Intact, 0)?.or(created);
+        let restorable = newest(Integrity::Restorable, 0)?.or(created);
+        // Without a key, encrypted backups are pruned by their checksums.
+        if intact.is_none() || (restorable.is_none() && self.passphrase.is_some()) {
+            return Err(Error::Refused(
+                "nothing was deleted, because each backup is damaged or has another key: `flin backup verify NAME` says which".into(),
+            ));
+        }
+        let with_keys = [newest(Integrity::Intact, 1)?, newest(Integrity::Restorable, 1)?];
+        let furthest = backups.iter().max_by_key(|backup| backup.log_entries());
+        Ok([intact, restorable, furthest, created].into_iter().chain(with_keys).flatten().collect())
     }
 
     fn delete_backup(&self, cluster_id: &str, name: &str) -> Result<()> {
@@ -73,12 +160,12 @@ impl Repository {
         stored.map_or(Ok(()), |(backup, _)| self.without_key(cluster_id, &backup.id).delete_all())
     }
 
-    fn delete_abandoned(&self, kept: &[Manifest]) -> Result<()> {
-        let Some(Manifest { cluster_id, time_ms, .. }) = kept.last() else { return Ok(()) };
+    fn delete_abandoned(&self, newest: &Manifest, backups: &[Manifest]) -> Result<()> {
+        let Manifest { cluster_id, time_ms, .. } = newest;
         for id in self.store.list(&format!("{cluster_id}/data"))? {
             let is_old = begun_ms(&id)
                 .is_some_and(|begun| time_ms.saturating_sub(begun) > ABANDONED_AFTER_MS);
-            if is_old && kept.iter().all(|backup| backup.id != id) {
+            if is_old && backups.iter().all(|backup| backup.id != id) {
                 self.without_key(cluster_id, &id).delete_all()?;
             }
         }
@@ -92,17 +179,17 @@ mod tests {
 
     #[test]
     fn backup_stays_if_either_rule_keeps_it() {
-        for (count, since_ms, expired) in [
+        for (count, window_ms, expired) in [
             (0, None, 3),
             (2, None, 2),
             (9, None, 0),
-            (0, Some(25), 1),
-            (0, Some(30), 2),
-            (0, Some(99), 3),
-            (3, Some(99), 1),
-            (1, Some(5), 0),
+            (0, Some(75), 1),
+            (0, Some(70), 2),
+            (0, Some(1), 3),
+            (3, Some(1), 1),
+            (1, Some(95), 0),
         ] {
-            let retention = Retention { count, since_ms };
+            let retention = Retention { count, window_ms, now_ms: 100 };
             assert_eq!(
                 retention.expired(&[10, 20, 30, 40].map(|time| ("daily", time))),
                 expired,
@@ -114,6 +201,6 @@ mod tests {
     #[test]
     fn backups_after_gaps_displace_no_others() {
         let backups = [("gap-1", 1), ("monday", 2), ("gap-3", 3), ("gap-4", 4), ("tuesday", 5)];
-        assert_eq!(Retention { count: 2, since_ms: None }.expired(&backups), 1);
+        assert_eq!(Retention { count: 2, window_ms: None, now_ms: 5 }.expired(&backups), 1);
     }
 }

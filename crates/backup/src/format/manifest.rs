@@ -15,6 +15,8 @@ use crate::format::key::{ITERATIONS_MAX, Key, Passphrase};
 const FORMAT: u32 = 1;
 /// In place of a cluster id, for an embedded database.
 pub(crate) const EMBEDDED: &str = "embedded";
+/// How far clocks may differ before one of them counts as wrong.
+const CLOCK_SKEW_MS_MAX: u64 = 5 * 60_000;
 
 /// A complete backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +29,9 @@ pub struct Manifest {
     pub time_ms: u64,
     /// The number of keys in its snapshots.
     pub keys: u64,
+    /// The number of its users; `None` if the program, the nodes or the database could not include any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<usize>,
     /// The size of its objects before compression, without the log that was archived later.
     pub data_bytes: u64,
     /// Their size in the store.
@@ -79,6 +84,16 @@ impl Manifest {
     /// Whether a restore needs a key.
     pub fn is_encrypted(&self) -> bool {
         self.key_iterations.is_some()
+    }
+
+    /// Whether a wrong clock has dated it ahead. Such a backup must not pass for the newest.
+    pub(crate) fn is_from_future(&self, now_ms: u64) -> bool {
+        self.time_ms > now_ms.saturating_add(CLOCK_SKEW_MS_MAX)
+    }
+
+    /// How many entries of all logs it includes. Unlike its time this depends on no clock, but a forced recovery can lower it.
+    pub(crate) fn log_entries(&self) -> u128 {
+        self.floors.iter().copied().map(u128::from).sum()
     }
 
     pub(crate) fn path(cluster_id: &str, name: &str) -> String {

@@ -26,10 +26,7 @@ pub(crate) fn encode(name: &str, key: Option<&Key>, payload: &[u8]) -> Result<By
 
 pub(crate) fn decode(name: &str, key: Option<&Key>, object: Bytes) -> Result<Bytes> {
     let mut object = Vec::from(object);
-    let content = match object.split_last_chunk_mut() {
-        Some((content, sum)) if *sum == checksum(name, content) => content,
-        _ => return Err(Error::damaged(name, "its checksum is wrong")),
-    };
+    let content = checked(name, &mut object)?;
     let frame = match key {
         Some(key) => key
             .open(name.as_bytes(), content)
@@ -40,6 +37,14 @@ pub(crate) fn decode(name: &str, key: Option<&Key>, object: Bytes) -> Result<Byt
     check_size(name, bytes)?;
     let payload = zstd::bulk::decompress(frame, bytes as usize);
     payload.map(Bytes::from).map_err(|error| Error::damaged(name, error))
+}
+
+/// The object without its checksum, if that is right. This needs no key.
+pub(crate) fn checked<'a>(name: &str, object: &'a mut [u8]) -> Result<&'a mut [u8]> {
+    match object.split_last_chunk_mut() {
+        Some((content, sum)) if *sum == checksum(name, content) => Ok(content),
+        _ => Err(Error::damaged(name, "its checksum is wrong")),
+    }
 }
 
 /// Refuses an object before it takes more memory than any that was written.

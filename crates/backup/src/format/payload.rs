@@ -48,6 +48,30 @@ pub(crate) struct Checkpoint {
     /// How far the chunks reach. These were read after all ceilings, so they include whatever an entry up to a ceiling depends on.
     #[prost(message, repeated, tag = "2")]
     pub ends: Vec<Position>,
+    /// The object with the [`Users`] of that time; `None` from a program or a node of 0.2.0, and from an embedded database.
+    #[prost(string, optional, tag = "3")]
+    pub users: Option<String>,
+}
+
+/// All users of a cluster at one moment.
+#[derive(Message)]
+pub(crate) struct Users {
+    #[prost(message, repeated, tag = "1")]
+    pub users: Vec<User>,
+}
+
+/// A user of a cluster.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct User {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its ACL rules, with hashes in place of passwords.
+    #[prost(string, repeated, tag = "2")]
+    pub rules: Vec<String>,
+    /// Who manages it, such as a FlinUser; empty if nobody does.
+    #[prost(string, tag = "3")]
+    pub managed_by: String,
 }
 
 /// An entry of a partition's log.

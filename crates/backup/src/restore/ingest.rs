@@ -18,13 +18,24 @@ pub(super) struct Ingest<'a> {
     keys: AtomicU64,
 }
 
+/// How far the same restore has come in the target before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EarlierAttempt {
+    /// There was none, or it was interrupted.
+    Incomplete,
+    /// It has sent all rows and users.
+    Complete,
+    /// It has, but the target has no keys now.
+    CompleteWithoutKeys,
+}
+
 impl<'a> Ingest<'a> {
     pub fn new(target: &'a dyn Target, id: u64) -> Self {
         Ingest { target, id, keys: AtomicU64::new(0) }
     }
 
-    /// Whether an earlier attempt has sent all rows. A target with other keys is refused.
-    pub fn is_complete(&self) -> Result<bool> {
+    /// A target with other keys is refused.
+    pub fn inquire(&self) -> Result<EarlierAttempt> {
         let statuses = self.step(RestoreWrite::Inquire)?;
         // No partition finishes before all have their rows.
         let is_complete = statuses.contains(&Finished);
@@ -33,7 +44,11 @@ impl<'a> Ingest<'a> {
                 "the target is not empty: restore into a new one, or empty it with FLUSHALL".into(),
             ));
         }
-        Ok(is_complete)
+        Ok(match (is_complete, statuses.contains(&FinishedEmpty)) {
+            (true, _) => EarlierAttempt::Complete,
+            (false, true) => EarlierAttempt::CompleteWithoutKeys,
+            (false, false) => EarlierAttempt::Incomplete,
+        })
     }
 
     pub fn begin(&self, index_offset: u64) -> Result<()> {

@@ -5,7 +5,7 @@
 //! 1. [`log`] downloads it into a temporary engine ([`scratch`]), and [`cut`] chooses the last entry of each partition.
 //! 2. [`replay`] loads the keys that the log touches into that engine, and applies the log. All other keys go straight on.
 //! 3. Transactions that are prepared at the cut are finished, in all their partitions alike.
-//! 4. [`ingest`] sends the rows to the target.
+//! 4. [`ingest`] sends the rows to the target, and [`users`] adds the users that it lacks.
 
 mod cut;
 mod ingest;
@@ -13,6 +13,7 @@ mod log;
 mod replay;
 mod scratch;
 mod touched;
+mod users;
 
 use std::path::Path;
 
@@ -26,11 +27,12 @@ use crate::error::Result;
 use crate::format::manifest::{Manifest, Snapshot};
 use crate::parallel;
 use crate::repository::Repository;
-use ingest::Ingest;
+use ingest::{EarlierAttempt, Ingest};
 use log::Log;
 pub(crate) use log::decode_command;
 use replay::Replay;
 use scratch::Scratch;
+pub use users::RestoredUsers;
 
 /// A finished restore.
 #[derive(Clone, Debug)]
@@ -41,6 +43,8 @@ pub struct Restored {
     pub time_ms: u64,
     /// The number of keys that were sent, including those that have expired since; `None` if an earlier attempt had sent all.
     pub keys: Option<u64>,
+    /// `None` if the backup has no users for that time. Empty if an earlier attempt had added them.
+    pub users: Option<RestoredUsers>,
 }
 
 impl Repository {
@@ -61,10 +65,21 @@ impl Repository {
         let objects = self.open(&backup)?;
         let ingest =
             Ingest::new(target, xxh3_64(format!("{} {time_ms}", backup.id).as_bytes()).max(1));
-        if ingest.is_complete()? {
+        let earlier = ingest.inquire()?;
+        if earlier == EarlierAttempt::Complete {
             ingest.finish()?;
-            return Ok(Restored { backup, time_ms, keys: None });
+            return Ok(Restored {
+                backup,
+                time_ms,
+                keys: None,
+                users: Some(RestoredUsers::default()),
+            });
         }
+        // Users that were deleted after a finished restore stay deleted.
+        let users = match earlier {
+            EarlierAttempt::CompleteWithoutKeys => Some(Vec::new()),
+            _ => objects.users_at(time_ms)?,
+        };
         self.progress.begin(backup.partitions());
         let scratch = Scratch::create(scratch, &self.progress)?;
         let mut log = Log::download(&scratch, &objects, &backup, time_ms)?;
@@ -78,8 +93,9 @@ impl Repository {
             progress: &self.progress,
         };
         send_partitions(&replay, &backup.snapshots)?;
+        let users = users.map(|users| users::add(users, target)).transpose()?;
         ingest.finish()?;
-        Ok(Restored { backup, time_ms, keys: Some(ingest.keys()) })
+        Ok(Restored { backup, time_ms, keys: Some(ingest.keys()), users })
     }
 }
 

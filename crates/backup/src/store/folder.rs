@@ -3,12 +3,18 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::sync_channel;
+use std::thread;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::error::{Error, Result};
 use crate::format::object::check_size;
 use crate::store::Store;
+
+/// How long one call may take. A network file system whose server is gone blocks for ever.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A store with a file for each object. The folder is created with the first one.
 #[derive(Clone, Debug)]
@@ -21,13 +27,14 @@ impl Folder {
     }
 
     /// Does `work` at the path of `name`; `None` if there is no such file or folder.
-    fn at<T>(
+    fn at<T: Send + 'static>(
         &self,
         verb: &str,
         name: &str,
-        work: impl FnOnce(PathBuf) -> io::Result<T>,
+        work: impl FnOnce(PathBuf) -> io::Result<T> + Send + 'static,
     ) -> Result<Option<T>> {
-        match work(self.0.join(name)) {
+        let path = self.0.join(name);
+        match within(TIMEOUT, move || work(path)) {
             Err(error)
                 if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
             {
@@ -43,9 +50,18 @@ impl Folder {
 }
 
 impl Store for Folder {
+    fn check_exists(&self) -> Result<()> {
+        self.at("list", "", |path| fs::read_dir(path).map(drop))?.ok_or_else(|| {
+            Error::Refused(format!(
+                "the folder {} does not exist: check the path of the store, and that its volume is mounted here",
+                self.0.display()
+            ))
+        })
+    }
+
     fn put(&self, name: &str, content: Bytes) -> Result<()> {
-        let written =
-            std::path::absolute(self.0.join(name)).and_then(|path| write(&path, &content));
+        let path = self.0.join(name);
+        let written = within(TIMEOUT, move || write(&std::path::absolute(path)?, &content));
         written.map_err(|error| self.failed("write", name, &error))
     }
 
@@ -59,7 +75,7 @@ impl Store for Folder {
         let name =
             |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
         Ok(self
-            .at("list", folder, |path| fs::read_dir(path)?.map(name).collect())?
+            .at("list", folder, move |path| fs::read_dir(path)?.map(name).collect())?
             .unwrap_or_default())
     }
 
@@ -69,8 +85,28 @@ impl Store for Folder {
     }
 
     fn delete_folder(&self, folder: &str) -> Result<()> {
+        if !self.at("delete", folder, fs::symlink_metadata)?.is_some_and(|found| found.is_dir()) {
+            return self.at("delete", folder, fs::remove_file).map(drop);
+        }
+        // One by one, because a long log has too many files for one deadline.
+        for name in self.list(folder)? {
+            self.delete_folder(&format!("{folder}/{name}"))?;
+        }
         self.at("delete", folder, fs::remove_dir_all).map(drop)
     }
+}
+
+/// A call to the file system cannot be cancelled, so it runs on a thread that is left behind after `timeout`.
+fn within<T: Send + 'static>(
+    timeout: Duration,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let (result, done) = sync_channel(1);
+    thread::Builder::new().spawn(move || drop(result.send(work())))?;
+    done.recv_timeout(timeout).unwrap_or_else(|_| {
+        let words = format!("the file system has not answered for {} s", timeout.as_secs());
+        Err(io::Error::new(ErrorKind::TimedOut, words))
+    })
 }
 
 fn write(path: &Path, content: &[u8]) -> io::Result<()> {
@@ -90,4 +126,28 @@ fn write(path: &Path, content: &[u8]) -> io::Result<()> {
 
 fn sync_parent(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_folder_is_gone_and_what_it_links_to_is_not() {
+        let directory = tempfile::tempdir().unwrap();
+        let (root, store) = (directory.path(), Folder::new(directory.path()));
+        for name in ["old/log/a", "old/b", "other/c"] {
+            store.put(name, Bytes::new()).unwrap();
+        }
+        std::os::unix::fs::symlink(root.join("other"), root.join("old/link")).unwrap();
+        store.delete_folder("old").unwrap();
+        assert_eq!([store.list("").unwrap(), store.list("other").unwrap()], [["other"], ["c"]]);
+    }
+
+    #[test]
+    fn call_that_blocks_ends_with_an_error() {
+        let (_never, blocked) = sync_channel::<()>(0);
+        let result = within(Duration::ZERO, move || blocked.recv().map_err(io::Error::other));
+        assert_eq!(result.unwrap_err().kind(), ErrorKind::TimedOut);
+    }
 }

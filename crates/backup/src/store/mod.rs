@@ -8,8 +8,13 @@ use bytes::Bytes;
 
 use crate::error::Result;
 
-/// Objects with names like paths: `a/b/c`.
+/// Objects with names like paths: `a/b/c`. Every call has a deadline.
 pub trait Store: Send + Sync {
+    /// Fails if there is no such store, as opposed to an empty one. A store that cannot tell them apart accepts both.
+    fn check_exists(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Writes an object durably. Nobody ever sees a part of it.
     fn put(&self, name: &str, content: Bytes) -> Result<()>;
 

@@ -4,8 +4,8 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting};
+use futures::{StreamExt, TryStreamExt, future};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting, Checksum};
 use object_store::path::Path;
 use object_store::{
     BackoffConfig, ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig,
@@ -21,6 +21,10 @@ use crate::store::Store;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long one request may take. It is not repeated after three minutes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// What the errors of refused credentials contain. The client shows the status of a failed listing only in its text, and Amazon
+/// answers an outdated session token with 400.
+const DENIALS: [&str; 4] =
+    ["status code: 401", "status code: 403", "<Code>ExpiredToken<", "<Code>InvalidToken<"];
 
 /// The objects under a prefix of a bucket. Its methods must not be called on the threads of an asynchronous runtime.
 #[derive(Debug)]
@@ -64,7 +68,16 @@ impl S3 {
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T> {
         let done = self.runtime.block_on(request);
-        done.map_err(|error| Error::storage(format!("{verb} /{path}"), explain(&error)))
+        done.map_err(|error| {
+            let reason = explain(&error);
+            if !DENIALS.iter().any(|denial| reason.contains(denial)) {
+                return Error::storage(format!("{verb} /{path}"), reason);
+            }
+            Error::Denied(format!(
+                "the store refuses to {verb} /{path}: {reason}\n\
+                 check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that the bucket allows them to {verb}; then start again"
+            ))
+        })
     }
 }
 
@@ -99,7 +112,9 @@ impl Store for S3 {
     fn delete_folder(&self, folder: &str) -> Result<()> {
         let path = self.path(folder);
         let objects = self.client.list(Some(&path)).map_ok(|object| object.location).boxed();
-        self.run("delete", &path, self.client.delete_stream(objects).try_for_each(async |_| Ok(())))
+        let deleted =
+            self.client.delete_stream(objects).then(|result| if_found(future::ready(result)));
+        self.run("delete", &path, deleted.try_for_each(async |_| Ok(())))
     }
 }
 
@@ -109,7 +124,12 @@ fn configure(
     let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
     let backoff = BackoffConfig { init_backoff: RETRY_PAUSE, ..BackoffConfig::default() };
     let retry = RetryConfig { backoff, ..RetryConfig::default() };
-    let mut builder = AmazonS3Builder::new().with_client_options(options).with_retry(retry);
+    // Not every store can delete several objects with one request.
+    let mut builder = AmazonS3Builder::new()
+        .with_client_options(options)
+        .with_retry(retry)
+        .with_disable_bulk_delete(true);
+    let mut has_default_checksum = true;
     for (name, value) in variables.into_iter().filter(|(name, _)| name.starts_with("AWS_")) {
         // Values of Secrets often end with a newline.
         let value = value.trim();
@@ -119,6 +139,12 @@ fn configure(
         }
         if !value.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(format!("{name} has a character that is not visible ASCII"));
+        }
+        if matches!(setting, Setting::Checksum) {
+            has_default_checksum = false;
+            if value.eq_ignore_ascii_case("none") {
+                continue;
+            }
         }
         if matches!(setting, Setting::Endpoint | Setting::S3Endpoint) {
             builder = match Url::parse(value).as_ref().map(Url::scheme) {
@@ -136,7 +162,12 @@ fn configure(
         }
         builder = builder.with_config(setting, value);
     }
-    Ok(builder)
+    // A bucket with Object Lock refuses uploads without a checksum.
+    Ok(if has_default_checksum {
+        builder.with_checksum_algorithm(Checksum::SHA256)
+    } else {
+        builder
+    })
 }
 
 fn check(builder: &AmazonS3Builder, ambient_credentials: bool) -> std::result::Result<(), String> {

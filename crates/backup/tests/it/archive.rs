@@ -1,12 +1,14 @@
-//! The archived log, points in time, and retention.
+//! The archived log, and points in time.
 
-use bytes::Bytes;
-use flin_backup::{Archiver, Error, Repository, Retention, Selection, Store, Until};
+use flin_backup::{Archiver, Error, Repository, Selection, Until};
 use flin_data::operation::Write;
 use flin_storage::ids::PartitionId;
 
 use crate::cluster::Cluster;
 use crate::store::MemoryStore;
+
+const OLD_KEY: Option<&str> = Some("the old passphrase");
+const NEW_KEY: Option<&str> = Some("the new passphrase");
 
 fn no_gap(reason: &Error) {
     panic!("{reason}");
@@ -89,29 +91,110 @@ fn name_that_exists_returns_its_backup() {
     let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
     let [first, second] =
         [10, 20].map(|time| repository.create(source.at(time), Some("daily")).unwrap());
-    assert_eq!(first, second);
+    assert_eq!((first.backup, first.existed, second.existed), (second.backup, false, true));
 }
 
 #[test]
-fn pruning_spares_other_clusters_and_backups_that_may_be_running() {
-    const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+fn name_that_exists_with_another_key_is_refused_for_good() {
     let (source, store) = (Cluster::new(1), MemoryStore::default());
-    let repository = Repository::new(store.clone());
-    let create = |time, name| repository.create(source.at(time), Some(name)).unwrap().cluster_id;
-    let other = create(1, "other");
-    source.lock().id = 1;
-    let [id, ..] = [create(2, "old"), create(3, "kept"), create(WEEK_MS, "new")];
-    for begun in [4, WEEK_MS - 1] {
-        store.put(&format!("{id}/data/{begun}-00/rows/part"), Bytes::new()).unwrap();
+    store.open(OLD_KEY).create(&source, Some("daily")).unwrap();
+    for key in [NEW_KEY, None] {
+        assert!(!store.open(key).create(&source, Some("daily")).unwrap_err().is_transient());
     }
-    let retention = Retention { count: 2, since_ms: None };
-    assert!(
-        repository.prune(None, retention).unwrap_err().to_string().contains("several clusters")
-    );
-    assert_eq!(repository.prune(Some(id.clone()), retention).unwrap(), ["old"]);
-    let folders = store.list(&format!("{id}/data")).unwrap();
-    let begun: Vec<u64> =
-        folders.iter().map(|id| id.split_once('-').unwrap().0.parse().unwrap()).collect();
-    assert_eq!(begun, [3, WEEK_MS - 1, WEEK_MS]);
-    repository.verify(&Selection::of_cluster(&other)).unwrap();
+}
+
+#[test]
+fn whole_second_that_nothing_covers_restores_the_backup_made_within_it() {
+    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    source.at(5_100).write(Write::set("a", "1"));
+    repository.create(source.at(5_999), None).unwrap();
+    let restore = |time| Cluster::new(1).restore_from(&repository, Until::Time(time));
+    assert_eq!((restore(5_000).unwrap().time_ms, keys_at(&repository, 5_000)), (5_999, "a".into()));
+    for time in [4_000, 4_999, 5_001, 6_000] {
+        assert!(matches!(restore(time), Err(Error::Refused(_))), "{time}");
+    }
+}
+
+#[test]
+fn whole_second_is_exact_if_a_log_with_the_given_key_covers_it() {
+    for (key, expected) in [(OLD_KEY, ""), (NEW_KEY, "a")] {
+        let (source, store) = (Cluster::new(1), MemoryStore::default());
+        store.open(OLD_KEY).create(source.at(1_000), None).unwrap();
+        source.at(5_100).write(Write::set("a", "1"));
+        Archiver::new(&store.open(OLD_KEY), &source).round(no_gap).unwrap();
+        store.open(key).create(source.at(5_500), None).unwrap();
+        assert_eq!(keys_at(&store.open(key), 5_000), expected);
+    }
+}
+
+#[test]
+fn archived_time_is_restorable_although_the_backup_has_a_clock_that_is_ahead() {
+    for ahead_ms in [300, 3_600_000] {
+        let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+        repository.create(source.at(1_001 + ahead_ms), None).unwrap();
+        let mut archiver = Archiver::new(&repository, source.at(1_001));
+        let time_ms = archiver.round(|_| {}).unwrap();
+        assert!(time_ms <= 1_301, "{time_ms}");
+        assert_eq!(keys_at(&repository, time_ms), "");
+    }
+}
+
+#[test]
+fn backup_from_the_future_is_not_taken_for_the_newest() {
+    const YEAR_3000_MS: u64 = 32_503_680_000_000;
+    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    repository.create(source.at(YEAR_3000_MS), Some("future")).unwrap();
+    source.at(10).write(Write::set("a", "1"));
+    repository.create(&source, Some("present")).unwrap();
+    for until in [Until::Backup, Until::Latest] {
+        let error = Cluster::new(1).restore_from(&repository, until).unwrap_err();
+        assert!(error.to_string().contains("present has later writes"), "{error}");
+    }
+}
+
+#[test]
+fn running_archiver_fails_at_a_backup_with_another_key_and_buries_nothing() {
+    for (old, new) in [(OLD_KEY, NEW_KEY), (None, NEW_KEY), (OLD_KEY, None)] {
+        let (source, store) = (Cluster::new(1), MemoryStore::default());
+        let repository = store.open(old);
+        let mut archiver = Archiver::new(&repository, source.at(10));
+        archiver.round(|_| {}).unwrap();
+        store.open(new).create(source.at(20), Some("new")).unwrap();
+        for time in [30, 40] {
+            source.at(time);
+            assert!(
+                matches!(archiver.round(no_gap), Err(Error::KeyChanged(name)) if name == "new")
+            );
+        }
+        assert_eq!(Archiver::new(&store.open(new), &source).round(no_gap).unwrap(), 40);
+        assert_eq!(store.open(new).verify(&Selection::default()).unwrap().name, "new");
+    }
+}
+
+#[test]
+fn archiver_notices_another_key_that_its_own_backup_has_overtaken() {
+    let (source, store) = (Cluster::new(1), MemoryStore::default());
+    let repository = store.open(OLD_KEY);
+    let mut archiver = Archiver::new(&repository, &source);
+    let meanwhile = |_: &Error| {
+        store.open(NEW_KEY).create(source.at(10), None).unwrap();
+        source.at(20);
+    };
+    archiver.round(meanwhile).unwrap();
+    assert!(matches!(archiver.round(no_gap), Err(Error::KeyChanged(_))));
+}
+
+#[test]
+fn new_archiver_makes_a_backup_with_its_own_key_also_at_the_second_attempt() {
+    let (source, store) = (Cluster::new(1), MemoryStore::default());
+    store.open(OLD_KEY).create(source.at(10), None).unwrap();
+    let repository = store.open(NEW_KEY);
+    let mut archiver = Archiver::new(&repository, source.at(20));
+    let wrong_key = |reason: &Error| assert!(matches!(reason, Error::Key(_)), "{reason}");
+    store.lock().objects_max = Some(0);
+    assert!(archiver.round(wrong_key).unwrap_err().is_transient());
+    store.lock().objects_max = None;
+    archiver.round(wrong_key).unwrap();
+    archiver.round(no_gap).unwrap();
+    assert!(repository.verify(&Selection::default()).unwrap().name.starts_with("gap-"));
 }

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 use bytes::Bytes;
 use flin_backup::{
     Error, Position, Positions, Repository, Restored, Result, Selection, Source, Target, Until,
+    User,
 };
 use flin_data::apply::apply_partition;
 use flin_data::command::{Command, Committed, Content};
@@ -35,6 +36,8 @@ pub struct State {
     /// After so many writes of a restore, all others fail.
     pub restore_writes_left: Option<usize>,
     pub groups: Vec<(GroupState, Vec<Bytes>)>,
+    /// `None` as in a cluster that cannot tell them.
+    pub users: Option<Vec<User>>,
 }
 
 pub fn put_field(key: &str, field: &str) -> Write {
@@ -43,6 +46,10 @@ pub fn put_field(key: &str, field: &str) -> Write {
         if_absent: false,
     };
     Write::Members { key: key.to_owned().into(), kind: Kind::Hash, write }
+}
+
+pub fn user(name: &str, rule: &str) -> User {
+    User { name: name.into(), rules: vec![rule.into()], managed_by: String::new() }
 }
 
 impl Cluster {
@@ -169,6 +176,10 @@ impl Source for Cluster {
         }
         Ok((vec![state.groups[usize::from(partition.0)].1[after.index as usize].clone()], 0))
     }
+
+    fn users(&self) -> Result<Option<Vec<User>>> {
+        Ok(self.lock().users.clone())
+    }
 }
 
 /// Each row is a write of its own, so that a restore can be interrupted anywhere.
@@ -193,6 +204,21 @@ impl Target for Cluster {
                 .map(|partition| apply(PartitionId(partition), write.clone()))
                 .collect(),
         }
+    }
+
+    fn user_names(&self) -> Result<Vec<String>> {
+        Ok(self.lock().users.iter().flatten().map(|user| user.name.clone()).collect())
+    }
+
+    fn put_user(&self, user: &User) -> Result<()> {
+        if user.rules.iter().any(|rule| rule == "+unknown") {
+            return Err(Error::Refused("unknown command".into()));
+        }
+        let mut state = self.lock();
+        let users = state.users.get_or_insert_default();
+        users.retain(|other| other.name != user.name);
+        users.push(user.clone());
+        Ok(())
     }
 }
 

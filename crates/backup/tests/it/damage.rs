@@ -1,32 +1,28 @@
 //! Damaged objects and wrong keys.
 
 use bytes::Bytes;
-use flin_backup::{Archiver, Error, Passphrase, Repository, Selection, Store, Until};
+use flin_backup::{Archiver, Error, Selection, Store, Until};
 use flin_data::operation::Write;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, user};
 use crate::store::MemoryStore;
 
 const KEY: Option<&str> = Some("the right passphrase");
 const VALUE: &str = "confidential";
-
-fn open(store: &MemoryStore, key: Option<&str>) -> Repository {
-    let passphrase = key.map(|key| Passphrase::new(key).unwrap().without_stretching());
-    Repository { passphrase, ..Repository::new(store.clone()) }
-}
 
 /// A backup, and two rounds of its archive.
 fn stored(key: Option<&str>) -> MemoryStore {
     let (source, store) = (Cluster::new(1), MemoryStore::default());
     for time in [10, 20, 30] {
         source.at(time).write(Write::set("a", VALUE));
-        Archiver::new(&open(&store, key), &source).round(|_| {}).unwrap();
+        source.lock().users = Some(vec![user(&format!("user-{time}"), VALUE)]);
+        Archiver::new(&store.open(key), &source).round(|_| {}).unwrap();
     }
     store
 }
 
 fn failure(store: &MemoryStore, key: Option<&str>) -> Error {
-    open(store, key).verify(&Selection::default()).unwrap_err()
+    store.open(key).verify(&Selection::default()).unwrap_err()
 }
 
 #[test]
@@ -50,17 +46,18 @@ fn changed_truncated_and_swapped_objects_are_found() {
             }
             store.put(name, object.clone()).unwrap();
         }
-        open(&store, key).verify(&Selection::default()).unwrap();
+        store.open(key).verify(&Selection::default()).unwrap();
     }
 }
 
 #[test]
 fn missing_part_or_chunk_fails_the_restore() {
-    for missing in ["/rows/", "/log/0000000001"] {
+    for missing in ["/rows/", "/users/", "/log/0000000001"] {
         let store = stored(None);
         store.lock().objects.retain(|name, _| !name.contains(missing));
-        let restored = Cluster::new(1).restore_from(&open(&store, None), Until::Latest);
+        let restored = Cluster::new(1).restore_from(&store.open(None), Until::Latest);
         assert!(matches!(restored, Err(Error::Damaged { .. })), "{missing}: {restored:?}");
+        assert!(matches!(failure(&store, None), Error::Damaged { .. }), "{missing}");
     }
 }
 
@@ -74,7 +71,7 @@ fn encrypted_backup_shows_no_value_and_needs_its_key() {
     assert!(failure(&encrypted, None).to_string().contains("give its key"));
     assert!(failure(&encrypted, Some("a wrong passphrase")).to_string().contains("another key"));
     assert!(failure(&plain, KEY).to_string().contains("not encrypted"));
-    let from_a_file = open(&encrypted, Some("\u{feff}the right passphrase\r\n"));
+    let from_a_file = encrypted.open(Some("\u{feff}the right passphrase\r\n"));
     assert_eq!(Cluster::restored(&from_a_file, Until::Latest).existing("a"), "a");
 }
 

@@ -7,5 +7,7 @@ mod cluster;
 mod damage;
 mod processes;
 mod restore;
+mod retention;
 mod store;
 mod transactions;
+mod users;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use flin_backup::{Error, Result, Store};
+use flin_backup::{Error, Passphrase, Repository, Result, Store};
 
 #[derive(Clone, Default)]
 pub struct MemoryStore(Arc<Mutex<Content>>);
@@ -18,6 +18,11 @@ pub struct Content {
 impl MemoryStore {
     pub fn lock(&self) -> MutexGuard<'_, Content> {
         self.0.lock().unwrap()
+    }
+
+    pub fn open(&self, key: Option<&str>) -> Repository {
+        let passphrase = key.map(|key| Passphrase::new(key).unwrap().without_stretching());
+        Repository { passphrase, ..Repository::new(self.clone()) }
     }
 }
 

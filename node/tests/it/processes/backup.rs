@@ -7,8 +7,10 @@ use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
 use flin_backup::{
-    Archiver, Error, GrpcCluster, Position, Positions, Repository, Selection, Source, Until,
+    Archiver, Error, GrpcCluster, Position, Positions, Repository, Selection, Source, Until, User,
 };
+use flin_proto::admin::PutUserRequest;
+use flin_proto::admin::users_client::UsersClient;
 use flin_storage::ids::PartitionId;
 use flin_tls::Connector;
 use redis::aio::MultiplexedConnection;
@@ -19,6 +21,8 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 
 use super::cluster::{Cluster, TIMEOUT};
+use super::place::Place;
+use super::version::{Release, Version};
 use super::{retried, settled};
 use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
 
@@ -92,6 +96,10 @@ impl<F: Fn() + Sync> Source for Delayed<'_, F> {
         until: u64,
     ) -> flin_backup::Result<(Vec<Bytes>, u64)> {
         self.0.log(partition, after, until)
+    }
+
+    fn users(&self) -> flin_backup::Result<Option<Vec<User>>> {
+        self.0.users()
     }
 }
 
@@ -184,6 +192,44 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
             .unwrap();
     });
     assert_eq!(repository.verify(&Selection::default()).unwrap().keys, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_come_back_with_their_passwords_except_default_and_managed_ones() {
+    let ((cluster, source, redis), folder) = (start(1, 1).await, tempfile::tempdir().unwrap());
+    say_all(&redis, &["ACL SETUSER shop on >secret allkeys +get", "ACL SETUSER gone off nopass"])
+        .await;
+    let managed = PutUserRequest {
+        name: "orders".into(),
+        managed_by: "FlinUser shop/orders".into(),
+        ..PutUserRequest::default()
+    };
+    UsersClient::new(cluster.channel(0)).put_user(managed).await.unwrap();
+    let reads = ["ACL GETUSER shop", "ACL GETUSER gone", "ACL GETUSER default"];
+    let expected = say_all(&redis, &reads).await;
+    say::<()>(&redis, "ACL SETUSER default -get").await;
+    let repository = encrypted(folder.path());
+    block_in_place(|| repository.create(&source, None)).unwrap();
+
+    let (_cluster, target, redis) = start(1, 2).await;
+    restore(&repository, Until::Backup, &target);
+    assert_eq!(say::<Vec<String>>(&redis, "ACL USERS").await, ["default", "gone", "shop"]);
+    assert_eq!(say_all(&redis, &reads).await, expected);
+    say::<()>(&redis, "AUTH shop secret").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_of_the_last_release_are_backed_up_and_restored() {
+    let (version, folder) = (Version::Released(Release::last()), tempfile::tempdir().unwrap());
+    let cluster = Cluster::start_version(version, vec![Place::default()], 1, &[]).await;
+    let (_cluster, remote, redis) = connect(cluster, 1).await;
+    say::<()>(&redis, "SET a 1").await;
+    let repository = encrypted(folder.path());
+    let created = block_in_place(|| repository.create(&remote, None)).unwrap();
+    assert_eq!(created.backup.users.is_none(), version.is_before("0.3.0"));
+    say::<()>(&redis, "FLUSHALL").await;
+    restore(&repository, Until::Backup, &remote);
+    assert_eq!(say::<String>(&redis, "GET a").await, "1");
 }
 
 /// Each sample is a folder, and beside it a file with requests and their replies.

@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
-use flin_backup::{Archiver, Error, GrpcCluster, Repository, Source};
+use flin_backup::{Archiver, Error, GrpcCluster, Repository};
 use tokio::runtime::Handle;
 
 use super::options::{Keep, Options, Task};
-use super::report::{Backup, Report, rfc_3339};
-use crate::connection::{AuthInterceptor, Connection, Target};
+use super::report::{Backup, Report, describe_users, rfc_3339};
+use crate::connection::{AuthInterceptor, AuthenticatedChannel, Connection, Target};
 use crate::failure::Failure;
 use crate::output::{Format, print_item};
 
 /// The least pause between two rounds of the archive. Each writes an object.
 const PAUSE_MS_MIN: u64 = 100;
+/// How long a connection and its first call may take together.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The result has to fit into the termination message of a pod, which has 4 KiB.
+const PRUNE_ERROR_CHARS_MAX: usize = 600;
 
 /// A command with all that it needs.
 pub(super) struct Job {
@@ -27,7 +31,7 @@ impl Job {
         let Job { options, repository, .. } = self;
         Ok(match &options.task {
             Task::Create { name, keep } => self.create(name.as_deref(), keep)?,
-            Task::Archive { every_ms } => self.archive(&self.connect()?, *every_ms)?,
+            Task::Archive { every_ms } => self.archive(*every_ms)?,
             Task::List => self.list()?,
             Task::Verify { name } => Report::Verified(Backup::new(
                 repository.verify(&options.selection(name.as_ref()))?,
@@ -38,9 +42,16 @@ impl Job {
                     options.selection(name.as_ref()),
                     scratch.clone().unwrap_or_else(std::env::temp_dir),
                 );
-                repository
-                    .restore(&selection, time.unwrap_or_default(), &self.connect()?, &scratch)?
-                    .into()
+                // A wrong path is found without a cluster.
+                repository.store.check_exists()?;
+                let restored = repository.restore(
+                    &selection,
+                    time.unwrap_or_default(),
+                    &self.connect()?,
+                    &scratch,
+                )?;
+                describe_users(restored.users.as_ref()).iter().for_each(|line| eprintln!("{line}"));
+                restored.into()
             }
             Task::Prune(keep) => {
                 let retention = keep.retention().ok_or_else(|| {
@@ -57,29 +68,58 @@ impl Job {
         })
     }
 
-    /// Finds a wrong address or password at once; later calls are repeated for a minute.
     fn connect(&self) -> Result<GrpcCluster<AuthInterceptor>, Failure> {
-        Handle::current().block_on(async {
+        Ok(GrpcCluster::new(self.open_channel()?, Handle::current()))
+    }
+
+    /// Finds a wrong address or password at once; later calls are repeated for a minute.
+    fn open_channel(&self) -> Result<AuthenticatedChannel, Failure> {
+        let open = async {
             let connection = Connection::open(&self.target).await?;
             match connection.cluster().await {
-                Ok(_) => Ok(GrpcCluster::new(connection.channel(), Handle::current())),
+                Ok(_) => Ok(connection.channel()),
+                // The password may be one that has not reached the node yet, so another attempt may succeed.
+                Err(failure @ Failure::Password { .. }) => {
+                    Err(Error::Denied(failure.to_string()).into())
+                }
                 Err(failure) => Err(connection.explain(failure).await),
             }
-        })
+        };
+        Handle::current().block_on(tokio::time::timeout(CONNECT_TIMEOUT, open)).unwrap_or_else(
+            |_| {
+                Err(Failure::Connect {
+                    address: self.target.address().into(),
+                    reason: "it does not answer".into(),
+                })
+            },
+        )
     }
 
+    /// The backup counts also if old ones cannot be deleted, as in a bucket that locks them.
     fn create(&self, name: Option<&str>, keep: &Keep) -> Result<Report, Failure> {
-        let backup = self.repository.create(&self.connect()?, name)?;
-        if let Some(retention) = keep.retention() {
-            for name in self.repository.prune(Some(backup.cluster_id.clone()), retention)? {
-                eprintln!("deleted the old backup {name}");
-            }
+        let created = self.repository.create(&self.connect()?, name)?;
+        if !created.existed && created.backup.users.is_none() {
+            eprintln!("flin: the backup has no users, because the node has version 0.2.0");
         }
-        Ok(Report::Created(Backup::new(backup, None)))
+        let pruned =
+            keep.retention().map(|retention| self.repository.prune_after(&created, retention));
+        let prune_error = match pruned.unwrap_or(Ok(Vec::new())) {
+            Ok(names) => {
+                names.iter().for_each(|name| eprintln!("deleted the old backup {name}"));
+                None
+            }
+            Err(error) => {
+                eprintln!("flin: the backup is complete, but old ones were not deleted: {error}");
+                Some(error.to_string().chars().take(PRUNE_ERROR_CHARS_MAX).collect())
+            }
+        };
+        let data = Backup::new(created.backup, None);
+        Ok(Report::Created { data, existed: created.existed, prune_error })
     }
 
-    fn archive(&self, cluster: &dyn Source, every_ms: u64) -> Result<Report, Failure> {
-        let (mut archiver, mut archived_until) = (Archiver::new(&self.repository, cluster), None);
+    fn archive(&self, every_ms: u64) -> Result<Report, Failure> {
+        let cluster = self.connect()?;
+        let (mut archiver, mut archived_until) = (Archiver::new(&self.repository, &cluster), None);
         loop {
             match archiver.round(|reason| eprintln!("making a full backup: {reason}")) {
                 Ok(time_ms) => {
@@ -90,6 +130,17 @@ impl Job {
                     )?;
                 }
                 Err(Error::Cancelled) => {}
+                // Only a new process gets the current secrets.
+                Err(error @ Error::Denied(_)) => return Err(error.into()),
+                Err(error @ Error::Unavailable(_)) => {
+                    eprintln!("flin: {error}; trying again");
+                    // The connection may lead to a machine that is gone, or the file of CAs may have changed.
+                    match self.open_channel() {
+                        Ok(channel) => cluster.set_channel(channel),
+                        Err(failure @ Failure::Backup(Error::Denied(_))) => return Err(failure),
+                        Err(failure) => failure.report(),
+                    }
+                }
                 Err(error) if error.is_transient() => eprintln!("flin: {error}; trying again"),
                 Err(error) => return Err(error.into()),
             }

@@ -50,7 +50,7 @@ pub(crate) struct Options {
 pub(crate) enum Task {
     /// Make a full backup while the cluster serves clients
     Create {
-        /// Its name; nothing is written if the cluster has a backup of that name. Else it is named after its time
+        /// Its name; nothing is written or deleted if the cluster has a backup of that name. Else it is named after its time
         #[arg(long, value_parser = parse_name)]
         name: Option<String>,
         #[command(flatten)]
@@ -69,7 +69,7 @@ pub(crate) enum Task {
         /// The backup; else the newest
         name: Option<String>,
     },
-    /// Restore into an empty cluster of any size; an interrupted restore can be repeated
+    /// Restore keys and users into an empty cluster of any size; an interrupted restore can be repeated
     Restore {
         /// The backup; else the newest that covers the time
         name: Option<String>,
@@ -80,7 +80,7 @@ pub(crate) enum Task {
         #[arg(long, env = "FLIN_BACKUP_SCRATCH", value_name = "FOLDER")]
         scratch: Option<PathBuf>,
     },
-    /// Delete old backups with their logs; the newest always stays
+    /// Delete old backups with their logs; the newest stays, and so does the last that can be restored
     Prune(Keep),
     /// Delete a backup with its log
     Delete {
@@ -103,9 +103,12 @@ impl Keep {
     /// `None` if no rule is given.
     pub fn retention(&self) -> Option<Retention> {
         let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
-        let since_ms = self.keep_for_ms.map(|ms| now_ms.saturating_sub(ms));
-        (self.keep.is_some() || since_ms.is_some())
-            .then(|| Retention { count: self.keep.unwrap_or(0), since_ms })
+        let window_ms = self.keep_for_ms;
+        (self.keep.is_some() || window_ms.is_some()).then(|| Retention {
+            count: self.keep.unwrap_or(0),
+            window_ms,
+            now_ms,
+        })
     }
 }
 

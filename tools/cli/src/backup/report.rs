@@ -1,6 +1,6 @@
 //! What `flin backup` prints.
 
-use flin_backup::{Counts, Manifest, Restored};
+use flin_backup::{Counts, Manifest, Restored, RestoredUsers};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -12,12 +12,21 @@ use crate::units::{bytes, counted};
 #[serde(untagged)]
 pub(super) enum Report {
     Progress(Counts),
-    Created(Backup),
+    Created {
+        #[serde(flatten)]
+        data: Backup,
+        existed: bool,
+        /// Why old backups could not be deleted.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        prune_error: Option<String>,
+    },
     Verified(Backup),
     Restored {
         #[serde(flatten)]
         data: Backup,
         already_restored: bool,
+        users_added: usize,
+        users_refused: usize,
     },
     Archived {
         archived_until: Option<String>,
@@ -40,6 +49,8 @@ pub(super) struct Backup {
     restorable_until: Option<String>,
     partitions: usize,
     keys: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    users: Option<usize>,
     data_bytes: u64,
     stored_bytes: u64,
     encrypted: bool,
@@ -48,7 +59,8 @@ pub(super) struct Backup {
 impl Backup {
     pub fn new(manifest: Manifest, until_ms: Option<u64>) -> Backup {
         let (partitions, encrypted) = (manifest.partitions(), manifest.is_encrypted());
-        let Manifest { name, cluster_id, time_ms, keys, data_bytes, stored_bytes, .. } = manifest;
+        let Manifest { name, cluster_id, time_ms, keys, users, data_bytes, stored_bytes, .. } =
+            manifest;
         let (time, restorable_until) = (rfc_3339(time_ms), until_ms.map(rfc_3339));
         Backup {
             name,
@@ -58,6 +70,7 @@ impl Backup {
             restorable_until,
             partitions,
             keys,
+            users,
             data_bytes,
             stored_bytes,
             encrypted,
@@ -87,9 +100,17 @@ impl Backup {
 }
 
 impl From<Restored> for Report {
-    fn from(Restored { mut backup, time_ms, keys }: Restored) -> Report {
+    fn from(Restored { mut backup, time_ms, keys, users }: Restored) -> Report {
         (backup.time_ms, backup.keys) = (time_ms, keys.unwrap_or(backup.keys));
-        Report::Restored { data: Backup::new(backup, None), already_restored: keys.is_none() }
+        // That number is the one at the time of the backup.
+        backup.users = None;
+        let users = users.unwrap_or_default();
+        Report::Restored {
+            data: Backup::new(backup, None),
+            already_restored: keys.is_none(),
+            users_added: users.added.len(),
+            users_refused: users.refused.len(),
+        }
     }
 }
 
@@ -102,11 +123,15 @@ impl Printable for Report {
                 done.partitions,
                 bytes(done.bytes)
             ),
-            Report::Created(backup) => format!("backup {}: {}\n", backup.name, backup.summary()),
+            Report::Created { data, existed, .. } => {
+                let remark =
+                    if *existed { " (it existed; nothing was written or deleted)" } else { "" };
+                format!("backup {}: {}{remark}\n", data.name, data.summary())
+            }
             Report::Verified(backup) => {
                 format!("backup {} is intact: {}\n", backup.name, backup.summary())
             }
-            Report::Restored { data, already_restored: true } => {
+            Report::Restored { data, already_restored: true, .. } => {
                 format!(
                     "backup {} was restored here before; no key was changed. To restore it again, run FLUSHALL first\n",
                     data.name
@@ -130,6 +155,26 @@ impl Printable for Report {
             Report::Deleted { deleted } => format!("deleted {}\n", deleted.join(", ")),
         }
     }
+}
+
+/// A line for each thing that a restore has done with users.
+pub(super) fn describe_users(users: Option<&RestoredUsers>) -> Vec<String> {
+    let Some(RestoredUsers { added, existing, managed, refused }) = users else {
+        return vec![
+            "the backup has no users: it is that of an embedded database, or of version 0.2.0"
+                .into(),
+        ];
+    };
+    let groups = [
+        ("users that were added", added),
+        ("users that keep the passwords and rights that they have in the target", existing),
+        ("users that were left to their FlinUsers", managed),
+    ];
+    let groups = groups.into_iter().filter(|(_, names)| !names.is_empty());
+    let refused = refused
+        .iter()
+        .map(|(name, reason)| format!("flin: the user {name} was not restored: {reason}"));
+    groups.map(|(what, names)| format!("{what}: {}", names.join(", "))).chain(refused).collect()
 }
 
 pub(super) fn rfc_3339(time_ms: u64) -> String {

@@ -47,3 +47,14 @@ fn wrong_arguments_say_what_is_expected() {
         assert!(code == 2 && message.contains(words), "{line}: {code} {message}");
     }
 }
+
+#[test]
+fn folder_that_does_not_exist_is_named() {
+    for task in ["list", "verify", "restore", "prune --keep 1", "delete daily"] {
+        let (code, message) = failure(&format!("backup {task} --store no/such/folder"));
+        assert!(
+            code == 65 && message.contains("no/such/folder does not exist"),
+            "{task}: {message}"
+        );
+    }
+}

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod backup;
+mod backup_node;
 mod keys;
 mod ports;
 mod queues;

@@ -15,7 +15,7 @@ use crate::{answer, failure};
 type RpcResult<T> = Result<Response<T>, Status>;
 
 /// A node that knows the versions of its cluster.
-struct FakeAdmin(Mutex<Cluster>);
+pub struct FakeAdmin(pub Mutex<Cluster>);
 
 /// The address of a node of a cluster with these versions, which uses feature level 1.
 fn node_of(versions: &[&str]) -> String {

@@ -2,3 +2,5 @@
 
 #[cfg(feature = "remote")]
 mod s3;
+#[cfg(feature = "remote")]
+mod s3_requests;

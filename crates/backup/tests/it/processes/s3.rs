@@ -105,7 +105,8 @@ fn wrong_secret_and_missing_bucket_are_named() {
         let repository = Repository::new(server.store(location, secret));
         let error = repository.create(&Cluster::new(1), None).unwrap_err();
         let text = error.to_string();
-        assert!(matches!(error, Error::Storage { .. }), "{text}");
+        assert_eq!(matches!(error, Error::Denied(_)), secret != SECRET, "{text}");
+        assert!(error.is_transient(), "{text}");
         assert!(text.contains(cause) && !text.contains(secret), "{text}");
     }
 }

@@ -16,7 +16,7 @@ use super::dev_cluster::{DevCluster, GRPC_URL, TIMEOUT};
 use super::{FOLDER, format_of, new_sample};
 
 /// One of everything. A `~` stands for a space.
-pub const WRITES: [&str; 21] = [
+pub const WRITES: [&str; 22] = [
     "SET text hello PXAT 4102444800000",
     "HSET hash a 1 b 2",
     "HPEXPIREAT hash 4102444800000 FIELDS 1 a",
@@ -35,12 +35,13 @@ pub const WRITES: [&str; 21] = [
     "T.SEEK topic billing 3-0",
     "SCRIPT LOAD return~1",
     "FUNCTION LOAD #!lua~name=library\nredis.register_function('two',function()~return~2~end)",
+    "ACL SETUSER shop on >password allkeys +get (+publish &news)",
     "SELECT 7",
     "SET text seven",
     "SELECT 0",
 ];
 /// Requests that show all of it.
-pub const READS: [&str; 20] = [
+pub const READS: [&str; 21] = [
     "GET text",
     "PEXPIRETIME text",
     "HGETALL hash",
@@ -57,6 +58,7 @@ pub const READS: [&str; 20] = [
     "T.GROUP topic billing",
     "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0",
     "FCALL two 0",
+    "ACL GETUSER shop",
     "SELECT 7",
     "GET text",
     "KEYS *",

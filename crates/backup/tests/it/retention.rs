@@ -1,0 +1,178 @@
+//! What pruning deletes, and what it never does.
+
+use bytes::Bytes;
+use flin_backup::{Created, Retention, Selection, Store};
+use flin_data::operation::Write;
+use flin_storage::ids::PartitionId;
+
+use crate::cluster::Cluster;
+use crate::store::MemoryStore;
+
+const DAY_MS: u64 = 24 * 3_600_000;
+const WEEK_MS: u64 = 7 * DAY_MS;
+const KEEP_ONE: Retention = Retention { count: 1, window_ms: None, now_ms: WEEK_MS };
+const KEY: Option<&str> = Some("the right passphrase");
+const OTHER_KEY: Option<&str> = Some("another passphrase");
+
+/// A cluster with one key, and its store.
+struct Fixture {
+    source: Cluster,
+    store: MemoryStore,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let source = Cluster::new(1);
+        source.write(Write::set("a", "1"));
+        Fixture { source, store: MemoryStore::default() }
+    }
+
+    /// A backup with each of these keys. Their names and times are 1, 2 and so on.
+    fn with_backups(keys: &[Option<&str>]) -> Self {
+        let fixture = Fixture::new();
+        for (time_ms, key) in (1..).zip(keys) {
+            fixture.create(time_ms, *key);
+        }
+        fixture
+    }
+
+    /// A backup that is named after its time.
+    fn create(&self, time_ms: u64, key: Option<&str>) -> Created {
+        self.store.open(key).create(self.source.at(time_ms), Some(&time_ms.to_string())).unwrap()
+    }
+
+    fn prune(&self, key: Option<&str>) -> Vec<String> {
+        self.store.open(key).prune(None, KEEP_ONE).unwrap()
+    }
+
+    /// Empties or removes the objects in a folder of the backup of this time.
+    fn damage(&self, time_ms: u64, folder: &str, removes: bool) {
+        let objects = &mut self.store.lock().objects;
+        objects.retain(|name, object| {
+            let is_hit = name.contains(&format!("/data/{time_ms}-")) && name.contains(folder);
+            if is_hit {
+                object.clear();
+            }
+            !(is_hit && removes)
+        });
+    }
+}
+
+#[test]
+fn pruning_spares_other_clusters_and_backups_that_may_be_running() {
+    let fixture = Fixture::new();
+    let (store, repository) = (&fixture.store, fixture.store.open(None));
+    let other = fixture.create(1, None).backup.cluster_id;
+    fixture.source.lock().id = 1;
+    let [id, ..] = [2, 3, WEEK_MS].map(|time| fixture.create(time, None).backup.cluster_id);
+    for begun in [4, WEEK_MS - 1] {
+        store.put(&format!("{id}/data/{begun}-00/rows/part"), Bytes::new()).unwrap();
+    }
+    let retention = Retention { count: 2, ..KEEP_ONE };
+    assert!(
+        repository.prune(None, retention).unwrap_err().to_string().contains("several clusters")
+    );
+    assert_eq!(repository.prune(Some(id.clone()), retention).unwrap(), ["2"]);
+    let folders = store.list(&format!("{id}/data")).unwrap();
+    let begun: Vec<u64> =
+        folders.iter().map(|id| id.split_once('-').unwrap().0.parse().unwrap()).collect();
+    assert_eq!(begun, [3, WEEK_MS - 1, WEEK_MS]);
+    repository.verify(&Selection::of_cluster(&other)).unwrap();
+}
+
+#[test]
+fn cluster_whose_manifests_cannot_be_read_is_still_another_cluster() {
+    let fixture = Fixture::with_backups(&[None; 2]);
+    fixture.source.lock().id = 1;
+    let id = fixture.create(3, None).backup.cluster_id;
+    fixture.store.put(&format!("{id}/3.json"), r#"{"format": 2}"#.into()).unwrap();
+    let error = fixture.store.open(None).prune(None, KEEP_ONE).unwrap_err();
+    assert!(error.to_string().contains("several clusters"), "{error}");
+}
+
+#[test]
+fn new_backup_prunes_only_its_cluster_and_one_that_existed_prunes_nothing() {
+    let fixture = Fixture::with_backups(&[None; 2]);
+    fixture.source.lock().id = 1;
+    let [_, new, again] = [3, 4, 4].map(|time| fixture.create(time, None));
+    let prune = |created| fixture.store.open(None).prune_after(created, KEEP_ONE).unwrap();
+    assert_eq!([prune(&again), prune(&new)], [vec![], vec!["3"]]);
+}
+
+#[test]
+fn damaged_backups_do_not_displace_the_last_intact_one() {
+    for (written, given) in [(None, None), (KEY, KEY), (KEY, None)] {
+        for folder in ["/rows/", "/log/", "/users/"] {
+            for removes in [false, true] {
+                let fixture = Fixture::new();
+                fixture.source.lock().users = Some(Vec::new());
+                (1..=4).for_each(|time| drop(fixture.create(time, written)));
+                (3..=4).for_each(|time| fixture.damage(time, folder, removes));
+                assert_eq!(fixture.prune(given), ["1", "3"], "{given:?} {folder} {removes}");
+            }
+        }
+    }
+}
+
+#[test]
+fn backups_with_another_key_do_not_displace_the_last_with_the_given_one() {
+    for (given, other) in [(KEY, OTHER_KEY), (KEY, None), (None, KEY)] {
+        let fixture = Fixture::with_backups(&[given, given, other, other]);
+        assert_eq!(fixture.prune(given), ["1", "3"], "{given:?} {other:?}");
+    }
+}
+
+#[test]
+fn nothing_is_deleted_if_no_backup_can_be_restored() {
+    let (damaged, locked) =
+        (Fixture::with_backups(&[KEY; 2]), Fixture::with_backups(&[OTHER_KEY; 2]));
+    (1..=2).for_each(|time| damaged.damage(time, "/rows/", true));
+    for Fixture { store, .. } in [damaged, locked] {
+        let before = store.lock().objects.clone();
+        assert!(!store.open(KEY).prune(None, KEEP_ONE).unwrap_err().is_transient());
+        assert!(store.lock().objects == before);
+    }
+}
+
+#[test]
+fn empty_backups_do_not_displace_the_last_intact_one_with_keys() {
+    let fixture = Fixture::with_backups(&[None; 3]);
+    fixture.damage(3, "/rows/", true);
+    fixture.source.write_to(PartitionId(0), Write::Flush);
+    let [_, created] = [4, 5].map(|time| fixture.create(time, None));
+    let repository = fixture.store.open(None);
+    assert_eq!(repository.prune_after(&created, KEEP_ONE).unwrap(), ["1", "3", "4"]);
+    fixture.source.write(Write::set("a", "1"));
+    assert_eq!(repository.prune_after(&fixture.create(6, None), KEEP_ONE).unwrap(), ["2", "5"]);
+}
+
+#[test]
+fn backup_from_the_future_displaces_none_and_abandons_none() {
+    let fixture = Fixture::with_backups(&[None; 3]);
+    let id = fixture.create(9 * WEEK_MS, None).backup.cluster_id;
+    let running = format!("{id}/data/4-00/rows/part");
+    fixture.store.put(&running, Bytes::new()).unwrap();
+    let deleted = fixture.store.open(None).prune(None, Retention { count: 2, ..KEEP_ONE });
+    assert_eq!(deleted.unwrap(), ["1"]);
+    assert!(fixture.store.get(&running).unwrap().is_some());
+}
+
+#[test]
+fn backup_with_the_latest_writes_stays_although_its_clock_was_behind() {
+    let fixture = Fixture::new();
+    for time in [20, 30, 10] {
+        fixture.source.write(Write::set("a", "1"));
+        fixture.create(time, None);
+    }
+    assert_eq!(fixture.prune(None), ["20"]);
+}
+
+#[test]
+fn new_backup_stays_and_shortens_no_window_whatever_the_clocks_say() {
+    let fixture = Fixture::new();
+    let [.., created] = [20, 30, 10].map(|time| fixture.create(time, None));
+    let repository = fixture.store.open(None);
+    let window = Retention { count: 0, window_ms: Some(DAY_MS), now_ms: WEEK_MS };
+    assert_eq!(repository.prune_after(&created, window).unwrap(), [""; 0]);
+    assert_eq!(repository.prune_after(&created, KEEP_ONE).unwrap(), ["20"]);
+}

@@ -1,0 +1,161 @@
+//! `flin backup` against a node without keys: what ends a command, and what does not.
+
+use std::io::{BufRead, BufReader};
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::{fs, thread};
+
+use flin_proto::admin::admin_server::AdminServer;
+use flin_proto::admin::backup_server::{Backup, BackupServer};
+use flin_proto::admin::*;
+use serde_json::Value;
+use tonic::transport::Server;
+use tonic::transport::server::TcpIncoming;
+use tonic::{Code, Request, Response, Status};
+
+use crate::command;
+use crate::upgrade::FakeAdmin;
+
+type RpcResult<T> = Result<Response<T>, Status>;
+
+const CLUSTER_ID: &str = "00000000-0000-0000-0000-000000000007";
+
+/// A node and a store for one test.
+struct Fixture {
+    address: String,
+    store: PathBuf,
+    /// With it the node answers every call.
+    refusal: Arc<Mutex<Option<Code>>>,
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let address = listener.local_addr().unwrap();
+        let refusal = Arc::new(Mutex::new(None));
+        let shared = refusal.clone();
+        let check = move |request: Request<()>| {
+            shared.lock().unwrap().map_or(Ok(request), |code| Err(Status::new(code, "no")))
+        };
+        thread::spawn(|| {
+            tokio::runtime::Runtime::new().unwrap().block_on(async {
+                let incoming =
+                    TcpIncoming::from(tokio::net::TcpListener::from_std(listener).unwrap());
+                Server::builder()
+                    .add_service(AdminServer::with_interceptor(
+                        FakeAdmin(Mutex::default()),
+                        check.clone(),
+                    ))
+                    .add_service(BackupServer::with_interceptor(EmptyNode, check))
+                    .serve_with_incoming(incoming)
+                    .await
+                    .unwrap();
+            });
+        });
+        let name = format!("flin-cli-store-{}-{}", std::process::id(), address.port());
+        Fixture { address: address.to_string(), store: std::env::temp_dir().join(name), refusal }
+    }
+
+    fn command(&self, task: &str) -> Command {
+        let mut command = command(&format!("backup {task} -o json --address {}", self.address));
+        command.env("FLIN_BACKUP_STORE", &self.store);
+        command
+    }
+
+    /// The result of a command that goes well.
+    fn result(&self, task: &str) -> Value {
+        let output = self.command(task).output().unwrap();
+        assert!(output.status.success(), "{task}: {output:?}");
+        serde_json::from_str(str::from_utf8(&output.stdout).unwrap().lines().last().unwrap())
+            .unwrap()
+    }
+}
+
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.store);
+    }
+}
+
+struct EmptyNode;
+
+#[tonic::async_trait]
+impl Backup for EmptyNode {
+    async fn get_positions(
+        &self,
+        _: Request<GetPositionsRequest>,
+    ) -> RpcResult<GetPositionsResponse> {
+        Ok(Response::new(GetPositionsResponse {
+            cluster_id: CLUSTER_ID.into(),
+            feature_level: 2,
+            time_ms: jiff::Timestamp::now().as_millisecond().unsigned_abs(),
+            positions: vec![LogPosition::default()],
+        }))
+    }
+
+    async fn read_snapshot(
+        &self,
+        _: Request<ReadSnapshotRequest>,
+    ) -> RpcResult<ReadSnapshotResponse> {
+        Ok(Response::new(ReadSnapshotResponse::default()))
+    }
+
+    async fn read_users(&self, _: Request<ReadUsersRequest>) -> RpcResult<ReadUsersResponse> {
+        Ok(Response::new(ReadUsersResponse::default()))
+    }
+
+    async fn read_log(&self, _: Request<ReadLogRequest>) -> RpcResult<ReadLogResponse> {
+        Err(Status::unimplemented("read_log"))
+    }
+
+    async fn restore(&self, _: Request<RestoreRequest>) -> RpcResult<RestoreResponse> {
+        Err(Status::unimplemented("restore"))
+    }
+}
+
+#[test]
+fn backup_that_existed_says_so_and_deletes_nothing() {
+    let node = Fixture::start();
+    let results =
+        ["a", "b", "a --keep 1"].map(|rest| node.result(&format!("create --name {rest}")));
+    assert_eq!(results.map(|result| result["existed"].as_bool()), [false, false, true].map(Some));
+    assert_eq!(node.result("list")["backups"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn backup_succeeds_although_pruning_fails() {
+    let node = Fixture::start();
+    fs::create_dir_all(node.store.join(CLUSTER_ID).join("unreadable.json")).unwrap();
+    let result = node.result("create --name new --keep 1");
+    assert_eq!(result["name"], "new");
+    assert!(result["prune_error"].as_str().unwrap().contains("unreadable.json"), "{result}");
+}
+
+#[test]
+fn password_that_the_node_does_not_know_yet_is_worth_another_attempt() {
+    let node = Fixture::start();
+    node.result("create");
+    *node.refusal.lock().unwrap() = Some(Code::Unauthenticated);
+    for task in ["create", "archive", "restore"] {
+        assert_eq!(node.command(task).output().unwrap().status.code(), Some(1), "{task}");
+    }
+}
+
+#[test]
+fn running_archive_ends_when_its_credentials_are_refused() {
+    for code in [Code::Unauthenticated, Code::PermissionDenied] {
+        let node = Fixture::start();
+        let mut archive = node.command("archive --every 100ms").spawn().unwrap();
+        let mut lines = BufReader::new(archive.stdout.take().unwrap()).lines().map(Result::unwrap);
+        assert!(lines.any(|line| line.contains("archived_until")));
+        *node.refusal.lock().unwrap() = Some(code);
+        let mut errors = BufReader::new(archive.stderr.take().unwrap()).lines().map(Result::unwrap);
+        let advice = errors.find(|line| line.contains("start again")).unwrap();
+        if advice.contains("trying again") {
+            archive.kill().unwrap();
+        }
+        assert_eq!(archive.wait().unwrap().code(), Some(1), "{advice}");
+    }
+}
