@@ -110,7 +110,17 @@ impl Repository {
     /// The backup whose log ends last, the newest of them, and that end.
     fn find_latest<'a>(&self, backups: &'a [Manifest]) -> Result<Option<(&'a Manifest, u64)>> {
         let ends = parallel::map(backups, |backup| self.restorable_until_ms(backup))?;
-        Ok(backups.iter().zip(ends).max_by_key(|(_, end)| *end))
+        let mut candidates = backups.iter().zip(ends);
+        let latest = candidates.clone().max_by_key(|(_, end)| *end);
+        let newest = candidates.next_back();
+        // An archiver with the old passphrase may finish a round after the first backup with a new one.
+        let is_useless =
+            latest != newest && latest.is_some_and(|(backup, _)| self.has_other_key(backup));
+        Ok(if is_useless { newest } else { latest })
+    }
+
+    fn has_other_key(&self, backup: &Manifest) -> bool {
+        matches!(self.open(backup), Err(Error::Key(_)))
     }
 
     fn find_time<'a>(
@@ -126,8 +136,7 @@ impl Repository {
         for backup in backups.iter().rev().filter(|backup| backup.time_ms <= time_ms) {
             if time_ms <= self.restorable_until_ms(backup)? {
                 // The log before the first backup with a new passphrase has the old one.
-                let is_useless =
-                    within_second.is_some() && matches!(self.open(backup), Err(Error::Key(_)));
+                let is_useless = within_second.is_some() && self.has_other_key(backup);
                 if !is_useless {
                     return Ok(Some((backup, time_ms)));
                 }

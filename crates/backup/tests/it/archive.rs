@@ -128,6 +128,18 @@ fn whole_second_is_exact_if_a_log_with_the_given_key_covers_it() {
 }
 
 #[test]
+fn latest_is_the_newest_backup_if_a_longer_log_has_another_key() {
+    for (key, expected_ms) in [(OLD_KEY, 30), (NEW_KEY, 20)] {
+        let (source, store) = (Cluster::new(1), MemoryStore::default());
+        store.open(OLD_KEY).create(source.at(10), None).unwrap();
+        Archiver::new(&store.open(OLD_KEY), source.at(30)).round(no_gap).unwrap();
+        store.open(key).create(source.at(20), None).unwrap();
+        let restored = Cluster::new(1).restore_from(&store.open(key), Until::Latest);
+        assert_eq!(restored.unwrap().time_ms, expected_ms);
+    }
+}
+
+#[test]
 fn archived_time_is_restorable_although_the_backup_has_a_clock_that_is_ahead() {
     for ahead_ms in [300, 3_600_000] {
         let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
