@@ -20,12 +20,13 @@ pub struct Level {
 }
 
 /// All levels that this version knows, from level 1 on. A level never changes after it was released.
-pub const LEVELS: [Level; 2] = [
+pub const LEVELS: [Level; 3] = [
     Level { version: "0.1.0", adds: "everything in the first release" },
     Level {
         version: "0.2.0",
         adds: "raising the level; transactions over partitions, sorted sets, databases",
     },
+    Level { version: "0.3.0", adds: "flushes as transactions" },
 ];
 
 impl FeatureLevel {
@@ -33,6 +34,8 @@ impl FeatureLevel {
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// The level of transactions over partitions, sorted sets and databases.
     pub const SECOND: FeatureLevel = FeatureLevel(2);
+    /// The level of flushes as transactions.
+    pub const THIRD: FeatureLevel = FeatureLevel(3);
     /// The newest level that this version knows.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
 

@@ -73,6 +73,8 @@ pub enum Bug {
     WriteThroughLocks,
     /// A transaction can still prepare after somebody was told that it had not.
     InquireWithoutFence,
+    /// A transaction that has prepared before a flush in one partition can prepare after it in another.
+    FlushWithoutFence,
     /// A partition drops the outcome of a transaction before all others have finished it.
     ForgetOutcomeEarly,
     /// Reads return expired fields of a hash until they are removed.

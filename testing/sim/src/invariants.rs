@@ -44,6 +44,8 @@ pub struct Counts {
     pub messages: u64,
     /// Acknowledged transactions of several operations.
     pub transactions: u64,
+    /// Acknowledged flushes.
+    pub flushes: u64,
     /// Objects whose history the checker could not decide within its steps.
     pub undecided: u64,
 }
@@ -61,6 +63,7 @@ impl Counts {
             ("disks refused", self.refused_disks),
             ("raft messages", self.messages),
             ("transactions", self.transactions),
+            ("flushes", self.flushes),
             ("undecided histories", self.undecided),
         ]
         .into_iter()
@@ -77,6 +80,7 @@ impl Counts {
         self.refused_disks += other.refused_disks;
         self.messages += other.messages;
         self.transactions += other.transactions;
+        self.flushes += other.flushes;
         self.undecided += other.undecided;
     }
 }

@@ -43,6 +43,8 @@ pub struct Plan {
     /// Whether some coordinators stall until the outcomes of their transactions are dropped. Such a run takes longer, and ends only
     /// when no outcome is left.
     pub stalls_coordinators: bool,
+    /// Whether flushes race with transactions, unless versions are mixed.
+    pub flushes: bool,
     /// The faults, ordered by time.
     pub faults: Vec<PlannedFault>,
 }
@@ -98,6 +100,7 @@ impl Plan {
             clock_error_ms,
             mixes_versions: Prng::new(!seed).percent(50),
             stalls_coordinators: seed.is_multiple_of(8),
+            flushes: seed % 5 == 1,
             faults: Vec::new(),
         };
         let mut at_us = 500_000;

@@ -17,7 +17,9 @@ use crate::simulator::Simulator;
 use crate::trace::Trace;
 use crate::workload::client::{Activity, Client};
 use crate::workload::commit_faults::CommitCoverage;
+use crate::workload::coordinators::{CoordinatorActivity, Coordinators};
 use crate::workload::field_expiry::{FieldClient, FieldHistory};
+use crate::workload::flushes::{FlushClient, FlushHistory};
 use crate::workload::keys::{FIRST_REPLICA_READER, KeyClient, KeyHistory, Keyspace};
 use crate::workload::queue::{QueueHistory, QueueWorker};
 use crate::workload::sorted_set::{SortedSetClient, SortedSetHistory};
@@ -99,6 +101,8 @@ struct Run<'a> {
     sorted_set_history: SortedSetHistory,
     field_history: FieldHistory,
     transaction_history: TransactionHistory,
+    flush_history: FlushHistory,
+    coordinators: CoordinatorActivity,
     activity: Activity,
     initial_elections: u64,
 }
@@ -140,6 +144,8 @@ impl<'a> Run<'a> {
             sorted_set_history: SortedSetHistory::default(),
             field_history: FieldHistory::default(),
             transaction_history: TransactionHistory::default(),
+            flush_history: FlushHistory::default(),
+            coordinators: CoordinatorActivity::default(),
             activity: Activity::default(),
             initial_elections: 0,
         }
@@ -197,6 +203,10 @@ impl<'a> Run<'a> {
         self.has_queues() && !self.plan.mixes_versions
     }
 
+    fn has_flushes(&self) -> bool {
+        self.plan.flushes && !self.plan.mixes_versions
+    }
+
     /// Runs the workloads while faults are injected.
     fn run_workloads(&mut self) {
         let clients = u32::from(self.plan.clients);
@@ -224,6 +234,9 @@ impl<'a> Run<'a> {
             }
         }
         spawner.spawn(Owner::External, self.transaction_client().run());
+        if self.has_flushes() {
+            spawner.spawn(Owner::External, self.flush_client().run());
+        }
         self.simulator.schedule_faults(&self.plan.faults);
         let (history, operations) = (self.key_history.clone(), self.plan.operations);
         let faults_end_us = self.simulator.time.now_us() + self.plan.last_fault_us();
@@ -240,8 +253,7 @@ impl<'a> Run<'a> {
     /// Waits until the cluster has converged and all transactions have ended, and compares its replicas.
     fn await_convergence(&mut self) {
         let start_us = self.simulator.time.now_us();
-        let (running, stalls) =
-            (self.transaction_history.running.clone(), self.plan.stalls_coordinators);
+        let (running, stalls) = (self.coordinators.running.clone(), self.plan.stalls_coordinators);
         let error = |simulator: &Simulator| {
             (!running.is_idle())
                 .then(|| "a transaction still runs".to_owned())
@@ -272,6 +284,9 @@ impl<'a> Run<'a> {
             run.key_client(u32::from(run.plan.clients), 0).read_all()
         });
         self.run_to_end("read all lists", |run| run.transaction_client().read_all());
+        if self.has_flushes() {
+            self.run_to_end("read the flushed databases", |run| run.flush_client().read_all());
+        }
         if self.has_queues() {
             self.run_to_end("drain the stream", |run| run.reader(0).drain());
             self.run_to_end("drain the queues", |run| run.worker().drain());
@@ -336,7 +351,14 @@ impl<'a> Run<'a> {
 
     fn transaction_client(&mut self) -> TransactionClient {
         let history = self.transaction_history.clone();
-        TransactionClient::new(self.client(), history, self.plan.stalls_coordinators)
+        let coordinators =
+            Coordinators::new(self.coordinators.clone(), self.plan.stalls_coordinators);
+        TransactionClient::new(self.client(), history, coordinators)
+    }
+
+    fn flush_client(&mut self) -> FlushClient {
+        let coordinators = Coordinators::new(self.coordinators.clone(), false);
+        FlushClient { client: self.client(), history: self.flush_history.clone(), coordinators }
     }
 
     fn key_client(&mut self, number: u32, pause_us: u64) -> KeyClient {
@@ -390,7 +412,7 @@ impl<'a> Run<'a> {
             counts: self.simulator.invariants.counts,
             initial_elections: self.initial_elections,
             coverage: std::mem::take(&mut self.simulator.coverage),
-            commit_coverage: self.transaction_history.coverage.take(),
+            commit_coverage: self.coordinators.coverage.take(),
             history,
             deliveries: [
                 self.queue_history.deliveries(),
@@ -405,7 +427,7 @@ impl<'a> Run<'a> {
     }
 
     fn check_serializability(&mut self) {
-        let history = self.transaction_history.transactions.take();
+        let history = self.transaction_history.take();
         let acknowledged = history.iter().filter(|transaction| {
             transaction.outcome == flin_check::Outcome::Acknowledged
                 && transaction.operations.len() > 1
@@ -413,6 +435,10 @@ impl<'a> Run<'a> {
         self.simulator.invariants.counts.transactions = acknowledged.count() as u64;
         if let Err(anomaly) = list_append::check(&history) {
             self.report_violation(anomaly.to_string());
+        }
+        self.simulator.invariants.counts.flushes = self.flush_history.flushes();
+        if let Some(anomaly) = self.flush_history.anomaly() {
+            self.report_violation(anomaly);
         }
     }
 

@@ -118,7 +118,7 @@ pub(crate) fn decode_command(encoded: Bytes) -> Result<Option<Command>> {
 fn step(write: &Write) -> Option<(Table, TransactionId)> {
     let Write::Transaction { id, write } = write else { return None };
     match write {
-        TransactionWrite::Prepare(share) if share.participants.len() > 1 => {
+        step if step.participants().is_some_and(|all| all.len() > 1) => {
             Some((Table::Prepares, *id))
         }
         TransactionWrite::Finish { commit: true } => Some((Table::Commits, *id)),

@@ -8,7 +8,7 @@ use flin_data::command::Command;
 use flin_data::keys::{EngineKey, GroupState, group_deletion};
 use flin_data::operation::Write;
 use flin_data::restore::{RestoreState, RestoreWrite, Row, read_pages};
-use flin_data::transaction::{TransactionId, TransactionWrite};
+use flin_data::transaction::{Phase, TransactionId, TransactionWrite};
 use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, PartitionId, Timestamp};
 
@@ -66,18 +66,28 @@ impl Replay<'_> {
         Ok(state)
     }
 
-    /// Makes the changes of those transactions that the partition has prepared and that are `committed`.
+    /// Ends the transactions that the partition has prepared, and makes the changes of those that are `committed`.
     pub fn commit(
         &self,
         partition: PartitionId,
         mut state: GroupState,
         committed: &BTreeSet<TransactionId>,
     ) -> Result<()> {
-        let finish = |id: &TransactionId| Write::Transaction {
-            id: *id,
-            write: TransactionWrite::Finish { commit: true },
-        };
-        self.write(partition.group(), &mut state, committed.iter().map(finish).collect())
+        // A flush takes several steps, and waits for the transactions before it.
+        loop {
+            let finish = |(id, _): (&TransactionId, _)| Write::Transaction {
+                id: *id,
+                write: TransactionWrite::Finish { commit: committed.contains(id) },
+            };
+            let entries = state.transactions.entries.iter();
+            let steps: Vec<_> =
+                entries.filter(|(_, entry)| entry.phase == Phase::Prepared).map(finish).collect();
+            if steps.is_empty() {
+                return Ok(());
+            }
+            self.progress.check()?;
+            self.write(partition.group(), &mut state, steps)?;
+        }
     }
 
     /// Moves the keys of a partition from the scratch engine to the target. Intents and locks stay behind.

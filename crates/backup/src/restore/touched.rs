@@ -22,6 +22,9 @@ impl TouchedKeys {
             Write::Transaction { write: TransactionWrite::Prepare(share), .. } => {
                 share.marks.iter().for_each(|(key, _)| self.insert(key));
             }
+            Write::Transaction { write: TransactionWrite::PrepareFlush(_), .. } => {
+                self.has_all = true;
+            }
             // Their keys are those that are locked or expire, which the snapshot names.
             Write::Transaction { .. } | Write::ExpireDue { .. } => {}
             Write::Atomic(writes) => writes.iter().for_each(|write| self.add(write)),

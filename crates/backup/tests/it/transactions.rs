@@ -1,10 +1,11 @@
 //! Transactions stay whole wherever the logs are cut, and whatever the clocks of their partitions say.
 
 use flin_backup::{Archiver, Repository, Until};
+use flin_data::database::Database;
 use flin_data::keys::Kind;
 use flin_data::operation::{ExpireCondition, ExpireTime, MembersWrite, Write};
-use flin_data::transaction::{TransactionId, TransactionWrite};
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_data::transaction::{PrepareFlush, TransactionId, TransactionWrite};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 use crate::cluster::{Cluster, put_field};
 use crate::store::MemoryStore;
@@ -16,6 +17,20 @@ fn steps(cluster: &Cluster, nonce: u64, keys: [&str; 2]) -> Vec<Step> {
     let mut writes = cluster.prepares(keys.map(|key| put_field(key, "new")));
     assert_eq!(writes.len(), 2, "{keys:?} are in different partitions");
     writes.extend(vec![TransactionWrite::Finish { commit: true }; 2]);
+    in_turn(nonce, writes)
+}
+
+/// The same for a flush of database 0, with so many rounds of `Finish`.
+fn flush_steps(rounds: usize) -> Vec<Step> {
+    let participants = vec![PartitionId(0), PartitionId(1)];
+    let database = Some(Database::DEFAULT);
+    let flush = PrepareFlush { participants, read_index: LogIndex(u64::MAX), database };
+    let mut writes = vec![TransactionWrite::PrepareFlush(flush.into()); 2];
+    writes.extend(vec![TransactionWrite::Finish { commit: true }; 2 * rounds]);
+    in_turn(9, writes)
+}
+
+fn in_turn(nonce: u64, mut writes: Vec<TransactionWrite>) -> Vec<Step> {
     writes.extend(vec![TransactionWrite::Forget { by_coordinator: true }; 2]);
     let id = TransactionId { started: Timestamp(0), nonce };
     [0, 1]
@@ -101,4 +116,53 @@ fn replay_validates_as_the_nodes_did_although_keys_expire_that_no_write_names() 
     source.at(10).write_to(PartitionId(0), Write::ExpireDue { limit: 1 });
     steps(&source, 1, ["a", "b"]).iter().for_each(|step| take(&source, step));
     assert_eq!(archive_and_restore(&source, &repository, 20).rows(), source.rows());
+}
+
+/// Two partitions that each take two steps to remove the keys of database 0, and keep one other key.
+fn cluster_to_flush() -> Cluster {
+    let cluster = Cluster::new(2);
+    for tag in ["a", "b"] {
+        let key = |number: usize| format!("{{{tag}}}{number}").into();
+        cluster.write(Write::set(Database::SYSTEM.key(&key(0)), "stays"));
+        cluster.write(Write::SetMany { pairs: (0..1_200).map(|n| (key(n), "".into())).collect() });
+    }
+    cluster
+}
+
+#[test]
+fn flush_is_restored_in_all_partitions_or_in_none_wherever_the_logs_are_cut() {
+    for early in (0..5).flat_map(|first| (0..5).map(move |second| [first, second])) {
+        let (source, repository) = (cluster_to_flush(), Repository::new(MemoryStore::default()));
+        repository.create(&source, None).unwrap();
+        for (number, step) in flush_steps(2).iter().enumerate() {
+            take(source.at(if number / 2 < early[number % 2] { 10 } else { 30 }), step);
+        }
+        assert_eq!(source.rows().len(), 2);
+        let expected = if early.contains(&0) { 2_402 } else { 2 };
+        let rows = archive_and_restore(&source, &repository, 20).rows();
+        assert_eq!(rows.len(), expected, "steps before the cut: {early:?}");
+    }
+}
+
+#[test]
+fn flush_in_the_snapshots_is_finished_or_dropped() {
+    for taken in 1..=7 {
+        let (source, repository) = (cluster_to_flush(), Repository::new(MemoryStore::default()));
+        flush_steps(2)[..taken].iter().for_each(|step| take(&source, step));
+        repository.create(&source, None).unwrap();
+        let rows = Cluster::restored(&repository, Until::Backup).rows();
+        assert_eq!(rows.len(), if taken == 1 { 2_402 } else { 2 }, "after {taken} steps");
+    }
+}
+
+#[test]
+fn flush_at_the_cut_removes_the_transaction_that_it_waits_for() {
+    for prepares in 1..=2 {
+        let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+        source.write(put_field("c", "old"));
+        steps(&source, 10, ["a", "b"])[..prepares].iter().for_each(|step| take(&source, step));
+        flush_steps(1)[..2].iter().for_each(|step| take(&source, step));
+        repository.create(&source, None).unwrap();
+        assert_eq!(Cluster::restored(&repository, Until::Backup).existing("abc"), "");
+    }
 }

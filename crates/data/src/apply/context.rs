@@ -22,6 +22,8 @@ pub(crate) struct ApplyContext<'a> {
     pub intents: Intents<'a>,
     /// The keys that transactions have changed.
     pub installed: Vec<Bytes>,
+    /// Whether a transaction has removed keys that `installed` does not name.
+    pub has_flushed: bool,
     /// Bytes of values that the current command keeps in memory beyond its own size.
     command_bytes: usize,
     /// The values among them that are counted once for each key.
@@ -43,6 +45,7 @@ impl<'a> ApplyContext<'a> {
             buffer,
             intents,
             installed,
+            has_flushed: false,
             command_bytes: 0,
             replaced_bytes: BTreeMap::new(),
             ids_given: 0,

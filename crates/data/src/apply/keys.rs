@@ -36,7 +36,11 @@ pub(super) fn empty_database(
     write: DatabaseWrite,
 ) -> Result<Reply> {
     match write {
-        DatabaseWrite::Flush(only) => Ok(flush(context, &Database::selected(only))),
+        DatabaseWrite::Flush(only) => {
+            let remaining = context.buffer.flush_unless_shared(&Database::selected(only));
+            let number = |database: &Database| Reply::Int(database.number().into());
+            Ok(Reply::Array(remaining.iter().map(number).collect()))
+        }
         DatabaseWrite::Remove(keys) => {
             let now = context.now();
             for key in &keys {
@@ -45,17 +49,6 @@ pub(super) fn empty_database(
             Ok(Reply::Ok)
         }
     }
-}
-
-fn flush(context: &mut ApplyContext<'_>, selected: &[Database]) -> Reply {
-    let databases = context.buffer.key_counts().map(|(database, _)| database);
-    let (mut remaining, others): (Vec<_>, Vec<_>) =
-        databases.partition(|database| selected.contains(database));
-    if others.is_empty() {
-        context.buffer.flush();
-        remaining.clear();
-    }
-    Reply::Array(remaining.iter().map(|database| Reply::Int(database.number().into())).collect())
 }
 
 pub(super) fn expire(

@@ -101,6 +101,11 @@ impl<'a> Apply<'a> {
         std::mem::take(&mut self.context.installed)
     }
 
+    /// Whether a transaction has emptied a database, or a part of one, since the last call.
+    pub fn take_flushed(&mut self) -> bool {
+        std::mem::take(&mut self.context.has_flushed)
+    }
+
     /// The keyspace events of the run.
     pub fn event_log(&mut self) -> &mut EventLog {
         &mut self.context.buffer.event_log

@@ -1,5 +1,7 @@
 //! The writes of a run before they are in the engine. Reads see them merged with what the engine holds.
 
+mod databases;
+
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::ControlFlow;
@@ -150,14 +152,6 @@ impl<'a> WriteBuffer<'a> {
 
     pub fn log_index(&self) -> LogIndex {
         self.log_index
-    }
-
-    /// The databases that have records, with their numbers.
-    pub fn key_counts(&self) -> impl Iterator<Item = (Database, u64)> {
-        self.key_counts
-            .iter()
-            .map(|(database, keys)| (*database, *keys))
-            .filter(|(_, keys)| *keys > 0)
     }
 
     /// Brings the numbers of records in `state` up to date.

@@ -79,6 +79,15 @@ impl Database {
         Database::stored(input.byte()?).ok_or(error)
     }
 
+    pub(crate) fn put_optional(out: &mut Vec<u8>, database: Option<Database>) {
+        out.push(database.is_some().into());
+        out.extend(database.map(Database::number));
+    }
+
+    pub(crate) fn take_optional(input: &mut Decoder) -> Result<Option<Database>, Malformed> {
+        input.flag()?.then(|| Database::take(input)).transpose()
+    }
+
     fn stored(number: u8) -> Option<Database> {
         (number < Self::COUNT || number == Self::SYSTEM.0).then_some(Database(number))
     }

@@ -62,7 +62,7 @@ pub struct Browse {
     pub with_values: bool,
 }
 
-/// A step of emptying databases.
+/// A step of emptying databases in one partition. From feature level 3 on, a flush of all partitions is a transaction instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DatabaseWrite {
     /// Empties a database, or with `None` all those of clients, unless the partition has other keys too. Returns an `Array` with

@@ -239,6 +239,9 @@ impl Write {
             }
             Write::Members { write, .. } if write.needs_second_level() => FeatureLevel::SECOND,
             Write::Ask(read) => read.feature_level(),
+            Write::Transaction { write: TransactionWrite::PrepareFlush(_), .. } => {
+                FeatureLevel::THIRD
+            }
             Write::Transaction { .. } => FeatureLevel::SECOND,
             Write::Set { .. }
             | Write::SetMany { .. }

@@ -34,14 +34,19 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: RestoreWrite
 
 /// Whether `write` may be applied. Emptying all databases is always allowed, and abandons a restore that is running.
 pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> bool {
-    let restore = &mut context.state.restore;
     if matches!(write, Write::Flush | Write::Database(DatabaseWrite::Flush(None))) {
-        if restore.is_running {
-            context.buffer.flush_with_orphans();
-        }
-        (restore.id, restore.is_running) = (0, false);
+        abandon(context);
     }
-    !restore.is_running || matches!(write, Write::Restore { .. })
+    !context.state.restore.is_running || matches!(write, Write::Restore { .. })
+}
+
+/// Forgets the last restore, and removes its rows if it is still running.
+pub(crate) fn abandon(context: &mut ApplyContext<'_>) {
+    let restore = &mut context.state.restore;
+    if restore.is_running {
+        context.buffer.flush_with_orphans();
+    }
+    (restore.id, restore.is_running) = (0, false);
 }
 
 fn status(context: &ApplyContext<'_>, id: u64) -> RestoreStatus {

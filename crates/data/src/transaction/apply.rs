@@ -7,6 +7,7 @@ use crate::apply::context::ApplyContext;
 use crate::keys::Record;
 use crate::reply::Reply;
 use crate::transaction::change::KeyChange;
+use crate::transaction::flush;
 use crate::transaction::operation::{Prepare, Status, TransactionWrite, Vote};
 use crate::transaction::table::{KeySet, Participation, Phase, TransactionId, TransactionTable};
 use flin_storage::engine::Result;
@@ -42,6 +43,7 @@ pub(crate) fn apply(
             Status::Forgotten
         }
         (TransactionWrite::Prepare(share), _) => prepare(context, id, *share)?,
+        (TransactionWrite::PrepareFlush(share), _) => flush::prepare(context, id, *share),
         (TransactionWrite::Inquire { after }, _) => {
             // Its `Prepare` may still be on its way. A fence keeps it out, and unlike a tombstone needs no cleaning up.
             table.entries.remove(&id);
@@ -67,11 +69,11 @@ fn lock(
     index: LogIndex,
 ) -> Status {
     let locked = KeySet::new(keys);
-    let mut holders = table
-        .entries
-        .iter()
-        .filter(|(other, entry)| **other != id && entry.locked.intersects(&locked))
-        .peekable();
+    let holds = |entry: &Participation| {
+        entry.locked.intersects(&locked) || keys.iter().any(|key| entry.flushes(key))
+    };
+    let mut holders =
+        table.entries.iter().filter(|(other, entry)| **other != id && holds(entry)).peekable();
     if holders.peek().is_some() {
         let dies = holders.any(|(other, entry)| *other < id && entry.phase == Phase::Running);
         return if dies { Status::Aborted } else { Status::Busy };
@@ -88,6 +90,7 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
     table.entries.remove(&id);
     let conflicts = |other: &Participation| match other.phase {
         Phase::Running => other.locked.intersects(&locked),
+        _ if other.is_flush() => share.marks.iter().any(|(key, _)| other.flushes(key)),
         _ => other.locked.intersects(&changed) || other.changed.intersects(&locked),
     };
     if share.read_index < table.fence
@@ -133,6 +136,9 @@ fn finish(context: &mut ApplyContext<'_>, id: TransactionId, commit: bool) -> Re
     let changes = context.intents.remove(id, entry.intent_rows)?;
     if !commit || entry.phase == Phase::Running {
         return Ok(Status::Aborted);
+    }
+    if let Some(flush) = entry.flush {
+        return flush::step(context, id, entry, flush);
     }
     let table = &mut context.state.transactions;
     table.commits += u64::from(!changes.is_empty());

@@ -11,6 +11,7 @@
 pub(crate) mod apply;
 pub(crate) mod change;
 pub(crate) mod fetch;
+mod flush;
 pub(crate) mod intents;
 pub(crate) mod operation;
 pub(crate) mod read;
@@ -20,7 +21,7 @@ mod workspace;
 
 pub use change::KeyChange;
 pub use fetch::{Fetch, Rows};
-pub use operation::{Prepare, Status, TransactionRead, TransactionWrite, Vote};
+pub use operation::{Prepare, PrepareFlush, Status, TransactionRead, TransactionWrite, Vote};
 pub use read::is_locked;
 pub use remote::{Abort, Source};
 pub use table::{Participation, Phase, TransactionId, TransactionTable};

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::codec::{Decoder, Malformed, put_byte_strings, put_bytes, put_varint};
+use crate::database::Database;
 use crate::reply::Reply;
 use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::Fetch;
@@ -21,12 +22,15 @@ pub enum TransactionWrite {
     Unlock,
     /// Validates and locks. The only participant of a transaction commits at once. It is sent only once with one id.
     Prepare(Box<Prepare>),
+    /// Locks whole databases in order to empty them. It is sent only once with one id.
+    PrepareFlush(Box<PrepareFlush>),
     /// Returns whether the transaction has prepared. If it has not, it never will.
     Inquire {
         /// An index before its `Prepare`.
         after: LogIndex,
     },
-    /// Makes or drops the changes, and releases the locks.
+    /// Makes or drops the changes, and releases the locks. For a flush it has to be repeated while it returns [`Status::Prepared`]
+    /// or [`Status::Busy`].
     Finish {
         /// Whether all participants have prepared.
         commit: bool,
@@ -55,6 +59,17 @@ pub struct Prepare {
     pub(crate) ids_given: u32,
 }
 
+/// A flush, which is the same in all partitions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PrepareFlush {
+    /// All partitions.
+    pub participants: Vec<PartitionId>,
+    /// An index of this partition from before any `Inquire` about the flush.
+    pub read_index: LogIndex,
+    /// The database to empty; `None` for all those of clients.
+    pub database: Option<Database>,
+}
+
 /// The reply to a [`TransactionWrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
@@ -79,6 +94,8 @@ pub enum Status {
     Aborted = 4,
     /// It has ended, and the partition does not know any more how.
     Forgotten = 5,
+    /// It is the flush of one database, and cannot commit because a restore is running.
+    Restoring = 6,
 }
 
 /// What coordinators read.
@@ -134,6 +151,15 @@ impl Prepare {
 }
 
 impl TransactionWrite {
+    /// The partitions of the transaction, if this step prepares it.
+    pub fn participants(&self) -> Option<&[PartitionId]> {
+        match self {
+            TransactionWrite::Prepare(share) => Some(&share.participants),
+            TransactionWrite::PrepareFlush(flush) => Some(&flush.participants),
+            _ => None,
+        }
+    }
+
     /// Only `Prepare` can be refused for lack of space: what is committed has to finish.
     pub(crate) fn grows(&self) -> bool {
         matches!(self, TransactionWrite::Prepare(prepare) if prepare.grows)
@@ -143,6 +169,7 @@ impl TransactionWrite {
         24 + match self {
             TransactionWrite::Lock { keys } => keys.iter().map(|key| key.len() + 4).sum(),
             TransactionWrite::Prepare(prepare) => prepare.size_bytes(),
+            TransactionWrite::PrepareFlush(flush) => 3 * flush.participants.len(),
             _ => 0,
         }
     }
@@ -156,6 +183,12 @@ impl TransactionWrite {
             TransactionWrite::Prepare(prepare) => {
                 out.push(2);
                 prepare.put(out);
+            }
+            TransactionWrite::PrepareFlush(flush) => {
+                out.push(7);
+                put_partitions(out, &flush.participants);
+                put_varint(out, flush.read_index.0);
+                Database::put_optional(out, flush.database);
             }
             TransactionWrite::Inquire { after } => {
                 out.push(3);
@@ -178,6 +211,11 @@ impl TransactionWrite {
             4 => TransactionWrite::Finish { commit: input.flag()? },
             5 => TransactionWrite::Forget { by_coordinator: input.flag()? },
             6 => TransactionWrite::Unlock,
+            7 => TransactionWrite::PrepareFlush(Box::new(PrepareFlush {
+                participants: take_partitions(input)?,
+                read_index: LogIndex(input.varint()?),
+                database: Database::take_optional(input)?,
+            })),
             _ => return Err(error),
         })
     }
@@ -190,9 +228,10 @@ impl Vote {
 
     /// The vote in a reply; `None` if it has another form.
     pub fn from_reply(reply: Reply) -> Option<Vote> {
-        use Status::{Aborted, Busy, Committed, Forgotten, Locked, Prepared};
+        use Status::{Aborted, Busy, Committed, Forgotten, Locked, Prepared, Restoring};
         let [Reply::Int(number), Reply::Int(index)] = reply.into_parts().ok()? else { return None };
-        let mut all = [Locked, Busy, Prepared, Committed, Aborted, Forgotten].into_iter();
+        let mut all =
+            [Locked, Busy, Prepared, Committed, Aborted, Forgotten, Restoring].into_iter();
         let status = all.find(|status| *status as i64 == number)?;
         Some(Vote { status, index: LogIndex(index.unsigned_abs()) })
     }

@@ -20,12 +20,12 @@ use flin_storage::ids::LogIndex;
 /// client may know already that it has committed.
 pub fn is_locked(table: &TransactionTable, reads: &[Read], arrived: LogIndex) -> bool {
     // A read of one key can be ordered before all that prepared after it arrived, so that these do not starve it. With a second
-    // key it might see a write that came after them.
+    // key it might see a write that came after them, and in a flush that takes several steps a half of it.
     let ignores_later = || reads.iter().map(|read| read.keys().len()).sum::<usize>() <= 1;
     !is_active(Bug::ReadThroughLocks)
         && table.entries.values().any(|entry| {
             reads.iter().any(|read| blocks(entry, read))
-                && !(entry.since > arrived && ignores_later())
+                && (entry.is_flush() || entry.since <= arrived || !ignores_later())
         })
 }
 
@@ -36,8 +36,8 @@ fn blocks(transaction: &Participation, read: &Read) -> bool {
         _ => &transaction.changed,
     };
     match read.keys() {
-        [] => !locks.is_empty(),
-        keys => keys.iter().any(|key| locks.contains(key)),
+        [] => !locks.is_empty() || transaction.is_flush(),
+        keys => keys.iter().any(|key| locks.contains(key) || transaction.flushes(key)),
     }
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use crate::database::Database;
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 /// One attempt to commit a transaction. The older transaction has the lesser id, and precedence for locks.
@@ -45,7 +46,21 @@ pub struct Participation {
     pub(crate) changed: KeySet,
     /// The number of rows in which its changes are stored.
     pub(crate) intent_rows: u32,
+    /// What it empties, if it is a prepared flush. Nobody may read or change those keys.
+    pub(crate) flush: Option<Flush>,
 }
+
+/// The work of a flush in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Flush {
+    /// `None`: all databases of clients.
+    pub database: Option<Database>,
+    /// The keys before this database and hash are removed.
+    pub next: (Database, u64),
+}
+
+/// Stands in place of the phase of a prepared flush. It belongs to feature level 3.
+const FLUSH_TAG: u8 = 3;
 
 /// How far a transaction is in one partition. The numbers are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,6 +101,29 @@ impl KeySet {
     }
 }
 
+impl Flush {
+    /// A flush that has removed nothing yet.
+    pub fn new(database: Option<Database>) -> Self {
+        Flush { database, next: (Database::DEFAULT, 0) }
+    }
+
+    fn covers(self, key: &[u8]) -> bool {
+        let of_key = Database::of(key);
+        self.database.map_or(of_key != Database::SYSTEM, |database| database == of_key)
+    }
+
+    fn put(self, out: &mut Vec<u8>) {
+        Database::put_optional(out, self.database);
+        out.push(self.next.0.number());
+        put_varint(out, self.next.1);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let database = Database::take_optional(input)?;
+        Ok(Flush { database, next: (Database::take(input)?, input.varint()?) })
+    }
+}
+
 impl TransactionId {
     pub(crate) fn put(self, out: &mut Vec<u8>) {
         put_varint(out, self.started.0);
@@ -101,11 +139,22 @@ impl Participation {
     /// A transaction without locks and changes.
     pub(crate) fn new(phase: Phase, participants: Vec<PartitionId>, since: LogIndex) -> Self {
         let (locked, changed) = Default::default();
-        Participation { phase, participants, since, locked, changed, intent_rows: 0 }
+        Participation { phase, participants, since, locked, changed, intent_rows: 0, flush: None }
+    }
+
+    /// Whether it is a prepared flush.
+    pub fn is_flush(&self) -> bool {
+        self.flush.is_some()
+    }
+
+    /// Whether it is a prepared flush of the database of `key`.
+    pub(crate) fn flushes(&self, key: &[u8]) -> bool {
+        self.flush.is_some_and(|flush| flush.covers(key))
     }
 
     fn put(&self, out: &mut Vec<u8>) {
-        out.push(self.phase as u8);
+        out.push(if self.is_flush() { FLUSH_TAG } else { self.phase as u8 });
+        self.flush.iter().for_each(|flush| flush.put(out));
         put_partitions(out, &self.participants);
         put_varint(out, self.since.0);
         put_bytes(out, &self.locked.0);
@@ -116,8 +165,13 @@ impl Participation {
     fn take(input: &mut Decoder) -> Result<Self, Malformed> {
         let error = input.expected("phase of a transaction");
         let phases = [Phase::Running, Phase::Prepared, Phase::Committed];
+        let (phase, flush) = match input.byte()? {
+            FLUSH_TAG => (Phase::Prepared, Some(Flush::take(input)?)),
+            number => (*phases.get(usize::from(number)).ok_or(error)?, None),
+        };
         Ok(Participation {
-            phase: *phases.get(usize::from(input.byte()?)).ok_or(error)?,
+            phase,
+            flush,
             participants: take_partitions(input)?,
             since: LogIndex(input.varint()?),
             locked: KeySet(input.bytes()?),
@@ -135,12 +189,12 @@ impl TransactionTable {
 
     /// Whether some key may not be changed.
     pub fn has_locks(&self) -> bool {
-        self.entries.values().any(|entry| !entry.locked.is_empty())
+        self.entries.values().any(|entry| !entry.locked.is_empty() || entry.is_flush())
     }
 
     /// Whether `key` may not be changed.
     pub fn is_locked(&self, key: &[u8]) -> bool {
-        self.entries.values().any(|entry| entry.locked.contains(key))
+        self.entries.values().any(|entry| entry.locked.contains(key) || entry.flushes(key))
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {

@@ -2,6 +2,7 @@
 
 mod codec;
 mod field_expiry;
+mod flush;
 mod golden;
 mod inspection;
 mod kept;

@@ -17,9 +17,9 @@ use proptest::prelude::*;
 use crate::partition::Partition;
 use crate::strategies;
 
-const NOW: u64 = 1_000;
-const COMMIT: TransactionWrite = TransactionWrite::Finish { commit: true };
-const LOCKED: Reply = Reply::Refused(Refusal::Locked);
+pub const NOW: u64 = 1_000;
+pub const COMMIT: TransactionWrite = TransactionWrite::Finish { commit: true };
+pub const LOCKED: Reply = Reply::Refused(Refusal::Locked);
 
 impl Source for Partition {
     fn fetch(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort> {
@@ -36,7 +36,7 @@ impl Source for Partition {
 }
 
 /// Runs a transaction that has another participant; returns its replies and its `Prepare`.
-fn run(partition: &Partition, writes: Vec<Write>) -> (Vec<Reply>, TransactionWrite) {
+pub fn run(partition: &Partition, writes: Vec<Write>) -> (Vec<Reply>, TransactionWrite) {
     let mut workspace = Workspace::new(1, Timestamp(NOW));
     let mut transaction = workspace.transaction(partition);
     let replies =
@@ -48,7 +48,7 @@ fn run(partition: &Partition, writes: Vec<Write>) -> (Vec<Reply>, TransactionWri
     (replies, TransactionWrite::Prepare(prepare.into()))
 }
 
-fn step(partition: &mut Partition, nonce: u64, write: TransactionWrite) -> Status {
+pub fn step(partition: &mut Partition, nonce: u64, write: TransactionWrite) -> Status {
     let write = Write::Transaction { id: TransactionId { started: Timestamp(NOW), nonce }, write };
     let received = Write::decode_all(Write::encode_all(&[write])).expect("a valid reply").remove(0);
     Vote::from_reply(partition.write(NOW, received)).expect("a valid reply").status

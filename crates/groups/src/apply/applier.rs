@@ -413,8 +413,9 @@ fn apply_writes(
         let mut replies = apply.entry(entry)?.into_iter();
         let (events, installed) =
             (mem::take(&mut apply.event_log().events), apply.take_installed());
+        let has_flushed = apply.take_flushed();
         if let Some(feed) = feed {
-            feed.record(index, written, &installed, &events);
+            feed.record(index, written.filter(|_| !has_flushed), &installed, &events);
         }
         event_log.events.extend(events.into_iter().filter(|_| reports_events));
         added.extend(installed.into_iter().map(|key| AddedItems { group, key, count: usize::MAX }));

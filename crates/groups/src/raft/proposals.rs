@@ -7,7 +7,6 @@
 
 use flin_data::command::Command;
 use flin_data::operation::Write;
-use flin_data::transaction::TransactionWrite;
 use flin_replica::ProposeError;
 use flin_storage::ids::Timestamp;
 use tracing::debug;
@@ -73,7 +72,7 @@ impl Group {
         // `Finish` follows at once, and tells them.
         let is_followed = matches!(
             writes.last(),
-            Some(Write::Transaction { write: TransactionWrite::Prepare(prepare), .. }) if prepare.participants.len() > 1
+            Some(Write::Transaction { write, .. }) if write.participants().is_some_and(|all| all.len() > 1)
         );
         self.replica.set_eager_commit(is_recent && !is_followed);
     }

@@ -1,5 +1,7 @@
 //! Runs a transaction until it commits.
 
+mod flush;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -11,7 +13,7 @@ use flin_data::slot::partition_of_key;
 use flin_data::transaction::{
     Abort, Fetch, Prepare, Status, Transaction, TransactionId, TransactionWrite, Workspace,
 };
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{PartitionId, Timestamp};
 use futures::future::join_all;
 
 use super::participants::{Participants, Statuses, has_committed};
@@ -74,16 +76,12 @@ impl<R: Requests> Coordinator<R> {
         mut keys: BTreeSet<Bytes>,
         mut body: impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
     ) -> Result<(T, Committed), RequestError> {
-        let Participants { requests, clock, .. } = &self.participants;
-        let partitions = requests.topology().cluster.as_ref().map(|cluster| cluster.partitions);
-        let partitions =
-            partitions.ok_or_else(|| RequestError::TryLater("the node is starting".into()))?;
+        let (clock, partitions) = (&self.participants.clock, self.participants.count()?);
         let (started, deadline_ms) = (clock.now(), clock.monotonic_ms() + CONFLICTS_TIME_MS);
         keys.retain(|key| key.len() <= KEY_BYTES_MAX);
         let mut conflicts = 0;
         loop {
-            let id =
-                TransactionId { started, nonce: self.next_nonce.fetch_add(1, Ordering::Relaxed) };
+            let id = self.next_id(started);
             let mut attempt = Attempt { id, partitions, locked: BTreeSet::new() };
             let outcome = async {
                 if conflicts > 0 {
@@ -120,6 +118,10 @@ impl<R: Requests> Coordinator<R> {
         if !has_locks || self.participants.finish(id, &partitions, true).await {
             self.participants.forget_later(id, &partitions);
         }
+    }
+
+    fn next_id(&self, started: Timestamp) -> TransactionId {
+        TransactionId { started, nonce: self.next_nonce.fetch_add(1, Ordering::Relaxed) }
     }
 
     /// Locks `keys`, so that neither writes nor younger transactions can starve this one.
@@ -198,7 +200,9 @@ impl<R: Requests> Coordinator<R> {
         {
             self.validate(partition, prepare).await?;
         }
-        let statuses = self.prepare(attempt.id, prepares).await;
+        let step = |share: Prepare| (share.read_index, TransactionWrite::Prepare(share.into()));
+        let steps = prepares.into_iter().map(|(partition, share)| (partition, step(share)));
+        let statuses = self.participants.prepare(attempt.id, steps).await;
         attempt.note_locks(&statuses);
         if has_committed(&statuses) {
             let has_locks = !attempt.locked.is_empty();
@@ -209,38 +213,10 @@ impl<R: Requests> Coordinator<R> {
                 has_locks,
             });
         }
-        // One participant that surely has not prepared decides it.
-        let refusal = statuses.into_values().find_map(|status| match status {
-            Ok(Status::Aborted) => Some(Failure::Aborted(Abort::Conflict)),
-            Ok(_) | Err(RequestError::Unknown(_)) => None,
-            Err(error) => Some(Failure::Request(error)),
-        });
-        let unknown =
-            RequestError::Unknown("a partition of the transaction did not confirm it".into());
-        Err(refusal.unwrap_or(if is_read_only {
-            not_done(unknown)
-        } else {
-            Failure::Request(unknown)
-        }))
-    }
-
-    /// Sends each `Prepare` once, and asks for the replies that were lost.
-    async fn prepare(
-        &self,
-        id: TransactionId,
-        prepares: BTreeMap<PartitionId, Prepare>,
-    ) -> Statuses {
-        let (mut steps, mut inquiries) = (BTreeMap::new(), BTreeMap::new());
-        for (partition, prepare) in prepares {
-            inquiries.insert(partition, TransactionWrite::Inquire { after: prepare.read_index });
-            steps.insert(partition, TransactionWrite::Prepare(prepare.into()));
-        }
-        let mut statuses = self.participants.send(id, steps).await;
-        inquiries
-            .retain(|partition, _| matches!(statuses[partition], Err(RequestError::Unknown(_))));
-        let replies = self.participants.send_with_retries(id, inquiries).await;
-        statuses.extend(replies.into_iter().filter(|(_, status)| status.is_ok()));
-        statuses
+        Err(match failure_of(statuses) {
+            Failure::Request(error) if is_read_only => not_done(error),
+            failure => failure,
+        })
     }
 
     /// What only reads one partition needs no log entry: it takes effect at a moment when all keys are as it read them.
@@ -265,6 +241,17 @@ impl Attempt {
             }
         }
     }
+}
+
+/// Why a transaction with these replies to `Prepare` has not committed. One participant that surely has not prepared decides it.
+fn failure_of(statuses: Statuses) -> Failure {
+    let refusal = statuses.into_values().find_map(|status| match status {
+        Ok(Status::Aborted | Status::Restoring) => Some(Failure::Aborted(Abort::Conflict)),
+        Ok(_) | Err(RequestError::Unknown(_)) => None,
+        Err(error) => Some(Failure::Request(error)),
+    });
+    let unknown = "a partition of the transaction did not confirm it";
+    refusal.unwrap_or_else(|| Failure::Request(RequestError::Unknown(unknown.into())))
 }
 
 /// The failure of a step that cannot have changed a key.

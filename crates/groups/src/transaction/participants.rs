@@ -43,6 +43,17 @@ impl<R: Requests> Participants<R> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The number of partitions.
+    pub fn count(&self) -> Result<u16, RequestError> {
+        let count = self.requests.topology().cluster.as_ref().map(|cluster| cluster.partitions);
+        count.ok_or_else(|| RequestError::TryLater("the node is starting".into()))
+    }
+
+    /// The index of the last step that a partition has answered.
+    pub fn last_index(&self, partition: PartitionId) -> Option<LogIndex> {
+        Some(self.known().get(&partition)?.last_step?.0)
+    }
+
     /// What a follower must have applied to be probably up to date; `None` if there is no telling.
     pub fn recent_index(&self, partition: PartitionId) -> Option<LogIndex> {
         let (index, at_ms) = self.known().get(&partition)?.last_step?;
@@ -84,7 +95,7 @@ impl<R: Requests> Participants<R> {
     }
 
     /// Sends steps that may be repeated, until all partitions have replied or the time is over.
-    pub async fn send_with_retries(
+    async fn send_with_retries(
         &self,
         id: TransactionId,
         mut steps: BTreeMap<PartitionId, TransactionWrite>,
@@ -101,6 +112,25 @@ impl<R: Requests> Participants<R> {
         }
     }
 
+    /// Sends each step that prepares once, and asks for the replies that were lost. Each comes with an index from before it.
+    pub async fn prepare(
+        &self,
+        id: TransactionId,
+        prepares: impl Iterator<Item = (PartitionId, (LogIndex, TransactionWrite))>,
+    ) -> Statuses {
+        let (mut steps, mut inquiries) = (BTreeMap::new(), BTreeMap::new());
+        for (partition, (after, step)) in prepares {
+            inquiries.insert(partition, TransactionWrite::Inquire { after });
+            steps.insert(partition, step);
+        }
+        let mut statuses = self.send(id, steps).await;
+        inquiries
+            .retain(|partition, _| matches!(statuses[partition], Err(RequestError::Unknown(_))));
+        let replies = self.send_with_retries(id, inquiries).await;
+        statuses.extend(replies.into_iter().filter(|(_, status)| status.is_ok()));
+        statuses
+    }
+
     /// Tells partitions the outcome; returns whether all of them have it now.
     pub async fn finish(
         &self,
@@ -108,8 +138,26 @@ impl<R: Requests> Participants<R> {
         partitions: &[PartitionId],
         commit: bool,
     ) -> bool {
-        let steps = for_all(partitions, &TransactionWrite::Finish { commit });
-        self.send_with_retries(id, steps).await.values().all(Result::is_ok)
+        let mut steps = for_all(partitions, &TransactionWrite::Finish { commit });
+        let mut deadline_ms = self.clock.monotonic_ms() + RETRY_TIME_MS;
+        loop {
+            let statuses = self.send(id, steps.clone()).await;
+            // A flush takes many steps, and waits for the transactions before it.
+            steps.retain(|partition, _| {
+                matches!(statuses[partition], Ok(Status::Prepared | Status::Busy) | Err(_))
+            });
+            if steps.is_empty() {
+                return true;
+            }
+            let now_ms = self.clock.monotonic_ms();
+            if statuses.values().any(|status| *status == Ok(Status::Prepared)) {
+                deadline_ms = now_ms + RETRY_TIME_MS;
+            } else if now_ms >= deadline_ms {
+                return false;
+            } else {
+                self.clock.sleep(RETRY_PAUSE).await;
+            }
+        }
     }
 
     fn batch(&self, partition: PartitionId, id: TransactionId, write: TransactionWrite) -> Batch {

@@ -72,3 +72,22 @@ async fn transfers_through_all_nodes_stay_whole_while_one_is_killed() {
         ask(&survivors[2], redis::cmd("Q.TAKE").arg(&["receipts", "COUNT", "1000"])).await;
     assert_eq!(receipts.len(), transfers);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flushes_through_one_node_leave_the_transactions_of_another_whole() {
+    let cluster = Cluster::start(3, 8, &[]).await;
+    cluster.ready().await;
+    cluster.wait_for(0, |answer| settled(answer, 3)).await;
+    let (writer, flusher) = (cluster.redis(0).await, cluster.redis(1).await);
+    // Where a partition has a script, its keys are removed one by one.
+    ask::<String>(&writer, redis::cmd("SCRIPT").arg(&["LOAD", TRANSFER])).await;
+    let keys: Vec<_> = (0..40).map(|number| format!("key:{number}")).collect();
+    let mut write = redis::cmd("MSET");
+    keys.iter().for_each(|key| _ = write.arg(key).arg(1));
+    for flush in ["FLUSHALL", "FLUSHDB"].map(redis::cmd).iter().cycle().take(60) {
+        tokio::join!(ask::<()>(&writer, &write), ask::<()>(&flusher, flush));
+        let left: usize = ask(&writer, &redis::cmd("DBSIZE")).await;
+        assert!(left == 0 || left == keys.len(), "{left} keys are left");
+        ask::<()>(&flusher, flush).await;
+    }
+}

@@ -9,7 +9,8 @@ use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::RequestError;
 
 use super::connection::{Connection, Request};
-use crate::endpoints::Endpoints;
+use crate::endpoints::{Endpoint, Endpoints};
+use crate::ids::MachineId;
 use crate::prng::Prng;
 use crate::runtime::{Spawner, Time};
 
@@ -82,9 +83,14 @@ pub(super) enum Outcome {
 }
 
 impl Client {
+    /// One of the running nodes.
+    pub(super) fn random_node(&mut self) -> Option<(MachineId, Endpoint)> {
+        self.prng.pick(&self.endpoints.all()).cloned()
+    }
+
     /// Sends a request once.
     pub(super) async fn request(&mut self, key: &Bytes, request: Request) -> Outcome {
-        let Some((machine_id, endpoint)) = self.prng.pick(&self.endpoints.all()).cloned() else {
+        let Some((machine_id, endpoint)) = self.random_node() else {
             self.time.sleep(RETRY_US).await;
             return Outcome::Failed;
         };

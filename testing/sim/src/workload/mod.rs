@@ -3,7 +3,9 @@
 pub mod client;
 pub mod commit_faults;
 mod connection;
+pub(crate) mod coordinators;
 pub mod field_expiry;
+pub(crate) mod flushes;
 pub mod keys;
 pub mod queue;
 pub mod sorted_set;

@@ -5,7 +5,7 @@
 //! coordinator that fetches elements of a collection blocks its thread.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -13,16 +13,10 @@ use flin_check::Outcome;
 use flin_check::list_append::{Operation, Transaction};
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::slot::partition_of_key;
-use flin_groups::routing::requests::{
-    Batch, BatchResult, Operations, RequestError, Requests, Route,
-};
-use flin_groups::transaction::Coordinator;
-use tokio_util::sync::CancellationToken;
+use flin_groups::routing::requests::{Batch, BatchResult, Operations, Requests, Route};
 
-use super::client::{Activity, Client};
-use super::commit_faults::{CommitCoverage, FaultInjector, FaultyRouter};
-use crate::endpoints::Endpoint;
-use crate::ids::MachineId;
+use super::client::Client;
+use super::coordinators::{Coordinators, coordinate, outcome_of};
 use crate::runtime::Owner;
 
 /// The number of keys of a burst.
@@ -32,28 +26,19 @@ const BURST_PAUSE_US: u64 = 3_600_000;
 const REQUEST_PAUSE_US: u64 = 15_000;
 
 /// What the workload has done. Clones share it.
-#[derive(Clone, Default)]
-pub(crate) struct TransactionHistory {
-    pub transactions: Rc<RefCell<Vec<Transaction>>>,
-    pub coverage: Rc<RefCell<CommitCoverage>>,
-    /// Counts the transactions whose coordinators still work.
-    pub running: Activity,
-}
+pub(crate) type TransactionHistory = Rc<RefCell<Vec<Transaction>>>;
 
 /// Sends requests through random nodes without waiting for their replies.
 pub(crate) struct TransactionClient {
     client: Client,
     history: TransactionHistory,
-    stalls: bool,
-    /// The coordinator on each machine, and whether it was killed.
-    coordinators: BTreeMap<MachineId, (Rc<Coordinator<FaultyRouter>>, CancellationToken)>,
+    coordinators: Coordinators,
     last_value: u64,
 }
 
 impl TransactionClient {
-    /// A client; with `stalls` some messages of its coordinators take more than half a minute.
-    pub fn new(client: Client, history: TransactionHistory, stalls: bool) -> Self {
-        TransactionClient { client, history, stalls, coordinators: BTreeMap::new(), last_value: 0 }
+    pub fn new(client: Client, history: TransactionHistory, coordinators: Coordinators) -> Self {
+        TransactionClient { client, history, coordinators, last_value: 0 }
     }
 
     /// Sends bursts until it is stopped.
@@ -71,7 +56,7 @@ impl TransactionClient {
 
     /// Reads every key, and repeats each read until it succeeds.
     pub async fn read_all(mut self) {
-        let history = self.history.transactions.clone();
+        let history = self.history.clone();
         let mut unread: BTreeSet<u32> =
             history.borrow().iter().flat_map(|sent| &sent.operations).map(Operation::key).collect();
         let start = history.borrow().len();
@@ -106,7 +91,7 @@ impl TransactionClient {
     }
 
     fn send_plain(&mut self, operation: Operation) {
-        let Some((machine_id, endpoint)) = self.random_node() else { return };
+        let Some((machine_id, endpoint)) = self.client.random_node() else { return };
         let partition = partition_of_key(&key_of(&operation), self.client.partitions);
         let operations = match write_of(&operation) {
             Write::Ask(read) => Operations::Reads(vec![read]),
@@ -120,44 +105,16 @@ impl TransactionClient {
     }
 
     fn send_transaction(&mut self, operations: Vec<Operation>) {
-        let Some((machine_id, endpoint)) = self.random_node() else { return };
-        if self.coordinators.get(&machine_id).is_none_or(|(_, killed)| killed.is_cancelled()) {
-            self.start_coordinator(machine_id, endpoint);
-        }
-        let (coordinator, killed) = self.coordinators[&machine_id].clone();
-        let (complete, running) = (self.invoke(operations.clone()), self.history.running.start());
-        self.client.spawner.spawn(Owner::Process(machine_id), async move {
-            let _running = running;
-            tokio::select! {
-                biased;
-                () = killed.cancelled() => {}
-                () = coordinate(&coordinator, &operations, complete) => {}
-            }
+        let Some(node) = self.client.random_node() else { return };
+        let complete = self.invoke(operations.clone());
+        self.coordinators.spawn(&mut self.client, node, async move |coordinator| {
+            coordinate(coordinator, operations.iter().map(write_of).collect(), complete).await;
         });
-    }
-
-    fn random_node(&mut self) -> Option<(MachineId, Endpoint)> {
-        self.client.prng.pick(&self.client.endpoints.all()).cloned()
-    }
-
-    fn start_coordinator(&mut self, machine_id: MachineId, endpoint: Endpoint) {
-        let killed = CancellationToken::new();
-        let injector = FaultInjector {
-            router: endpoint.router,
-            time: self.client.time.clone(),
-            prng: self.client.prng.fork(),
-            stalls: Rc::new(self.stalls.into()),
-            killed: killed.clone(),
-            coverage: self.history.coverage.clone(),
-        };
-        let router = injector.start(&self.client.spawner, Owner::Process(machine_id));
-        let coordinator = Coordinator::new(router, endpoint.clock, self.client.prng.next_u64());
-        self.coordinators.insert(machine_id, (Rc::new(coordinator), killed));
     }
 
     /// Records a transaction, whose outcome is unknown until the returned function is called.
     fn invoke(&self, operations: Vec<Operation>) -> impl FnOnce(BatchResult) + use<> {
-        let (history, time) = (self.history.transactions.clone(), self.client.time.clone());
+        let (history, time) = (self.history.clone(), self.client.time.clone());
         let (position, from_us) = (history.borrow().len(), time.now_us());
         let invoked =
             Transaction { from_us, to_us: from_us, outcome: Outcome::Unknown, operations };
@@ -165,33 +122,10 @@ impl TransactionClient {
         move |result: BatchResult| {
             let transaction = &mut history.borrow_mut()[position];
             transaction.to_us = time.now_us();
-            transaction.outcome = match result {
-                Ok(replies) => {
-                    transaction.operations.iter_mut().zip(replies).for_each(record_reply);
-                    Outcome::Acknowledged
-                }
-                Err(RequestError::Unknown(_)) => Outcome::Unknown,
-                Err(_) => Outcome::Failed,
-            };
+            transaction.outcome = outcome_of(&result);
+            let replies = result.unwrap_or_default();
+            transaction.operations.iter_mut().zip(replies).for_each(record_reply);
         }
-    }
-}
-
-/// Runs a transaction as a node does: the client has its reply before the locks are released.
-async fn coordinate(
-    coordinator: &Coordinator<FaultyRouter>,
-    operations: &[Operation],
-    complete: impl FnOnce(BatchResult),
-) {
-    let run = coordinator.run(operations.iter().map(key_of).collect(), |transaction| {
-        operations.iter().map(|operation| transaction.write(write_of(operation))).collect()
-    });
-    match run.await {
-        Ok((replies, committed)) => {
-            complete(Ok(replies));
-            coordinator.release(committed).await;
-        }
-        Err(error) => complete(Err(error)),
     }
 }
 

@@ -63,6 +63,17 @@ fn transactions_stay_serializable_with_every_fault_at_every_step() {
     assert!(is_covered, "{:?}", coverage.keys());
 }
 
+#[test]
+fn flushes_leave_transactions_whole_under_faults() {
+    let flushes = |seed| {
+        let plan = Plan { mixes_versions: false, flushes: true, ..Plan::from_seed(seed, SMALL) };
+        let outcome = run(&plan, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {seed}");
+        outcome.counts.flushes
+    };
+    assert!((1..=10).map(flushes).sum::<u64>() > 10);
+}
+
 /// Runs the queue, stream, topic, sorted set and hash workloads in this many seeds. Leases need clocks with a bounded error.
 fn run_collections_under_faults(seeds: usize, size: PlanSize) {
     let (mut deliveries, mut ended_fields) = ([0; 4], 0);

@@ -11,13 +11,22 @@ use flin_sim::run::run;
 /// The number of seeds that a normal test runs.
 const SEEDS: u64 = 150;
 
+/// The plan of a seed, with the workload that `bug` needs.
+fn plan(bug: Bug, seed: u64) -> Plan {
+    let plan = Plan::from_seed(seed, PlanSize::default());
+    match bug {
+        Bug::ReadExpiredFields => Plan { workers: 3, ..plan },
+        Bug::FlushWithoutFence => Plan { flushes: true, mixes_versions: false, ..plan },
+        _ => plan,
+    }
+}
+
 /// Runs seeds with `bug` until one fails.
 fn assert_detected(bug: Bug) {
     panic::set_hook(Box::new(|_| {}));
-    let workers = if bug == Bug::ReadExpiredFields { 3 } else { 0 };
     for seed in 1..=SEEDS {
         activate(Some(bug));
-        let outcome = run(&Plan { workers, ..Plan::from_seed(seed, PlanSize::default()) }, false);
+        let outcome = run(&plan(bug, seed), false);
         activate(None);
         if let Some(violation) = outcome.violations.first() {
             let first_line = violation.lines().next().unwrap_or_default();
@@ -70,6 +79,7 @@ detected! {
     read_that_ignores_locks: ReadThroughLocks,
     write_that_ignores_locks: WriteThroughLocks,
     prepare_after_an_inquiry: InquireWithoutFence,
+    transaction_on_both_sides_of_a_flush: FlushWithoutFence,
     outcome_forgotten_too_early: ForgetOutcomeEarly,
     read_of_an_expired_field: ReadExpiredFields,
 }

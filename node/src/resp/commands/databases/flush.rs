@@ -1,9 +1,10 @@
-//! FLUSHDB and FLUSHALL. A partition without other keys is emptied by one range deletion, others in bounded steps.
+//! FLUSHDB and FLUSHALL.
 
 use flin_data::database::Database;
 use flin_data::operation::{DatabaseWrite, Write};
 use flin_groups::routing::requests::{Operations, Requests};
-use flin_storage::ids::PartitionId;
+use flin_groups::transaction::Coordinator;
+use flin_storage::ids::{FeatureLevel, PartitionId};
 use futures::future::join_all;
 use tokio::sync::Semaphore;
 
@@ -17,8 +18,23 @@ const STEP_KEYS: u32 = 1_000;
 /// The most partitions that are emptied in steps at a time, which bounds the memory for their keys.
 const STEPPING_MAX: usize = 32;
 
-/// Empties `database`, or all those of clients, in every partition.
+/// Empties `database`, or all those of clients, in one transaction.
 pub(super) async fn run<R: Requests>(
+    context: &Context<'_, R>,
+    database: Option<Database>,
+) -> Result<(), OperationError> {
+    if !context.topology.allows(FeatureLevel::THIRD) {
+        return partition_by_partition(context, database).await;
+    }
+    let (requests, clock) = (context.keyspace.requests, &context.services.options.clock);
+    let coordinator = Coordinator::new(requests.clone(), clock.clone(), rand::random());
+    let reply = coordinator.flush(database).await;
+    reply.map_err(|error| OperationError::Failed { error, is_write: true })?.accepted()?;
+    Ok(())
+}
+
+/// The flush of feature levels 1 and 2, which is atomic at best in each partition.
+async fn partition_by_partition<R: Requests>(
     context: &Context<'_, R>,
     database: Option<Database>,
 ) -> Result<(), OperationError> {

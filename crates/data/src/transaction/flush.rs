@@ -1,0 +1,96 @@
+//! `FLUSHALL` and `FLUSHDB` as a transaction of all partitions (ADR-0050).
+//!
+//! A flush reads nothing, so it has nothing to validate and conflicts with nobody: it prepares behind the transactions that are
+//! prepared already, and locks all keys of its databases. It may have more keys to remove than one entry should, so `Finish` is
+//! repeated until it is done.
+//!
+//! The invariant: **another transaction comes before the flush in all its partitions, or after it in all.** One that has
+//! prepared before it somewhere has read all its partitions before the flush was committed. So the last step of the flush raises
+//! the fence, which that transaction cannot pass where it has not prepared yet.
+
+use std::cmp::Ordering;
+
+use flin_mutant::{Bug, is_active};
+
+use crate::apply::context::ApplyContext;
+use crate::database::Database;
+use crate::restore;
+use crate::transaction::operation::{PrepareFlush, Status};
+use crate::transaction::table::{Flush, Participation, Phase, TransactionId};
+use flin_storage::engine::Result;
+
+/// The most keys that one `Finish` removes one by one.
+const STEP_KEYS: usize = 1_000;
+
+pub(super) fn prepare(
+    context: &mut ApplyContext<'_>,
+    id: TransactionId,
+    PrepareFlush { participants, read_index, database }: PrepareFlush,
+) -> Status {
+    // Only emptying all databases abandons a restore.
+    if context.state.restore.is_running && database.is_some() {
+        return Status::Restoring;
+    }
+    let table = &mut context.state.transactions;
+    if read_index < table.fence {
+        return Status::Aborted;
+    }
+    let prepared = Participation::new(Phase::Prepared, participants, context.buffer.log_index());
+    table.entries.insert(id, Participation { flush: Some(Flush::new(database)), ..prepared });
+    Status::Prepared
+}
+
+/// Takes the next step of a committed flush, of which `entry` is the record. Returns [`Status::Committed`] after the last.
+pub(super) fn step(
+    context: &mut ApplyContext<'_>,
+    id: TransactionId,
+    entry: Participation,
+    mut flush: Flush,
+) -> Result<Status> {
+    let table = &mut context.state.transactions;
+    let is_ahead = |other: &Participation| {
+        other.phase == Phase::Prepared && other.flush.is_none() && other.since <= entry.since
+    };
+    if table.entries.values().any(is_ahead) {
+        table.entries.insert(id, entry);
+        return Ok(Status::Busy);
+    }
+    table.commits += 1;
+    context.has_flushed = true;
+    if flush.database.is_none() {
+        restore::apply::abandon(context);
+    }
+    let is_done = remove_keys(context, &mut flush)?;
+
+    let table = &mut context.state.transactions;
+    if !is_done {
+        table.entries.insert(id, Participation { flush: Some(flush), ..entry });
+        return Ok(Status::Prepared);
+    }
+    if !is_active(Bug::FlushWithoutFence) {
+        table.fence = context.buffer.log_index();
+    }
+    table.entries.insert(id, Participation::new(Phase::Committed, entry.participants, entry.since));
+    Ok(Status::Committed)
+}
+
+/// Removes the next keys, and returns whether they were the last.
+fn remove_keys(context: &mut ApplyContext<'_>, flush: &mut Flush) -> Result<bool> {
+    let (now, mut room) = (context.now(), STEP_KEYS);
+    for database in context.buffer.flush_unless_shared(&Database::selected(flush.database)) {
+        let position = match database.cmp(&flush.next.0) {
+            Ordering::Less => continue,
+            Ordering::Equal => flush.next.1,
+            Ordering::Greater => 0,
+        };
+        for (hash, key) in context.buffer.keys_by_hash(database, position, room)? {
+            context.buffer.entry_without_value(&key, now)?.remove();
+            flush.next = (database, hash);
+            room -= 1;
+        }
+        if room == 0 {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

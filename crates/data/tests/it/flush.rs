@@ -1,0 +1,129 @@
+//! A flush as one partition sees it.
+
+use bytes::Bytes;
+use flin_data::command::Command;
+use flin_data::database::Database;
+use flin_data::operation::{Read, Reply, Write};
+use flin_data::restore::RestoreWrite;
+use flin_data::transaction::{PrepareFlush, Status, TransactionId, TransactionWrite, is_locked};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
+
+use crate::partition::Partition;
+use crate::transactions::{COMMIT, LOCKED, NOW, run, step};
+
+const ABORT: TransactionWrite = TransactionWrite::Finish { commit: false };
+const FLUSH: u64 = 9;
+
+fn key(database: i64, name: impl ToString) -> Bytes {
+    Database::new(database).unwrap().key(&name.to_string().into())
+}
+
+fn script() -> Bytes {
+    Database::SYSTEM.key(&"script".into())
+}
+
+fn fill(database: i64, keys: usize) -> Write {
+    Write::SetMany { pairs: (0..keys).map(|name| (key(database, name), "v".into())).collect() }
+}
+
+fn prepare(database: Option<i64>) -> TransactionWrite {
+    TransactionWrite::PrepareFlush(Box::new(PrepareFlush {
+        participants: vec![PartitionId(0), PartitionId(1)],
+        read_index: LogIndex(1_000),
+        database: database.and_then(Database::new),
+    }))
+}
+
+fn of_flush(write: TransactionWrite) -> Write {
+    Write::Transaction { id: TransactionId { started: Timestamp(NOW), nonce: FLUSH }, write }
+}
+
+fn keys(partition: &Partition) -> Vec<Bytes> {
+    partition.records().into_keys().map(Bytes::from).collect()
+}
+
+#[test]
+fn prepared_flush_locks_its_databases_and_no_others() {
+    for (database, locked) in [(Some(1), [false, true, false]), (None, [true, true, false])] {
+        let mut partition = Partition::default();
+        assert_eq!(step(&mut partition, FLUSH, prepare(database)), Status::Prepared);
+        for (key, locked) in [key(0, "a"), key(1, "a"), script()].into_iter().zip(locked) {
+            let read = [Read::Get { key: key.clone() }];
+            assert_eq!(is_locked(&partition.state.transactions, &read, LogIndex(0)), locked);
+            assert_eq!(partition.write(NOW, Write::set(key.clone(), "v")) == LOCKED, locked);
+            let lock = step(&mut partition, 1, TransactionWrite::Lock { keys: vec![key] });
+            assert_eq!(lock == Status::Busy, locked);
+            step(&mut partition, 1, ABORT);
+        }
+        let (_, transaction) = run(&partition, vec![Write::set(key(1, "b"), "v")]);
+        assert_eq!(step(&mut partition, 2, transaction), Status::Aborted);
+    }
+}
+
+#[test]
+fn aborted_flush_removes_nothing() {
+    let mut partition = Partition::default();
+    partition.write(NOW, fill(0, 3));
+    step(&mut partition, FLUSH, prepare(None));
+    assert_eq!(step(&mut partition, FLUSH, ABORT), Status::Aborted);
+    assert_eq!(partition.write(NOW, Write::set("more", "v")), Reply::Ok);
+    assert_eq!(keys(&partition).len(), 4);
+}
+
+#[test]
+fn flush_waits_for_the_transaction_that_prepared_before_it_and_removes_its_keys() {
+    let mut partition = Partition::default();
+    let (_, transaction) = run(&partition, vec![Write::set("a", "1")]);
+    step(&mut partition, 1, transaction);
+    assert_eq!(step(&mut partition, FLUSH, prepare(None)), Status::Prepared);
+    assert_eq!(step(&mut partition, FLUSH, COMMIT), Status::Busy);
+    assert_eq!(step(&mut partition, 1, COMMIT), Status::Committed);
+    assert_eq!(step(&mut partition, FLUSH, COMMIT), Status::Committed);
+    assert_eq!(keys(&partition), [""; 0]);
+}
+
+#[test]
+fn transaction_that_read_before_a_flush_cannot_prepare_after_it() {
+    let mut partition = Partition::default();
+    step(&mut partition, FLUSH, TransactionWrite::Unlock);
+    let (_, transaction) = run(&partition, vec![Write::set("absent", "1")]);
+    step(&mut partition, FLUSH, prepare(None));
+    step(&mut partition, FLUSH, COMMIT);
+    assert_eq!(step(&mut partition, 1, transaction), Status::Aborted);
+}
+
+#[test]
+fn flush_beside_other_keys_takes_the_same_steps_however_the_entries_are_divided_into_runs() {
+    for sizes in [[0, 0], [999, 0], [1_000, 0], [1_000, 1], [700, 700], [2_500, 600]] {
+        let mut writes = vec![Write::set(script(), "v"), fill(0, sizes[0]), fill(3, sizes[1])];
+        writes.push(of_flush(prepare(None)));
+        writes.extend(vec![of_flush(COMMIT); (sizes[0] + sizes[1]) / 1_000 + 1]);
+        let commands =
+            writes.into_iter().map(|write| Command { stamp: Timestamp(NOW), writes: vec![write] });
+        let commands: Vec<_> = commands.collect();
+        let outcomes = [1, 2, 3, 100].map(|run_length| {
+            let mut partition = Partition::default();
+            let runs = commands.chunks(run_length);
+            let replies: Vec<_> = runs.flat_map(|run| partition.run(run.to_vec())).collect();
+            assert_eq!(keys(&partition), [script()], "{sizes:?}");
+            assert!(!partition.state.transactions.has_locks(), "{sizes:?}");
+            (replies, partition.store)
+        });
+        assert!(outcomes.iter().all(|outcome| *outcome == outcomes[0]), "{sizes:?}");
+    }
+}
+
+#[test]
+fn only_a_flush_of_all_databases_abandons_a_restore() {
+    let mut partition = Partition::default();
+    partition.write(NOW, Write::Restore { id: 1, write: RestoreWrite::Begin { index_offset: 0 } });
+    assert_eq!(step(&mut partition, 1, prepare(Some(0))), Status::Restoring);
+    assert_eq!(step(&mut partition, FLUSH, prepare(None)), Status::Prepared);
+    assert_eq!(step(&mut partition, FLUSH, COMMIT), Status::Committed);
+    assert_eq!(partition.write(NOW, Write::set("a", "v")), Reply::Ok);
+}
+
+#[test]
+fn flush_is_kept_from_nodes_of_the_second_level() {
+    assert_eq!(of_flush(prepare(None)).feature_level(), FeatureLevel::THIRD);
+}
