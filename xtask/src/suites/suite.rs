@@ -17,6 +17,10 @@ const NAMES: [&str; 6] = ["redis-py", "rq", "asynq", "django-redis", "kombu", "c
 /// The folder in `e2e` and in the cache.
 pub(super) const GROUP: &str = "frameworks/suites";
 
+/// As `python -m pytest`, but without waiting at the end for workers that a test has left behind.
+const PYTEST: &str = "import os, sys, pytest; sys.path[0] = os.getcwd(); \
+                      code = pytest.main(); sys.stdout.flush(); os._exit(code)";
+
 /// The test suite of a framework.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -89,7 +93,7 @@ impl Suite {
             Some(sdist) => Programs::new(workspace, GROUP, Language::Python)?
                 .python()
                 .dir(source_folder(workspace, sdist))
-                .args(["-m", "pytest", "-rpfE", "--tb=short", "--timeout=120", "-o", "addopts="])
+                .args(["-c", PYTEST, "-rpfE", "--tb=short", "--timeout=120", "-o", "addopts="])
                 .args(if only.is_empty() { &self.tests } else { only }),
         };
         let command = command.args(&self.arguments);
