@@ -78,10 +78,6 @@ impl Job {
             let connection = Connection::open(&self.target).await?;
             match connection.cluster().await {
                 Ok(_) => Ok(connection.channel()),
-                // The password may be one that has not reached the node yet, so another attempt may succeed.
-                Err(failure @ Failure::Password { .. }) => {
-                    Err(Error::Denied(failure.to_string()).into())
-                }
                 Err(failure) => Err(connection.explain(failure).await),
             }
         };
@@ -137,7 +133,9 @@ impl Job {
                     // The connection may lead to a machine that is gone, or the file of CAs may have changed.
                     match self.open_channel() {
                         Ok(channel) => cluster.set_channel(channel),
-                        Err(failure @ Failure::Backup(Error::Denied(_))) => return Err(failure),
+                        Err(failure @ Failure::Password { .. }) => {
+                            return Err(Error::Denied(failure.to_string()).into());
+                        }
                         Err(failure) => failure.report(),
                     }
                 }

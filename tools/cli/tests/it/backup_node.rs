@@ -134,12 +134,12 @@ fn backup_succeeds_although_pruning_fails() {
 }
 
 #[test]
-fn password_that_the_node_does_not_know_yet_is_worth_another_attempt() {
+fn wrong_password_at_the_start_has_the_exit_code_of_all_commands() {
     let node = Fixture::start();
     node.result("create");
     *node.refusal.lock().unwrap() = Some(Code::Unauthenticated);
     for task in ["create", "archive", "restore"] {
-        assert_eq!(node.command(task).output().unwrap().status.code(), Some(1), "{task}");
+        assert_eq!(node.command(task).output().unwrap().status.code(), Some(2), "{task}");
     }
 }
 
