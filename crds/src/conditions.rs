@@ -126,10 +126,16 @@ pub mod reason {
     pub const RESTORE_FAILED: &str = "RestoreFailed";
     /// The schedule is suspended.
     pub const SUSPENDED: &str = "Suspended";
-    /// The first backup is not complete, or one still runs when the next is due.
+    /// No backup is complete with the present settings, or one still runs when the next is due.
     pub const WAITING_FOR_BACKUP: &str = "WaitingForBackup";
     /// The last backup has failed.
     pub const BACKUP_FAILED: &str = "BackupFailed";
+    /// A backup has a problem, and keeps trying.
+    pub const BACKUP_STALLED: &str = "BackupStalled";
+    /// A restore has a problem, and keeps trying.
+    pub const RESTORE_STALLED: &str = "RestoreStalled";
+    /// A FlinBackup was created before, so it makes no backup or deletes none.
+    pub const BACKUP_RECREATED: &str = "BackupRecreated";
     /// The log archive lacks recent writes.
     pub const ARCHIVE_BEHIND: &str = "ArchiveBehind";
     /// The key has another type, and is not changed.

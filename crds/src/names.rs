@@ -81,6 +81,12 @@ pub fn pod(cluster: &str, ordinal: u32) -> String {
     format!("{cluster}-{ordinal}")
 }
 
+/// The ConfigMap with the names of the FlinBackups that have applied their retention.
+#[must_use]
+pub fn backup_history(cluster: &str) -> String {
+    format!("{cluster}-backup-history")
+}
+
 /// The headless Service, which gives each pod a DNS name.
 #[must_use]
 pub fn headless_service(cluster: &str) -> String {

@@ -267,7 +267,7 @@ impl Scheduling {
 
 /// A strategic merge patch of the pod template. The operator checks it: the schema of a pod would
 /// make the CustomResourceDefinition too large for `kubectl apply`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodTemplate(pub serde_json::Value);
 
 impl JsonSchema for PodTemplate {

@@ -115,6 +115,19 @@ spec:
                         nullable: true
                         pattern: ^[-.\w]+$
                         type: string
+                      deadlineSeconds:
+                        description: The restore fails if it is not complete after this number of seconds. The default is a day.
+                        format: int32
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      podTemplate:
+                        description: |-
+                          A strategic merge patch of the pod: resources, variables, volumes, labels,
+                          annotations and so on. The container is named `flin`.
+                        nullable: true
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       scratchClaimName:
                         description: |-
                           The name of a PersistentVolumeClaim with room for the replayed log and the keys that it
@@ -123,6 +136,13 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      scratchSize:
+                        description: |-
+                          Without `scratchClaimName`, how much of the machine's disk is reserved and may be used. By
+                          default 1Gi is reserved and 20Gi may be used.
+                        nullable: true
+                        pattern: ^[0-9]+(\.[0-9]+)?(m|Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        x-kubernetes-int-or-string: true
                       store:
                         description: Where the backup is.
                         properties:
@@ -986,6 +1006,10 @@ spec:
                     - Succeeded
                     - Failed
                     - Skipped
+                    type: string
+                  problem:
+                    description: What went wrong last, such as a quota that refuses the pod. The message repeats it.
+                    nullable: true
                     type: string
                   progress:
                     description: The progress while it runs.
@@ -1921,8 +1945,23 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
+              deadlineSeconds:
+                description: The backup fails if it is not complete after this number of seconds. The default is a day.
+                format: int32
+                minimum: 1.0
+                nullable: true
+                type: integer
+              podTemplate:
+                description: |-
+                  A strategic merge patch of the pod: resources, variables, volumes, labels,
+                  annotations and so on. The container is named `flin`.
+                nullable: true
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               retention:
-                description: Which backups of the cluster stay in the store after this one. By default all stay.
+                description: |-
+                  Which backups of the cluster stay in the store after this one. By default all stay. It is not
+                  applied if the cluster has had a FlinBackup with this name before.
                 nullable: true
                 properties:
                   count:
@@ -2109,6 +2148,10 @@ spec:
                 - Failed
                 - Skipped
                 type: string
+              problem:
+                description: What went wrong last, such as a quota that refuses the pod. The message repeats it.
+                nullable: true
+                type: string
               progress:
                 description: The progress while it runs.
                 nullable: true
@@ -2208,6 +2251,12 @@ spec:
                 x-kubernetes-validations:
                 - message: 'cluster is fixed: make another FlinBackupSchedule for another cluster'
                   rule: self == oldSelf
+              deadlineSeconds:
+                description: A backup fails if it is not complete after this number of seconds. The default is a day.
+                format: int32
+                minimum: 1.0
+                nullable: true
+                type: integer
               logArchive:
                 description: Also archive the log, so that any point in time can be restored.
                 nullable: true
@@ -2220,6 +2269,13 @@ spec:
                     minimum: 1.0
                     type: integer
                 type: object
+              podTemplate:
+                description: |-
+                  A strategic merge patch of the pods of backups and archive: resources, variables, volumes, labels,
+                  annotations and so on. The container is named `flin`.
+                nullable: true
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               retention:
                 description: Which backups of the cluster stay in the store. By default all stay.
                 nullable: true
@@ -2241,7 +2297,8 @@ spec:
               schedule:
                 description: |-
                   When full backups start, in cron format and UTC, for example `0 3 * * *` or `@daily`. The
-                  first one starts at once. A backup that is due waits for the previous one.
+                  first one starts at once, and so does one after a change of the store or its Secrets. A
+                  backup that is due waits for the previous one.
                 maxLength: 256
                 minLength: 1
                 type: string
@@ -2344,7 +2401,9 @@ spec:
                 nullable: true
                 type: string
               conditions:
-                description: 'The condition Ready: whether the last backup succeeded and the log archive keeps up.'
+                description: |-
+                  The condition Ready: whether the last backup succeeded with the present settings, and the
+                  log archive keeps up.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2379,6 +2438,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              fingerprint:
+                description: |-
+                  Identifies the cluster, the store and the Secrets of the last successful backup. It is
+                  removed when one of them changes. It is a keyed hash, which does not help to guess a secret.
+                nullable: true
+                type: string
               lastBackup:
                 description: The last successful backup.
                 nullable: true

@@ -4,6 +4,8 @@ use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use super::store::BackupStore;
+use crate::quantity::Quantity;
+use crate::spec::PodTemplate;
 
 /// The first data of a new cluster.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,4 +49,19 @@ pub struct RestoreFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub scratch_claim_name: Option<String>,
+
+    /// Without `scratchClaimName`, how much of the machine's disk is reserved and may be used. By
+    /// default 1Gi is reserved and 20Gi may be used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scratch_size: Option<Quantity>,
+
+    /// The restore fails if it is not complete after this number of seconds. The default is a day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub deadline_seconds: Option<i32>,
+
+    /// A strategic merge patch of the pod: resources, variables, volumes, labels,
+    /// annotations and so on. The container is named `flin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<PodTemplate>,
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::status::BackupSummary;
 use super::store::{BackupStore, Retention};
+use crate::spec::PodTemplate;
 
 /// Regular backups of a cluster.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -71,7 +72,8 @@ pub struct FlinBackupScheduleSpec {
     pub cluster: String,
 
     /// When full backups start, in cron format and UTC, for example `0 3 * * *` or `@daily`. The
-    /// first one starts at once. A backup that is due waits for the previous one.
+    /// first one starts at once, and so does one after a change of the store or its Secrets. A
+    /// backup that is due waits for the previous one.
     #[schemars(length(min = 1, max = 256))]
     pub schedule: String,
 
@@ -89,6 +91,16 @@ pub struct FlinBackupScheduleSpec {
     /// Also archive the log, so that any point in time can be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_archive: Option<LogArchive>,
+
+    /// A backup fails if it is not complete after this number of seconds. The default is a day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub deadline_seconds: Option<i32>,
+
+    /// A strategic merge patch of the pods of backups and archive: resources, variables, volumes, labels,
+    /// annotations and so on. The container is named `flin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<PodTemplate>,
 }
 
 /// The archive of the log.
@@ -125,11 +137,17 @@ pub struct FlinBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<BackupSummary>,
 
+    /// Identifies the cluster, the store and the Secrets of the last successful backup. It is
+    /// removed when one of them changes. It is a keyed hash, which does not help to guess a secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
+
     /// The log is archived at least up to this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_until: Option<Time>,
 
-    /// The condition Ready: whether the last backup succeeded and the log archive keeps up.
+    /// The condition Ready: whether the last backup succeeded with the present settings, and the
+    /// log archive keeps up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

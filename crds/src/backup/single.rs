@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::status::{TransferPhase, TransferStatus};
 use super::store::{BackupStore, Retention};
+use crate::spec::PodTemplate;
 
 /// A full backup that is made once. It cannot be changed.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -67,9 +68,20 @@ pub struct FlinBackupSpec {
     /// Where the backup is stored.
     pub store: BackupStore,
 
-    /// Which backups of the cluster stay in the store after this one. By default all stay.
+    /// Which backups of the cluster stay in the store after this one. By default all stay. It is not
+    /// applied if the cluster has had a FlinBackup with this name before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
+
+    /// The backup fails if it is not complete after this number of seconds. The default is a day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub deadline_seconds: Option<i32>,
+
+    /// A strategic merge patch of the pod: resources, variables, volumes, labels,
+    /// annotations and so on. The container is named `flin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<PodTemplate>,
 }
 
 impl FlinBackup {
@@ -79,10 +91,10 @@ impl FlinBackup {
         self.status.as_ref().map(|status| status.transfer.phase).unwrap_or_default()
     }
 
-    /// Whether it has succeeded or failed, which is final.
+    /// Whether it has succeeded, has failed or was skipped, which is final.
     #[must_use]
     pub fn is_finished(&self) -> bool {
-        matches!(self.phase(), TransferPhase::Succeeded | TransferPhase::Failed)
+        !matches!(self.phase(), TransferPhase::Pending | TransferPhase::Running)
     }
 }
 

@@ -16,6 +16,10 @@ pub struct TransferStatus {
     #[serde(default)]
     pub message: String,
 
+    /// What went wrong last, such as a quota that refuses the pod. The message repeats it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+
     /// The progress while it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<TransferProgress>,
@@ -29,7 +33,7 @@ impl TransferStatus {
     /// A status without progress and result.
     #[must_use]
     pub fn new(phase: TransferPhase, message: impl Into<String>) -> Self {
-        Self { phase, message: message.into(), progress: None, backup: None }
+        Self { phase, message: message.into(), problem: None, progress: None, backup: None }
     }
 }
 
@@ -45,7 +49,8 @@ pub enum TransferPhase {
     Succeeded,
     /// Its Job has given up.
     Failed,
-    /// Nothing was restored, because the cluster existed before.
+    /// Nothing was done: the cluster of a restore existed before, or a FlinBackup is a copy of one
+    /// that a schedule made.
     Skipped,
 }
 

@@ -8,7 +8,8 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use super::pod::{FEATURE_LEVEL_MIN, PodBuilder};
 use crate::apply::{Applier, Namespaced};
 use crate::observe::read;
-use crate::reconcile::{self, Error, Failures, replace_status};
+use crate::reconcile::{self, Error, Failures, publish, replace_status};
+use crate::status::ClusterEvent;
 
 /// What the passes over one kind share.
 pub struct Context {
@@ -31,6 +32,10 @@ impl Context {
         replace_status(&self.operator.client, object).await?;
         self.operator.metrics.count_write(crate::apply::kind_of::<K>());
         Ok(())
+    }
+
+    pub(super) async fn warn(&self, object: &impl Namespaced, reason: &str, message: &str) {
+        publish(&self.operator, object, ClusterEvent::problem(reason, message)).await;
     }
 
     /// The builder of pods for a cluster, or why the cluster cannot be backed up.

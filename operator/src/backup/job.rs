@@ -5,14 +5,14 @@ use k8s_openapi::api::batch::v1::{
     Job, JobCondition, JobSpec, PodFailurePolicy, PodFailurePolicyOnExitCodesRequirement,
     PodFailurePolicyRule,
 };
-use k8s_openapi::api::core::v1::PodTemplateSpec;
+use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
 use kube::core::ObjectMeta;
 use kube::{Client, ResourceExt};
 
 use super::output;
 use super::pod::{CONTAINER, is_owned_by};
 use crate::apply::{self, Applier};
-use crate::observe;
+use crate::observe::{self, read};
 
 /// With the back-off of Kubernetes, about ten minutes.
 const RETRIES: i32 = 6;
@@ -20,22 +20,40 @@ const RETRIES: i32 = 6;
 const PERMANENT_FAILURES: [i32; 2] = [2, 65];
 /// How long a finished Job stays for its log.
 const KEPT_SECONDS: i32 = 86_400;
+/// The default of `deadlineSeconds`.
+const DEADLINE_SECONDS: i32 = 86_400;
+
+/// A request to the API server failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A read.
+    #[error(transparent)]
+    Observe(#[from] observe::Error),
+    /// A write.
+    #[error(transparent)]
+    Apply(#[from] apply::Error),
+}
+
+pub(super) fn deadline_seconds(of_spec: Option<i32>) -> i64 {
+    of_spec.unwrap_or(DEADLINE_SECONDS).into()
+}
 
 pub(super) async fn start(
     applier: Applier<'_>,
     metadata: ObjectMeta,
     template: PodTemplateSpec,
+    deadline_seconds: i64,
 ) -> Result<TransferStatus, apply::Error> {
-    let job = job(metadata, template);
-    match applier.create_missing(&job).await {
-        Ok(()) => Ok(running(&job, None, None)),
-        Err(error) => {
-            Ok(TransferStatus::new(TransferPhase::Pending, error.refusal().ok_or(error)?))
-        }
-    }
+    let job = job(metadata, template, deadline_seconds);
+    let Err(error) = applier.create_missing(&job).await else {
+        return Ok(running(&job, None, None));
+    };
+    let refusal = error.refusal().ok_or(error)?;
+    let problem = Some(refusal.clone());
+    Ok(TransferStatus { problem, ..TransferStatus::new(TransferPhase::Pending, refusal) })
 }
 
-fn job(metadata: ObjectMeta, mut template: PodTemplateSpec) -> Job {
+fn job(metadata: ObjectMeta, mut template: PodTemplateSpec, deadline_seconds: i64) -> Job {
     template.spec.get_or_insert_default().restart_policy = Some("Never".to_owned());
     let give_up = PodFailurePolicyRule {
         action: "FailJob".to_owned(),
@@ -48,6 +66,7 @@ fn job(metadata: ObjectMeta, mut template: PodTemplateSpec) -> Job {
     };
     let spec = JobSpec {
         template,
+        active_deadline_seconds: Some(deadline_seconds),
         backoff_limit: Some(RETRIES),
         // With a policy, a pod is also replaced only after it has ended.
         pod_failure_policy: Some(PodFailurePolicy { rules: vec![give_up] }),
@@ -57,32 +76,101 @@ fn job(metadata: ObjectMeta, mut template: PodTemplateSpec) -> Job {
     Job { metadata, spec: Some(spec), status: None }
 }
 
-pub(super) async fn observe(client: &Client, job: &Job) -> Result<TransferStatus, observe::Error> {
-    let mut pods =
-        output::pods(client, &job.namespace().unwrap_or_default(), &job.name_any()).await?;
+/// The status of a Job. `prior` has the last problem, which the pods take with them when they go.
+pub(super) async fn track(
+    applier: Applier<'_>,
+    job: &Job,
+    prior: Option<&TransferStatus>,
+) -> Result<TransferStatus, Error> {
+    let (client, namespace) = (applier.client, job.namespace().unwrap_or_default());
+    let mut pods = output::pods(client, &namespace, &job.name_any()).await?;
     pods.retain(|pod| is_owned_by(pod, job));
-    let problem = pods.iter().find_map(output::problem);
-    if condition(job, "Complete").is_some() {
-        let backup = pods.iter().find_map(output::result::<BackupSummary>);
-        let message = match &backup {
-            Some(backup) => {
-                format!("backup {}: {} keys as of {}", backup.name, backup.keys, backup.time.0)
-            }
-            None => format!("Job {} is complete; its pod with the result is gone", job.name_any()),
-        };
-        return Ok(TransferStatus {
-            backup,
-            ..TransferStatus::new(TransferPhase::Succeeded, message)
-        });
+    let done = pods.iter().find(|pod| output::exit_code(pod) == Some(0));
+    if done.is_some() || condition(job, "Complete").is_some() {
+        return Ok(succeeded(job, done));
     }
-    if let Some(failed) = condition(job, "Failed") {
-        let reason = problem.or_else(|| failed.message.clone()).unwrap_or_default();
-        return Ok(TransferStatus::new(
-            TransferPhase::Failed,
-            format!("Job {} failed: {reason}", job.name_any()),
-        ));
+
+    let known = prior.and_then(|prior| prior.problem.clone());
+    if let Some(failure) = condition(job, "Failed").or_else(|| condition(job, "FailureTarget")) {
+        return Ok(failed(job, failure, &pods, known));
     }
-    Ok(running(job, output::last_report(client, pods.first()).await, problem))
+
+    // A Job retries only after the whole pod has ended.
+    if let Some(pod) = pods.first().filter(|pod| output::lingering_sidecar(pod).is_some()) {
+        applier.delete_observed::<Pod>(&pod.metadata).await?;
+    }
+    let progress = output::last_report(client, pods.first()).await;
+    let problem = match progress {
+        Some(_) => None,
+        None => diagnose(client, job, &pods).await.or(known.filter(|_| pods.is_empty())),
+    };
+    Ok(running(job, progress, problem))
+}
+
+/// Deletes a Job whose success is recorded in `status`, if a sidecar keeps it running.
+pub(super) async fn remove_lingering(
+    applier: Applier<'_>,
+    namespace: &str,
+    name: String,
+    status: &TransferStatus,
+) -> Result<(), Error> {
+    if status.phase == TransferPhase::Succeeded
+        && status.problem.is_some()
+        && let Some(job) = read::<Job>((applier.client, namespace), "Job", name).await?
+    {
+        applier.delete_observed::<Job>(&job.metadata).await?;
+    }
+    Ok(())
+}
+
+/// The failure of a backup or restore whose time is up.
+pub(super) fn overdue(deadline_seconds: i64, problem: Option<String>) -> TransferStatus {
+    let mut message = format!("not complete after {deadline_seconds} s (deadlineSeconds)");
+    message.extend(problem.iter().map(|problem| format!(": {problem}")));
+    TransferStatus { problem, ..TransferStatus::new(TransferPhase::Failed, message) }
+}
+
+async fn diagnose(client: &Client, job: &Job, pods: &[Pod]) -> Option<String> {
+    // Only the events of the Job say that a quota or an admission policy refuses its pod.
+    let Some((newest, older)) = pods.split_first() else {
+        return output::last_warning(client, job).await;
+    };
+    output::diagnose(client, newest).await.or_else(|| older.iter().find_map(output::problem))
+}
+
+fn succeeded(job: &Job, pod: Option<&Pod>) -> TransferStatus {
+    let backup = pod.and_then(output::result::<BackupSummary>);
+    let mut message = match &backup {
+        Some(backup) => {
+            format!("backup {}: {} keys as of {}", backup.name, backup.keys, backup.time.0)
+        }
+        None => format!("Job {} is complete; its pod with the result is gone", job.name_any()),
+    };
+    let problem = pod.and_then(output::lingering_sidecar).map(|sidecar| {
+        format!(
+            "the sidecar {sidecar} did not end, so the Job is deleted: turn off its injection \
+             with podTemplate"
+        )
+    });
+    message.extend(problem.iter().map(|problem| format!("; {problem}")));
+    TransferStatus { backup, problem, ..TransferStatus::new(TransferPhase::Succeeded, message) }
+}
+
+fn failed(
+    job: &Job,
+    failure: &JobCondition,
+    pods: &[Pod],
+    known: Option<String>,
+) -> TransferStatus {
+    if failure.reason.as_deref() == Some("DeadlineExceeded") {
+        // A pod that is left only says that it was stopped.
+        let seconds = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
+        return overdue(seconds.unwrap_or_default(), known);
+    }
+    let problem = pods.iter().find_map(output::problem).or(known);
+    let reason = problem.as_deref().or(failure.message.as_deref()).unwrap_or_default();
+    let message = format!("Job {} failed: {reason}", job.name_any());
+    TransferStatus { problem, ..TransferStatus::new(TransferPhase::Failed, message) }
 }
 
 fn running(
@@ -90,14 +178,14 @@ fn running(
     progress: Option<TransferProgress>,
     problem: Option<String>,
 ) -> TransferStatus {
-    let message = match (progress, problem) {
+    let message = match (progress, &problem) {
         (Some(progress), _) => {
             format!("{} of {} partitions", progress.partitions_done, progress.partitions)
         }
         (None, Some(problem)) => format!("Job {} keeps trying: {problem}", job.name_any()),
         (None, None) => format!("Job {} has started", job.name_any()),
     };
-    TransferStatus { progress, ..TransferStatus::new(TransferPhase::Running, message) }
+    TransferStatus { progress, problem, ..TransferStatus::new(TransferPhase::Running, message) }
 }
 
 fn condition<'a>(job: &'a Job, type_: &str) -> Option<&'a JobCondition> {

@@ -4,6 +4,8 @@
 
 mod context;
 mod controller;
+mod guards;
+mod history;
 mod job;
 mod output;
 mod pod;

@@ -1,14 +1,17 @@
 //! Reads what `flin backup` reports: progress in its log, and the result as termination message.
+//! Reads also what Kubernetes reports about a pod that does not run.
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Event, Pod};
 use kube::api::{ListParams, LogParams};
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tracing::debug;
 
 use super::pod::{CONTAINER, LABEL_TASK};
+use crate::error_chain::error_chain;
 use crate::observe;
 
 /// A machine that does not answer must not hold up a pass.
@@ -52,26 +55,71 @@ pub(super) async fn last_report<T: DeserializeOwned>(
 
 /// The result of a pod that has succeeded.
 pub(super) fn result<T: DeserializeOwned>(pod: &Pod) -> Option<T> {
-    serde_json::from_str(termination(pod)?.message.as_ref()?).ok()
+    serde_json::from_str(termination(container(pod)?)?.message.as_ref()?).ok()
 }
 
-/// Why a pod has failed or does not start.
+/// The exit code of `flin`, once it has ended.
+pub(super) fn exit_code(pod: &Pod) -> Option<i32> {
+    termination(container(pod)?).map(|ended| ended.exit_code)
+}
+
+/// An injected container that keeps the pod running after `flin` has ended.
+pub(super) fn lingering_sidecar(pod: &Pod) -> Option<&str> {
+    exit_code(pod)?;
+    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
+    let runs = |one: &&ContainerStatus| one.state.as_ref().is_some_and(|now| now.running.is_some());
+    containers.find(runs).map(|sidecar| sidecar.name.as_str())
+}
+
+/// Why a pod has failed or does not start. Some reasons are only in its events.
+pub(super) async fn diagnose(client: &Client, pod: &Pod) -> Option<String> {
+    let is_pending = pod.status.as_ref()?.phase.as_deref() == Some("Pending");
+    match problem(pod) {
+        None if is_pending => last_warning(client, pod).await,
+        problem => problem,
+    }
+}
+
+/// What the status of a pod says about why it has failed or does not start.
 pub(super) fn problem(pod: &Pod) -> Option<String> {
-    if let Some(ended) = termination(pod).filter(|ended| ended.exit_code != 0) {
-        let message = ended.message.as_ref().or(ended.reason.as_ref())?;
-        let json: Value = serde_json::from_str(message).unwrap_or_default();
-        return Some(json["error"].as_str().unwrap_or(message).trim().replace('\n', "; "));
-    }
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    match container(pod) {
-        Some(container) => container.state.as_ref()?.waiting.as_ref()?.message.clone(),
-        None => conditions.find(|one| one.type_ == "PodScheduled")?.message.clone(),
-    }
+    let status = pod.status.as_ref()?;
+    let of_init_containers = || {
+        // A sidecar among them is killed when `flin` has ended.
+        let mut all = status.init_container_statuses.iter().flatten();
+        let describe = |one: &ContainerStatus| {
+            container_problem(one).map(|problem| format!("container {}: {problem}", one.name))
+        };
+        all.find_map(describe).filter(|_| exit_code(pod).is_none())
+    };
+    let of_scheduler = || {
+        let mut conditions = status.conditions.iter().flatten();
+        conditions.find(|one| one.type_ == "PodScheduled")?.message.clone()
+    };
+    // The pod has a message of its own after an eviction.
+    let of_containers = || container(pod).and_then(container_problem).or_else(of_init_containers);
+    status.message.clone().or_else(of_containers).or_else(of_scheduler)
 }
 
-/// How the container ended, unless it runs again.
-fn termination(pod: &Pod) -> Option<&ContainerStateTerminated> {
-    let container = container(pod)?;
+/// The newest warning about an object. An operator without the right to list events does without.
+pub(super) async fn last_warning(client: &Client, object: &impl Resource) -> Option<String> {
+    let selector = format!("type=Warning,involvedObject.uid={}", object.uid()?);
+    let api = Api::<Event>::namespaced(client.clone(), &object.namespace()?);
+    let events = api.list(&ListParams::default().fields(&selector)).await;
+    let events = events.inspect_err(|error| debug!(error = %error_chain(error), "no events"));
+    events.ok()?.items.into_iter().max_by_key(|event| event.last_timestamp.clone())?.message
+}
+
+fn container_problem(container: &ContainerStatus) -> Option<String> {
+    let Some(ended) = termination(container).filter(|ended| ended.exit_code != 0) else {
+        return container.state.as_ref()?.waiting.as_ref()?.message.clone();
+    };
+    let message = ended.message.as_ref().or(ended.reason.as_ref())?;
+    let json: Value = serde_json::from_str(message).unwrap_or_default();
+    Some(json["error"].as_str().unwrap_or(message).trim().replace('\n', "; "))
+}
+
+/// How a container ended, unless it runs again.
+fn termination(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
     let state = container.state.as_ref().filter(|state| state.running.is_none())?;
     state.terminated.as_ref().or_else(|| container.last_state.as_ref()?.terminated.as_ref())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use flin_crds::{BackupStore, FlinCluster, S3Store, names};
+use flin_crds::{BackupStore, FlinCluster, Quantity as Amount, RestoreFrom, S3Store, names};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
     Affinity, Container, EmptyDirVolumeSource, EnvVar, EnvVarSource,
@@ -15,6 +15,9 @@ use kube::core::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use sha2::{Digest, Sha256};
 
+use crate::apply;
+use crate::desired::SerializeError;
+use crate::pod_template::PodPatch;
 use crate::tls::connect_pod;
 
 /// The feature level from which clusters can be backed up and restored.
@@ -25,16 +28,39 @@ pub(super) const LABEL_TASK: &str = "flin.io/backup-task";
 /// The label of a pod with a hash of the claim of its store.
 const LABEL_VOLUME: &str = "flin.io/backup-volume";
 
-const DIRECTORY_STORE: &str = "/backups";
-const DIRECTORY_SCRATCH: &str = "/scratch";
+/// Velero would restore a Job or an archive without its owner, and nobody would stop it.
+const NOT_FOR_VELERO: (&str, &str) = ("velero.io/exclude-from-backup", "true");
+
+pub(super) const DIRECTORY_STORE: &str = "/backups";
+pub(super) const DIRECTORY_SCRATCH: &str = "/scratch";
+/// The key of the Secret for encryption.
+pub(super) const KEY_PASSPHRASE: &str = "passphrase";
+/// The keys of the Secret for S3.
+pub(super) const KEYS_S3: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", OPTIONAL_KEY];
 /// The only key that a Secret may lack.
 const OPTIONAL_KEY: &str = "AWS_SESSION_TOKEN";
 
+const CPU_REQUEST_MILLIS: u128 = 50;
+const CPU_LIMIT_MILLIS_MAX: u128 = 1000;
+const SCRATCH_REQUEST: &str = "1Gi";
+const SCRATCH_LIMIT: &str = "20Gi";
+
+/// What a pod does.
+pub(super) struct Task<'a> {
+    /// The name of its Job or Deployment.
+    pub(super) name: &'a str,
+    pub(super) store: &'a BackupStore,
+    /// The arguments of `flin backup`.
+    pub(super) arguments: Vec<String>,
+    pub(super) patch: Option<&'a PodPatch>,
+    /// Only a restore has a scratch volume.
+    pub(super) restore: Option<&'a RestoreFrom>,
+}
+
 pub(super) struct PodBuilder {
-    cluster: FlinCluster,
+    pub(super) cluster: FlinCluster,
     node_pod: PodSpec,
     node: Container,
-    scratch_claim: Option<String>,
 }
 
 impl PodBuilder {
@@ -42,24 +68,14 @@ impl PodBuilder {
         let node_pod = nodes.spec.template.spec.clone()?;
         let node =
             node_pod.containers.iter().find(|one| one.name == names::CONTAINER_NODE)?.clone();
-        Some(Self { cluster: cluster.clone(), node_pod, node, scratch_claim: None })
+        Some(Self { cluster: cluster.clone(), node_pod, node })
     }
 
-    pub(super) fn with_scratch_claim(self, scratch_claim: Option<String>) -> Self {
-        Self { scratch_claim, ..self }
-    }
-
-    /// The pod of the Job or Deployment `task`, which runs `flin backup` with `arguments`.
-    pub(super) fn build(
-        &self,
-        task: &str,
-        store: &BackupStore,
-        arguments: Vec<String>,
-    ) -> PodTemplateSpec {
-        let nodes = self.node_pod.clone();
+    pub(super) fn build(&self, task: Task<'_>) -> Result<PodTemplateSpec, apply::Error> {
+        let (nodes, store) = (self.node_pod.clone(), task.store);
         let account = store.s3.as_ref().and_then(|s3| s3.service_account_name.clone());
         let mut pod = PodSpec {
-            containers: vec![self.container(store, arguments)],
+            containers: vec![self.container(store, task.arguments)],
             service_account_name: account.or(nodes.service_account_name),
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
@@ -73,25 +89,24 @@ impl PodBuilder {
             ("app.kubernetes.io/name", "flin"),
             ("app.kubernetes.io/component", "backup"),
             ("app.kubernetes.io/instance", &self.cluster.name_any()),
-            (LABEL_TASK, task),
+            (LABEL_TASK, task.name),
+            NOT_FOR_VELERO,
         ]);
-        let persistent_volume_claim = self.scratch_claim.as_deref().map(claim_source);
-        let empty_dir = self.scratch_claim.is_none().then(EmptyDirVolumeSource::default);
-        mount(
-            &mut pod,
-            DIRECTORY_SCRATCH,
-            Volume { empty_dir, persistent_volume_claim, ..Volume::default() },
-        );
+        if let Some(from) = task.restore {
+            mount_scratch(&mut pod, from);
+        }
         if let Some(volume) = &store.volume {
             labels.extend(mount_store(&mut pod, &volume.claim_name));
         }
         connect_pod(&mut pod, &self.cluster);
+
         let metadata = ObjectMeta { labels: Some(labels), ..ObjectMeta::default() };
-        PodTemplateSpec { metadata: Some(metadata), spec: Some(pod) }
+        let template = PodTemplateSpec { metadata: Some(metadata), spec: Some(pod) };
+        let Some(patch) = task.patch else { return Ok(template) };
+        Ok(patch.apply(&template).map_err(|source| SerializeError { what: "a pod", source })?)
     }
 
     fn container(&self, store: &BackupStore, arguments: Vec<String>) -> Container {
-        let amount = |name: &str, amount: &str| (name.to_owned(), Quantity(amount.to_owned()));
         Container {
             name: CONTAINER.to_owned(),
             image: self.node.image.clone(),
@@ -99,16 +114,34 @@ impl PodBuilder {
             command: Some(["flin", "--output=json", "backup"].map(String::from).into()),
             args: Some(arguments),
             env: Some(environment(store)),
-            resources: Some(ResourceRequirements {
-                requests: Some([amount("cpu", "50m"), amount("memory", "128Mi")].into()),
-                limits: Some([amount("memory", "1Gi")].into()),
-                ..ResourceRequirements::default()
-            }),
+            resources: Some(self.resources()),
             security_context: self.node.security_context.clone(),
             termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
             ..Container::default()
         }
     }
+
+    /// There is a CPU limit if the nodes have one, so a quota that admits them admits this pod.
+    fn resources(&self) -> ResourceRequirements {
+        let of_node = self.node.resources.as_ref().and_then(|all| all.limits.as_ref()?.get("cpu"));
+        let cpu_limit = of_node.map(|limit| {
+            let millis = Amount::from(limit.0.as_str()).thousandths();
+            millis.unwrap_or(CPU_LIMIT_MILLIS_MAX).clamp(CPU_REQUEST_MILLIS, CPU_LIMIT_MILLIS_MAX)
+        });
+        let cpu = |millis: u128| amount("cpu", &format!("{millis}m"));
+        ResourceRequirements {
+            requests: Some([cpu(CPU_REQUEST_MILLIS), amount("memory", "128Mi")].into()),
+            limits: Some(cpu_limit.map(cpu).into_iter().chain([amount("memory", "1Gi")]).collect()),
+            ..ResourceRequirements::default()
+        }
+    }
+}
+
+/// The metadata of a Job or Deployment that is deleted with `owner`.
+pub(super) fn task_metadata(owner: &impl Resource<DynamicType = ()>, name: &str) -> ObjectMeta {
+    let mut metadata = owned_by(owner, name);
+    metadata.labels.get_or_insert_default().extend(labels([NOT_FOR_VELERO]));
+    metadata
 }
 
 /// The metadata of an object that is deleted with `owner`.
@@ -145,20 +178,20 @@ fn environment(store: &BackupStore) -> Vec<EnvVar> {
     let location = format!("{root}/{}", store.path.as_deref().unwrap_or_default());
     let mut variables = vec![
         text("FLIN_BACKUP_STORE", location.trim_end_matches('/')),
-        text("FLIN_BACKUP_SCRATCH", DIRECTORY_SCRATCH),
         text("FLIN_BACKUP_RESULT_FILE", "/dev/termination-log"),
     ];
     variables.extend(store.bytes_per_second.iter().map(|rate| text("FLIN_BACKUP_RATE", rate)));
-    let passphrase = |name: &String| secret("FLIN_BACKUP_KEY", name, "passphrase");
+    let passphrase = |name: &String| secret("FLIN_BACKUP_KEY", name, KEY_PASSPHRASE);
     variables.extend(store.encryption_secret_name.iter().map(passphrase));
     variables.extend(store.s3.iter().flat_map(s3_environment));
     variables
 }
 
 fn s3_environment(s3: &S3Store) -> Vec<EnvVar> {
-    let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", OPTIONAL_KEY];
-    let credentials =
-        s3.credentials_secret_name.iter().flat_map(|name| keys.map(|key| secret(key, name, key)));
+    let credentials = s3
+        .credentials_secret_name
+        .iter()
+        .flat_map(|name| KEYS_S3.map(|key| secret(key, name, key)));
     credentials
         .chain(
             s3.service_account_name.iter().map(|_| text("FLIN_BACKUP_AMBIENT_CREDENTIALS", "true")),
@@ -166,6 +199,10 @@ fn s3_environment(s3: &S3Store) -> Vec<EnvVar> {
         .chain(s3.endpoint.iter().map(|url| text("AWS_ENDPOINT_URL", url)))
         .chain(s3.region.iter().map(|region| text("AWS_REGION", region)))
         .collect()
+}
+
+fn amount(name: &str, amount: &str) -> (String, Quantity) {
+    (name.to_owned(), Quantity(amount.to_owned()))
 }
 
 fn text(name: &str, value: &str) -> EnvVar {
@@ -180,6 +217,24 @@ fn secret(name: &str, secret: &str, key: &str) -> EnvVar {
     };
     let source = EnvVarSource { secret_key_ref: Some(selector), ..EnvVarSource::default() };
     EnvVar { name: name.to_owned(), value: None, value_from: Some(source) }
+}
+
+fn mount_scratch(pod: &mut PodSpec, from: &RestoreFrom) {
+    let container = &mut pod.containers[0];
+    container.env.get_or_insert_default().push(text("FLIN_BACKUP_SCRATCH", DIRECTORY_SCRATCH));
+    let mut volume = Volume::default();
+    if let Some(claim) = &from.scratch_claim_name {
+        volume.persistent_volume_claim = Some(claim_source(claim));
+    } else {
+        let size = from.scratch_size.as_ref().map(Amount::as_str);
+        let (request, limit) = (size.unwrap_or(SCRATCH_REQUEST), size.unwrap_or(SCRATCH_LIMIT));
+        let resources = container.resources.get_or_insert_default();
+        resources.requests.get_or_insert_default().extend([amount("ephemeral-storage", request)]);
+        resources.limits.get_or_insert_default().extend([amount("ephemeral-storage", limit)]);
+        let size_limit = Some(Quantity(limit.to_owned()));
+        volume.empty_dir = Some(EmptyDirVolumeSource { size_limit, ..Default::default() });
+    }
+    mount(pod, DIRECTORY_SCRATCH, volume);
 }
 
 /// Most volumes attach to one machine at a time, so pods with the same claim run on the same one.

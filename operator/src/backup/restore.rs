@@ -10,28 +10,20 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt;
 use serde_json::json;
 
-use super::pod::{FEATURE_LEVEL_MIN, PodBuilder, labels, owned_by, short_hash, unique_name};
-use super::{job, output};
-use crate::apply::{self, Applier};
+pub use super::job::Error;
+use super::pod::{
+    FEATURE_LEVEL_MIN, PodBuilder, Task, labels, short_hash, task_metadata, unique_name,
+};
+use super::{guards, job, output};
+use crate::apply::Applier;
 use crate::desired::DesiredObjects;
-use crate::observe::{self, Observed, read};
+use crate::observe::{Observed, read};
 use crate::plan::{DesiredState, Mode, Restore};
 
 /// A closed Service selects this value of this label, which no pod has.
 const CLOSED: (&str, &str) = ("app.kubernetes.io/component", "none-until-restored");
 /// The annotation of the Job with a hash of `restoreFrom`.
 const ANNOTATION_SOURCE: &str = "flin.io/restore-from";
-
-/// A request to the API server failed.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// A read.
-    #[error(transparent)]
-    Observe(#[from] observe::Error),
-    /// A write.
-    #[error(transparent)]
-    Apply(#[from] apply::Error),
-}
 
 /// Starts or observes the restore of a cluster, if it has one.
 pub(crate) async fn reconcile(
@@ -47,7 +39,11 @@ pub(crate) async fn reconcile(
     Ok(match (prior, cluster.restore_from()) {
         (_, from) if is_forming => from
             .map(|_| closed(TransferStatus::new(Pending, "waiting until the cluster is formed"))),
-        (Some(prior), _) if !cluster.is_restoring() => Some(open(prior.clone())),
+        (Some(prior), _) if !cluster.is_restoring() => {
+            let namespace = cluster.namespace().unwrap_or_default();
+            job::remove_lingering(applier, &namespace, job_name(cluster), prior).await?;
+            Some(open(prior.clone()))
+        }
         (None, from) if !is_closed(observed) => from.map(|_| {
             open(TransferStatus::new(Skipped, "the cluster already existed, and keeps its data"))
         }),
@@ -85,12 +81,12 @@ async fn advance(
     state: &DesiredState,
     observed: &Observed,
 ) -> Result<TransferStatus, Error> {
-    let (namespace, name) =
-        (cluster.namespace().unwrap_or_default(), unique_name(cluster, "-restore"));
+    let (namespace, name) = (cluster.namespace().unwrap_or_default(), job_name(cluster));
     let source = short_hash(&json!(from).to_string());
     let replacing = TransferStatus::new(Pending, "waiting until the previous Job has stopped");
     if let Some(job) = read::<Job>((applier.client, &namespace), "Job", name.clone()).await? {
-        let mut status = job::observe(applier.client, &job).await?;
+        let prior = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
+        let mut status = job::track(applier, &job, prior).await?;
         let is_outdated = job.annotations().get(ANNOTATION_SOURCE) != Some(&source);
         if is_outdated && status.phase != Succeeded && state.mode == Mode::Active {
             applier.delete_observed::<Job>(&job.metadata).await?;
@@ -104,17 +100,32 @@ async fn advance(
     if !output::pods(applier.client, &namespace, &name).await?.is_empty() {
         return Ok(replacing);
     }
+    let patch = match guards::parse(from.pod_template.as_ref()) {
+        Ok(patch) => patch,
+        Err(invalid) => {
+            return Ok(TransferStatus::new(
+                Failed,
+                format!("spec.bootstrap.restoreFrom.{invalid}"),
+            ));
+        }
+    };
     let pod = match pod_builder(cluster, state, observed) {
-        Ok(pods) => pods.with_scratch_claim(from.scratch_claim_name.clone()).build(
-            &name,
-            &from.store,
-            arguments(from),
-        ),
+        Ok(pods) => pods.build(Task {
+            name: &name,
+            store: &from.store,
+            arguments: arguments(from),
+            patch: patch.as_ref(),
+            restore: Some(from),
+        })?,
         Err(waiting) => return Ok(TransferStatus::new(Pending, waiting)),
     };
-    let mut metadata = owned_by(cluster, &name);
+    let mut metadata = task_metadata(cluster, &name);
     metadata.annotations = Some(labels([(ANNOTATION_SOURCE, &source)]));
-    Ok(job::start(applier, metadata, pod).await?)
+    Ok(job::start(applier, metadata, pod, job::deadline_seconds(from.deadline_seconds)).await?)
+}
+
+fn job_name(cluster: &FlinCluster) -> String {
+    unique_name(cluster, "-restore")
 }
 
 /// The builder, once the restore can start.

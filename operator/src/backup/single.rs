@@ -3,23 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_crds::{
-    FlinBackup, FlinBackupStatus, Retention, TransferPhase, TransferStatus, condition,
-};
+use flin_crds::TransferPhase::{Failed, Pending, Running, Skipped, Succeeded};
+use flin_crds::{FlinBackup, FlinBackupStatus, Retention, TransferStatus, condition, reason};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
 
 use super::context::Context;
-use super::job;
-use super::pod::{owned_by, unique_name};
+use super::pod::{Task, task_metadata, unique_name};
+use super::{guards, history, job};
 use crate::observe::read;
 use crate::reconcile::Error;
 use crate::status::{ConditionState, ConditionStatus};
 
 /// How often the progress is read.
 const REQUEUE: Duration = Duration::from_secs(5);
+/// `flin backup` does not count backups with this prefix for `--keep`, so they displace no others.
+const UNCOUNTED_PREFIX: &str = "gap-";
 
 /// One pass over a backup. Returns when to do the next.
 ///
@@ -30,44 +31,168 @@ pub async fn reconcile(
     context: Arc<Context>,
     now: Timestamp,
 ) -> Result<Action, Error> {
-    if backup.is_finished() {
-        return Ok(Action::await_change());
-    }
-    let transfer = advance(&backup, &context).await?;
-    let (ready, reason) = match transfer.phase {
-        TransferPhase::Succeeded => (ConditionStatus::True, "Succeeded"),
-        TransferPhase::Failed => (ConditionStatus::False, "Failed"),
-        TransferPhase::Running => (ConditionStatus::False, "Running"),
-        TransferPhase::Pending | TransferPhase::Skipped => (ConditionStatus::False, "Pending"),
-    };
     let prior = backup.status.clone().unwrap_or_default();
+    if backup.is_finished() {
+        return finish(&backup, &context, &prior.transfer).await;
+    }
+    let mut transfer = advance(&backup, &context, &prior.transfer, now).await?;
+    if has_omitted_retention(&backup, &transfer) {
+        transfer.message += "; spec.retention was not applied, because a FlinBackup with this name \
+                             may have applied it before";
+    }
+
+    let (ready, reason) = match transfer.phase {
+        Succeeded => (ConditionStatus::True, "Succeeded"),
+        Failed => (ConditionStatus::False, "Failed"),
+        Running => (ConditionStatus::False, "Running"),
+        Pending => (ConditionStatus::False, "Pending"),
+        Skipped => (ConditionStatus::False, "Skipped"),
+    };
     let ready = ConditionState::new(ready, reason, &transfer.message);
     let ready =
         ready.condition(condition::READY, &prior.conditions, backup.metadata.generation, now);
-    let status = FlinBackupStatus { transfer, conditions: vec![ready] };
+    let status = FlinBackupStatus { transfer: transfer.clone(), conditions: vec![ready] };
     if status != prior {
         context
             .write_status(FlinBackup { status: Some(status), ..FlinBackup::clone(&backup) })
             .await?;
+        if let Some(reason) = warning(&backup, &prior.transfer, &transfer) {
+            context.warn(&*backup, reason, &transfer.message).await;
+        }
     }
-    Ok(Action::requeue(REQUEUE))
+    match transfer.phase {
+        Pending | Running => Ok(Action::requeue(REQUEUE)),
+        Succeeded | Failed | Skipped => finish(&backup, &context, &transfer).await,
+    }
 }
 
-async fn advance(backup: &FlinBackup, context: &Context) -> Result<TransferStatus, Error> {
-    let (client, namespace) = (&context.operator.client, backup.namespace().unwrap_or_default());
-    // With the name of an earlier backup in the store, the Job would succeed and copy nothing.
-    let name = unique_name(backup, "");
-    if let Some(job) = read::<Job>((client, &namespace), "Job", name.clone()).await? {
-        return Ok(job::observe(client, &job).await?);
+/// What is left to do once the result is in the status.
+async fn finish(
+    backup: &FlinBackup,
+    context: &Context,
+    result: &TransferStatus,
+) -> Result<Action, Error> {
+    let namespace = backup.namespace().unwrap_or_default();
+    history::remember(context.applier(), backup, result).await?;
+    job::remove_lingering(context.applier(), &namespace, job_name(backup), result).await?;
+    Ok(Action::await_change())
+}
+
+async fn advance(
+    backup: &FlinBackup,
+    context: &Context,
+    prior: &TransferStatus,
+    now: Timestamp,
+) -> Result<TransferStatus, Error> {
+    let (applier, namespace) = (context.applier(), backup.namespace().unwrap_or_default());
+    let deadline_seconds = job::deadline_seconds(backup.spec.deadline_seconds);
+    let created = backup.creation_timestamp().map_or(now, |time| time.0);
+    let is_overdue = now.as_second() - created.as_second() > deadline_seconds;
+    let Some(job) = read::<Job>((applier.client, &namespace), "Job", job_name(backup)).await?
+    else {
+        return match status_of_copy(backup) {
+            Some(status) => Ok(status),
+            None if is_overdue && prior.phase == Pending && !prior.message.is_empty() => {
+                Ok(job::overdue(deadline_seconds, Some(prior.message.clone())))
+            }
+            None => start(backup, context, deadline_seconds).await,
+        };
+    };
+    let status = job::track(applier, &job, Some(prior)).await?;
+    // The Jobs of operator 0.2.0 have no deadline of their own.
+    let has_deadline = job.spec.as_ref().is_some_and(|spec| spec.active_deadline_seconds.is_some());
+    if is_overdue && !has_deadline && status.phase == Running {
+        applier.delete_observed::<Job>(&job.metadata).await?;
+        return Ok(job::overdue(deadline_seconds, status.problem));
     }
+    Ok(status)
+}
+
+async fn start(
+    backup: &FlinBackup,
+    context: &Context,
+    deadline_seconds: i64,
+) -> Result<TransferStatus, Error> {
+    let (applier, namespace) = (context.applier(), backup.namespace().unwrap_or_default());
+    let patch = match guards::parse(backup.spec.pod_template.as_ref()) {
+        Ok(patch) => patch,
+        Err(invalid) => return Ok(TransferStatus::new(Failed, format!("spec.{invalid}"))),
+    };
     let pods = match context.find_cluster(&namespace, &backup.spec.cluster).await? {
         Ok(pods) => pods,
-        Err(problem) => return Ok(TransferStatus::new(TransferPhase::Pending, problem)),
+        Err(problem) => return Ok(TransferStatus::new(Pending, problem)),
     };
+    let is_extra = backup.annotations().contains_key(history::ANNOTATION_EXTRA)
+        || history::may_be_repeated(applier.client, backup, &pods.cluster).await?;
+    let name = job_name(backup);
+    let pod = pods.build(Task {
+        name: &name,
+        store: &backup.spec.store,
+        arguments: arguments(backup, is_extra),
+        patch: patch.as_ref(),
+        restore: None,
+    })?;
+    Ok(job::start(applier, task_metadata(backup, &name), pod, deadline_seconds).await?)
+}
+
+/// An extra backup neither deletes nor displaces others.
+fn arguments(backup: &FlinBackup, is_extra: bool) -> Vec<String> {
+    if is_extra {
+        return vec!["create".to_owned(), format!("--name={}", extra_name(backup))];
+    }
     let Retention { count, days } = backup.spec.retention.unwrap_or_default();
-    let mut arguments = vec!["create".to_owned(), format!("--name={name}")];
+    let mut arguments = vec!["create".to_owned(), format!("--name={}", job_name(backup))];
     arguments.extend(count.map(|count| format!("--keep={count}")));
     arguments.extend(days.map(|days| format!("--keep-for={days}d")));
-    let pod = pods.build(&name, &backup.spec.store, arguments);
-    Ok(job::start(context.applier(), owned_by(backup, &name), pod).await?)
+    arguments
+}
+
+/// It is also the name in the store, where that of an earlier backup would let the Job succeed
+/// and copy nothing.
+fn job_name(backup: &FlinBackup) -> String {
+    unique_name(backup, "")
+}
+
+fn extra_name(backup: &FlinBackup) -> String {
+    format!("{UNCOUNTED_PREFIX}{}", job_name(backup))
+}
+
+fn has_omitted_retention(backup: &FlinBackup, status: &TransferStatus) -> bool {
+    let is_extra = status.backup.as_ref().is_some_and(|made| made.name == extra_name(backup));
+    is_extra && backup.spec.retention.is_some()
+}
+
+/// The final status of a saved copy that must not run.
+fn status_of_copy(backup: &FlinBackup) -> Option<TransferStatus> {
+    if let Some(earlier) = earlier_success(backup) {
+        let message = format!(
+            "no new backup was made, because this is a copy of a finished FlinBackup, which \
+             reported: {}",
+            earlier.message
+        );
+        return Some(TransferStatus { message, problem: None, ..earlier });
+    }
+    let message = "no backup was made, because only its schedule starts one with this label";
+    history::is_copy_of_scheduled(backup).then(|| TransferStatus::new(Skipped, message))
+}
+
+fn earlier_success(backup: &FlinBackup) -> Option<TransferStatus> {
+    history::earlier_result(backup).filter(|earlier| earlier.phase == Succeeded)
+}
+
+/// The reason of the warning for a new status, if it needs one.
+fn warning(
+    backup: &FlinBackup,
+    prior: &TransferStatus,
+    status: &TransferStatus,
+) -> Option<&'static str> {
+    let is_recreated = earlier_success(backup).is_some() || has_omitted_retention(backup, status);
+    if status.phase == Failed {
+        Some(reason::BACKUP_FAILED)
+    } else if status.phase == Skipped || is_recreated {
+        Some(reason::BACKUP_RECREATED)
+    } else {
+        let is_new = status.problem.is_some() && status.problem != prior.problem;
+        is_new.then_some(reason::BACKUP_STALLED)
+    }
 }

@@ -5,9 +5,9 @@ use std::fmt;
 
 use flin_crds::{
     BackupSummary, FlinBackup, FlinBackupSchedule, FlinCluster, TransferPhase, TransferProgress,
-    names,
+    condition, names,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{Resource, ResourceExt};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -59,6 +59,7 @@ struct Series {
     next: Option<Time>,
     archived: Option<Time>,
     restore: Option<TransferProgress>,
+    ready: Option<Condition>,
 }
 
 impl Collector for BackupCollector {
@@ -71,6 +72,14 @@ impl Collector for BackupCollector {
             {
                 ConstGauge::new(value).encode(family.encode_family(labels)?)?;
             }
+        }
+        let (name, help) = ("backup_schedule_ready", "Whether a schedule is ready");
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (mut labels, series) in all {
+            let Some(ready) = series.ready else { continue };
+            labels.push(("reason", ready.reason));
+            let value = i64::from(ready.status == "True");
+            ConstGauge::new(value).encode(family.encode_family(&labels)?)?;
         }
         Ok(())
     }
@@ -86,6 +95,7 @@ impl BackupCollector {
                 .or_default();
             (series.last, series.next) = (status.last_backup, status.next_schedule_time);
             series.archived = status.archived_until;
+            series.ready = status.conditions.into_iter().find(|one| one.type_ == condition::READY);
         }
         let mut backups = self.backups.all();
         backups.sort_by_key(|backup| backup.creation_timestamp());
@@ -98,7 +108,7 @@ impl BackupCollector {
             series.last =
                 series.last.take().into_iter().chain(status.backup).max_by_key(|one| one.time.0);
             series.backup = status.progress.or(series.backup);
-            if backup.is_finished() {
+            if matches!(status.phase, TransferPhase::Succeeded | TransferPhase::Failed) {
                 series.has_failed = Some(status.phase == TransferPhase::Failed);
             }
         }
@@ -167,5 +177,23 @@ mod tests {
             values,
             ["last_success_timestamp_seconds 60.0", "last_failed 1.0", "progress_ratio 0.25"]
         );
+    }
+
+    #[test]
+    fn schedule_without_a_backup_shows_why_it_is_not_ready() {
+        let (metrics, (store, mut writer)) = (Metrics::default(), reflector::store());
+        metrics.backups.schedules.insert(None, store);
+        let schedule = json!({
+            "metadata": {"name": "daily", "namespace": "shop"},
+            "spec": {"cluster": "demo", "schedule": "@daily", "store": {}},
+            "status": {"conditions": [{
+                "type": "Ready", "status": "False", "reason": "WaitingForBackup", "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            }]},
+        });
+        writer
+            .apply_watcher_event(&watcher::Event::Apply(serde_json::from_value(schedule).unwrap()));
+        let series = r#"flin_cluster="demo",schedule="daily",reason="WaitingForBackup"} 0"#;
+        assert!(metrics.text().contains(series), "{}", metrics.text());
     }
 }

@@ -38,8 +38,11 @@ const REMOVABLE: [&str; 4] =
 /// The time that a node needs to hand its leaderships over and stop.
 const TERMINATION_GRACE_SECONDS_MIN: i64 = 30;
 
+/// Checks `spec` of a patch. The error starts with the path of the field.
+pub(crate) type PodCheck = fn(&Value) -> Result<(), String>;
+
 /// Checks a patch. The error starts with the path of the field.
-pub(super) fn check(patch: &Value) -> Result<(), String> {
+pub(super) fn check(patch: &Value, check_pod: PodCheck) -> Result<(), String> {
     if let Some(path) = removal(patch) {
         return Err(format!("{path} removes fields: only {} allow that", REMOVABLE.join(", ")));
     }
@@ -72,7 +75,7 @@ fn check_metadata(metadata: &Value) -> Result<(), String> {
     Ok(())
 }
 
-fn check_pod(pod: &Value) -> Result<(), String> {
+pub(super) fn check_node_pod(pod: &Value) -> Result<(), String> {
     check_unset(pod, &POD_FIELDS)?;
     let grace = pod["terminationGracePeriodSeconds"].as_i64();
     if grace.is_some_and(|seconds| seconds < TERMINATION_GRACE_SECONDS_MIN) {
@@ -81,9 +84,7 @@ fn check_pod(pod: &Value) -> Result<(), String> {
              hands its leaderships over"
         ));
     }
-    if let Some(name) = elements(&pod["volumes"]).map(name).find(|name| VOLUMES.contains(name)) {
-        return Err(format!("volumes[{name}] belongs to the operator: use another name"));
-    }
+    check_volumes(pod, &VOLUMES)?;
     for list in ["containers", "initContainers"] {
         for container in elements(&pod[list]) {
             let checked = match (list, name(container)) {
@@ -103,12 +104,25 @@ fn check_node(container: &Value) -> Result<(), String> {
             return Err(format!("env[{variable}] cannot be set: the cluster relies on its value"));
         }
     }
+    check_mounts(container, &DIRECTORIES)
+}
+
+/// Refuses volumes with the names of the operator's own.
+pub(crate) fn check_volumes(pod: &Value, own: &[&str]) -> Result<(), String> {
+    match elements(&pod["volumes"]).map(name).find(|name| own.contains(name)) {
+        Some(name) => Err(format!("volumes[{name}] belongs to the operator: use another name")),
+        None => Ok(()),
+    }
+}
+
+/// Refuses mounts above or below `directories`.
+pub(crate) fn check_mounts(container: &Value, directories: &[&str]) -> Result<(), String> {
     for mount in elements(&container["volumeMounts"]) {
         let written = mount["mountPath"].as_str().unwrap_or_default();
         let path = Path::new("/").join(written);
         let overlaps = |own: &&str| path.starts_with(own) || Path::new(own).starts_with(&path);
-        if written.contains("..") || DIRECTORIES.iter().any(overlaps) {
-            return Err(format!("volumeMounts[{written}] would hide files of the node"));
+        if written.contains("..") || directories.iter().any(overlaps) {
+            return Err(format!("volumeMounts[{written}] would hide files of the container"));
         }
     }
     Ok(())
@@ -128,7 +142,7 @@ fn check_other_container(container: &Value) -> Result<(), String> {
     Ok(())
 }
 
-fn check_unset(object: &Value, protected: &[(&str, &str)]) -> Result<(), String> {
+pub(crate) fn check_unset(object: &Value, protected: &[(&str, &str)]) -> Result<(), String> {
     match protected.iter().find(|(field, _)| object.get(field).is_some()) {
         Some((field, reason)) => Err(format!("{field} cannot be set: {reason}")),
         None => Ok(()),
@@ -139,10 +153,10 @@ fn fields(map: &Value) -> impl Iterator<Item = (&String, &Value)> {
     map.as_object().into_iter().flatten()
 }
 
-fn elements(list: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn elements(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn name(element: &Value) -> &str {
+pub(crate) fn name(element: &Value) -> &str {
     element["name"].as_str().unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! `spec.podTemplate`: the user's patch of the pod template.
 
-mod guards;
+pub(crate) mod guards;
 mod merge;
 
 use flin_crds::{PodTemplate, Quantity};
@@ -8,16 +8,24 @@ use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde::Serialize;
 use serde_json::Value;
 
-/// A patch that fits the schema of a pod template and leaves the node its identity and its data.
+/// A patch that fits the schema of a pod template and leaves alone what the pod relies on.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct PodPatch(Value);
 
 impl PodPatch {
-    /// Checks a patch. Returns `None` for an empty one.
+    /// Checks a patch of the pod of a node. Returns `None` for an empty one.
     ///
     /// # Errors
     /// A sentence that names the first field that is unknown, malformed or protected.
     pub fn parse(template: &PodTemplate) -> Result<Option<Self>, String> {
+        Self::parse_with(template, guards::check_node_pod)
+    }
+
+    /// As [`PodPatch::parse`], for a pod whose `spec` is guarded by `check_pod`.
+    pub(crate) fn parse_with(
+        template: &PodTemplate,
+        check_pod: guards::PodCheck,
+    ) -> Result<Option<Self>, String> {
         let mut patch = template.0.clone();
         normalize_quantities(&mut patch);
         let mut fields = Value::Null;
@@ -28,7 +36,7 @@ impl PodPatch {
         if let Some(path) = unknown_field(&fields, &known) {
             return Err(format!("podTemplate{path} is not a field of a pod template"));
         }
-        guards::check(&patch).map_err(|problem| format!("podTemplate.{problem}"))?;
+        guards::check(&patch, check_pod).map_err(|problem| format!("podTemplate.{problem}"))?;
         let is_empty = patch.as_object().is_some_and(serde_json::Map::is_empty);
         Ok((!is_empty).then_some(Self(patch)))
     }

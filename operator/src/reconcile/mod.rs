@@ -13,7 +13,7 @@ mod status_writer;
 
 pub use backoff::Failures;
 pub(crate) use deadline::{requeue_after_error, run_with_deadline};
-pub(crate) use status_writer::{replace_status, write_error};
+pub(crate) use status_writer::{publish, replace_status, write_error};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -121,9 +121,9 @@ pub enum Error {
     /// An object could not be written.
     #[error(transparent)]
     Apply(#[from] apply::Error),
-    /// The Job of a restore could not be read or written.
+    /// The Job of a backup or restore could not be read or written.
     #[error(transparent)]
-    Restore(#[from] restore::Error),
+    Job(#[from] restore::Error),
     /// A pod could not be deleted.
     #[error("delete pod {pod}")]
     Delete {

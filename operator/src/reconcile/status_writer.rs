@@ -85,13 +85,17 @@ pub(crate) fn write_error(error: kube::Error, other: fn(Box<kube::Error>) -> Err
 }
 
 /// Publishes an event. A failure is only logged, because events are for information.
-async fn publish(context: &Context, cluster: &FlinCluster, event: ClusterEvent) {
+pub(crate) async fn publish(
+    context: &Context,
+    object: &impl Resource<DynamicType = ()>,
+    event: ClusterEvent,
+) {
     // Without the pod, events about different nodes would be merged as repetitions of one.
     let node = event.node.map(|name| ObjectReference {
         api_version: Some("v1".to_owned()),
         kind: Some("Pod".to_owned()),
         name: Some(name),
-        namespace: cluster.namespace(),
+        namespace: object.namespace(),
         ..ObjectReference::default()
     });
     let published = Event {
@@ -101,7 +105,7 @@ async fn publish(context: &Context, cluster: &FlinCluster, event: ClusterEvent) 
         action: event.action,
         secondary: node,
     };
-    match context.recorder.publish(&published, &cluster.object_ref(&())).await {
+    match context.recorder.publish(&published, &object.object_ref(&())).await {
         Ok(()) => context.metrics.count_write("Event"),
         Err(error) => warn!(error = %error_chain(&error), "cannot publish an event"),
     }

@@ -1,4 +1,4 @@
-//! An event about a FlinCluster.
+//! An event about a FlinCluster or its backups.
 
 /// The longest note that the API server accepts, in bytes.
 const NOTE_BYTES_MAX: usize = 1000;
@@ -26,6 +26,11 @@ impl ClusterEvent {
 
     pub(super) fn warning(reason: &str, note: String) -> Self {
         Self { is_warning: true, ..Self::normal(reason, note) }
+    }
+
+    /// A warning with a message of any length.
+    pub(crate) fn problem(reason: &str, message: &str) -> Self {
+        Self::warning(reason, truncated(message))
     }
 
     pub(super) fn about(self, action: String) -> Self {

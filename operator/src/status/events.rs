@@ -51,6 +51,7 @@ pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<C
         }
     }
     events.extend(zones_shared(old, new));
+    events.extend(super::restore::stalled_event(old, new));
     events
 }
 

@@ -1,9 +1,10 @@
-//! How a restore shows in the phase and the conditions.
+//! How a restore shows in the phase, the conditions and the events.
 
-use flin_crds::{Phase, TransferPhase, TransferStatus, reason};
+use flin_crds::{FlinClusterStatus, Phase, TransferPhase, TransferStatus, reason};
 
 use super::conditions::ConditionStatus::{False, True};
 use super::conditions::{ConditionState, ConditionStates};
+use super::event::ClusterEvent;
 use crate::plan::DesiredState;
 
 pub(super) fn phase(of_nodes: Phase, state: &DesiredState) -> Phase {
@@ -23,6 +24,17 @@ pub(super) fn amend(mut conditions: ConditionStates, state: &DesiredState) -> Co
         conditions.progressing = ConditionState::new(progresses, reason, &restore.message);
     }
     conditions
+}
+
+/// The warning for a new problem. A failure has the warning of its condition.
+pub(super) fn stalled_event(
+    old: Option<&FlinClusterStatus>,
+    new: &FlinClusterStatus,
+) -> Option<ClusterEvent> {
+    let restore = new.restore.as_ref().filter(|restore| restore.phase != TransferPhase::Failed)?;
+    let known = old.and_then(|old| old.restore.as_ref()?.problem.as_ref());
+    let is_new = restore.problem.as_ref().is_some_and(|problem| Some(problem) != known);
+    is_new.then(|| ClusterEvent::problem(reason::RESTORE_STALLED, &restore.message))
 }
 
 fn blocking(state: &DesiredState) -> Option<&TransferStatus> {

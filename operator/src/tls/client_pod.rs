@@ -6,12 +6,12 @@ use k8s_openapi::api::core::v1::{EnvVar, PodSpec, ProjectedVolumeSource, Volume,
 use kube::ResourceExt;
 
 use crate::secrets::projection;
-use crate::validate::PasswordSource;
 
 const VOLUME: &str = "credentials";
 const DIRECTORY: &str = "/etc/flin/credentials";
 
-/// Gives all containers the address, the CA and the administrator's password of the cluster.
+/// Gives all containers the address, the CA and the operator's login for the cluster. Users can
+/// restrict `default` and change its password, but not those of the operator's user.
 pub fn connect_pod(pod: &mut PodSpec, cluster: &FlinCluster) {
     let name = cluster.name_any();
     // The Service for clients has no endpoints during a restore.
@@ -19,11 +19,11 @@ pub fn connect_pod(pod: &mut PodSpec, cluster: &FlinCluster) {
         &names::headless_service(&name),
         &cluster.namespace().unwrap_or_default(),
     );
-    let passwords = PasswordSource::of(&name, cluster.spec.auth.as_ref());
-    let password = names::SECRET_CLIENT_PASSWORD;
-    let mut sources = vec![projection(passwords.secret_name(), &[password], false)];
+    let password = names::SECRET_OPERATOR_PASSWORD;
+    let mut sources = vec![projection(&names::internal_secret(&name), &[password], false)];
     let mut variables = vec![
         variable("FLIN_ADDRESS", format!("{host}:{}", names::PORT_GRPC)),
+        variable("FLIN_USER", names::OPERATOR.to_owned()),
         variable("FLIN_CLIENT_PASSWORD_FILE", format!("{DIRECTORY}/{password}")),
     ];
     if cluster.status.iter().flat_map(|status| &status.tls).any(|tls| tls.available) {

@@ -174,6 +174,7 @@ impl State {
         }
         let lists = [
             ("pods", "PodList"),
+            ("events", "EventList"),
             ("services", "ServiceList"),
             ("flinbackups", "FlinBackupList"),
             ("persistentvolumeclaims", "PersistentVolumeClaimList"),
@@ -183,6 +184,7 @@ impl State {
         };
         let cluster = query.and_then(|query| query.split("cluster%3D").nth(1));
         let task = query.and_then(|query| query.split("backup-task%3D").nth(1));
+        let involved = query.and_then(|query| query.split("involvedObject.uid%3D").nth(1));
         let items: Vec<_> = self
             .objects
             .range(format!("{path}/")..format!("{path}0"))
@@ -196,6 +198,7 @@ impl State {
                     object["metadata"]["labels"]["flin.io/backup-task"] == wanted
                 })
             })
+            .filter(|object| involved.is_none_or(|uid| object["involvedObject"]["uid"] == uid))
             .collect();
         found(json!({"kind": kind, "metadata": {"resourceVersion": "1"}, "items": items}))
     }

@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, choose};
 
 const LABEL_CLASS: &str = "flin.io/operator-class";
 
-/// Creates a FlinBackup with the store of a schedule. It has no retention, so it deletes no other backup.
+/// Creates a FlinBackup with the store and the pod of a schedule. It has no retention, so it deletes no other backup.
 pub(crate) fn start(cluster: &Cluster, schedule: Option<String>) -> Result<String> {
     let Cluster { name, namespace, .. } = cluster;
     let schedules = cluster.dependents("flinbackupschedules")?;
@@ -22,6 +22,11 @@ pub(crate) fn start(cluster: &Cluster, schedule: Option<String>) -> Result<Strin
         "metadata": {"generateName": format!("{name}-")},
         "spec": {"cluster": name, "store": schedule["spec"]["store"]},
     });
+    for field in ["podTemplate", "deadlineSeconds"] {
+        if let Some(value) = schedule["spec"].get(field) {
+            backup["spec"][field] = value.clone();
+        }
+    }
     if let Some(class) = schedule["metadata"]["labels"].get(LABEL_CLASS) {
         backup["metadata"]["labels"] = json!({LABEL_CLASS: class});
     }

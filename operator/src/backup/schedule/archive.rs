@@ -2,24 +2,44 @@
 
 use flin_crds::{FlinBackupSchedule, LogArchive};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, Time};
 use k8s_openapi::jiff::Timestamp;
-use kube::ResourceExt;
+use kube::{Client, ResourceExt};
 use serde::Deserialize;
 
-use crate::apply::Applier;
+use crate::apply::{self, Applier};
+use crate::backup::history::ANNOTATION_FINGERPRINT;
 use crate::backup::output;
-use crate::backup::pod::{LABEL_TASK, PodBuilder, labels, owned_by, unique_name};
+use crate::backup::pod::{LABEL_TASK, PodBuilder, Task, labels, task_metadata, unique_name};
 use crate::observe::read;
+use crate::pod_template::PodPatch;
 use crate::reconcile::Error;
 
 /// The archive is behind if it has missed three rounds and this time.
 const GRACE_SECONDS: i64 = 120;
 
-pub(super) struct ArchiveState {
-    pub(super) until: Option<Time>,
-    /// Why it does not keep up.
-    pub(super) problem: Option<String>,
+/// What the archive of a schedule should do.
+pub(super) enum ArchiveGoal<'a> {
+    Stop,
+    /// Stay as it is. With its old settings it protects new writes until there is a full backup
+    /// with the new ones, which it would otherwise make a second time.
+    Keep,
+    Run(ArchiveSettings<'a>),
+}
+
+pub(super) struct ArchiveSettings<'a> {
+    pub(super) archive: LogArchive,
+    pub(super) pods: &'a PodBuilder,
+    pub(super) patch: Option<&'a PodPatch>,
+    pub(super) fingerprint: &'a str,
+}
+
+pub(super) enum ArchiveHealth {
+    Fine,
+    Starting,
+    /// It does not keep up, for this reason.
+    Behind(String),
 }
 
 #[derive(Deserialize)]
@@ -27,52 +47,88 @@ struct Report {
     archived_until: Time,
 }
 
-/// Runs the archive if the schedule has one and `pods` are given, and else stops it.
+/// Pursues `goal`, and advances `until` to what the archive reports.
 pub(super) async fn reconcile(
     applier: Applier<'_>,
     schedule: &FlinBackupSchedule,
-    pods: Option<&PodBuilder>,
+    goal: ArchiveGoal<'_>,
+    until: &mut Option<Time>,
     now: Timestamp,
-) -> Result<ArchiveState, Error> {
-    let (namespace, name) =
-        (schedule.namespace().unwrap_or_default(), unique_name(schedule, "-archive"));
-    let observed =
-        read::<Deployment>((applier.client, &namespace), "Deployment", name.clone()).await?;
-    let prior = schedule.status.as_ref().and_then(|status| status.archived_until.clone());
-    let Some((archive, pods)) = schedule.spec.log_archive.zip(pods) else {
-        if let Some(deployment) = observed {
+) -> Result<ArchiveHealth, Error> {
+    let (client, namespace) = (applier.client, schedule.namespace().unwrap_or_default());
+    let name = unique_name(schedule, "-archive");
+    let observed = read::<Deployment>((client, &namespace), "Deployment", name.clone()).await?;
+    let settings = match (goal, &observed) {
+        (ArchiveGoal::Run(settings), _) => settings,
+        (ArchiveGoal::Stop, Some(deployment)) => {
             applier.delete_observed::<Deployment>(&deployment.metadata).await?;
+            return Ok(ArchiveHealth::Fine);
         }
-        return Ok(ArchiveState { until: schedule.spec.log_archive.and(prior), problem: None });
+        (ArchiveGoal::Stop | ArchiveGoal::Keep, _) => return Ok(ArchiveHealth::Fine),
     };
-    if let Err(error) =
-        applier.apply(&deployment(schedule, &name, archive, pods), observed.as_ref()).await
-    {
-        return Ok(ArchiveState { until: prior, problem: Some(error.refusal().ok_or(error)?) });
+    let desired = deployment(schedule, &name, &settings)?;
+    if let Err(error) = applier.apply(&desired, observed.as_ref()).await {
+        return Ok(ArchiveHealth::Behind(error.refusal().ok_or(error)?));
     }
-    let pods = output::pods(applier.client, &namespace, &name).await?;
-    let report = output::last_report::<Report>(applier.client, pods.first()).await;
-    // The status stores whole seconds.
-    let until =
-        report.and_then(|report| Timestamp::from_second(report.archived_until.0.as_second()).ok());
-    let until = until.map(Time).or(prior);
-    let oldest = now.as_second() - 3 * i64::from(archive.interval_seconds) - GRACE_SECONDS;
-    let is_behind = until.as_ref().is_none_or(|until| until.0.as_second() < oldest);
-    let behind = || {
-        is_behind.then(|| {
-            format!("recent writes are not archived yet: see the log of Deployment {name}")
-        })
-    };
-    Ok(ArchiveState { until, problem: pods.first().and_then(output::problem).or_else(behind) })
+
+    // What a pod with other settings has archived cannot be restored with these.
+    let pods = output::pods(client, &namespace, &name).await?;
+    let pod = pods.iter().find(|pod| {
+        let fingerprint = pod.annotations().get(ANNOTATION_FINGERPRINT);
+        pod.metadata.deletion_timestamp.is_none()
+            && fingerprint.is_some_and(|fingerprint| fingerprint == settings.fingerprint)
+    });
+    if let Some(report) = output::last_report::<Report>(client, pod).await {
+        // The status stores whole seconds.
+        *until = Timestamp::from_second(report.archived_until.0.as_second()).ok().map(Time);
+    }
+    if let Some(problem) = diagnose(client, observed.as_ref(), pod).await {
+        return Ok(ArchiveHealth::Behind(problem));
+    }
+
+    let oldest = now.as_second() - 3 * i64::from(settings.archive.interval_seconds) - GRACE_SECONDS;
+    let is_recent = |time: &Time| time.0.as_second() >= oldest;
+    let created = pod.and_then(ResourceExt::creation_timestamp);
+    Ok(if until.as_ref().is_some_and(is_recent) {
+        ArchiveHealth::Fine
+    } else if pod.is_none() || created.as_ref().is_some_and(is_recent) {
+        ArchiveHealth::Starting
+    } else {
+        let message = format!("recent writes are not archived: see the log of Deployment {name}");
+        ArchiveHealth::Behind(message)
+    })
+}
+
+/// Why the archive has no pod, or why its pod does not run.
+async fn diagnose(
+    client: &Client,
+    deployment: Option<&Deployment>,
+    pod: Option<&Pod>,
+) -> Option<String> {
+    if let Some(pod) = pod {
+        return output::diagnose(client, pod).await;
+    }
+    let mut conditions = deployment?.status.as_ref()?.conditions.iter().flatten();
+    // The condition is removed when it is no longer true.
+    conditions.find(|one| one.type_.as_deref() == Some("ReplicaFailure"))?.message.clone()
 }
 
 fn deployment(
     schedule: &FlinBackupSchedule,
     name: &str,
-    archive: LogArchive,
-    pods: &PodBuilder,
-) -> Deployment {
-    let arguments = vec!["archive".to_owned(), format!("--every={}s", archive.interval_seconds)];
+    settings: &ArchiveSettings<'_>,
+) -> Result<Deployment, apply::Error> {
+    let every = format!("--every={}s", settings.archive.interval_seconds);
+    let mut template = settings.pods.build(Task {
+        name,
+        store: &schedule.spec.store,
+        arguments: vec!["archive".to_owned(), every],
+        patch: settings.patch,
+        restore: None,
+    })?;
+    // A process reads its Secrets once, so a change of them has to replace the pod.
+    let annotations = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
+    annotations.extend(labels([(ANNOTATION_FINGERPRINT, settings.fingerprint)]));
     let spec = DeploymentSpec {
         replicas: Some(1),
         // An archive has one writer.
@@ -84,8 +140,8 @@ fn deployment(
             match_labels: Some(labels([(LABEL_TASK, name)])),
             ..Default::default()
         },
-        template: pods.build(name, &schedule.spec.store, arguments),
+        template,
         ..DeploymentSpec::default()
     };
-    Deployment { metadata: owned_by(schedule, name), spec, status: None }
+    Ok(Deployment { metadata: task_metadata(schedule, name), spec, status: None })
 }

@@ -1,7 +1,12 @@
 //! Reconciles a FlinBackupSchedule: creates FlinBackups when they are due, and runs the log archive.
+//!
+//! A schedule is ready only if a restore with its present settings would work. So each backup and
+//! each pod of the archive has a fingerprint of the settings, and counts only while that
+//! is the present one.
 
 mod archive;
 mod cron;
+mod fingerprint;
 mod plan;
 
 use std::cmp::Reverse;
@@ -9,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_crds::{
-    FlinBackup, FlinBackupSchedule, FlinBackupScheduleStatus, FlinBackupSpec, condition, names,
-    reason,
+    FlinBackup, FlinBackupSchedule, FlinBackupScheduleStatus, FlinBackupSpec, TransferPhase,
+    condition, names, reason,
 };
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
@@ -18,16 +23,26 @@ use kube::runtime::controller::Action;
 use kube::{Api, Client, ResourceExt};
 
 use super::context::Context;
-use super::pod::{is_owned_by, owned_by};
+use super::pod::{PodBuilder, is_owned_by, labels, owned_by};
+use super::{guards, history};
 use crate::collection::NotReady;
 use crate::observe;
 use crate::reconcile::Error;
 use crate::status::ConditionState;
 use crate::status::ConditionStatus::{False, True};
-use plan::{Plan, plan};
+use archive::{ArchiveGoal, ArchiveHealth, ArchiveSettings};
+use fingerprint::fingerprint;
+use plan::{Occasion, Plan, PlanInput, plan};
 
 const REQUEUE_SECONDS_MIN: i64 = 3;
-const REQUEUE_SECONDS_MAX: i64 = 60;
+/// Secrets are not watched, so a change of one is noticed within this time.
+const REQUEUE_SECONDS_MAX: i64 = 10;
+
+/// A cluster that can be backed up.
+struct Source {
+    pods: PodBuilder,
+    fingerprint: String,
+}
 
 /// One pass over a schedule. Returns when to do the next.
 ///
@@ -38,36 +53,42 @@ pub async fn reconcile(
     context: Arc<Context>,
     now: Timestamp,
 ) -> Result<Action, Error> {
-    let (applier, namespace) = (context.applier(), schedule.namespace().unwrap_or_default());
-    let backups = backups(applier.client, &schedule).await?;
-    let cluster = context.find_cluster(&namespace, &schedule.spec.cluster).await?;
-    let Plan { starts_backup, obsolete, mut status, not_ready } =
-        plan(&schedule, &backups, cluster.as_ref().err(), now);
-    if starts_backup {
-        applier.create_missing(&new_backup(&schedule, now)).await?;
-    }
-    // The archive continues a full backup, and would make one of its own before the first.
-    let pods =
-        cluster.as_ref().ok().filter(|_| !schedule.spec.suspend && status.last_backup.is_some());
-    let archive = archive::reconcile(applier, &schedule, pods, now).await?;
-    let ready = match (not_ready, archive.problem) {
-        (Some(NotReady { reason, message }), _) => ConditionState::new(False, reason, message),
-        (None, Some(problem)) => ConditionState::new(False, reason::ARCHIVE_BEHIND, problem),
-        (None, None) => ConditionState::new(True, reason::SETTLED, "the last backup succeeded"),
-    };
-    status.archived_until = archive.until;
-    status.conditions = vec![ready.condition(
-        condition::READY,
-        &status.conditions,
-        status.observed_generation,
+    let applier = context.applier();
+    let (backups, copies) = backups(applier.client, &schedule).await?;
+    let source = find_source(&context, &schedule).await?;
+    let patch = guards::parse(schedule.spec.pod_template.as_ref());
+    let Plan { start, obsolete, mut status, mut not_ready } = plan(&PlanInput {
+        schedule: &schedule,
+        backups: &backups,
+        fingerprint: source.as_ref().map(|one| one.fingerprint.as_str()).map_err(String::as_str),
+        invalid_template: patch.as_ref().err(),
         now,
-    )];
-    let delay = requeue_delay(&schedule, &status, now);
-    if schedule.status.as_ref() != Some(&status) {
-        context
-            .write_status(FlinBackupSchedule { status: Some(status), ..(*schedule).clone() })
-            .await?;
+    });
+
+    if let (Some(occasion), Ok(source)) = (start, &source) {
+        let name = backup_name(&schedule, backups.iter().chain(&copies), now);
+        let backup = new_backup(&schedule, &name, occasion, &source.fingerprint);
+        if let Err(error) = applier.create_missing(&backup).await {
+            let message = error.refusal().ok_or(error)?;
+            not_ready = Some(NotReady { reason: reason::BACKUP_FAILED, message });
+        }
     }
+
+    let archive = schedule.spec.log_archive.filter(|_| !schedule.spec.suspend);
+    let goal = match (archive, &source, &patch) {
+        (None, ..) | (_, Err(_), _) => ArchiveGoal::Stop,
+        (Some(archive), Ok(Source { pods, fingerprint }), Ok(patch))
+            if status.fingerprint.is_some() =>
+        {
+            ArchiveGoal::Run(ArchiveSettings { archive, pods, patch: patch.as_ref(), fingerprint })
+        }
+        _ => ArchiveGoal::Keep,
+    };
+    let health =
+        archive::reconcile(applier, &schedule, goal, &mut status.archived_until, now).await?;
+
+    let delay = requeue_delay(&schedule, &status, now);
+    report(&context, &schedule, status, readiness(not_ready, health), now).await?;
     // Their results are in the status by now.
     for backup in obsolete {
         applier.delete_observed::<FlinBackup>(&backup.metadata).await?;
@@ -75,8 +96,12 @@ pub async fn reconcile(
     Ok(Action::requeue(delay))
 }
 
-/// The backups of a schedule, the newest first. A cache could lack the one that was just created.
-async fn backups(client: &Client, schedule: &FlinBackupSchedule) -> Result<Vec<FlinBackup>, Error> {
+/// The backups that a schedule has created, the newest first, and the others with its label. A
+/// cache could lack the one that was just created.
+async fn backups(
+    client: &Client,
+    schedule: &FlinBackupSchedule,
+) -> Result<(Vec<FlinBackup>, Vec<FlinBackup>), Error> {
     let api =
         Api::<FlinBackup>::namespaced(client.clone(), &schedule.namespace().unwrap_or_default());
     let selector = format!("{}={}", names::LABEL_BACKUP_SCHEDULE, schedule.name_any());
@@ -84,22 +109,105 @@ async fn backups(client: &Client, schedule: &FlinBackupSchedule) -> Result<Vec<F
     let mut backups = listed
         .map_err(|source| observe::Error { kind: "FlinBackup", name: selector, source })?
         .items;
-    backups.retain(|backup| is_owned_by(backup, schedule));
-    backups.sort_by_key(|backup| Reverse(backup.creation_timestamp()));
-    Ok(backups)
+    backups.sort_by_key(|backup| Reverse((backup.creation_timestamp(), backup.name_any())));
+    Ok(backups.into_iter().partition(|backup| {
+        is_owned_by(backup, schedule)
+            && backup.phase() != TransferPhase::Skipped
+            && history::earlier_result(backup).is_none()
+    }))
 }
 
-fn new_backup(schedule: &FlinBackupSchedule, now: Timestamp) -> FlinBackup {
-    let name = format!("{}-{}", schedule.name_any(), now.strftime("%Y%m%d-%H%M"));
-    let spec = schedule.spec.clone();
-    let spec =
-        FlinBackupSpec { cluster: spec.cluster, store: spec.store, retention: spec.retention };
-    let mut backup = FlinBackup { metadata: owned_by(schedule, &name), spec, status: None };
+/// The cluster, or why it cannot be backed up.
+async fn find_source(
+    context: &Context,
+    schedule: &FlinBackupSchedule,
+) -> Result<Result<Source, String>, Error> {
+    let (namespace, cluster) = (schedule.namespace().unwrap_or_default(), &schedule.spec.cluster);
+    let pods = match context.find_cluster(&namespace, cluster).await? {
+        Ok(pods) => pods,
+        Err(problem) => return Ok(Err(problem)),
+    };
+    let found = fingerprint(&context.operator.client, &pods.cluster, &schedule.spec.store).await?;
+    let missing = || format!("Secret {} has no password yet", names::internal_secret(cluster));
+    Ok(found.map(|fingerprint| Source { pods, fingerprint }).ok_or_else(missing))
+}
+
+/// The name has the minute, or the second if that is taken. There is no room for a longer one.
+fn backup_name<'a>(
+    schedule: &FlinBackupSchedule,
+    mut existing: impl Iterator<Item = &'a FlinBackup>,
+    now: Timestamp,
+) -> String {
+    let named = |format: &str| format!("{}-{}", schedule.name_any(), now.strftime(format));
+    let name = named("%Y%m%d-%H%M");
+    if existing.any(|backup| backup.name_any() == name) { named("%y%m%d-%H%M%S") } else { name }
+}
+
+/// Only a backup that is due has the retention: the others may follow an accident or a mistake.
+fn new_backup(
+    schedule: &FlinBackupSchedule,
+    name: &str,
+    occasion: Occasion,
+    fingerprint: &str,
+) -> FlinBackup {
+    let of_schedule = schedule.spec.clone();
+    let spec = FlinBackupSpec {
+        cluster: of_schedule.cluster,
+        store: of_schedule.store,
+        retention: of_schedule.retention.filter(|_| occasion == Occasion::Due),
+        deadline_seconds: of_schedule.deadline_seconds,
+        pod_template: of_schedule.pod_template,
+    };
+    let mut backup = FlinBackup { metadata: owned_by(schedule, name), spec, status: None };
     backup.labels_mut().insert(names::LABEL_BACKUP_SCHEDULE.to_owned(), schedule.name_any());
     if let Some(class) = schedule.labels().get(names::LABEL_OPERATOR_CLASS) {
         backup.labels_mut().insert(names::LABEL_OPERATOR_CLASS.to_owned(), class.clone());
     }
+    backup.annotations_mut().extend(labels([(history::ANNOTATION_FINGERPRINT, fingerprint)]));
+    let has_count = of_schedule.retention.is_some_and(|retention| retention.count.is_some());
+    if occasion == Occasion::Extra && has_count {
+        backup.annotations_mut().extend(labels([(history::ANNOTATION_EXTRA, "true")]));
+    }
     backup
+}
+
+/// The condition Ready, and whether it deserves a warning.
+fn readiness(not_ready: Option<NotReady>, archive: ArchiveHealth) -> (ConditionState, bool) {
+    let behind = |message: String| ConditionState::new(False, reason::ARCHIVE_BEHIND, message);
+    match (not_ready, archive) {
+        (Some(NotReady { reason, message }), _) => {
+            let is_warning = [reason::BACKUP_FAILED, reason::INVALID_SPEC].contains(&reason);
+            (ConditionState::new(False, reason, message), is_warning)
+        }
+        (None, ArchiveHealth::Behind(problem)) => (behind(problem), true),
+        (None, ArchiveHealth::Starting) => (behind("the archive is starting".to_owned()), false),
+        (None, ArchiveHealth::Fine) => {
+            (ConditionState::new(True, reason::SETTLED, "the last backup succeeded"), false)
+        }
+    }
+}
+
+/// Writes the status if it has changed, and warns of a new problem.
+async fn report(
+    context: &Context,
+    schedule: &FlinBackupSchedule,
+    mut status: FlinBackupScheduleStatus,
+    (ready, is_warning): (ConditionState, bool),
+    now: Timestamp,
+) -> Result<(), Error> {
+    let ready =
+        ready.condition(condition::READY, &status.conditions, status.observed_generation, now);
+    let is_new = status.conditions.iter().all(|prior| prior.message != ready.message);
+    status.conditions = vec![ready.clone()];
+    if schedule.status.as_ref() != Some(&status) {
+        context
+            .write_status(FlinBackupSchedule { status: Some(status), ..schedule.clone() })
+            .await?;
+    }
+    if is_warning && is_new {
+        context.warn(schedule, &ready.reason, &ready.message).await;
+    }
+    Ok(())
 }
 
 /// Until the next backup is due, or the archive has made three rounds. It ends a little late, so

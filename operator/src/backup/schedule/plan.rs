@@ -1,4 +1,4 @@
-//! Decides what a schedule does, as a pure function of its backups and the time.
+//! Decides what a schedule does, as a pure function of its backups, its settings and the time.
 
 use flin_crds::{FlinBackup, FlinBackupSchedule, FlinBackupScheduleStatus, TransferPhase, reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -6,34 +6,49 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::cron;
+use crate::backup::history::ANNOTATION_FINGERPRINT;
 use crate::collection::NotReady;
 
 /// The most finished FlinBackups of a schedule. The store keeps what the retention says.
 const HISTORY_MAX: usize = 3;
+/// The bounds of the time between attempts at a backup that a restore cannot do without.
+const RETRY_SECONDS_MIN: i64 = 30;
+const RETRY_SECONDS_MAX: i64 = 3600;
+
+pub(super) struct PlanInput<'a> {
+    pub(super) schedule: &'a FlinBackupSchedule,
+    /// Its backups, from new to old.
+    pub(super) backups: &'a [FlinBackup],
+    /// The fingerprint of the present settings, or why the cluster is not available.
+    pub(super) fingerprint: Result<&'a str, &'a str>,
+    /// What is wrong with `spec.podTemplate`.
+    pub(super) invalid_template: Option<&'a String>,
+    pub(super) now: Timestamp,
+}
+
+/// Why a backup starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// It is the first one. The schedule may have been created again after an accident.
+    First,
+    /// Its time has come.
+    Due,
+    /// The settings have changed, or the last attempt with them has failed.
+    Extra,
+}
 
 pub(super) struct Plan<'a> {
-    pub(super) starts_backup: bool,
+    pub(super) start: Option<Occasion>,
     pub(super) obsolete: Vec<&'a FlinBackup>,
-    /// The new status, except for archive and conditions.
+    /// The new status, except for conditions and the progress of the archive.
     pub(super) status: FlinBackupScheduleStatus,
     pub(super) not_ready: Option<NotReady>,
 }
 
-/// Plans for a schedule whose `backups` are sorted from new to old. Missed times lead to one backup.
-pub(super) fn plan<'a>(
-    schedule: &FlinBackupSchedule,
-    backups: &'a [FlinBackup],
-    cluster_problem: Option<&String>,
-    now: Timestamp,
-) -> Plan<'a> {
-    let (spec, mut status) = (&schedule.spec, schedule.status.clone().unwrap_or_default());
-    status.observed_generation = schedule.metadata.generation;
-    let created = backups.first().and_then(ResourceExt::creation_timestamp);
-    status.last_schedule_time = status.last_schedule_time.max(created);
-    let results =
-        backups.iter().filter_map(|backup| backup.status.as_ref()?.transfer.backup.clone());
-    status.last_backup = results.chain(status.last_backup).max_by_key(|backup| backup.time.0);
-
+/// Missed times lead to one backup.
+pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
+    let PlanInput { schedule, backups, now, .. } = *input;
+    let (spec, mut status) = (&schedule.spec, input.status_with_results());
     let due = match &status.last_schedule_time {
         Some(last) => cron::next_after(&spec.schedule, last.0),
         None => cron::next_after(&spec.schedule, now)
@@ -41,43 +56,112 @@ pub(super) fn plan<'a>(
     };
     status.next_schedule_time = due.as_ref().ok().filter(|_| !spec.suspend).copied().map(Time);
     let is_due = status.next_schedule_time.as_ref().is_some_and(|due| due.0 <= now);
-    let obstacle = match (due, cluster_problem) {
-        (Err(error), _) => Some((
+    let obstacle = match (due, input.invalid_template, input.fingerprint) {
+        (Err(error), ..) => Some((
             reason::INVALID_SPEC,
             format!("spec.schedule needs five fields such as \"0 3 * * *\": {error}"),
         )),
+        (_, Some(invalid), _) => Some((reason::INVALID_SPEC, format!("spec.{invalid}"))),
         _ if spec.suspend => Some((reason::SUSPENDED, "spec.suspend is set".to_owned())),
-        (_, problem) => problem.map(|problem| (reason::CLUSTER_NOT_AVAILABLE, problem.clone())),
+        (.., Err(problem)) => Some((reason::CLUSTER_NOT_AVAILABLE, problem.to_owned())),
+        _ => None,
     };
-    // A backup with a mistyped Secret or claim never ends, so a correction replaces it.
-    let is_outdated =
-        |backup: &&FlinBackup| !backup.is_finished() && backup.spec.store != spec.store;
-    let is_idle = backups.iter().all(|backup| backup.is_finished() || is_outdated(&backup));
-    let replaces_newest = backups.first().as_ref().is_some_and(is_outdated);
-    let starts_backup = (is_due || replaces_newest) && obstacle.is_none() && is_idle;
-    let replaced = backups.iter().skip(1).filter(is_outdated);
+
+    let is_idle = backups.iter().all(|backup| backup.is_finished() || input.is_outdated(backup));
+    let start = input.occasion(&status, is_due).filter(|_| obstacle.is_none() && is_idle);
     let not_ready =
-        obstacle.or_else(|| backup_problem(backups, status.last_backup.is_some(), is_due));
-    let count = spec.retention.and_then(|retention| usize::try_from(retention.count?).ok());
-    let history = count.unwrap_or(HISTORY_MAX).clamp(1, HISTORY_MAX);
+        obstacle.or_else(|| backup_problem(backups, status.fingerprint.is_some(), is_due));
     Plan {
-        starts_backup,
-        obsolete: backups
-            .iter()
-            .filter(|backup| backup.is_finished())
-            .skip(history)
-            .chain(replaced)
-            .collect(),
+        start,
+        obsolete: input.obsolete(),
         status,
         not_ready: not_ready.map(|(reason, message)| NotReady { reason, message }),
     }
 }
 
+impl<'a> PlanInput<'a> {
+    fn status_with_results(&self) -> FlinBackupScheduleStatus {
+        let mut status = self.schedule.status.clone().unwrap_or_default();
+        status.observed_generation = self.schedule.metadata.generation;
+        let created = self.backups.first().and_then(ResourceExt::creation_timestamp);
+        status.last_schedule_time = status.last_schedule_time.max(created);
+        let results = self
+            .backups
+            .iter()
+            .filter_map(|backup| backup.status.as_ref()?.transfer.backup.clone());
+        status.last_backup = results.chain(status.last_backup).max_by_key(|backup| backup.time.0);
+
+        if let Ok(fingerprint) = self.fingerprint {
+            if status.fingerprint.as_deref() != Some(fingerprint) {
+                (status.fingerprint, status.archived_until) = (None, None);
+            }
+            // A restore takes the newest backup, so those from before a change that was undone do
+            // not count.
+            let mut current = self.backups.iter().take_while(|backup| self.is_current(backup));
+            if current.any(|backup| backup.phase() == TransferPhase::Succeeded) {
+                status.fingerprint = Some(fingerprint.to_owned());
+            }
+        }
+        status.archived_until = self.schedule.spec.log_archive.and(status.archived_until);
+        status
+    }
+
+    fn occasion(&self, status: &FlinBackupScheduleStatus, is_due: bool) -> Option<Occasion> {
+        if is_due {
+            let is_first = status.last_schedule_time.is_none();
+            return Some(if is_first { Occasion::First } else { Occasion::Due });
+        }
+        let lacks_backup = status.fingerprint.is_none();
+        let is_needed = match self.backups.first() {
+            Some(newest) if newest.phase() != TransferPhase::Succeeded => {
+                self.is_outdated(newest) || (lacks_backup && self.may_retry(status, newest))
+            }
+            _ => lacks_backup,
+        };
+        is_needed.then_some(Occasion::Extra)
+    }
+
+    /// The pause is as long as the schedule had not been ready before, so it doubles each time.
+    fn may_retry(&self, status: &FlinBackupScheduleStatus, failed: &FlinBackup) -> bool {
+        let created = failed.creation_timestamp().map_or(self.now, |time| time.0).as_second();
+        let since = status.conditions.first().map(|ready| ready.last_transition_time.0.as_second());
+        let pause =
+            (created - since.unwrap_or(created)).clamp(RETRY_SECONDS_MIN, RETRY_SECONDS_MAX);
+        self.now.as_second() >= created + pause
+    }
+
+    /// Whether a backup has the present fingerprint, as far as that is known.
+    fn is_current(&self, backup: &FlinBackup) -> bool {
+        let own = backup.annotations().get(ANNOTATION_FINGERPRINT).map(String::as_str);
+        self.fingerprint.ok().is_none_or(|present| own == Some(present))
+    }
+
+    /// A backup with a mistyped Secret or too few resources does not succeed, so a correction
+    /// replaces it.
+    fn is_outdated(&self, backup: &FlinBackup) -> bool {
+        let (own, present) = (&backup.spec, &self.schedule.spec);
+        !self.is_current(backup)
+            || own.store != present.store
+            || own.pod_template != present.pod_template
+            || own.deadline_seconds != present.deadline_seconds
+    }
+
+    fn obsolete(&self) -> Vec<&'a FlinBackup> {
+        let retention = self.schedule.spec.retention;
+        let count = retention.and_then(|retention| usize::try_from(retention.count?).ok());
+        let history = count.unwrap_or(HISTORY_MAX).clamp(1, HISTORY_MAX);
+        let old = self.backups.iter().filter(|backup| backup.is_finished()).skip(history);
+        let earlier = self.backups.iter().skip(1);
+        old.chain(earlier.filter(|one| !one.is_finished() && self.is_outdated(one))).collect()
+    }
+}
+
 fn backup_problem(
     backups: &[FlinBackup],
-    has_succeeded: bool,
+    has_backup: bool,
     is_due: bool,
 ) -> Option<(&'static str, String)> {
+    const MISSING: &str = "no backup has succeeded with the present cluster, store and Secrets";
     let describe = |backup: &FlinBackup| {
         let message = backup.status.as_ref().map_or("it is new", |status| &status.transfer.message);
         format!("FlinBackup {}: {message}", backup.name_any())
@@ -87,10 +171,9 @@ fn backup_problem(
         (Some(last), _) if last.phase() == TransferPhase::Failed => {
             Some((reason::BACKUP_FAILED, describe(last)))
         }
-        (_, Some(running)) if is_due || !has_succeeded => {
+        (_, Some(running)) if is_due || !has_backup => {
             Some((reason::WAITING_FOR_BACKUP, describe(running)))
         }
-        _ => (!has_succeeded)
-            .then(|| (reason::WAITING_FOR_BACKUP, "no backup has succeeded yet".to_owned())),
+        _ => (!has_backup).then(|| (reason::WAITING_FOR_BACKUP, MISSING.to_owned())),
     }
 }

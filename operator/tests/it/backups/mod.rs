@@ -1,8 +1,12 @@
 //! Backups, schedules and restores. The tests play the controller of Jobs and the kubelet.
 
+mod pods;
+mod recreated;
 mod restores;
 mod schedules;
+mod settings;
 mod single;
+mod stalls;
 
 use std::sync::Arc;
 
@@ -32,6 +36,15 @@ fn container(workload: &Value) -> &Value {
     &workload["spec"]["template"]["spec"]["containers"][0]
 }
 
+fn variable<'a>(workload: &'a Value, name: &str) -> Option<&'a Value> {
+    container(workload)["env"].as_array()?.iter().find(|one| one["name"] == name)
+}
+
+/// Checks that the Job of a backup neither deletes nor displaces others.
+fn assert_is_extra(job: &Value) {
+    assert_eq!(container(job)["args"], json!(["create", format!("--name=gap-{}", name(job))]));
+}
+
 impl TestCluster {
     /// Starts nodes that can be backed up and restored.
     async fn with_backups(self) -> Self {
@@ -54,9 +67,8 @@ impl TestCluster {
     }
 
     fn put_task_pod(&self, owner: &Value, state: Value) {
-        let labels = &owner["spec"]["template"]["metadata"]["labels"];
-        let metadata =
-            json!({"labels": labels, "ownerReferences": [{"uid": owner["metadata"]["uid"]}]});
+        let mut metadata = owner["spec"]["template"]["metadata"].clone();
+        metadata["ownerReferences"] = json!([{"uid": owner["metadata"]["uid"]}]);
         let status = json!({"containerStatuses": [{"name": "flin", "state": state}]});
         self.api.put(POD, json!({"metadata": metadata, "status": status}));
     }
@@ -74,9 +86,25 @@ impl TestCluster {
         );
         let condition =
             json!({"type": if code == 0 { "Complete" } else { "Failed" }, "status": "True"});
-        self.api.change(&format!("{JOBS}/{}", name(&job)), |job| {
+        self.set_job_condition(condition);
+    }
+
+    fn set_job_condition(&self, condition: Value) {
+        self.api.change(&format!("{JOBS}/{}", name(&self.only(JOBS))), |job| {
             job["status"] = json!({"conditions": [condition]})
         });
+    }
+
+    fn exceed_deadline(&self) {
+        let reason = "DeadlineExceeded";
+        self.set_job_condition(json!({"type": "Failed", "status": "True", "reason": reason}));
+    }
+
+    /// Kubernetes warns about `object`.
+    fn put_warning(&self, object: &Value, message: &str) {
+        let event =
+            json!({"involvedObject": {"uid": object["metadata"]["uid"]}, "message": message});
+        self.api.put(&format!("/api/v1/namespaces/flin/events/{}", name(object)), event);
     }
 
     fn remove_job(&self) {

@@ -89,3 +89,39 @@ async fn failed_restore_starts_again_after_a_correction_once_its_pod_is_gone() {
     test.passes(1).await;
     assert_eq!(container(&test.only(JOBS))["args"][1], "other");
 }
+
+async fn restoring(mut from: Value) -> TestCluster {
+    from["store"] = store();
+    let spec = json!({"storage": {"size": "2Gi"}, "bootstrap": {"restoreFrom": from}});
+    TestCluster::with_spec(spec).with_backups().await
+}
+
+#[tokio::test]
+async fn scratch_volume_has_a_request_and_a_limit() {
+    for (fields, request, limit) in
+        [(json!({}), "1Gi", "20Gi"), (json!({"scratchSize": "70Gi"}), "70Gi", "70Gi")]
+    {
+        let job = restoring(fields).await.only(JOBS);
+        let resources = &container(&job)["resources"];
+        assert_eq!(resources["requests"]["ephemeral-storage"], request);
+        assert_eq!(resources["limits"]["ephemeral-storage"], limit);
+        assert_eq!(job["spec"]["template"]["spec"]["volumes"][0]["emptyDir"]["sizeLimit"], limit);
+    }
+}
+
+#[tokio::test]
+async fn refused_pod_of_a_restore_is_reported_once_and_named_after_the_deadline() {
+    let template = json!({"metadata": {"labels": {"team": "shop"}}});
+    let test = restoring(json!({"deadlineSeconds": 90, "podTemplate": template})).await;
+    assert_eq!(test.only(JOBS)["spec"]["template"]["metadata"]["labels"]["team"], "shop");
+    test.put_warning(&test.only(JOBS), "denied by policy");
+    test.api.events();
+    test.passes(2).await;
+    assert_eq!(test.api.events(), ["RestoreStalled"]);
+
+    test.exceed_deadline();
+    test.passes(2).await;
+    let message = test.condition("Ready").message;
+    assert!(message.contains("after 90 s (deadlineSeconds): denied by policy"), "{message}");
+    test.assert_at_rest().await;
+}

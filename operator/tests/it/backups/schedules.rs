@@ -2,22 +2,27 @@ use flin_operator::backup::{Context, schedule};
 
 use super::*;
 
-const SCHEDULE: &str = "/apis/flin.io/v1alpha1/namespaces/flin/flinbackupschedules/nightly";
-const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/flin/deployments";
+pub(super) const SCHEDULE: &str =
+    "/apis/flin.io/v1alpha1/namespaces/flin/flinbackupschedules/nightly";
+pub(super) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/flin/deployments";
 
 /// A schedule for 03:00, whose first backup has succeeded at noon of March 1.
-async fn scheduled() -> TestCluster {
-    let test = TestCluster::new().with_backups().await;
-    let spec = json!({"cluster": "demo", "schedule": "0 3 * * *", "store": store()});
+pub(super) async fn scheduled() -> TestCluster {
+    schedule_in(TestCluster::new().with_backups().await, json!({"store": store()})).await
+}
+
+pub(super) async fn schedule_in(test: TestCluster, mut spec: Value) -> TestCluster {
+    spec["cluster"] = json!("demo");
+    spec["schedule"] = json!("0 3 * * *");
     test.api.put(SCHEDULE, json!({"spec": spec}));
     assert_eq!(pass(&test, "01T12:00").await, "WaitingForBackup");
     finish(&test, json!({"phase": "Succeeded", "backup": result("2026-03-01T12:00:05Z")}));
-    assert_eq!(pass(&test, "01T12:01").await, "Settled");
+    pass(&test, "01T12:01").await;
     test
 }
 
 /// A pass on a day of March. Returns the reason of the condition Ready.
-async fn pass(test: &TestCluster, time: &str) -> Value {
+pub(super) async fn pass(test: &TestCluster, time: &str) -> Value {
     let now = format!("2026-03-{time}:00Z");
     let context = Context::new(&test.context);
     schedule::reconcile(test.resource(SCHEDULE), context, now.parse().expect("a time"))
@@ -32,16 +37,16 @@ async fn pass(test: &TestCluster, time: &str) -> Value {
     test.field(SCHEDULE, "/status/conditions/0/reason")
 }
 
-fn backups(test: &TestCluster) -> Vec<String> {
+pub(super) fn backups(test: &TestCluster) -> Vec<String> {
     test.api.all(BACKUPS).iter().map(|backup| name(backup).to_owned()).collect()
 }
 
-fn finish(test: &TestCluster, status: Value) {
+pub(super) fn finish(test: &TestCluster, status: Value) {
     let newest = backups(test).pop().expect("there is a backup");
     test.api.change(&format!("{BACKUPS}/{newest}"), |backup| backup["status"] = status);
 }
 
-fn set(test: &TestCluster, field: &str, value: Value) {
+pub(super) fn set(test: &TestCluster, field: &str, value: Value) {
     test.api.change(SCHEDULE, |schedule| schedule["spec"][field] = value);
 }
 
@@ -49,7 +54,7 @@ fn set(test: &TestCluster, field: &str, value: Value) {
 async fn backups_never_overlap_and_missed_times_lead_to_one() {
     let test = scheduled().await;
     test.api.writes();
-    pass(&test, "02T02:59").await;
+    assert_eq!(pass(&test, "02T02:59").await, "Settled");
     assert_eq!(test.api.writes(), [""; 0]);
     assert_eq!(pass(&test, "02T03:00").await, "Settled");
     assert_eq!(pass(&test, "05T08:00").await, "WaitingForBackup");
@@ -109,5 +114,5 @@ async fn changed_store_replaces_an_unfinished_backup() {
     for time in ["02T03:00", "02T03:01", "02T03:02"] {
         pass(&test, time).await;
     }
-    assert_eq!(backups(&test), ["nightly-20260301-1200", "nightly-20260302-0301"]);
+    assert_eq!(backups(&test), ["nightly-20260301-1200", "nightly-260302-030000"]);
 }

@@ -5,14 +5,14 @@ use jiff::Timestamp;
 
 use super::*;
 
-const BACKUP: &str = "/apis/flin.io/v1alpha1/namespaces/flin/flinbackups/manual";
+pub(super) const BACKUP: &str = "/apis/flin.io/v1alpha1/namespaces/flin/flinbackups/manual";
 
-fn create(test: &TestCluster, store: Value) {
+pub(super) fn create(test: &TestCluster, store: Value) {
     let spec = json!({"cluster": "demo", "store": store, "retention": {"count": 2, "days": 7}});
     test.api.put(BACKUP, json!({"spec": spec}));
 }
 
-async fn pass(test: &TestCluster) -> TransferStatus {
+pub(super) async fn pass(test: &TestCluster) -> TransferStatus {
     let context = Context::new(&test.context);
     single::reconcile(test.resource(BACKUP), context, Timestamp::now())
         .await
@@ -72,9 +72,7 @@ async fn job_gets_retention_bucket_and_only_the_named_credentials() {
     let arguments =
         json!(["create", format!("--name={}", name(&job)), "--keep=2", "--keep-for=7d"]);
     assert_eq!(container(&job)["args"], arguments);
-    let variable = |name: &str| {
-        container(&job)["env"].as_array().unwrap().iter().find(|one| one["name"] == name)
-    };
+    let variable = |name: &str| variable(&job, name);
     assert_eq!(variable("FLIN_BACKUP_STORE").unwrap()["value"], "s3://b/daily");
     assert_eq!(variable("AWS_ENDPOINT_URL").unwrap()["value"], "http://s3.invalid");
     assert_eq!(variable("AWS_ACCESS_KEY_ID").unwrap()["valueFrom"]["secretKeyRef"]["name"], "keys");

@@ -106,21 +106,24 @@ fn logs_have_warnings_and_crashes_of_this_cluster_in_order() {
 }
 
 #[test]
-fn backup_takes_store_and_class_of_the_schedule_but_not_its_retention() {
+fn backup_takes_store_pod_and_class_of_the_schedule_but_not_its_retention() {
     let namespace = Namespace::new();
     assert!(namespace.run("backup").unwrap_err().contains("has no FlinBackupSchedule"));
     let labels = json!({"flin.io/operator-class": "canary"});
     let schedule = |name| {
         json!({
             "metadata": {"name": name, "labels": labels},
-            "spec": {"cluster": "demo", "store": name, "retention": {}},
+            "spec": {"cluster": "demo", "store": name, "podTemplate": name, "retention": {}},
         })
     };
     namespace.list("get-flinbackupschedules", json!([schedule("daily"), schedule("weekly")]));
     assert!(namespace.run("backup").unwrap_err().contains("daily, weekly"));
     namespace.run("backup --schedule weekly").unwrap();
     let backup: Value = serde_json::from_str(&namespace.read("created")).unwrap();
-    assert_eq!(backup["spec"], json!({"cluster": "demo", "store": "weekly"}));
+    assert_eq!(
+        backup["spec"],
+        json!({"cluster": "demo", "store": "weekly", "podTemplate": "weekly"})
+    );
     assert_eq!(backup["metadata"]["labels"], labels);
 }
 

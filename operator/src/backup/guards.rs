@@ -1,0 +1,68 @@
+//! What `podTemplate` must not change in the pod of a backup, an archive or a restore.
+
+use flin_crds::PodTemplate;
+use serde_json::Value;
+
+use super::pod::{CONTAINER, DIRECTORY_SCRATCH, DIRECTORY_STORE, KEYS_S3};
+use crate::pod_template::PodPatch;
+use crate::pod_template::guards::{check_mounts, check_unset, check_volumes, elements, name};
+
+/// Fields of the pod that cannot be set, each with the reason.
+const POD_FIELDS: [(&str, &str); 4] = [
+    ("restartPolicy", "the operator retries"),
+    ("activeDeadlineSeconds", "use deadlineSeconds"),
+    ("enableServiceLinks", "the program would take the variables for options"),
+    ("ephemeralContainers", "use kubectl debug"),
+];
+/// Fields of the container that cannot be set, each with the reason.
+const CONTAINER_FIELDS: [(&str, &str); 4] = [
+    ("image", "it is that of the nodes"),
+    ("command", "the operator sets it"),
+    ("args", "the operator sets them"),
+    ("terminationMessagePath", "the operator reads the result there"),
+];
+/// The variables that choose cluster, store and passphrase. With others than those of the spec,
+/// the status would describe backups that a restore does not find.
+const VARIABLES: [&str; 10] = [
+    "FLIN_ADDRESS",
+    "FLIN_USER",
+    "FLIN_PASSWORD",
+    "FLIN_CLIENT_PASSWORD_FILE",
+    "FLIN_CA_FILE",
+    "FLIN_BACKUP_STORE",
+    "FLIN_BACKUP_KEY",
+    "FLIN_BACKUP_SCRATCH",
+    "FLIN_BACKUP_RESULT_FILE",
+    "AWS_ENDPOINT_URL",
+];
+const VOLUMES: [&str; 3] = ["backups", "scratch", "credentials"];
+const DIRECTORIES: [&str; 3] = [DIRECTORY_STORE, DIRECTORY_SCRATCH, "/etc/flin/credentials"];
+
+/// Checks a patch. The error names the first field that is unknown, malformed or protected.
+pub(super) fn parse(template: Option<&PodTemplate>) -> Result<Option<PodPatch>, String> {
+    template.map_or(Ok(None), |template| PodPatch::parse_with(template, check_pod))
+}
+
+fn check_pod(pod: &Value) -> Result<(), String> {
+    check_unset(pod, &POD_FIELDS)?;
+    check_volumes(pod, &VOLUMES)?;
+    elements(&pod["containers"]).try_for_each(|container| {
+        let checked = check_container(container);
+        checked.map_err(|problem| format!("containers[{}].{problem}", name(container)))
+    })
+}
+
+fn check_container(container: &Value) -> Result<(), String> {
+    if name(container) != CONTAINER {
+        return Err(format!(
+            "name must be {CONTAINER}: put a sidecar into initContainers with restartPolicy \
+             Always, so that it ends with the Job"
+        ));
+    }
+    check_unset(container, &CONTAINER_FIELDS)?;
+    let is_protected = |variable: &&str| VARIABLES.contains(variable) || KEYS_S3.contains(variable);
+    if let Some(variable) = elements(&container["env"]).map(name).find(is_protected) {
+        return Err(format!("env[{variable}] cannot be set: it follows from cluster and store"));
+    }
+    check_mounts(container, &DIRECTORIES)
+}

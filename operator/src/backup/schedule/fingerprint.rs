@@ -1,0 +1,62 @@
+//! Sums up what a restore depends on: the id of the cluster, the place of the store, its
+//! passphrase and its keys.
+//!
+//! The result is public, so it is an HMAC. Its key is the operator's random password for the
+//! cluster, whose readers can read all data anyway. Resource versions would not do: they also
+//! change with the labels and annotations of a Secret.
+
+use flin_crds::{BackupStore, FlinCluster, names};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
+use kube::{Client, ResourceExt};
+use ring::hmac;
+use serde_json::{Value, json};
+
+use crate::backup::pod::{KEY_PASSPHRASE, KEYS_S3};
+use crate::observe::{Error, read};
+use crate::secrets::text;
+
+const FINGERPRINT_BYTES: usize = 16;
+
+/// The fingerprint; `None` while the cluster lacks the operator's password.
+pub(super) async fn fingerprint(
+    client: &Client,
+    cluster: &FlinCluster,
+    store: &BackupStore,
+) -> Result<Option<String>, Error> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    let at = (client, namespace.as_str());
+    let internal =
+        read::<Secret>(at, "Secret", names::internal_secret(&cluster.name_any())).await?;
+    let Some(key) = internal.as_ref().and_then(|one| text(one, names::SECRET_OPERATOR_PASSWORD))
+    else {
+        return Ok(None);
+    };
+
+    let credentials = store.s3.as_ref().and_then(|s3| s3.credentials_secret_name.as_ref());
+    let parts = json!([
+        cluster.status.as_ref().and_then(|status| Some(&status.bootstrap.as_ref()?.cluster_id)),
+        store.s3,
+        claim_uid(at, store).await?,
+        store.path.as_deref().map(|path| path.trim_end_matches('/')),
+        values(at, store.encryption_secret_name.as_ref(), &[KEY_PASSPHRASE]).await?,
+        values(at, credentials, &KEYS_S3).await?,
+    ]);
+    let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes());
+    let tag = hmac::sign(&key, parts.to_string().as_bytes());
+    Ok(Some(hex::encode(&tag.as_ref()[..FINGERPRINT_BYTES])))
+}
+
+/// A claim that is made anew under the same name is empty.
+async fn claim_uid(at: (&Client, &str), store: &BackupStore) -> Result<Value, Error> {
+    let Some(volume) = &store.volume else { return Ok(Value::Null) };
+    let name = volume.claim_name.clone();
+    let claim = read::<PersistentVolumeClaim>(at, "PersistentVolumeClaim", name).await?;
+    Ok(json!([volume.claim_name, claim.and_then(|claim| claim.metadata.uid)]))
+}
+
+/// The values of `keys`, with null for each that is missing.
+async fn values(at: (&Client, &str), name: Option<&String>, keys: &[&str]) -> Result<Value, Error> {
+    let Some(name) = name else { return Ok(Value::Null) };
+    let secret = read::<Secret>(at, "Secret", name.clone()).await?;
+    Ok(keys.iter().map(|key| json!(secret.as_ref().and_then(|one| text(one, key)))).collect())
+}
