@@ -107,6 +107,45 @@ tests:
         exp_samples:
           - {labels: '{flin_cluster="old"}', value: 1}
           - {labels: '{flin_cluster="failed"}', value: 1}
+  - name: FlinBackupStalled
+    interval: 1m
+    input_series:
+      - {series: 'flin_operator_backup_next_timestamp_seconds{schedule="first-hangs"}', values: 90000x180}
+      - {series: 'flin_operator_backup_next_timestamp_seconds{schedule="first-is-slow"}', values: 90000x180}
+      - {series: 'flin_operator_backup_last_success_timestamp_seconds{schedule="first-is-slow"}', values: _x100 6000x80}
+      - {series: 'flin_operator_backup_next_timestamp_seconds{schedule="new-store"}', values: 90000x180}
+      - {series: 'flin_operator_backup_last_success_timestamp_seconds{schedule="new-store"}', values: 0x180}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="new-store", reason="WaitingForBackup"}', values: 0x90 stale}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="new-store", reason="BackupFailed"}', values: _x90 0x90}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="mistyped", reason="InvalidSpec"}', values: 0x180}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="suspended", reason="Suspended"}', values: 0x180}
+      - {series: 'flin_operator_backup_next_timestamp_seconds{schedule="healthy"}', values: 90000x180}
+      - {series: 'flin_operator_backup_last_success_timestamp_seconds{schedule="healthy"}', values: 0x180}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="healthy", reason="Settled"}', values: 1x180}
+    promql_expr_test:
+      - expr: count by (schedule) (ALERTS{alertname="FlinBackupStalled", alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{schedule="first-hangs"}', value: 1}
+          - {labels: '{schedule="new-store"}', value: 1}
+          - {labels: '{schedule="mistyped"}', value: 1}
+  - name: FlinArchiveBehind
+    interval: 1m
+    input_series:
+      - {series: 'flin_operator_backup_archive_timestamp_seconds{schedule="stopped"}', values: 0x60}
+      - {series: 'flin_operator_backup_archive_timestamp_seconds{schedule="current"}', values: 0+60x60}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="never-started", reason="ArchiveBehind"}', values: 0x60}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="restarting", reason="ArchiveBehind"}', values: _x55 0x5}
+      - {series: 'flin_operator_backup_archive_timestamp_seconds{schedule="suspended"}', values: 0x60}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="suspended", reason="Suspended"}', values: 0x60}
+      - {series: 'flin_operator_backup_archive_timestamp_seconds{schedule="hibernated"}', values: 0x60}
+      - {series: 'flin_operator_backup_schedule_ready{schedule="hibernated", reason="ClusterNotAvailable"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (schedule) (ALERTS{alertname="FlinArchiveBehind", alertstate="firing"})
+        eval_time: 1h
+        exp_samples:
+          - {labels: '{schedule="stopped"}', value: 1}
+          - {labels: '{schedule="never-started"}', value: 1}
   - name: FlinDeadLetters
     interval: 1m
     input_series:

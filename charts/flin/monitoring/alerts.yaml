@@ -63,6 +63,29 @@
   labels: {severity: warning}
   annotations:
     summary: "The last backup of {{ $labels.namespace }}/{{ $labels.flin_cluster }} failed or is over BACKUP_AGE_HOURS hours old."
+- alert: FlinBackupStalled
+  # A schedule that never had a backup has no series whose age could be compared.
+  expr: |
+    max by (namespace, flin_cluster, schedule) (
+      (flin_operator_backup_next_timestamp_seconds unless on (namespace, flin_cluster, schedule) flin_operator_backup_last_success_timestamp_seconds)
+      or flin_operator_backup_schedule_ready{reason=~"WaitingForBackup|BackupFailed|InvalidSpec"}
+    )
+  for: 2h
+  labels: {severity: warning}
+  annotations:
+    summary: "FlinBackupSchedule {{ $labels.namespace }}/{{ $labels.schedule }} has waited two hours for a backup."
+- alert: FlinArchiveBehind
+  # An archive that never started has no timestamp, and one that was stopped on purpose keeps its last.
+  expr: |
+    max by (namespace, flin_cluster, schedule) (
+      time() - flin_operator_backup_archive_timestamp_seconds > 20 * 60
+      or flin_operator_backup_schedule_ready{reason="ArchiveBehind"}
+    )
+    unless on (namespace, flin_cluster, schedule) flin_operator_backup_schedule_ready{reason=~"Suspended|ClusterNotAvailable"}
+  for: 10m
+  labels: {severity: warning}
+  annotations:
+    summary: "Recent writes to {{ $labels.namespace }}/{{ $labels.flin_cluster }} are not in its log archive."
 - alert: FlinDeadLetters
   expr: |
     max by (namespace, name) (flin_operator_queue_messages{state="dead"}) > 0
