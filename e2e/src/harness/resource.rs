@@ -48,6 +48,12 @@ impl Resource {
         Ok(())
     }
 
+    /// Its status; null if it has none or does not exist.
+    pub(crate) async fn status(&self) -> Result<Value> {
+        let object = self.api.get_opt(self.name).await?;
+        Ok(object.map(|object| object.data["status"].clone()).unwrap_or_default())
+    }
+
     /// Waits until the resource is ready for its current spec, and `holds` is true of its status.
     pub(crate) async fn await_ready(
         &self,

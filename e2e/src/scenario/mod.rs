@@ -145,6 +145,12 @@ const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| backup::run(kubernetes).boxed_local(),
     },
     Scenario {
+        name: "backup-settings",
+        tier: Tier::Long,
+        about: "Secrets and store change under writes; the newest settings alone restore the last write",
+        run: |kubernetes| backup::settings::run(kubernetes).boxed_local(),
+    },
+    Scenario {
         name: "overload",
         tier: Tier::Long,
         about: "2,500 connections and 16 values of 16 MiB at once: nothing lost, no node out of memory",

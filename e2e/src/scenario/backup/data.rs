@@ -1,4 +1,4 @@
-//! The load of the backup scenario, and the reads that show all of its effects.
+//! The load of the backup scenarios, and the reads that show all of its effects.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Connection, Reply as _, Value};
+use crate::client::{Connection, Credentials, Reply as _, Value};
 use crate::harness::FlinCluster;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,9 +34,11 @@ pub(super) struct Session(Connection);
 
 impl Session {
     pub(super) async fn open(cluster: &FlinCluster) -> Result<Self> {
-        let (pod, credentials) =
-            (format!("{}-0", cluster.name), cluster.admin_credentials().await?);
-        cluster.namespace.connect(&pod, &credentials).await.map(Self)
+        Self::open_as(cluster, &cluster.admin_credentials().await?).await
+    }
+
+    pub(super) async fn open_as(cluster: &FlinCluster, credentials: &Credentials) -> Result<Self> {
+        cluster.namespace.connect(&format!("{}-0", cluster.name), credentials).await.map(Self)
     }
 
     /// Repeats the command during elections. A write that takes effect twice does so before the content is read.
@@ -109,8 +111,23 @@ impl Session {
         Ok(content)
     }
 
+    /// Checks that the reads give the replies of `expected`, and then as [`Session::check`].
+    pub(super) async fn compare(
+        &mut self,
+        written: &Written,
+        expected: &[(String, Value)],
+    ) -> Result<()> {
+        for ((read, found), (_, expected)) in self.content(written).await?.iter().zip(expected) {
+            ensure!(
+                found == expected,
+                "{read} returns {found:?} after the restore, not {expected:?}"
+            );
+        }
+        self.check(written).await
+    }
+
     /// Checks that every key has its value, and that the receipts end all their leases.
-    pub(super) async fn check(&mut self, written: &Written) -> Result<()> {
+    async fn check(&mut self, written: &Written) -> Result<()> {
         for round in 0..written.receipts.len() {
             let value = self.call(&format!("GET key{round}")).await?;
             ensure!(value.text() == Some(&round.to_string()), "key{round} is {value:?}");

@@ -2,6 +2,7 @@
 //! partitions to a moment between two known writes.
 
 mod data;
+pub(super) mod settings;
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-backup", async |namespace| {
-        let store = create_store(namespace).await?;
+        let store = create_store(namespace, "backups").await?;
         let cluster = FlinCluster::create_available(namespace, CLUSTER, small_spec()).await?;
         let mut session = Session::open(&cluster).await?;
         let schedule = Resource::new(kubernetes, &namespace.name, "FlinBackupSchedule", "yearly");
@@ -36,32 +37,30 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         await_archive(&schedule, Timestamp::now()).await?;
 
         schedule.delete().await?;
-        cluster.delete().await?;
-        let volumes = ListParams::default().labels(&format!("flin.io/cluster={CLUSTER}"));
-        let claims = namespace.api::<PersistentVolumeClaim>();
-        claims.delete_collection(&DeleteParams::default(), &volumes).await?;
+        delete_with_volumes(&cluster).await?;
 
         let mut session = Session::open(&restore(namespace, &store, moment).await?).await?;
-        for ((read, found), (_, expected)) in session.content(&written).await?.iter().zip(&expected)
-        {
-            ensure!(
-                found == expected,
-                "{read} returns {found:?} after the restore, not {expected:?}"
-            );
-        }
-        session.check(&written).await?;
+        session.compare(&written, &expected).await?;
         Ok(format!("{written}, restored from 3 nodes and 8 partitions to 2 and 5"))
     })
     .await
 }
 
-async fn create_store(namespace: &TestNamespace) -> Result<Value> {
+async fn delete_with_volumes(cluster: &FlinCluster) -> Result<()> {
+    cluster.delete().await?;
+    let volumes = ListParams::default().labels(&format!("flin.io/cluster={CLUSTER}"));
+    let claims = cluster.namespace.api::<PersistentVolumeClaim>();
+    claims.delete_collection(&DeleteParams::default(), &volumes).await?;
+    Ok(())
+}
+
+async fn create_store(namespace: &TestNamespace, name: &str) -> Result<Value> {
     let claim: PersistentVolumeClaim = serde_json::from_value(json!({
-        "metadata": {"name": "backups"},
+        "metadata": {"name": name},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     }))?;
     namespace.api().create(&PostParams::default(), &claim).await.context("create the volume")?;
-    Ok(json!({"volume": {"claimName": "backups"}, "path": "flin"}))
+    Ok(json!({"volume": {"claimName": name}, "path": "flin"}))
 }
 
 /// Writes from before the full backup until the log archive runs.
@@ -97,7 +96,7 @@ async fn moment_between_writes() -> Timestamp {
 
 async fn await_archive(schedule: &Resource, time: Timestamp) -> Result<()> {
     let until = |status: &Value| status["archivedUntil"].as_str()?.parse().ok();
-    schedule.await_ready("both writes are archived", |status| until(status) > Some(time)).await
+    schedule.await_ready("the last write is archived", |status| until(status) > Some(time)).await
 }
 
 /// Begins with a wrong name of the backup, which must keep clients away until it is corrected.

@@ -1,0 +1,165 @@
+//! Each Secret and the store of a schedule change in turn under writes. Then the cluster and the old store are
+//! deleted, and the newest settings alone restore all data up to the last write.
+//!
+//! The keys of S3 are left out, because the kind cluster has no S3 server.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
+use kube::api::{DeleteParams, Patch, PatchParams};
+use serde_json::{Value, json};
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::data::{Session, Written};
+use super::{CLUSTER, await_archive, create_store, delete_with_volumes};
+use crate::harness::{
+    FlinCluster, Kubernetes, Poll, Resource, TestNamespace, await_condition, small_spec_with,
+    with_namespace,
+};
+
+const PASSPHRASE_SECRET: &str = "passphrase";
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
+/// A kubelet may take two minutes to update the files of a Secret.
+const PASSWORD_TIMEOUT: Duration = Duration::from_secs(150);
+
+pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> {
+    with_namespace(kubernetes, "e2e-backup-settings", async |namespace| {
+        let old_store = encrypted_store(namespace, "old").await?;
+        let new_store = encrypted_store(namespace, "new").await?;
+        let secret = json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": PASSPHRASE_SECRET},
+            "stringData": {"passphrase": "the passphrase that leaked"},
+        });
+        namespace.post("api/v1/{ns}/secrets", secret).await?;
+        let cluster = FlinCluster::create_available(namespace, CLUSTER, spec()).await?;
+        let schedule = Resource::new(kubernetes, &namespace.name, "FlinBackupSchedule", "yearly");
+
+        // The connections of `default` would be closed with its old password.
+        let mut session = Session::open_as(&cluster, &cluster.user().credentials().await?).await?;
+        let is_done = Cell::new(false);
+        let changes = async {
+            change_in_turn(&cluster, &schedule, &old_store, &new_store).await?;
+            is_done.set(true);
+            anyhow::Ok(())
+        };
+        let (written, ()) = futures::try_join!(write_until(&mut session, &is_done), changes)?;
+        let last_write = Timestamp::now();
+        let expected = session.content(&written).await?;
+        await_archive(&schedule, last_write).await?;
+
+        schedule.delete().await?;
+        delete_with_volumes(&cluster).await?;
+        namespace.api::<PersistentVolumeClaim>().delete("old", &DeleteParams::default()).await?;
+
+        let mut restored = spec();
+        restored["bootstrap"] = json!({"restoreFrom": {"store": new_store, "time": "latest"}});
+        let cluster = FlinCluster::create_available(namespace, CLUSTER, restored).await?;
+        Session::open(&cluster).await?.compare(&written, &expected).await?;
+        Ok(format!("{written}, restored after new passwords, a new store and a new passphrase"))
+    })
+    .await
+}
+
+/// One node, on which an old password ends after two seconds instead of ten minutes.
+fn spec() -> Value {
+    let node = json!({"name": "node", "env": [{"name": "FLIN_SECRET_GRACE_MS", "value": "2000"}]});
+    small_spec_with(json!({
+        "replicas": 1,
+        "replicationFactor": 1,
+        "partitions": 4,
+        "podTemplate": {"spec": {"containers": [node]}},
+    }))
+}
+
+async fn encrypted_store(namespace: &TestNamespace, claim: &str) -> Result<Value> {
+    let mut store = create_store(namespace, claim).await?;
+    store["encryptionSecretName"] = json!(PASSPHRASE_SECRET);
+    Ok(store)
+}
+
+async fn write_until(session: &mut Session, is_done: &Cell<bool>) -> Result<Written> {
+    let (mut written, mut pace) = (Written::default(), interval(ROUND_INTERVAL));
+    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while !is_done.get() {
+        pace.tick().await;
+        session.write_round(&mut written).await?;
+    }
+    Ok(written)
+}
+
+async fn change_in_turn(
+    cluster: &FlinCluster,
+    schedule: &Resource,
+    old_store: &Value,
+    new_store: &Value,
+) -> Result<()> {
+    let namespace = &cluster.namespace;
+    let spec = json!({
+        "cluster": CLUSTER,
+        "schedule": "@yearly",
+        "store": old_store,
+        "logArchive": {"intervalSeconds": 1},
+    });
+    await_backup_after(schedule, "its creation", schedule.create(spec)).await?;
+
+    change_passwords(cluster).await?;
+    await_archive(schedule, Timestamp::now()).await.context("after new passwords")?;
+
+    let operator_password = change_operator_password(namespace);
+    await_backup_after(schedule, "a new password of the operator", operator_password).await?;
+
+    let store = schedule.change(json!({"store": new_store}));
+    await_backup_after(schedule, "a new store", store).await?;
+
+    let passphrase = json!({"passphrase": "the passphrase that restores"});
+    let passphrase = change_secret(namespace, PASSPHRASE_SECRET, passphrase);
+    await_backup_after(schedule, "a new passphrase", passphrase).await
+}
+
+/// Makes a change, and waits until the schedule is ready with other settings than before.
+async fn await_backup_after(
+    schedule: &Resource,
+    what: &str,
+    change: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    let before = schedule.status().await?;
+    change.await?;
+    let has_backup = |status: &Value| status["fingerprint"] != before["fingerprint"];
+    schedule.await_ready(&format!("there is a backup after {what}"), has_backup).await
+}
+
+/// Changes `client-password` and `peer-secret`, and waits until the old password has ended.
+async fn change_passwords(cluster: &FlinCluster) -> Result<()> {
+    let old = cluster.admin_credentials().await?;
+    let new = json!({
+        "client-password": "another-password",
+        "peer-secret": "another-secret-that-the-nodes-share",
+    });
+    change_secret(&cluster.namespace, &cluster.secret(), new).await?;
+    await_condition("only the new password is valid", PASSWORD_TIMEOUT, async || {
+        Session::open(cluster).await?;
+        Ok(Poll::when(Session::open_as(cluster, &old).await.is_err(), "the old one is valid too"))
+    })
+    .await
+}
+
+/// Removes the password that backups log in with, so that the operator generates another.
+async fn change_operator_password(namespace: &TestNamespace) -> Result<()> {
+    let name = format!("{CLUSTER}-internal");
+    let data = namespace.api::<Secret>().get(&name).await?.data.unwrap_or_default();
+    let state = data.get("state.json").context("the internal Secret has no state")?;
+    let mut state: Value = serde_json::from_slice(&state.0)?;
+    state["operatorPassword"] = json!("");
+    change_secret(namespace, &name, json!({"state.json": state.to_string()})).await
+}
+
+async fn change_secret(namespace: &TestNamespace, name: &str, values: Value) -> Result<()> {
+    let patch = Patch::Merge(json!({"stringData": values}));
+    let patched = namespace.api::<Secret>().patch(name, &PatchParams::default(), &patch).await;
+    patched.map(drop).with_context(|| format!("change Secret {name}"))
+}
