@@ -67,6 +67,9 @@ pub enum Denial {
     /// A key, queue or topic.
     #[error("no permissions to access the '{}' key", shown(.0))]
     Key(Bytes),
+    /// Some of the keys that a flush would remove.
+    #[error("no permissions to write all keys, which the '{0}' command needs")]
+    AllKeys(&'static str),
     /// A channel, or a pattern of channels.
     #[error("no permissions to access the '{}' channel", shown(.0))]
     Channel(Bytes),
@@ -77,7 +80,7 @@ impl Denial {
     pub fn reason(&self) -> &'static str {
         match self {
             Denial::Command(_) => "command",
-            Denial::Key(_) => "key",
+            Denial::Key(_) | Denial::AllKeys(_) => "key",
             Denial::Channel(_) => "channel",
         }
     }
@@ -86,6 +89,7 @@ impl Denial {
     pub fn object(&self) -> String {
         match self {
             Denial::Command(name) => (*name).to_owned(),
+            Denial::AllKeys(_) => "*".to_owned(),
             Denial::Key(name) | Denial::Channel(name) => shown(name),
         }
     }

@@ -44,6 +44,20 @@ pub fn keys_of(command: &CommandInfo, request: &[Bytes]) -> impl Iterator<Item =
     listed.zip([first].into_iter().chain(std::iter::repeat(others))).chain(destinations)
 }
 
+/// Whether the reply has values although Redis lists the command as one that only writes.
+pub(crate) fn returns_values(command: &CommandInfo, request: &[Bytes]) -> bool {
+    match command.name.as_str() {
+        "xautoclaim" | "xclaim" => {
+            !request.iter().skip(6).any(|word| word.eq_ignore_ascii_case(b"justid"))
+        }
+        "zadd" => {
+            let option = |word: &Bytes| one_of(&["nx", "xx", "gt", "lt", "ch", "incr"], word);
+            request.iter().skip(2).map_while(option).any(|name| name == "incr")
+        }
+        _ => false,
+    }
+}
+
 /// The position of a `BY` or `GET` pattern of `SORT`, which can read any key.
 pub(crate) fn lookup_pattern(command: &CommandInfo, request: &[Bytes]) -> Option<usize> {
     options(command, request)

@@ -1,13 +1,13 @@
 //! A set of commands with the keys and channels that they may use.
 
 use bytes::Bytes;
-use flin_data::read::matches;
+use flin_data::read::{matches, matches_all_under};
 use flin_resp::commands::{Flag, Group};
 
 use crate::catalog::CommandInfo;
 use crate::command_rules::CommandRules;
 use crate::error::{Denial, Problem};
-use crate::keys::{KeyUse, keys_of, lookup_pattern};
+use crate::keys::{KeyUse, keys_of, lookup_pattern, returns_values};
 
 /// Commands, and the keys and channels that they may use. At first it allows nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +99,27 @@ impl Selector {
         self.keys.iter().any(|pattern| pattern.glob == "*" && pattern.read && pattern.write)
     }
 
+    fn writes_all_keys(&self) -> bool {
+        self.keys.iter().any(|pattern| pattern.write && pattern.covers(b""))
+    }
+
+    /// Whether it allows `GET` of every key that begins with `prefix`.
+    pub(crate) fn reads_all_under(&self, prefix: &[u8]) -> bool {
+        let request = [Bytes::from_static(b"get")];
+        CommandInfo::of(&request).is_some_and(|get| self.commands.allows(get, &request))
+            && self.keys.iter().any(|pattern| pattern.read && pattern.covers(prefix))
+    }
+
+    /// The patterns of its keys, whatever they allow.
+    pub(crate) fn key_globs(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys.iter().map(|pattern| pattern.glob.as_bytes())
+    }
+
+    /// The patterns of its channels.
+    pub(crate) fn channel_globs(&self) -> impl Iterator<Item = &[u8]> {
+        self.channels.iter().map(String::as_bytes)
+    }
+
     /// The first argument of `request` that is not allowed, and its position.
     pub(crate) fn denial(
         &self,
@@ -107,6 +128,9 @@ impl Selector {
     ) -> Option<(usize, Denial)> {
         if !self.commands.allows(command, request) && !command.command.has(Flag::NoAuth) {
             return Some((0, Denial::Command(&command.name)));
+        }
+        if matches!(command.name.as_str(), "flushall" | "flushdb") && !self.writes_all_keys() {
+            return Some((1, Denial::AllKeys(&command.name)));
         }
         if let Some(position) = self.denied_key(command, request) {
             return Some((position, Denial::Key(request[position].clone())));
@@ -121,8 +145,10 @@ impl Selector {
         }
         let has_shards =
             matches!(command.command.group, Group::Queue | Group::Topic | Group::Stream);
+        let needs_read = returns_values(command, request);
         let is_allowed = |key: &[u8], usage| {
-            let allows = |name| self.keys.iter().any(|pattern| pattern.allows(name, usage));
+            let patterns = || self.keys.iter().filter(|pattern| pattern.read || !needs_read);
+            let allows = |name| patterns().any(|pattern| pattern.allows(name, usage));
             allows(key) || (has_shards && without_shard(key).is_some_and(allows))
         };
         let reads_all = || self.keys.iter().any(|pattern| pattern.glob == "*" && pattern.read);
@@ -146,8 +172,7 @@ impl Selector {
 
     /// A pattern is allowed only if a rule has the very same one.
     fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
-        let mut globs = self.channels.iter().map(String::as_bytes);
-        globs
+        self.channel_globs()
             .any(|glob| glob == b"*" || if is_pattern { glob == name } else { matches(glob, name) })
     }
 }
@@ -173,6 +198,10 @@ impl KeyPattern {
         format!("{permissions}~{}", self.glob)
     }
 
+    fn covers(&self, prefix: &[u8]) -> bool {
+        matches_all_under(self.glob.as_bytes(), prefix)
+    }
+
     fn allows(&self, key: &[u8], usage: KeyUse) -> bool {
         (self.read || !usage.reads())
             && (self.write || !usage.writes())
@@ -181,7 +210,7 @@ impl KeyPattern {
 }
 
 /// `jobs` for `jobs[12]`.
-fn without_shard(key: &[u8]) -> Option<&[u8]> {
+pub(crate) fn without_shard(key: &[u8]) -> Option<&[u8]> {
     let key = key.strip_suffix(b"]")?;
     let digits = key.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
     key[..key.len() - digits].strip_suffix(b"[").filter(|_| digits > 0)

@@ -5,6 +5,24 @@
 ///
 /// The work is at most the product of the lengths: only the last `*` met is ever tried again.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
+    match_end(pattern, text).is_some()
+}
+
+/// Whether `pattern` is sure to match every text that begins with `prefix`: it matches `prefix` and ends with a
+/// wildcard `*`.
+pub fn matches_all_under(pattern: &[u8], prefix: &[u8]) -> bool {
+    match_end(pattern, prefix) == Some(End::Star)
+}
+
+/// The last item of a pattern.
+#[derive(PartialEq, Eq)]
+enum End {
+    Star,
+    Other,
+}
+
+/// How `pattern` ends, if it matches `text`.
+fn match_end(pattern: &[u8], text: &[u8]) -> Option<End> {
     let (mut at, mut read) = (0, 0);
     let mut star: Option<(usize, usize)> = None;
     loop {
@@ -13,13 +31,16 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
             star = Some((at, read));
             continue;
         }
-        let Some(byte) = text.get(read) else { return at == pattern.len() };
+        let Some(byte) = text.get(read) else {
+            let is_star = star.is_some_and(|(after_star, _)| after_star == at);
+            return (at == pattern.len()).then_some(if is_star { End::Star } else { End::Other });
+        };
         if let Some(next) = one(pattern, at, *byte) {
             at = next;
             read += 1;
             continue;
         }
-        let Some((after_star, begun)) = star else { return false };
+        let (after_star, begun) = star?;
         star = Some((after_star, begun + 1));
         (at, read) = (after_star, begun + 1);
     }

@@ -44,7 +44,7 @@ fn only_writers_change_data() {
 #[test]
 fn role_replaces_the_commands_before_it_and_not_the_keys() {
     assert_rights("~a +@all role:read +incr", "get a, incr a", "set a 1, get b");
-    assert_rights("~a role:admin", "flushall, acl setuser a", "get b");
+    assert_rights("~a role:admin", "config set a b, acl setuser a", "get b");
 }
 
 #[test]
@@ -73,6 +73,73 @@ fn keys_in_options_are_checked() {
         "sort a by a*, sort_ro a get a*, sort a get get STORE b, georadius a 0 0 1 m storedist b, set w 1 ifeq 2",
     );
     assert_rights("+@all %R~*", "sort a by b* get c*", "sort a store b");
+}
+
+#[test]
+fn flush_needs_the_right_to_write_all_keys() {
+    for rules in ["~a*", "~[^s]*", "~?*", "%R~*", "~a (+set ~*)"] {
+        assert_rights(&format!("+@all {rules}"), "dbsize", "flushall, flushdb async");
+    }
+    assert_rights("+@all %W~*", "flushall, flushdb", "get a");
+}
+
+#[test]
+fn writes_that_return_values_need_the_right_to_read() {
+    assert_rights(
+        "+@all %W~w ~a",
+        "xclaim w g c 0 1-1 JUSTID, xautoclaim w g c 0 0 justid, zadd w 1 incr, xclaim a g c 0 1-1, zadd a incr 1 m",
+        "xclaim w g c 0 1-1, xautoclaim w g justid 0 0, zadd w xx INCR 0 m",
+    );
+}
+
+#[test]
+fn only_a_final_wildcard_covers_a_prefix() {
+    for (rules, prefix, expected) in [
+        ("+get ~*", "", true),
+        ("+get %R~**", "", true),
+        ("+get ~a*", "ab", true),
+        ("+get ~[^s]*", "a", true),
+        ("+get ~*:a*", "x:a", true),
+        ("(+get ~a*)", "a", true),
+        ("+get ~[^s]*", "", false),
+        ("+get ~?*", "", false),
+        ("+get ~*[^y]", "a", false),
+        ("+get ~a[^s]*", "a", false),
+        ("+get ~a", "a", false),
+        ("+get ~a\\*", "a*", false),
+        ("+get ~a[*", "a*", false),
+        ("+get %W~*", "", false),
+        ("~* (+get ~a*)", "", false),
+    ] {
+        assert_eq!(user(rules).reads_all_under(prefix.as_bytes()), expected, "{rules}: {prefix}");
+    }
+}
+
+#[test]
+fn user_sees_the_names_that_any_of_its_patterns_match() {
+    let user = user("~shop:eu:* %W~jobs &news.* (~*:public &chat)");
+    let keys = ["shop:eu:1", "jobs", "jobs[3]", "hr:public", "shop:us:1", "jobs2", ""];
+    let seen = keys.map(|key| user.sees_key(key.as_bytes()));
+    assert_eq!(seen, [true, true, true, true, false, false, false]);
+    let prefixes = ["shop:", "shop:eu:a:", "shop:us:", "hr:"];
+    assert_eq!(prefixes.map(|it| user.sees_prefix(it.as_bytes())), [true, true, false, false]);
+    let channels = ["news.a", "chat", "jobs"];
+    assert_eq!(channels.map(|it| user.sees_channel(it.as_bytes())), [true, true, false]);
+    assert!(!user.sees_all_channels() && !user.sees_all_under(b""));
+}
+
+#[test]
+fn walk_skips_what_no_pattern_can_match() {
+    for (rules, from, expected) in [
+        ("~b* ~d?", "a", Some("b")),
+        ("~b* ~d?", "bz", Some("bz")),
+        ("~b* ~d?", "c", Some("d")),
+        ("~b* ~d?", "e", None),
+        ("~[^s]*", "s", Some("s")),
+    ] {
+        let user = user(rules);
+        assert_eq!(user.next_visible(from.as_bytes()), expected.map(str::as_bytes), "{from}");
+    }
 }
 
 #[test]

@@ -228,7 +228,7 @@ pub(crate) fn element_range(group: GroupId, key: &[u8]) -> (Vec<u8>, Vec<u8>) {
 }
 
 /// The end (excluded) of the range of keys that begin with `prefix`; `None` if it has none.
-pub(crate) fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
+pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     let mut end = prefix.to_vec();
     while end.pop_if(|last| *last == u8::MAX).is_some() {}
     *end.last_mut()? += 1;

@@ -30,10 +30,10 @@ pub(crate) use field_expiries::FieldExpiries;
 pub use group_state::{GroupState, group_deletion};
 pub use layout::{
     EngineKey, HASH_BITS, Space, expiry_range, group_range, hash_of, is_user_record,
-    may_hold_user_records, space_range,
+    may_hold_user_records, prefix_end, space_range,
 };
 pub(crate) use layout::{
-    element_of, element_range, field_expiry_range, hash_range, prefix_end, user_key_of_data,
+    element_of, element_range, field_expiry_range, hash_range, user_key_of_data,
 };
 pub(crate) use record::unreadable_record;
 pub use record::{Kind, Record, RecordHeader};

@@ -10,7 +10,7 @@ pub(crate) mod view;
 
 pub use scan::first_due;
 
-pub use crate::glob::matches;
+pub use crate::glob::{matches, matches_all_under};
 
 use crate::database::Database;
 use crate::event::Changes;
