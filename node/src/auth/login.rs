@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_acl::{CommandInfo, Denial, PasswordHash};
+use flin_acl::{CommandInfo, Denial, PasswordHash, User};
 use flin_resp::commands::{Command, Flag, Scope};
 use tokio::sync::watch;
 
@@ -118,10 +118,9 @@ impl Login {
         self.account.user.check(request).is_ok()
     }
 
-    /// Whether it may read every key that begins with `prefix`.
-    pub(crate) fn reads_all_under(&self, prefix: &[u8]) -> bool {
-        // Rules have no control characters, so only a wildcard matches such a key.
-        self.allows(&["get".into(), [prefix, &[0; 256]].concat().into()])
+    /// Its rights, for requests that cover keys or channels without naming them.
+    pub(crate) fn user(&self) -> &User {
+        &self.account.user
     }
 
     /// Checks a request of `command`, and records it if it is refused or administers something.

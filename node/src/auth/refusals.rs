@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use flin_acl::User;
+
 use super::audit::Client;
 
 const ENTRIES_MAX: usize = 128;
@@ -71,8 +73,14 @@ impl RefusalLog {
         latest_first.truncate(ENTRIES_MAX);
     }
 
-    pub(crate) fn latest(&self, count: usize) -> Vec<LoggedRefusal> {
-        self.lock().latest_first.iter().take(count).cloned().collect()
+    /// Those that `reader` may see. Names are shortened and cleaned here, so no pattern but one for all is sure to match them.
+    pub(crate) fn latest(&self, reader: &User, count: usize) -> Vec<LoggedRefusal> {
+        let is_visible = |entry: &&LoggedRefusal| match entry.refusal.reason {
+            "key" => reader.sees_all_under(b""),
+            "channel" => reader.sees_all_channels(),
+            _ => true,
+        };
+        self.lock().latest_first.iter().filter(is_visible).take(count).cloned().collect()
     }
 
     pub(crate) fn clear(&self) {

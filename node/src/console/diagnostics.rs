@@ -37,10 +37,11 @@ pub(super) struct ClientsRequest {
 pub(super) async fn slow_log(call: &Call) -> ApiResult {
     call.check(&[b"slowlog", b"get"])?;
     let (nodes, gaps) = ask_all(call, |_| DiagnoseRequest::default()).await;
+    let user = call.login.user();
     let (mut slow, mut hot) = (Vec::new(), BTreeMap::<_, u64>::new());
     for (node, diagnostics) in &nodes {
         slow.extend(diagnostics.slow_log.iter().map(|request| (node, request)));
-        for key in &diagnostics.hot_keys {
+        for key in diagnostics.hot_keys.iter().filter(|it| resp::sees_recorded_key(user, &it.key)) {
             *hot.entry((key.database, &key.key)).or_default() += key.requests;
         }
     }
@@ -50,7 +51,7 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
             "node": node,
             "timeMs": request.unix_seconds * 1_000,
             "durationUs": request.duration_us,
-            "words": Vec::from_iter(request.words.iter().map(|word| text(word))),
+            "words": Vec::from_iter(resp::redacted_words(user, &request.words).iter().map(|word| text(word))),
             "address": request.address,
             "clientName": request.client_name,
         })
@@ -91,7 +92,7 @@ pub(super) fn users(call: &Call) -> ApiResult {
         })
     });
     let count = if call.allows(&[b"acl", b"log"]) { REFUSALS_MAX } else { 0 };
-    let refusals = auth.refusals.latest(count).into_iter().map(|logged| {
+    let refusals = auth.refusals.latest(call.login.user(), count).into_iter().map(|logged| {
         json!({
             "timeMs": logged.last_ms,
             "count": logged.count,

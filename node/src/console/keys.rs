@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use bytes::Bytes;
 use flin_data::database::Database;
+use flin_data::keys::prefix_end;
 use flin_data::operation::{Browse, DatabaseRead, Kind, Read, Reply};
 use flin_resp::Value as Resp;
 use flin_resp::commands::Flag;
@@ -23,6 +24,8 @@ use crate::resp::SingleKeyRequest;
 const PAGE_ROWS: usize = 200;
 /// About how many are examined for it in all partitions together.
 const EXAMINED: u32 = 1_024;
+/// How many pages without a visible row are skipped for one call.
+const SKIPPED_PAGES_MAX: usize = 100;
 /// The most strings of a reply.
 const STRINGS_MAX: usize = 2_000;
 
@@ -80,13 +83,8 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
         count: (EXAMINED / u32::from(partitions)).clamp(8, PAGE_ROWS as u32),
         with_values: false,
     };
-    let _turn = call.console.scans.acquire().await;
-    let pages = (0..partitions).map(|number| read_page(reader, PartitionId(number), &browse));
-    let (pages, mut gaps) = (few_at_a_time(pages.collect()).await, Gaps::default());
-    let page = merge(pages.into_iter().filter_map(|page| gaps.note(page)).collect(), PAGE_ROWS);
-    let is_visible =
-        |(name, row): &&(Bytes, Row)| row.kind.is_none() || call.allows(&[b"type", name]);
-    let rows = page.items.iter().filter(is_visible).map(|(name, row)| {
+    let (page, gaps) = visible_page(call, partitions, browse).await;
+    let rows = page.items.iter().map(|(name, row)| {
         json!({
             "name": text(name),
             "type": row.kind.map_or("folder", Kind::as_str),
@@ -95,7 +93,45 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
         })
     });
     let (rows, next) = (rows.collect::<Vec<_>>(), page.next.as_deref().map(text));
-    Ok(json!({ "rows": rows, "next": next, "gaps": gaps.sentences() }))
+    Ok(json!({ "rows": rows, "next": next, "gaps": gaps }))
+}
+
+/// The first page with rows that the user sees, and its gaps. The position of the next page is derived from such a row,
+/// because any other would be the name of a forbidden key.
+async fn visible_page(
+    call: &Call,
+    partitions: u16,
+    mut browse: Browse,
+) -> (Page<Bytes, Row>, Vec<String>) {
+    let (reader, user, mut gaps) = (&call.console.reader, call.login.user(), Gaps::default());
+    for _ in 0..SKIPPED_PAGES_MAX {
+        let _turn = call.console.scans.acquire().await;
+        let pages = (0..partitions).map(|number| read_page(reader, PartitionId(number), &browse));
+        let pages = few_at_a_time(pages.collect()).await;
+        let mut page = merge(pages.into_iter().filter_map(|it| gaps.note(it)).collect(), PAGE_ROWS);
+        page.items.retain(|(name, row)| match row.kind {
+            Some(_) => call.allows(&[b"type", name]),
+            None => user.sees_prefix(name),
+        });
+        if user.sees_all_under(&browse.prefix) {
+            return (page, gaps.sentences());
+        }
+        let ahead = page.next.as_deref().and_then(|next| user.next_visible(next));
+        page.next = match (ahead.map(Bytes::copy_from_slice), page.items.last()) {
+            (None, _) => None,
+            (Some(_), Some((folder, Row { kind: None, .. }))) => {
+                prefix_end(folder).map(Bytes::from)
+            }
+            (Some(_), Some((key, _))) => Some([&key[..], b"\0"].concat().into()),
+            (Some(ahead), None) => {
+                browse.from = ahead;
+                continue;
+            }
+        };
+        return (page, gaps.sentences());
+    }
+    let gap = "There are too many keys that you may not see: enter a longer prefix.";
+    (Page { items: Vec::new(), next: None }, vec![gap.to_owned()])
 }
 
 async fn read_page(

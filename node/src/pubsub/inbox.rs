@@ -22,6 +22,18 @@ const BUSY_MESSAGES: usize = 4;
 const BUSY_SUBSCRIBERS: usize = 10;
 const GATHER_TIME: Duration = Duration::from_millis(2);
 
+/// What a message reveals beyond what its receiver was allowed to ask for.
+#[derive(Clone, Copy)]
+pub(crate) enum Subject<'a> {
+    /// The name of a key, in a keyspace event.
+    Key(&'a [u8]),
+    /// Any channel with its messages, in a line for monitors.
+    AnyChannel,
+}
+
+/// Whether the receiver may learn of a subject now.
+pub(crate) type RightsCheck = Box<dyn FnMut(Subject<'_>) -> bool + Send>;
+
 /// Encoded messages, which a connection sends with one write.
 pub(crate) struct Inbox {
     state: Mutex<State>,
@@ -37,6 +49,8 @@ struct State {
     /// How many of its messages went to [`BUSY_SUBSCRIBERS`].
     shared_messages: usize,
     gathers_until: Option<Instant>,
+    /// Without one, no subject is allowed.
+    rights: Option<RightsCheck>,
 }
 
 impl Inbox {
@@ -51,6 +65,15 @@ impl Inbox {
 
     pub(crate) fn set_protocol(&self, protocol: Protocol) {
         self.is_resp3.store(protocol == Protocol::Resp3, Relaxed);
+    }
+
+    pub(crate) fn set_rights(&self, rights: Option<RightsCheck>) {
+        self.state().rights = rights;
+    }
+
+    /// Whether the receiver may get a message about `subject`, if it has one.
+    pub(super) fn admits(&self, subject: Option<Subject<'_>>) -> bool {
+        subject.is_none_or(|subject| self.state().rights.as_mut().is_some_and(|may| may(subject)))
     }
 
     /// Adds an encoded message without its first byte, the only one in which the protocols differ. So many `subscribers` get it.

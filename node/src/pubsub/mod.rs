@@ -3,6 +3,7 @@
 //! A node knows only its own subscribers. Every message goes to every node, at most once, and in order for each publisher.
 
 mod broker;
+pub(crate) mod event_channel;
 pub(crate) mod event_filter;
 pub(crate) mod events;
 pub(crate) mod inbox;

@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_resp::commands::{self, Group};
 use tokio::time::Instant;
 
-use super::inbox::Inbox;
+use super::inbox::{Inbox, Subject};
 
 /// How often a monitor tells all nodes that it is still there.
 pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,12 +59,23 @@ impl Monitors {
 
     /// Gives a line, which ends with CRLF, to the monitors of this node.
     pub(super) fn deliver(&self, line: &Bytes) {
-        self.state().inboxes.values().for_each(|inbox| inbox.push_line(line));
+        let (state, subject) = (self.state(), subject_of(line));
+        let admitted = state.inboxes.values().filter(|inbox| inbox.admits(subject));
+        admitted.for_each(|inbox| inbox.push_line(line));
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Requests of publish and subscribe contain channels and messages, and the arguments of scripts may. The command is
+/// the first quoted word of a line.
+fn subject_of(line: &[u8]) -> Option<Subject<'static>> {
+    let command = line.split(|byte| *byte == b'"').nth(1).and_then(commands::find);
+    let has_channels =
+        command.is_none_or(|command| matches!(command.group, Group::PubSub | Group::Scripting));
+    has_channels.then_some(Subject::AnyChannel)
 }
 
 #[cfg(test)]

@@ -8,7 +8,8 @@ use flin_data::read::matches;
 use flin_proto::peer::{BrokerResponse, Publication, SubscriptionKind, SubscriptionQuery};
 use flin_resp::{Protocol, Value};
 
-use super::inbox::Inbox;
+use super::event_channel::key_of_event;
+use super::inbox::{Inbox, Subject};
 
 /// Inboxes by the id of their connection.
 type Subscribers = BTreeMap<u64, Arc<Inbox>>;
@@ -47,13 +48,17 @@ impl Subscriptions {
         self.receivers(publication).map(|(_, subscribers)| subscribers.len() as u64).sum()
     }
 
-    /// Puts a message into the inboxes of its subscribers, and returns their number.
+    /// Puts a message into the inboxes of its subscribers, and returns their number. A keyspace event goes only to
+    /// those who see its key.
     pub(super) fn deliver(&self, publication: &Publication) -> u64 {
+        let subject = key_of_event(&publication.channel, &publication.payload).map(Subject::Key);
         let mut count = 0;
         for (pattern, subscribers) in self.receivers(publication) {
             let encoded = encode(publication, pattern);
-            subscribers.values().for_each(|inbox| inbox.push(&encoded[1..], subscribers.len()));
-            count += subscribers.len() as u64;
+            for inbox in subscribers.values().filter(|inbox| inbox.admits(subject)) {
+                inbox.push(&encoded[1..], subscribers.len());
+                count += 1;
+            }
         }
         count
     }

@@ -22,14 +22,10 @@ impl Session {
     pub(super) fn renew(&mut self, auth: &Auth, topology: &Topology) -> bool {
         auth.observe(topology.cluster.as_deref());
         let Some(login) = &mut self.login else { return true };
-        match (login.renew(), &self.subscriber) {
-            (Ok(true), _)
-                if self.tracking.as_ref().is_some_and(|it| !it.options.are_allowed(login)) =>
-            {
-                false
+        match (login.renew(), &self.login) {
+            (Ok(true), Some(login)) => {
+                self.may_listen(login) && (self.monitor.is_none() || Monitor::is_allowed(login))
             }
-            (Ok(true), _) if self.monitor.is_some() && !Monitor::is_allowed(login) => false,
-            (Ok(true), Some(subscriber)) => subscriber.requests().all(|it| login.allows(&it)),
             (renewed, _) => renewed.is_ok(),
         }
     }

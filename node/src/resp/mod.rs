@@ -48,6 +48,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+pub(crate) use diagnostics::redaction::{redacted_words, sees_recorded_key};
 pub(crate) use diagnostics::report::diagnose;
 pub(crate) use single_key::SingleKeyRequest;
 pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};

@@ -45,7 +45,7 @@ impl Monitor {
 
     /// Unlike in Redis it also takes the right to read every key, since it shows their values.
     pub(super) fn is_allowed(login: &Login) -> bool {
-        login.allows(&["monitor".into()]) && login.reads_all_under(b"")
+        login.allows(&["monitor".into()]) && login.user().reads_all_under(b"")
     }
 }
 

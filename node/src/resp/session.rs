@@ -17,7 +17,7 @@ use super::tracking::registration::Registration;
 use super::transaction::Transaction;
 use super::{INPUT_BYTES_MIN, Mode, RespOptions};
 use crate::auth::{Client, DEFAULT_USER, Login, LoginError};
-use crate::pubsub::inbox::Inbox;
+use crate::pubsub::inbox::{Inbox, RightsCheck, Subject};
 
 /// The version of Redis whose replies and commands Flin's follow, for clients that ask which they may use.
 pub(super) const REDIS_VERSION: &str = "7.4.0";
@@ -158,9 +158,7 @@ impl Session {
     }
 
     fn set_login(&mut self, login: Option<Login>) {
-        if let (Some(tracking), Some(login)) = (&self.tracking, &login)
-            && !tracking.options.are_allowed(login)
-        {
+        if login.as_ref().is_some_and(|login| !self.may_listen(login)) {
             self.info.close.cancel();
         }
         if self.monitor.is_some() && !login.as_ref().is_some_and(Monitor::is_allowed) {
@@ -168,6 +166,30 @@ impl Session {
         }
         self.info.labels().login.clone_from(&login);
         self.login = login;
+        self.guard_inboxes();
+    }
+
+    /// Whether `login` allows the prefixes that the connection tracks, and its subscriptions.
+    pub(super) fn may_listen(&self, login: &Login) -> bool {
+        let mut requests = self.subscriber.iter().flat_map(Subscriber::requests);
+        self.tracking.as_ref().is_none_or(|tracking| tracking.options.are_allowed(login))
+            && requests.all(|request| login.allows(&request))
+    }
+
+    /// Has the inboxes leave out what the user may not see, by its rights at the time of each message.
+    pub(super) fn guard_inboxes(&self) {
+        let check = |mut login: Login| -> RightsCheck {
+            Box::new(move |subject| {
+                login.renew().is_ok()
+                    && match subject {
+                        Subject::Key(key) => login.user().sees_key(key),
+                        Subject::AnyChannel => login.user().sees_all_channels(),
+                    }
+            })
+        };
+        for inbox in self.inboxes().into_iter().flatten() {
+            inbox.set_rights(self.login.clone().map(check));
+        }
     }
 
     /// `HELLO [protover [AUTH username password] [SETNAME name]]`

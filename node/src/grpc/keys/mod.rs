@@ -161,8 +161,7 @@ impl<R: Requests> Keys for KeysService<R> {
         let _place = self.scans.try_acquire().map_err(|_| {
             Status::resource_exhausted(format!("{SCANS_MAX} scans are under way here, try later"))
         })?;
-        let mut page = scan::page(&keyspace, range).await?;
-        page.pairs.retain(|pair| caller.0.allows(&["get".into(), pair.key.clone()]));
+        let page = scan::readable_page(&keyspace, range, &caller.0).await?;
         reserve(reservation.as_deref(), page.encoded_len())?;
         Ok(Response::new(page))
     }

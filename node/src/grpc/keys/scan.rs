@@ -8,7 +8,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_data::operation::{PairPage, Read, Reply};
+use flin_data::keys::prefix_end;
+use flin_data::operation::{KEY_BYTES_MAX, PairPage, Read, Reply};
 use flin_groups::routing::requests::{Operations, Requests};
 use flin_proto::keys::scan_response::Pair;
 use flin_proto::keys::{Consistency, ScanRequest, ScanResponse};
@@ -17,6 +18,7 @@ use futures::{StreamExt, TryStreamExt};
 use tonic::Status;
 
 use super::{consistency, convert};
+use crate::auth::Login;
 use crate::keyspace::{Keyspace, checked};
 
 /// Pairs of a page when nobody says.
@@ -56,10 +58,43 @@ impl Range {
     }
 }
 
-/// The first page of `range`.
-pub(super) async fn page<R: Requests>(
+/// The first page of `range` with pairs that `login` may `GET`, or the last page. The position of the next page is
+/// derived from such a pair, because any other would be the name of a forbidden key.
+pub(super) async fn readable_page<R: Requests>(
     keyspace: &Keyspace<'_, R>,
-    range: Range,
+    mut range: Range,
+    login: &Login,
+) -> Result<ScanResponse, Status> {
+    if login.user().reads_all_under(b"") {
+        return page(keyspace, &range).await;
+    }
+    let limit = range.limit as usize;
+    loop {
+        let ScanResponse { mut pairs, next } = page(keyspace, &range).await?;
+        pairs.retain(|pair| login.allows(&["get".into(), pair.key.clone()]));
+        let ahead = next.as_deref().and_then(|next| login.user().next_visible(next));
+        if let Some(ahead) = ahead.filter(|_| pairs.is_empty()) {
+            (range.from, range.limit) = (Bytes::copy_from_slice(ahead), LIMIT_DEFAULT);
+            continue;
+        }
+        let has_more = ahead.is_some() || pairs.len() > limit;
+        pairs.truncate(limit);
+        let next = pairs.last().filter(|_| has_more).and_then(|last| successor(&last.key));
+        return Ok(ScanResponse { pairs, next });
+    }
+}
+
+/// The smallest possible key after `key`.
+fn successor(key: &[u8]) -> Option<Bytes> {
+    let next =
+        if key.len() < KEY_BYTES_MAX { Some([key, b"\0"].concat()) } else { prefix_end(key) };
+    next.map(Bytes::from)
+}
+
+/// The first page of `range`.
+async fn page<R: Requests>(
+    keyspace: &Keyspace<'_, R>,
+    range: &Range,
 ) -> Result<ScanResponse, Status> {
     let mut page = Page::new(range.limit as usize);
     if range.to.as_ref().is_some_and(|to| *to <= range.from) {

@@ -38,12 +38,14 @@ pub(super) fn answer(
         ("load", _) => {
             constant("ERR There is no ACL file: the cluster stores what ACL SETUSER sets")
         }
-        ("log", []) => log(auth, LOG_ENTRIES),
+        ("log", []) => log(auth, login.ok_or(NOAUTH)?, LOG_ENTRIES),
         ("log", [reset]) if reset.eq_ignore_ascii_case(b"reset") => {
             auth.refusals.clear();
             Value::OK
         }
-        ("log", [count]) => log(auth, integer(count)?.try_into().unwrap_or(0)),
+        ("log", [count]) => {
+            log(auth, login.ok_or(NOAUTH)?, integer(count)?.try_into().unwrap_or(0))
+        }
         ("save", _) => Value::OK,
         ("users", _) => strings(auth.list().iter().map(|account| account.name.clone())),
         ("whoami", _) => Value::bulk(login.ok_or(NOAUTH)?.name().to_owned()),
@@ -154,9 +156,10 @@ fn describe(user: &User) -> Value {
     map(fields)
 }
 
-fn log(auth: &Auth, count: usize) -> Value {
+fn log(auth: &Auth, login: &Login, count: usize) -> Value {
     let now_ms = jiff::Timestamp::now().as_millisecond();
-    Value::Array(auth.refusals.latest(count).into_iter().map(|it| log_entry(it, now_ms)).collect())
+    let entries = auth.refusals.latest(login.user(), count);
+    Value::Array(entries.into_iter().map(|it| log_entry(it, now_ms)).collect())
 }
 
 fn log_entry(entry: LoggedRefusal, now_ms: i64) -> Value {

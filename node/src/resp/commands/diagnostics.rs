@@ -1,10 +1,12 @@
 //! SLOWLOG, LATENCY and FLIN.HOTKEYS.
 
 use bytes::Bytes;
+use flin_acl::User;
 use flin_resp::Value;
 
 use super::arguments::{integer, named_natural};
 use crate::resp::RespOptions;
+use crate::resp::diagnostics::redaction::{redacted_words, sees_recorded_key};
 use crate::resp::diagnostics::slow_log::Entry;
 use crate::resp::errors::{self, SYNTAX};
 use crate::resp::stats::{CommandCounts, LATENCY_BOUNDS_US};
@@ -13,7 +15,12 @@ use crate::resp::stats::{CommandCounts, LATENCY_BOUNDS_US};
 const COUNT_DEFAULT: usize = 10;
 
 /// `SLOWLOG name arguments`
-pub(super) fn slow_log(options: &RespOptions, name: &str, arguments: &[Bytes]) -> Value {
+pub(super) fn slow_log(
+    options: &RespOptions,
+    user: &User,
+    name: &str,
+    arguments: &[Bytes],
+) -> Value {
     let mut entries = options.stats.slow_log.entries();
     let count = match (name, arguments) {
         ("len", _) => return Value::Integer(entries.len() as i64),
@@ -28,15 +35,15 @@ pub(super) fn slow_log(options: &RespOptions, name: &str, arguments: &[Bytes]) -
         },
         _ => return SYNTAX,
     };
-    Value::Array(entries.iter().take(count).cloned().map(slow_entry).collect())
+    Value::Array(entries.iter().take(count).cloned().map(|entry| slow_entry(user, entry)).collect())
 }
 
-fn slow_entry((id, entry): (u64, Entry)) -> Value {
+fn slow_entry(user: &User, (id, entry): (u64, Entry)) -> Value {
     Value::Array(vec![
         Value::Integer(id.cast_signed()),
         Value::Integer(entry.unix_seconds.cast_signed()),
         Value::Integer(entry.duration.as_micros().try_into().unwrap_or(i64::MAX)),
-        Value::Array(entry.words.into_iter().map(Value::Bulk).collect()),
+        Value::Array(redacted_words(user, &entry.words).into_iter().map(Value::Bulk).collect()),
         Value::bulk(entry.peer.to_string()),
         Value::bulk(entry.client_name),
     ])
@@ -68,14 +75,19 @@ fn histogram(counts: &CommandCounts) -> Value {
 }
 
 /// `FLIN.HOTKEYS [count]`
-pub(super) fn hot_keys(options: &RespOptions, arguments: &[Bytes]) -> Result<Value, Value> {
+pub(super) fn hot_keys(
+    options: &RespOptions,
+    user: &User,
+    arguments: &[Bytes],
+) -> Result<Value, Value> {
     let count = match arguments {
         [] => COUNT_DEFAULT,
         [count] => named_natural("count", "keys", count)? as usize,
         _ => return Err(SYNTAX),
     };
     let keys = options.stats.hot_keys.hottest(options.clock.monotonic_ms());
-    let rows = keys.into_iter().take(count).map(|((database, key), requests)| {
+    let visible = keys.into_iter().filter(|((_, key), _)| sees_recorded_key(user, key));
+    let rows = visible.take(count).map(|((database, key), requests)| {
         Value::Map(vec![
             (Value::text("key"), Value::bulk(key)),
             (Value::text("db"), Value::Integer(database.into())),

@@ -1,11 +1,13 @@
 //! Commands that need no partition: on the connection, the node and the topology.
 
 use bytes::Bytes;
+use flin_acl::User;
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
 use super::{acl, client, cluster, databases, diagnostics, server, table, tracking};
+use crate::auth::Login;
 use crate::resp::Port;
 use crate::resp::errors;
 use crate::resp::session::Session;
@@ -44,7 +46,9 @@ pub(in crate::resp) fn reply<R>(
         "config" => sub(command, rest, |name| server::config(&port.options, name, rest)),
         "discard" => session.transaction.discard(),
         "echo" => Value::Bulk(rest[0].clone()),
-        "flin.hotkeys" => diagnostics::hot_keys(&port.options, rest).unwrap_or_else(|error| error),
+        "flin.hotkeys" => user(session)
+            .and_then(|user| diagnostics::hot_keys(&port.options, user, rest))
+            .unwrap_or_else(|error| error),
         "function" | "script" => match subcommand(command, rest) {
             Ok(Command { name: "kill", .. }) => port.services.scripting.kill(command),
             other => return other.err(),
@@ -69,9 +73,10 @@ pub(in crate::resp) fn reply<R>(
         "role" => server::role(),
         "save" => Value::OK,
         "select" => databases::select(&mut session.database, &rest[0], port.options.mode, topology),
-        "slowlog" => {
-            sub(command, rest, |name| diagnostics::slow_log(&port.options, name, &rest[1..]))
-        }
+        "slowlog" => sub(command, rest, |name| match user(session) {
+            Ok(user) => diagnostics::slow_log(&port.options, user, name, &rest[1..]),
+            Err(error) => error,
+        }),
         "time" => server::time(&port.options),
         "unwatch" => session.transaction.unwatch(),
         "wait" | "waitaof" => server::wait(topology, rest),
@@ -83,6 +88,10 @@ pub(in crate::resp) fn reply<R>(
         }
         _ => return None,
     })
+}
+
+fn user(session: &Session) -> Result<&User, Value> {
+    session.login.as_ref().map(Login::user).ok_or(errors::NOAUTH)
 }
 
 /// Finds the subcommand that the first of `rest` names, checks the number of arguments, and answers it.

@@ -9,6 +9,7 @@ use flin_resp::commands::Command;
 use flin_storage::ids::FeatureLevel;
 
 use super::{Plan, Procedure, atomic};
+use crate::pubsub::event_channel::key_in_channel;
 use crate::pubsub::event_filter::{self, EventFilter, EventSetting};
 use crate::resp::context::Context;
 use crate::resp::subscriber::check_name;
@@ -113,11 +114,20 @@ async fn run_query<R: Requests>(query: SubscriptionQuery, context: &Context<'_, 
     if query.kind() == SubscriptionKind::Pattern {
         return Value::Integer(response.names.len() as i64);
     }
+    let is_visible = |channel: &Bytes| {
+        context.client.login.is_some_and(|login| {
+            let user = login.user();
+            user.sees_channel(channel) && key_in_channel(channel).is_none_or(|it| user.sees_key(it))
+        })
+    };
     if query.pattern.is_some() {
-        return Value::Array(response.names.into_iter().map(Value::Bulk).collect());
+        let names = response.names.into_iter().filter(is_visible);
+        return Value::Array(names.map(Value::Bulk).collect());
     }
-    let pair =
-        |(name, count): (Bytes, u64)| [Value::Bulk(name), Value::Integer(count.cast_signed())];
+    let pair = |(name, count): (Bytes, u64)| {
+        let count = if is_visible(&name) { count } else { 0 };
+        [Value::Bulk(name), Value::Integer(count.cast_signed())]
+    };
     Value::Array(query.names.into_iter().zip(response.counts).flat_map(pair).collect())
 }
 

@@ -25,6 +25,7 @@ impl<R: Requests> Connection<'_, R> {
             return pipeline.push_reply(position, session.protocol, refusal);
         }
         session.monitor.get_or_insert_with(|| Monitor::new(session.info.id, &self.port.options));
+        session.guard_inboxes();
         session.info.labels().is_monitor = true;
         let procedure = Procedure::Broker(BrokerCommand::Monitor);
         pipeline.push_procedure(position, command, session.protocol, procedure);

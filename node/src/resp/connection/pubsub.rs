@@ -62,9 +62,11 @@ impl<R: Requests> Connection<'_, R> {
         names: &[Bytes],
     ) -> Flow {
         let session = &mut self.session;
-        let subscriber = session
-            .subscriber
-            .get_or_insert_with(|| Subscriber::new(session.info.id, &self.port.options));
+        if session.subscriber.is_none() {
+            session.subscriber = Some(Subscriber::new(session.info.id, &self.port.options));
+            session.guard_inboxes();
+        }
+        let subscriber = session.subscriber.as_mut().expect("it was set above");
         subscriber.inbox.set_protocol(session.protocol);
         for reply in subscriber.execute(command, names) {
             pipeline.push_reply(position.take(), session.protocol, reply);

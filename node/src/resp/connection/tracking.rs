@@ -47,8 +47,9 @@ impl<R: Requests> Connection<'_, R> {
 
     /// Only between pipelines: an invalidation must not overtake the value that it is about.
     pub(super) fn encode_invalidations(&mut self) {
-        let protocol = self.session.protocol;
-        for message in self.session.info.invalidations.take(protocol) {
+        let (protocol, login) = (self.session.protocol, self.session.login.as_ref());
+        let is_visible = |key: &Bytes| login.is_some_and(|login| login.user().sees_key(key));
+        for message in self.session.info.invalidations.take(protocol, is_visible) {
             if protocol == Protocol::Resp3 || self.session.subscriber.is_some() {
                 message.encode(protocol, &mut self.output);
             }

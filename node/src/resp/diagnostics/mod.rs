@@ -2,6 +2,7 @@
 //! may be passwords or values.
 
 pub(super) mod hot_keys;
+pub(super) mod redaction;
 pub(super) mod report;
 pub(super) mod sampler;
 pub(super) mod slow_log;

@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_resp::commands::Command;
+use flin_resp::commands::{Command, Group};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
 use super::hot_keys::SAMPLE_RATE;
+use super::redaction::NAME_BYTES_MAX;
 use super::slow_log::Entry;
 use crate::resp::RespOptions;
 use crate::resp::clients::ConnectionInfo;
 
-/// Longer keys and names of clients are cut.
-const NAME_BYTES_MAX: usize = 128;
 /// How many keys of a sampled request are counted.
 const KEYS_MAX: usize = 16;
 
@@ -44,15 +43,17 @@ impl Sampler {
         command: &'static Command,
         arguments: &[Bytes],
     ) {
+        // The table lists shard channels as keys, for routing.
+        let keys = || command.keys(arguments).filter(|_| command.group != Group::PubSub);
         self.requests += 1;
         if self.key.is_empty() {
             self.command = command.name;
-            self.key.extend_from_slice(command.keys(arguments).next().map_or(&[], |key| cut(key)));
+            self.key.extend_from_slice(keys().next().map_or(&[], |key| cut(key)));
             self.other_arguments = arguments.len() - 1 - usize::from(!self.key.is_empty());
         }
         if self.random.next_u32().is_multiple_of(SAMPLE_RATE) {
             let now_ms = options.clock.monotonic_ms();
-            for key in command.keys(arguments).take(KEYS_MAX) {
+            for key in keys().take(KEYS_MAX) {
                 options.stats.hot_keys.record((database.number(), cut(key).to_vec()), now_ms);
             }
         }

@@ -50,12 +50,19 @@ impl Invalidations {
         self.filled.notified().await;
     }
 
-    /// Takes all as messages; in RESP2 they look like those of a channel.
-    pub(crate) fn take(&self, protocol: Protocol) -> impl Iterator<Item = Value> {
+    /// Takes all as messages; in RESP2 they look like those of a channel. A client that may not see one of the keys
+    /// any more is told to flush its cache instead.
+    pub(crate) fn take<F: Fn(&Bytes) -> bool>(
+        &self,
+        protocol: Protocol,
+        is_visible: F,
+    ) -> impl Iterator<Item = Value> + use<F> {
         let Pending { keys, bytes, broken_redirect } = std::mem::take(&mut *self.pending());
         let keys = match bytes {
             0 => None,
-            1..=BYTES_MAX => Some(Value::Array(keys.into_iter().map(Value::Bulk).collect())),
+            1..=BYTES_MAX if keys.iter().all(is_visible) => {
+                Some(Value::Array(keys.into_iter().map(Value::Bulk).collect()))
+            }
             _ => Some(Value::Null),
         };
         let invalidation = keys.map(|keys| match protocol {
@@ -85,6 +92,6 @@ mod tests {
         (0..9).for_each(|byte| invalidations.push(&vec![byte; BYTES_MAX / 2].into()));
         assert_eq!(invalidations.pending().keys.len(), 2);
         let flush = Value::Push(vec![Value::text("invalidate"), Value::Null]);
-        assert_eq!(Vec::from_iter(invalidations.take(Protocol::Resp3)), [flush]);
+        assert_eq!(Vec::from_iter(invalidations.take(Protocol::Resp3, |_| true)), [flush]);
     }
 }

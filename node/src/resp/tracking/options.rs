@@ -35,6 +35,6 @@ pub(crate) struct TrackingOptions {
 impl TrackingOptions {
     /// Whether the user may read all keys of the prefixes.
     pub(crate) fn are_allowed(&self, login: &Login) -> bool {
-        self.prefixes.iter().all(|prefix| login.reads_all_under(prefix))
+        self.prefixes.iter().all(|prefix| login.user().reads_all_under(prefix))
     }
 }

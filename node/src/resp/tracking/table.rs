@@ -165,7 +165,7 @@ mod tests {
         let info = Arc::new(ConnectionInfo::new(id, address, address, CancellationToken::new()));
         table.insert(info.clone(), info.clone(), &BTreeSet::new());
         table.track(id, b"k");
-        move || info.invalidations.take(Protocol::Resp3).next().is_some()
+        move || info.invalidations.take(Protocol::Resp3, |_| true).next().is_some()
     }
 
     #[test]

@@ -41,7 +41,7 @@ pub(super) async fn page<R: Requests>(
     database: Database,
     cursor: &Cursor,
 ) -> Result<Value, OperationError> {
-    if !context.client.login.is_some_and(|login| login.reads_all_under(b"")) {
+    if !context.client.login.is_some_and(|login| login.user().reads_all_under(b"")) {
         return Ok(constant("NOPERM EXPORT needs the right to read all keys"));
     }
     if !context.topology.allows(FeatureLevel::SECOND) {

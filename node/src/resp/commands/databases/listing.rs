@@ -1,7 +1,9 @@
 //! SCAN, KEYS and RANDOMKEY: walks over the keys of all partitions in the order of their hashes.
 //!
-//! A cursor needs no memory on any node and survives concurrent writes and changes of leadership.
+//! A cursor needs no memory on any node and survives concurrent writes and changes of leadership. Keys that the user does not
+//! see are left out.
 
+use flin_acl::User;
 use flin_data::keys::HASH_BITS;
 use flin_data::operation::{KeyPage, REPLY_BYTES_MAX, Refusal, SCAN_COUNT_MAX};
 use flin_data::slot::PARTITIONS_MAX;
@@ -24,6 +26,27 @@ const VISITS_MAX: usize = 64;
 /// Among how many neighbours a random key is chosen.
 const CANDIDATES: u32 = 32;
 
+/// The keys that a filter selects and a user sees.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) filter: &'a Filter,
+    pub(super) user: Option<&'a User>,
+}
+
+impl Wanted<'_> {
+    async fn page<P: Partitions>(
+        self,
+        partitions: &P,
+        partition: PartitionId,
+        position: u64,
+        count: u32,
+    ) -> Result<KeyPage, P::Error> {
+        let mut page = partitions.page(partition, self.filter, position, count).await?;
+        page.keys.retain(|key| self.user.is_some_and(|user| user.sees_key(key)));
+        Ok(page)
+    }
+}
+
 fn encode_cursor(partition: PartitionId, position: u64) -> u64 {
     u64::from(partition.0) << POSITION_BITS | position >> DROPPED_BITS
 }
@@ -32,7 +55,7 @@ fn encode_cursor(partition: PartitionId, position: u64) -> u64 {
 pub(super) async fn scan<P: Partitions>(
     partitions: &P,
     total: u16,
-    filter: &Filter,
+    wanted: Wanted<'_>,
     cursor: u64,
     count: u32,
 ) -> Result<Value, P::Error> {
@@ -49,10 +72,10 @@ pub(super) async fn scan<P: Partitions>(
     let mut position = (cursor % (1 << POSITION_BITS)) << DROPPED_BITS;
     let (mut keys, mut visited) = (Vec::new(), 0);
     while visited < ahead.len().min(VISITS_MAX) && keys.len() < count as usize {
-        let (wanted, width) = (count - keys.len() as u32, (visited + 1).min(WIDTH_MAX));
+        let (missing, width) = (count - keys.len() as u32, (visited + 1).min(WIDTH_MAX));
         let batch = ahead[visited..].iter().take(width);
         let pages: Vec<_> = batch
-            .map(|partition| advance(partitions, *partition, filter, position, wanted))
+            .map(|partition| advance(partitions, *partition, wanted, position, missing))
             .collect();
         for page in try_join_all(pages).await? {
             keys.extend(page.keys);
@@ -73,13 +96,13 @@ pub(super) async fn scan<P: Partitions>(
 async fn advance<P: Partitions>(
     partitions: &P,
     partition: PartitionId,
-    filter: &Filter,
+    wanted: Wanted<'_>,
     position: u64,
     count: u32,
 ) -> Result<KeyPage, P::Error> {
     let (mut keys, mut next) = (Vec::new(), Some(position));
     while let Some(from) = next.filter(|next| next >> DROPPED_BITS == position >> DROPPED_BITS) {
-        let page = partitions.page(partition, filter, from, count).await?;
+        let page = wanted.page(partitions, partition, from, count).await?;
         keys.extend(page.keys);
         next = page.next;
     }
@@ -89,13 +112,13 @@ async fn advance<P: Partitions>(
 /// All wanted keys.
 pub(super) async fn keys<P: Partitions>(
     partitions: &P,
-    filter: &Filter,
+    wanted: Wanted<'_>,
 ) -> Result<Value, P::Error> {
     let (mut keys, mut bytes) = (Vec::new(), 0);
     for partition in partitions.included() {
         let mut next = Some(0);
         while let Some(position) = next {
-            let page = partitions.page(partition, filter, position, SCAN_COUNT_MAX).await?;
+            let page = wanted.page(partitions, partition, position, SCAN_COUNT_MAX).await?;
             bytes += page.keys.iter().map(|key| size_of::<Value>() + key.len()).sum::<usize>();
             if bytes > REPLY_BYTES_MAX {
                 return Ok(Value::error(Refusal::ReplyTooLarge.error_for("keys")));
@@ -110,19 +133,20 @@ pub(super) async fn keys<P: Partitions>(
 /// A key behind a random position of a random partition that has some.
 pub(super) async fn random_key<P: Partitions>(
     partitions: &P,
-    filter: &Filter,
+    wanted: Wanted<'_>,
 ) -> Result<Value, P::Error> {
     let mut included = partitions.included();
     included.shuffle(&mut rand::rng());
     for partition in included {
         for start in [rand::random_range(0..1 << HASH_BITS), 0] {
-            let mut next = Some(start);
+            let (mut next, mut count) = (Some(start), CANDIDATES);
             while let Some(position) = next {
-                let page = partitions.page(partition, filter, position, CANDIDATES).await?;
+                let page = wanted.page(partitions, partition, position, count).await?;
                 if let Some(key) = page.keys.choose(&mut rand::rng()) {
                     return Ok(Value::Bulk(key.clone()));
                 }
-                next = page.next;
+                // A user who sees few of the keys would need very many small pages.
+                (next, count) = (page.next, (2 * count).min(SCAN_COUNT_MAX));
             }
         }
     }

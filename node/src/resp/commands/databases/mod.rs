@@ -16,6 +16,7 @@ use futures::future::try_join_all;
 
 use super::arguments::{Options, integer};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
+use crate::auth::Login;
 use crate::keyspace::executor::{Interrupt, Scheduling};
 use crate::resp::Mode;
 use crate::resp::atomic::{Atomic, Stop};
@@ -78,7 +79,7 @@ impl DatabaseCommand {
             Self::Export(database, cursor) => export::page(context, *database, cursor).await,
             Self::Flush(database) => flush::run(context, *database).await.map(|()| Value::OK),
             Self::Info(sections) => Ok(statistics::info(context, sections).await),
-            _ => self.execute(context, context.keyspace.partitions).await,
+            _ => self.execute(context, context.keyspace.partitions, context.client.login).await,
         };
         let Context { command, mode, topology, .. } = *context;
         result.unwrap_or_else(|error| errors::operation(&error, command, None, mode, topology))
@@ -89,11 +90,17 @@ impl DatabaseCommand {
         if atomic.scheduling == Scheduling::Batched {
             return Err(Stop::Interrupted(Interrupt::Slow));
         }
-        let total = atomic.transaction.partitions();
-        pollster::block_on(self.execute(&InTransaction::new(atomic), total))
+        let (total, login) = (atomic.transaction.partitions(), atomic.login);
+        pollster::block_on(self.execute(&InTransaction::new(atomic), total, login))
     }
 
-    async fn execute<P: Partitions>(&self, partitions: &P, total: u16) -> Result<Value, P::Error> {
+    async fn execute<P: Partitions>(
+        &self,
+        partitions: &P,
+        total: u16,
+        login: Option<&Login>,
+    ) -> Result<Value, P::Error> {
+        let wanted = |filter| listing::Wanted { filter, user: login.map(Login::user) };
         match self {
             Self::Count(database) => {
                 let counts = partitions
@@ -109,10 +116,10 @@ impl DatabaseCommand {
                 flush::key_by_key(partitions, *database).await.map(|()| Value::OK)
             }
             Self::Info(sections) => Ok(Value::Verbatim(sections.clone())),
-            Self::Keys(filter) => listing::keys(partitions, filter).await,
-            Self::RandomKey(filter) => listing::random_key(partitions, filter).await,
+            Self::Keys(filter) => listing::keys(partitions, wanted(filter)).await,
+            Self::RandomKey(filter) => listing::random_key(partitions, wanted(filter)).await,
             Self::Scan { filter, cursor, count } => {
-                listing::scan(partitions, total, filter, *cursor, *count).await
+                listing::scan(partitions, total, wanted(filter), *cursor, *count).await
             }
         }
     }

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::catalog::{self, Catalog};
 use super::running::Running;
 use super::{Request, host, is_flush_mode};
+use crate::auth::Login;
 use crate::resp::atomic::{Atomic, Stop};
 use crate::resp::commands::arguments::integer;
 use crate::resp::errors::{self, constant};
@@ -42,7 +43,9 @@ pub(super) fn manage(atomic: &mut Atomic<'_, '_>, request: &Request) -> Result<V
         ("flush", options) if is_flush_mode(options) => catalog::flush(atomic).map(|()| Value::OK),
         ("flush", [_]) => Ok(constant("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
         ("list", options) => Ok(list(&*catalog::read(atomic, request.received)?, options)?),
-        ("stats", []) => Ok(stats(&*catalog::read(atomic, request.received)?, running)),
+        ("stats", []) => {
+            Ok(stats(&*catalog::read(atomic, request.received)?, running, atomic.login))
+        }
         ("dump", []) => Ok(dump(&*catalog::read(atomic, request.received)?)),
         ("restore", [payload]) => restore(atomic, payload, b"append"),
         ("restore", [payload, policy]) => restore(atomic, payload, &policy.to_ascii_lowercase()),
@@ -126,11 +129,15 @@ fn describe_function(function: &Function) -> Value {
     ])
 }
 
-fn stats(catalog: &Catalog, running: &Running) -> Value {
+/// The arguments of a running function may be any keys, values and messages, of any user.
+fn stats(catalog: &Catalog, running: &Running, login: Option<&Login>) -> Value {
+    let user = login.map(Login::user);
+    let sees_arguments = user.is_some_and(|it| it.reads_all_under(b"") && it.sees_all_channels());
     let oldest = running.slow(true).first().map_or(Value::Null, |run| {
+        let words = if sees_arguments { &run.request[..] } else { &run.request[..2] };
         map([
             ("name", Value::Bulk(run.request[1].clone())),
-            ("command", Value::Array(run.request.iter().cloned().map(Value::Bulk).collect())),
+            ("command", Value::Array(words.iter().cloned().map(Value::Bulk).collect())),
             ("duration_ms", Value::Integer(run.began.elapsed().as_millis() as i64)),
         ])
     });

@@ -17,6 +17,8 @@ const PATTERN_RULES: &str = "~a* ~b ~?1 ~[bc] %R~a* %W~a* %R~b* %W~b* %W~c %RW~c
     allchannels resetchannels";
 const OTHER_RULES: &str =
     "+@all allcommands -@all +select|a -debug +nonsense -@nonsense +client|nonsense %X~a";
+/// Unlike in Redis, a flush needs the right to write all keys, and claiming entries the right to read them.
+const STRICTER: [&str; 4] = ["flushall", "flushdb", "xautoclaim", "xclaim"];
 
 fn words(line: &str) -> Request {
     line.split_whitespace().map(|word| word.to_owned().into()).collect()
@@ -130,7 +132,8 @@ async fn users_have_the_rights_that_redis_gives_them() {
     let mut verdicts = BTreeSet::new();
     for _ in 0..150 {
         let mut requests = vec![generator.user()];
-        requests.extend(commands.iter().map(|info| generator.dry_run(info)));
+        let compared = commands.iter().filter(|info| !STRICTER.contains(&info.name.as_str()));
+        requests.extend(compared.map(|info| generator.dry_run(info)));
         let (expected, replies) = tokio::join!(redis.ask_all(&requests), flin.ask_all(&requests));
         for ((request, expected), reply) in requests.iter().zip(expected).zip(replies) {
             verdicts.insert(verdict(&reply).to_owned());

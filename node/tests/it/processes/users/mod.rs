@@ -1,6 +1,8 @@
 //! Users on real nodes.
 
+mod every_command;
 mod grpc;
+mod names;
 mod replication;
 mod resp;
 
