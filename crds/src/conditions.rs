@@ -66,6 +66,8 @@ pub mod reason {
     pub const PAUSED: &str = "Paused";
     /// `spec.hibernated` is set.
     pub const HIBERNATED: &str = "Hibernated";
+    /// The nodes start again after hibernation.
+    pub const WAKING: &str = "Waking";
     /// A node is out of service by `spec.maintenance`.
     pub const NODE_IN_MAINTENANCE: &str = "NodeInMaintenance";
     /// The node of `spec.maintenance` is still in service; the message says why.

@@ -45,4 +45,6 @@ pub use status::{
 };
 pub use tls::{MetricsEndpoint, Tls, TlsMode, TlsStatus};
 pub use topic::{FlinTopic, FlinTopicSpec, FlinTopicStatus, GroupStatus};
-pub use user::{Access, FlinUser, FlinUserSpec, FlinUserStatus, PasswordRotation};
+pub use user::{
+    Access, FlinUser, FlinUserSpec, FlinUserStatus, PasswordRotation, PasswordSecretKey,
+};

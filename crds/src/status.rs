@@ -84,6 +84,10 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_in_maintenance: Option<String>,
 
+    /// When hibernation ended, while the nodes are still starting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waking_since: Option<Time>,
+
     /// The state of `spec.bootstrap.restoreFrom`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<TransferStatus>,
@@ -122,7 +126,7 @@ pub enum Phase {
     Unavailable,
     /// No volume has the data of this cluster.
     DataLost,
-    /// The pods are stopped by `spec.hibernated`.
+    /// The pods are stopped by `spec.hibernated`, or start again after it.
     Hibernated,
 }
 

@@ -90,12 +90,13 @@ pub struct FlinUserSpec {
     pub rules: Vec<String>,
 
     /// The Secret that the operator creates, with `host`, `port`, `username`, `password`, `url` and,
-    /// with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed.
+    /// with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed. If
+    /// `password.secretKeyRef` has the same name, `-credentials` is appended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub secret_name: Option<String>,
 
-    /// The rotation of the password.
+    /// The source and the rotation of the password.
     #[serde(default)]
     pub password: PasswordRotation,
 }
@@ -116,11 +117,17 @@ pub enum Access {
     Admin,
 }
 
-/// The rotation of a password.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+/// The source and the rotation of a password.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PasswordRotation {
-    /// Increase it to get a new password. A rotation waits until the one before has ended.
+    /// An existing Secret with the password, which the operator only reads. A change of it begins a
+    /// rotation. Without it, the operator generates the password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_key_ref: Option<PasswordSecretKey>,
+
+    /// Increase it to get a new password. A rotation waits until the one before has ended. It has no
+    /// effect with `secretKeyRef`.
     #[schemars(range(min = 0))]
     pub generation: i32,
 
@@ -132,8 +139,25 @@ pub struct PasswordRotation {
 
 impl Default for PasswordRotation {
     fn default() -> Self {
-        Self { generation: 0, grace_seconds: 86_400 }
+        Self { secret_key_ref: None, generation: 0, grace_seconds: 86_400 }
     }
+}
+
+/// The key of a Secret that holds a password.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PasswordSecretKey {
+    /// The name of the Secret, in the same namespace.
+    #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
+    pub name: String,
+
+    /// The key. Line breaks at the end of its value are not a part of the password.
+    #[serde(default = "password_key")]
+    #[schemars(length(max = 253), regex(pattern = r"^[-._a-zA-Z0-9]+$"))]
+    pub key: String,
+}
+
+fn password_key() -> String {
+    "password".to_owned()
 }
 
 /// The observed state of a user.
