@@ -369,7 +369,7 @@ fn requeue_delay(status: &FlinClusterStatus, is_changing: bool, waits_for_pods: 
         .iter()
         .any(|found| found.type_ == condition::REBALANCING && found.status == "True");
     match status.phase {
-        _ if is_changing => REQUEUE_CHANGING,
+        _ if is_changing || status.waking_since.is_some() => REQUEUE_CHANGING,
         _ if waits_for_pods => REQUEUE_WITHOUT_PODS,
         Some(Phase::RollingOut) if is_blocked => REQUEUE_UNHEALTHY,
         Some(Phase::Forming | Phase::Scaling | Phase::RollingOut) => REQUEUE_CHANGING,

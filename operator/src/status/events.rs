@@ -20,8 +20,13 @@ const WITHOUT_EVENT: [&str; 7] = [
 ];
 
 /// Reasons of conditions that a user has asked for, whose events are no warnings.
-const REQUESTED: [&str; 4] =
-    [reason::RESTORING, reason::PAUSED, reason::HIBERNATED, reason::NODE_IN_MAINTENANCE];
+const REQUESTED: [&str; 5] = [
+    reason::RESTORING,
+    reason::PAUSED,
+    reason::HIBERNATED,
+    reason::WAKING,
+    reason::NODE_IN_MAINTENANCE,
+];
 
 /// The events for a change from `old` to `new`.
 #[must_use]

@@ -11,6 +11,7 @@ mod members;
 mod operations;
 mod rebalancing;
 mod restore;
+mod waking;
 
 pub(crate) use conditions::{ConditionState, ConditionStatus};
 pub use event::ClusterEvent;
@@ -95,16 +96,22 @@ pub fn applied(
     let health = Health::assess(ServiceHistory::of(&input), state, observed);
     let replicas = state.scale.replicas;
     let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
+    let (mut phase, mut conditions) = (health.phase(), health.conditions());
+    let waking_since = waking::since(input, state, &conditions);
+    if waking_since.is_some() {
+        phase = Phase::Hibernated;
+        waking::amend(&mut conditions);
+    }
     FlinClusterStatus {
         observed_generation: input.generation,
-        phase: Some(restore::phase(health.phase(), state)),
+        phase: Some(restore::phase(phase, state)),
         ready: Some(format!("{}/{replicas}", observed.ready())),
         replicas: i32::try_from(replicas).unwrap_or(i32::MAX),
         ready_replicas: count(observed.ready()),
         selector: Some(names::selector_string(&cluster.name)),
         version: version(input, observed),
         conditions: ConditionBuilder::new(input).build(&operations::amend(
-            restore::amend(health.conditions(), state),
+            restore::amend(conditions, state),
             state,
             observed,
         )),
@@ -117,6 +124,7 @@ pub fn applied(
         rollout: Some(state.rollout.status.clone()),
         storage: Some(StorageStatus { size: state.volumes.size.clone() }),
         node_in_maintenance: state.maintenance.node.clone(),
+        waking_since,
         // The level is 0 until the nodes have reported.
         upgrade: Some(state.upgrade.status.clone()).filter(|upgrade| upgrade.feature_level > 0),
     }

@@ -4,7 +4,9 @@ use flin_crds::Phase;
 use flin_operator::nodes::{AdminCommand, MemberState, RebalanceSettings};
 use serde_json::{Value, json};
 
-use crate::test_cluster::{BUDGET, SERVICE, TestCluster, default_rebalance, pod_path, waiting};
+use crate::test_cluster::{
+    BUDGET, DEMO, SERVICE, TestCluster, default_rebalance, pod_path, waiting,
+};
 
 async fn set(test: &TestCluster, field: &str, value: Value) {
     test.change_spec(|spec| spec[field] = value);
@@ -140,6 +142,70 @@ async fn hibernated_cluster_wakes_up_with_the_nodes_that_it_had() {
     test.assert_at_rest().await;
     set(&test, "hibernated", json!(false)).await;
     assert_eq!(test.set_replicas(), 3);
+}
+
+/// A cluster whose hibernation has just ended, and whose nodes do not run yet.
+async fn waking() -> TestCluster {
+    let test = TestCluster::running().await;
+    test.api.notes();
+    set(&test, "hibernated", json!(true)).await;
+    test.sync_pods();
+    *test.nodes.report.lock().expect("not poisoned") = None;
+    test.passes(1).await;
+    set(&test, "hibernated", json!(false)).await;
+    test
+}
+
+fn warnings(test: &TestCluster) -> Vec<String> {
+    test.api.notes().into_iter().filter(|note| note.starts_with("Warning")).collect()
+}
+
+#[tokio::test]
+async fn healthy_cluster_wakes_without_warnings() {
+    let test = waking().await;
+    assert_eq!(test.condition_summary("Ready"), "False Waking");
+    test.assert_at_rest().await;
+    test.put_pod(0, json!({}));
+    test.passes(1).await;
+    test.respond();
+    test.change_report(|report| report.leaderless = 64);
+    test.passes(1).await;
+    assert_eq!(test.condition("Available").message, "the nodes start after hibernation");
+    test.put_pod(1, json!({}));
+    test.change_report(|report| (report.leaderless, report.under_replicated) = (0, 64));
+    test.passes(1).await;
+    assert_eq!(test.condition_summary("Available"), "True AllPartitionsLed");
+    test.put_pod(2, json!({}));
+    test.passes(1).await;
+    assert_eq!(test.condition_summary("Ready"), "False Waking");
+    test.respond();
+    test.passes(1).await;
+    assert_eq!(test.condition_summary("Ready"), "True Settled");
+    assert_eq!((test.status().phase, test.status().waking_since), (Some(Phase::Running), None));
+    assert_eq!(warnings(&test), Vec::<String>::new());
+
+    test.api.remove(&pod_path(0));
+    test.passes(1).await;
+    assert_eq!(warnings(&test).len(), 1);
+}
+
+#[tokio::test]
+async fn cluster_that_does_not_wake_in_time_warns() {
+    let test = waking().await;
+    test.api.change(DEMO, |demo| demo["status"]["wakingSince"] = json!("2020-01-01T00:00:00Z"));
+    test.passes(2).await;
+    assert_eq!(test.status().phase, Some(Phase::Unavailable));
+    assert_eq!(warnings(&test)[0], "Warning NoNodeReady: no node is ready");
+}
+
+#[tokio::test]
+async fn lost_volume_warns_at_once_in_a_cluster_that_wakes() {
+    let test = waking().await;
+    let mut refusing = waiting("CrashLoopBackOff");
+    refusing["lastState"] = json!({"terminated": {"exitCode": 78, "message": "the data is gone"}});
+    test.put_pod(0, refusing);
+    test.passes(1).await;
+    assert!(warnings(&test).iter().any(|note| note.starts_with("Warning MemberDataLost")));
 }
 
 #[tokio::test]
