@@ -23,7 +23,9 @@ use tracing::{debug, warn};
 use crate::apply::Namespaced;
 use crate::concurrency;
 use crate::error_chain::error_chain;
+use crate::nodes::RemoteNodes;
 use crate::reconcile::{self, Context, Failures, reconcile_watched, requeue_after_error};
+use crate::user::keep_deleting_orphans;
 
 /// How many objects are read per page when a watch starts.
 const PAGE_SIZE: u32 = 100;
@@ -92,10 +94,12 @@ impl ControllerOptions {
     }
 }
 
-/// Runs the controller until the future is dropped.
+/// Runs the controller until the future is dropped. Its watch also serves the search for users without a FlinUser.
 pub async fn run(context: Arc<Context>, options: ControllerOptions) {
     let (store, clusters) = options.watch::<FlinCluster>(&context.client);
     context.metrics.report_clusters(options.namespace.clone(), store.clone());
+    let orphans =
+        keep_deleting_orphans(&context.client, &RemoteNodes, store.clone(), options.concurrency);
     let controller = Controller::for_stream(clusters, store)
         .owns_stream(watch_cached::<StatefulSet>(&context, &options))
         .owns_stream(watch_cached::<Service>(&context, &options))
@@ -104,14 +108,17 @@ pub async fn run(context: Arc<Context>, options: ControllerOptions) {
         .owns_stream(watch_cached::<PodDisruptionBudget>(&context, &options))
         .watches_stream(watch_cached::<Pod>(&context, &options), cluster_of)
         .watches_stream(watch_cached::<PersistentVolumeClaim>(&context, &options), cluster_of);
-    options
+    let passes = options
         .run_passes(controller, reconcile_watched, Arc::clone(&context), context.failures.clone())
         .for_each(|(namespace, name)| {
             context.normalization.forget(&namespace, &name);
             context.cache.forget(&namespace, &name);
             ready(())
-        })
-        .await;
+        });
+    tokio::select! {
+        () = passes => {}
+        never = orphans => match never {},
+    }
 }
 
 /// Watches the metadata of objects with the label of a cluster. Each event reaches the cache before it triggers a pass.

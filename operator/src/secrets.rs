@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{KeyToPath, Secret, SecretProjection, VolumeProjection};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::PostParams;
 use kube::core::ObjectMeta;
 use kube::{Api, Client, ResourceExt};
@@ -47,7 +48,8 @@ impl ManagedSecret {
     }
 
     /// As [`ManagedSecret::read`], for a Secret that the pass has read already. It is recognized by its labels,
-    /// because tools that restore a namespace drop owner references.
+    /// because tools that restore a namespace drop owner references. Other tools copy labels, so one that only
+    /// other objects own is not ours.
     pub(crate) fn observed(
         client: &Client,
         metadata: ObjectMeta,
@@ -55,7 +57,12 @@ impl ManagedSecret {
     ) -> Result<Self, Error> {
         let is_ours = |stored: &Secret| {
             let mut labels = metadata.labels.iter().flatten();
+            let owners = stored.owner_references();
+            let is_owner = |ours: &OwnerReference| {
+                owners.iter().any(|owner| owner.kind == ours.kind && owner.name == ours.name)
+            };
             labels.all(|(key, value)| stored.labels().get(key) == Some(value))
+                && (owners.is_empty() || metadata.owner_references.iter().flatten().any(is_owner))
         };
         if !stored.as_ref().is_none_or(is_ours) {
             return Err(Error::NotOurs(metadata.name.unwrap_or_default()));

@@ -178,7 +178,7 @@ impl Observed {
 }
 
 /// The client and the namespace to read from.
-type Source<'a> = (&'a Client, &'a str);
+pub(crate) type Source<'a> = (&'a Client, &'a str);
 
 pub(crate) async fn read<K>(
     (client, namespace): Source<'_>,
@@ -196,7 +196,7 @@ where
 }
 
 /// Lists the objects with the label of `cluster`, or all of the namespace.
-async fn list<K>(
+pub(crate) async fn list<K>(
     (client, namespace): Source<'_>,
     kind: &'static str,
     cluster: Option<&str>,

@@ -2,11 +2,14 @@
 //! application needs to log in. A password is valid in the cluster before it appears in the Secret.
 
 mod controller;
+mod manager;
+mod orphans;
 mod passwords;
 mod reconcile;
 mod remote;
 mod secret;
 
 pub use controller::run;
+pub use orphans::{OrphanError, delete_orphans, keep_deleting_orphans};
 pub use reconcile::{Context, reconcile};
 pub use remote::Users;

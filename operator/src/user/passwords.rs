@@ -27,8 +27,17 @@ impl Passwords {
         self.rotated_at = now.as_second();
     }
 
+    /// Ends a rotation whose time is over, and begins one if the `given` password has changed.
+    pub(super) fn follow(&mut self, spec: &PasswordRotation, given: String, now: Timestamp) {
+        self.generation = spec.generation;
+        if given != self.current {
+            self.replace(given, now);
+        }
+        self.expire(spec, now);
+    }
+
     /// Ends a rotation whose time is over, and begins one with `new` if the spec asks for it.
-    pub(super) fn advance(&mut self, spec: PasswordRotation, new: String, now: Timestamp) {
+    pub(super) fn advance(&mut self, spec: &PasswordRotation, new: String, now: Timestamp) {
         self.expire(spec, now);
         if spec.generation > self.generation && self.previous.is_none() {
             self.generation = spec.generation;
@@ -37,13 +46,13 @@ impl Passwords {
         }
     }
 
-    fn expire(&mut self, spec: PasswordRotation, now: Timestamp) {
+    fn expire(&mut self, spec: &PasswordRotation, now: Timestamp) {
         if self.previous_expires_at(spec).is_none_or(|at| at <= now) {
             self.previous = None;
         }
     }
 
-    pub(super) fn previous_expires_at(&self, spec: PasswordRotation) -> Option<Timestamp> {
+    pub(super) fn previous_expires_at(&self, spec: &PasswordRotation) -> Option<Timestamp> {
         self.previous.as_ref()?;
         let grace = SignedDuration::from_secs(spec.grace_seconds.into());
         Timestamp::from_second(self.rotated_at).ok()?.checked_add(grace).ok()

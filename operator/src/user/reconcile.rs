@@ -14,14 +14,14 @@ use tracing::debug;
 
 use super::passwords::Passwords;
 use super::remote::Users;
-use super::secret;
+use super::{manager, secret};
 use crate::collection::{NotReady, SyncError, has_finalizer, set_finalizer};
 use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
 use crate::nodes::NodeError;
 use crate::observe::{ClusterAccess, ClusterEndpoint, find_cluster};
 use crate::reconcile::{Error, Failures, replace_status, run_with_deadline};
-use crate::secrets::{ManagedSecret, random_password};
+use crate::secrets::random_password;
 use crate::status::{ConditionState, ConditionStatus};
 
 /// The time until the next pass, which passes a new CA on and ends a rotation.
@@ -60,17 +60,61 @@ async fn pass(user: &FlinUser, context: &Context) -> Result<Action, Error> {
 
 async fn sync(user: &FlinUser, context: &Context) -> Result<Passwords, SyncError> {
     let endpoint = find_endpoint(user, context).await?;
-    let secret = ManagedSecret::read(&context.client, secret::metadata(user)).await?;
-    let (rotation, now) = (user.spec.password, Timestamp::now());
-    let new = random_password().map_err(Error::from)?;
-    let stored =
-        secret.stored().and_then(|stored| secret::passwords(stored, rotation.generation, now));
-    let mut passwords = stored.unwrap_or_else(|| Passwords::new(new.clone(), rotation.generation));
-    passwords.advance(rotation, new, now);
-    let put = context.users.put(&endpoint, put_request(user, &passwords)).await;
+    let result = apply(user, &endpoint, context).await;
+    // The cluster may still have the user of an earlier FlinUser of this name, with that one's password.
+    if let Err(SyncError::NotReady(problem)) = &result
+        && problem.reason != reason::CLUSTER_NOT_AVAILABLE
+        && !was_applied(user)
+    {
+        revoke(user, &endpoint, context).await?;
+    }
+    result
+}
+
+async fn apply(
+    user: &FlinUser,
+    endpoint: &ClusterEndpoint,
+    context: &Context,
+) -> Result<Passwords, SyncError> {
+    let secret = secret::read(&context.client, user).await?;
+    let stored = secret.stored().and_then(|it| secret::passwords(user, it, Timestamp::now()));
+    let (passwords, problem) = next_passwords(user, stored, &context.client).await?;
+    let put = context.users.put(endpoint, put_request(user, &passwords)).await;
     put.map_err(|error| failed_call(user, &error))?;
     secret.write(secret::data(user, &passwords, &endpoint.credentials), &context.metrics).await?;
-    Ok(passwords)
+    problem.map_or(Ok(passwords), |problem| Err(problem.into()))
+}
+
+/// The passwords that are to be valid, and why the given one cannot be read. The stored one then stays, so that a
+/// missing Secret neither locks applications out nor holds up a change of their rights.
+async fn next_passwords(
+    user: &FlinUser,
+    stored: Option<Passwords>,
+    client: &Client,
+) -> Result<(Passwords, Option<NotReady>), SyncError> {
+    let (spec, now) = (&user.spec.password, Timestamp::now());
+    let Some(source) = &spec.secret_key_ref else {
+        let new = random_password().map_err(Error::from)?;
+        let mut passwords = stored.unwrap_or_else(|| Passwords::new(new.clone(), spec.generation));
+        passwords.advance(spec, new, now);
+        return Ok((passwords, None));
+    };
+    let given = secret::given_password(client, &user.namespace().unwrap_or_default(), source).await;
+    let (given, problem) = match (given, &stored) {
+        (Ok(given), _) => (given, None),
+        (Err(SyncError::NotReady(problem)), Some(stored)) if was_applied(user) => {
+            (stored.current.clone(), Some(problem))
+        }
+        (Err(error), _) => return Err(error),
+    };
+    let mut passwords = stored.unwrap_or_else(|| Passwords::new(given.clone(), spec.generation));
+    passwords.follow(spec, given, now);
+    Ok((passwords, problem))
+}
+
+/// Whether this resource has ever put its user into the cluster, as far as its status knows.
+fn was_applied(user: &FlinUser) -> bool {
+    user.status.as_ref().is_some_and(|status| status.secret_name.is_some())
 }
 
 /// Deletes the user from its cluster, and only then lets the resource go.
@@ -79,7 +123,7 @@ async fn finalize(user: &FlinUser, context: &Context) -> Result<Action, Error> {
         return Ok(Action::await_change());
     }
     match delete(user, context).await {
-        // The cluster is gone, has no users, or has a user of this name that is not ours.
+        // The user is gone or not ours, or the cluster is gone. If its data returns, the user is an orphan.
         Ok(())
         | Err(SyncError::NotReady(NotReady {
             reason: reason::CLUSTER_NOT_FOUND | reason::REFUSED_BY_NODES,
@@ -91,9 +135,24 @@ async fn finalize(user: &FlinUser, context: &Context) -> Result<Action, Error> {
 
 async fn delete(user: &FlinUser, context: &Context) -> Result<(), SyncError> {
     let endpoint = find_endpoint(user, context).await?;
-    let request = DeleteUserRequest { name: user.name_any(), managed_by: manager(user) };
-    let deleted = context.users.delete(&endpoint, request).await;
-    Ok(deleted.map_err(|error| failed_call(user, &error))?)
+    Ok(revoke(user, &endpoint, context).await?)
+}
+
+/// Deletes the user of this name from the cluster, if a FlinUser has created it.
+async fn revoke(
+    user: &FlinUser,
+    endpoint: &ClusterEndpoint,
+    context: &Context,
+) -> Result<(), NotReady> {
+    let (name, failed) = (user.name_any(), |error| failed_call(user, &error));
+    let listed = context.users.list(endpoint).await.map_err(failed)?;
+    let managed_by = match listed.into_iter().find(|listed| listed.name == name) {
+        Some(listed) if manager::is_operator(&listed) => listed.managed_by,
+        // The node that has answered may not know the user yet.
+        None if was_applied(user) => manager::of(user),
+        _ => return Ok(()),
+    };
+    context.users.delete(endpoint, DeleteUserRequest { name, managed_by }).await.map_err(failed)
 }
 
 async fn find_endpoint(user: &FlinUser, context: &Context) -> Result<ClusterEndpoint, SyncError> {
@@ -119,13 +178,9 @@ fn put_request(user: &FlinUser, passwords: &Passwords) -> PutUserRequest {
         channels: user.spec.channels.clone(),
         passwords: passwords.valid(),
         rules: user.spec.rules.clone(),
-        managed_by: manager(user),
+        managed_by: manager::of(user),
         update: false,
     }
-}
-
-fn manager(user: &FlinUser) -> String {
-    format!("FlinUser {}/{}", user.namespace().unwrap_or_default(), user.name_any())
 }
 
 fn failed_call(user: &FlinUser, error: &NodeError) -> NotReady {
@@ -160,7 +215,7 @@ async fn write_status(
             status.secret_name = Some(secret::name(user));
             status.password_generation = Some(passwords.generation);
             status.previous_password_expires_at =
-                passwords.previous_expires_at(user.spec.password).map(Time);
+                passwords.previous_expires_at(&user.spec.password).map(Time);
             readiness(user, &passwords)
         }
         Err(SyncError::NotReady(NotReady { reason, message })) => {

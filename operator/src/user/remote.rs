@@ -1,15 +1,19 @@
 //! Calls to clusters for users.
 
 use flin_proto::admin::users_client::UsersClient;
-use flin_proto::admin::{DeleteUserRequest, PutUserRequest};
+use flin_proto::admin::{DeleteUserRequest, ListUsersRequest, PutUserRequest, User};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tonic::Code;
 
 use crate::nodes::{NodeError, RemoteNodes};
 use crate::observe::ClusterEndpoint;
 
 /// The calls to clusters for users. They are idempotent. Tests replace them.
 pub trait Users: Send + Sync {
+    /// Lists the users.
+    fn list<'a>(&'a self, at: &'a ClusterEndpoint) -> BoxFuture<'a, Result<Vec<User>, NodeError>>;
+
     /// Creates or replaces a user.
     fn put<'a>(
         &'a self,
@@ -26,6 +30,19 @@ pub trait Users: Send + Sync {
 }
 
 impl Users for RemoteNodes {
+    fn list<'a>(&'a self, at: &'a ClusterEndpoint) -> BoxFuture<'a, Result<Vec<User>, NodeError>> {
+        async move {
+            let connection = at.connect().await?;
+            let mut users = UsersClient::new(connection.channel());
+            match users.list_users(connection.request(ListUsersRequest {})).await {
+                // Nodes of 0.1.0 have no users.
+                Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+                response => connection.check("list users", response).map(|listed| listed.users),
+            }
+        }
+        .boxed()
+    }
+
     fn put<'a>(
         &'a self,
         at: &'a ClusterEndpoint,

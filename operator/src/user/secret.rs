@@ -1,26 +1,71 @@
-//! The Secret of a user, which an application mounts as it is.
+//! The Secret of a user, which an application mounts as it is, and the Secret of somebody else that may give its
+//! password.
 
-use flin_crds::{FlinUser, names};
+use flin_crds::{FlinUser, PasswordSecretKey, names, reason};
 use flin_tls::CA_FILE;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::core::ObjectMeta;
-use kube::{Resource, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::passwords::Passwords;
+use crate::collection::{NotReady, SyncError};
 use crate::nodes::Credentials;
-use crate::secrets::{Data, text};
+use crate::observe;
+use crate::secrets::{self, Data, ManagedSecret, text};
 
 const PASSWORD_KEY: &str = "password";
 /// The key with the state of the rotation. The dot hides its file.
 const ROTATION_KEY: &str = ".rotation";
 
 pub(super) fn name(user: &FlinUser) -> String {
-    user.spec.secret_name.clone().unwrap_or_else(|| user.name_any())
+    let name = user.spec.secret_name.clone().unwrap_or_else(|| user.name_any());
+    let is_taken = user.spec.password.secret_key_ref.as_ref().is_some_and(|it| it.name == name);
+    if is_taken { name + "-credentials" } else { name }
 }
 
-pub(super) fn metadata(user: &FlinUser) -> ObjectMeta {
+/// Reads the Secret of a user. One without an owner is ours only if the operator has written it.
+pub(super) async fn read(client: &Client, user: &FlinUser) -> Result<ManagedSecret, SyncError> {
+    let is_ours = |secret: &ManagedSecret| {
+        secret.stored().is_none_or(|stored| {
+            !stored.owner_references().is_empty() || text(stored, ROTATION_KEY).is_some()
+        })
+    };
+    match ManagedSecret::read(client, metadata(user)).await {
+        Ok(secret) if is_ours(&secret) => Ok(secret),
+        Ok(_) | Err(secrets::Error::NotOurs(_)) => {
+            let message = format!(
+                "Secret {} exists and was not created for this resource: give it another name, or take \
+                 the password from it with spec.password.secretKeyRef",
+                name(user)
+            );
+            Err(NotReady { reason: reason::OBJECT_NOT_OURS, message }.into())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The password that `spec.password.secretKeyRef` names.
+pub(super) async fn given_password(
+    client: &Client,
+    namespace: &str,
+    PasswordSecretKey { name, key }: &PasswordSecretKey,
+) -> Result<String, SyncError> {
+    let problem = |reason, what: String| {
+        let message = format!("Secret {name}, named by spec.password.secretKeyRef, {what}");
+        NotReady { reason, message }
+    };
+    let secret = observe::read::<Secret>((client, namespace), "Secret", name.clone()).await?;
+    let secret = secret
+        .ok_or_else(|| problem(reason::SECRET_MISSING, "does not exist: create it".to_owned()))?;
+    let password = text(&secret, key).ok_or_else(|| {
+        problem(reason::SECRET_INCOMPLETE, format!("has no text in the key {key}: add it"))
+    })?;
+    Ok(password.to_owned())
+}
+
+fn metadata(user: &FlinUser) -> ObjectMeta {
     let labels = [
         (names::LABEL_MANAGED_BY.to_owned(), names::OPERATOR.to_owned()),
         (names::LABEL_USER.to_owned(), user.name_any()),
@@ -34,12 +79,14 @@ pub(super) fn metadata(user: &FlinUser) -> ObjectMeta {
     }
 }
 
-/// The passwords in a Secret. One that was set by hand begins a rotation.
-pub(super) fn passwords(secret: &Secret, generation: i32, now: Timestamp) -> Option<Passwords> {
-    let password = text(secret, PASSWORD_KEY)?;
+/// The passwords in the Secret of `user`. One that was set by hand begins a rotation, unless the password has
+/// another source.
+pub(super) fn passwords(user: &FlinUser, secret: &Secret, now: Timestamp) -> Option<Passwords> {
+    let (password, spec) = (text(secret, PASSWORD_KEY)?, &user.spec.password);
     let stored = text(secret, ROTATION_KEY).and_then(|json| serde_json::from_str(json).ok());
-    let mut passwords = stored.unwrap_or_else(|| Passwords::new(password.to_owned(), generation));
-    if passwords.current != password {
+    let mut passwords =
+        stored.unwrap_or_else(|| Passwords::new(password.to_owned(), spec.generation));
+    if passwords.current != password && spec.secret_key_ref.is_none() {
         passwords.replace(password.to_owned(), now);
     }
     Some(passwords)

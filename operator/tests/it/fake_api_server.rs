@@ -106,7 +106,7 @@ impl FakeApiServer {
         state.fault = fault;
     }
 
-    /// From now on it refuses these requests, such as `GET nodes`.
+    /// From now on it refuses these requests, such as `GET nodes` or `LIST flinusers`.
     pub fn forbid(&self, requests: &[&'static str]) {
         self.0.lock().expect("no test panics while it holds this").forbidden = requests.to_vec();
     }
@@ -120,7 +120,10 @@ impl FakeApiServer {
     ) -> Response<Body> {
         let mut state = self.0.lock().expect("no test panics while it holds this");
         let kind = path.rsplit('/').nth(1).unwrap_or_default();
-        if state.forbidden.contains(&format!("{method} {kind}").as_str()) {
+        let list = format!("LIST {}", path.rsplit('/').next().unwrap_or_default());
+        if state.forbidden.contains(&format!("{method} {kind}").as_str())
+            || state.forbidden.contains(&list.as_str())
+        {
             return failure(StatusCode::FORBIDDEN, "Forbidden");
         }
         let is_event = path.contains("/events");
@@ -173,6 +176,7 @@ impl State {
             return found(object.clone());
         }
         let lists = [
+            ("flinusers", "FlinUserList"),
             ("pods", "PodList"),
             ("events", "EventList"),
             ("services", "ServiceList"),

@@ -1,14 +1,18 @@
 //! Passes over the FlinUser `shop`.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use flin_operator::nodes::NodeError;
 use flin_operator::observe::ClusterEndpoint;
-use flin_operator::user::{Context, Users, reconcile};
-use flin_proto::admin::{DeleteUserRequest, PutUserRequest};
+use flin_operator::user::{Context, Users, delete_orphans, keep_deleting_orphans, reconcile};
+use flin_proto::admin::{DeleteUserRequest, PutUserRequest, User};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
+use kube::runtime::{reflector, watcher};
 use serde_json::{Value, json};
+use tokio::time::timeout;
 use tonic::Status;
 
 use crate::fake_api_server::Fault;
@@ -43,6 +47,13 @@ impl FakeUsers {
 }
 
 impl Users for FakeUsers {
+    fn list<'a>(&'a self, _: &'a ClusterEndpoint) -> BoxFuture<'a, Result<Vec<User>, NodeError>> {
+        let user = self.state().user.clone();
+        let listed =
+            user.map(|it| User { name: it.name, managed_by: it.managed_by, ..User::default() });
+        ready(Ok(Vec::from_iter(listed))).boxed()
+    }
+
     fn put<'a>(
         &'a self,
         _: &'a ClusterEndpoint,
@@ -107,6 +118,23 @@ impl TestUser {
         let time = json!("2026-01-01T00:00:00Z");
         self.cluster.api.change(SHOP, |user| user["metadata"]["deletionTimestamp"] = time);
         self.pass().await
+    }
+
+    /// Returns whether the comparison has succeeded, and whether the cluster still has its user.
+    async fn delete_orphans(&self) -> (bool, bool) {
+        let result = delete_orphans(&self.cluster.api.client(), &*self.users, "flin", "demo").await;
+        (result.is_ok(), self.users.state().user.is_some())
+    }
+
+    fn put_user(&self, managed_by: &str) {
+        let (name, managed_by) = ("shop".to_owned(), managed_by.to_owned());
+        self.users.state().user = Some(PutUserRequest { name, managed_by, ..Default::default() });
+    }
+
+    /// Creates the Secret `name` with a password in base64, and has the user take it from there.
+    async fn give_password(&self, name: &str, password: &str) -> Value {
+        self.cluster.api.put(&secret_path(name), json!({"data": {"password": password}}));
+        self.rotate(json!({"secretKeyRef": {"name": name}})).await
     }
 
     fn password(&self) -> String {
@@ -207,4 +235,136 @@ async fn user_of_a_deleted_cluster_or_of_old_nodes_can_be_deleted() {
     test.users.state().failure = Some(Status::unimplemented(""));
     assert_eq!(test.pass().await, "RefusedByNodes");
     assert_eq!(test.delete().await, Value::Null);
+}
+
+#[tokio::test]
+async fn user_is_an_orphan_unless_a_resource_of_its_cluster_asks_for_it() {
+    let changes: [fn(&TestUser); 3] = [
+        |test| test.cluster.api.remove(SHOP),
+        |test| test.cluster.api.change(SHOP, |user| user["spec"]["cluster"] = json!("other")),
+        |test| {
+            let time = json!("2026-01-01T00:00:00Z");
+            test.cluster.api.change(SHOP, |user| user["metadata"]["deletionTimestamp"] = time);
+        },
+    ];
+    for change in changes {
+        let test = TestUser::ready().await;
+        test.cluster.api.writes();
+        assert_eq!(test.delete_orphans().await, (true, true));
+        change(&test);
+        assert_eq!(test.delete_orphans().await, (true, false));
+        assert_eq!(test.cluster.api.writes(), Vec::<String>::new());
+    }
+}
+
+#[tokio::test]
+async fn only_users_that_a_resource_has_created_are_orphans() {
+    let test = TestUser::new().await;
+    test.cluster.api.remove(SHOP);
+    for (manager, stays) in [("", true), ("terraform", true), ("FlinUser restored/shop", false)] {
+        test.put_user(manager);
+        assert_eq!(test.delete_orphans().await, (true, stays), "{manager}");
+    }
+}
+
+#[tokio::test]
+async fn no_user_is_deleted_while_the_resources_cannot_be_read() {
+    let test = TestUser::ready().await;
+    test.cluster.api.forbid(&["LIST flinusers"]);
+    assert_eq!(test.delete_orphans().await, (false, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn orphans_are_deleted_once_a_node_is_ready_and_later_again() {
+    let test = TestUser::ready().await;
+    test.cluster.api.remove(SHOP);
+    let (clusters, mut writer) = reflector::store();
+    let client = test.cluster.api.client();
+    let mut running = pin!(keep_deleting_orphans(&client, &*test.users, clusters, 1));
+    let mut has_user_after = async |seconds| {
+        assert!(timeout(Duration::from_secs(seconds), &mut running).await.is_err());
+        test.users.state().user.is_some()
+    };
+    let mut starting = test.cluster.demo();
+    starting.status.as_mut().expect("it has run").ready_replicas = 0;
+    writer.apply_watcher_event(&watcher::Event::Apply(starting));
+    assert!(has_user_after(5).await);
+
+    test.users.state().failure = Some(Status::unavailable("no leader"));
+    writer.apply_watcher_event(&watcher::Event::Apply(test.cluster.demo()));
+    assert!(has_user_after(2).await);
+    test.users.state().failure = None;
+    assert!(!has_user_after(5).await);
+
+    test.put_user("FlinUser flin/shop");
+    assert!(has_user_after(10).await);
+    assert!(!has_user_after(30).await);
+}
+
+#[tokio::test]
+async fn resource_that_cannot_be_applied_ends_the_user_of_its_predecessor() {
+    let test = TestUser::new().await;
+    test.put_user("FlinUser flin/shop");
+    assert_eq!(test.rotate(json!({"secretKeyRef": {"name": "vault"}})).await, "SecretMissing");
+    assert_eq!(test.users.state().user, None);
+}
+
+#[tokio::test]
+async fn resource_that_was_never_applied_leaves_an_unmanaged_user_of_its_name() {
+    let test = TestUser::new().await;
+    test.put_user("");
+    assert_eq!(test.rotate(json!({"secretKeyRef": {"name": "vault"}})).await, "SecretMissing");
+    assert_eq!(test.delete().await, Value::Null);
+    assert_eq!(test.stored().managed_by, "");
+}
+
+#[tokio::test]
+async fn given_password_is_followed_and_its_secret_is_never_written() {
+    for (given, own) in [("vault", "shop"), ("shop", "shop-credentials")] {
+        let test = TestUser::new().await;
+        assert_eq!(test.give_password(given, "YQo=").await, "Settled");
+        assert_eq!(test.stored().passwords, ["a"]);
+        assert_eq!(test.give_password(given, "Yg==").await, "Settled");
+        assert_eq!(test.stored().passwords, ["a", "b"]);
+        let spec = json!({"secretKeyRef": {"name": given}, "generation": 1, "graceSeconds": 0});
+        assert_eq!(test.rotate(spec).await, "Settled");
+        assert_eq!(test.stored().passwords, ["b"]);
+        assert_eq!(test.cluster.secret_text(own, "password"), "b");
+        assert_eq!(test.cluster.field(SHOP, "/status/secretName"), own);
+        assert_eq!(test.delete().await, Value::Null);
+        let writes = test.cluster.api.writes();
+        assert!(!writes.iter().any(|it| it.ends_with(&format!("secrets/{given}"))), "{writes:?}");
+    }
+}
+
+#[tokio::test]
+async fn password_stays_and_rights_change_while_the_given_secret_is_unusable() {
+    let test = TestUser::new().await;
+    test.give_password("vault", "YQ==").await;
+    assert_eq!(test.give_password("vault", "").await, "SecretIncomplete");
+    test.cluster.api.remove(&secret_path("vault"));
+    test.cluster.api.change(SHOP, |user| user["spec"]["access"] = json!("read"));
+    assert_eq!(test.pass().await, "SecretMissing");
+    assert_eq!([test.stored().role, test.stored().passwords.concat()], ["read", "a"]);
+}
+
+#[tokio::test]
+async fn labels_alone_do_not_make_a_secret_ours() {
+    let owner = json!({"apiVersion": "v1", "kind": "ExternalSecret", "name": "shop", "uid": "1"});
+    for (owners, has_rotation, expected) in [
+        (json!([owner]), true, "ObjectNotOurs"),
+        (json!([]), false, "ObjectNotOurs"),
+        (json!([]), true, "Settled"),
+    ] {
+        let test = TestUser::ready().await;
+        test.cluster.api.change(&secret_path("shop"), |secret| {
+            secret["metadata"]["ownerReferences"] = owners;
+            if !has_rotation {
+                secret["data"] = json!({"password": "YQ=="});
+            }
+        });
+        let before = test.cluster.api.get(&secret_path("shop"));
+        assert_eq!(test.pass().await, expected);
+        assert_eq!(test.cluster.api.get(&secret_path("shop")) == before, expected != "Settled");
+    }
 }
