@@ -68,10 +68,34 @@ pub(crate) const ENTRY_SAME_FIELDS: i64 = 2;
 pub(crate) const LISTPACK_HEADER_BYTES: usize = 6;
 /// The last byte of a listpack or ziplist.
 pub(crate) const PACK_END: u8 = 0xFF;
+/// The count of a listpack or ziplist whose readers have to count its entries themselves.
+pub(crate) const UNKNOWN_COUNT: u16 = u16::MAX;
 
-/// An entry of a listpack is followed by its size in groups of 7 bits; returns their number.
-pub(crate) fn back_length_bytes(entry_bytes: usize) -> usize {
-    1 + [127, 16_382, 2_097_150, 268_435_454].partition_point(|most| *most < entry_bytes)
+/// The forms of the back-length, which follows an entry of a listpack and is its size in groups of
+/// 7 bits. They differ for the sizes that just fill their groups, such as 16,383, and a server
+/// reads only its own form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BackLength {
+    /// Such a size begins with a group of zeros, as in Redis 7.
+    Padded,
+    /// As in Redis 8.8 and Valkey 9.1.
+    Minimal,
+}
+
+impl BackLength {
+    /// Whether the forms differ for an entry of this size.
+    pub(crate) fn is_ambiguous(entry_bytes: usize) -> bool {
+        matches!(entry_bytes, 16_383 | 2_097_151 | 268_435_455)
+    }
+
+    pub(crate) fn encode(self, entry_bytes: usize) -> impl ExactSizeIterator<Item = u8> {
+        let is_padded = self == Self::Padded && Self::is_ambiguous(entry_bytes);
+        let groups = entry_bytes.max(1).ilog2() / 7 + 1 + u32::from(is_padded);
+        (0..groups).rev().map(move |group| {
+            let continues = if group + 1 < groups { 0x80 } else { 0 };
+            (entry_bytes >> (7 * group)) as u8 & 0x7F | continues
+        })
+    }
 }
 
 /// Parses a number that is stored as text.

@@ -19,5 +19,5 @@ mod format;
 
 pub use decode::{read_file, read_payload};
 pub use element::{Consumer, Element, EntryId, Event, Group, Key, PendingEntry, StreamState};
-pub use encode::{FileWriter, ValueEncoder};
+pub use encode::{FileWriter, Flavor, Loss, ValueEncoder};
 pub use error::Error;

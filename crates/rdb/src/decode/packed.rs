@@ -1,11 +1,13 @@
 //! The compact encodings that keep several strings in one: listpack, ziplist and intset.
+//!
+//! Every redundant size and count is checked, so that a misread entry is an error and not another value.
 
 use std::str::FromStr;
 
 use bytes::{Buf, Bytes};
 
 use crate::error::Error;
-use crate::format::{LISTPACK_HEADER_BYTES, PACK_END, back_length_bytes, parse};
+use crate::format::{BackLength, LISTPACK_HEADER_BYTES, PACK_END, UNKNOWN_COUNT, parse};
 
 const ZIPLIST_HEADER_BYTES: usize = 10;
 const MALFORMED: Error = Error::Malformed("a listpack, ziplist or intset");
@@ -13,12 +15,15 @@ const MALFORMED: Error = Error::Malformed("a listpack, ziplist or intset");
 /// The strings that are left. Integers are returned in decimal.
 pub(super) struct Packed {
     entries: Bytes,
+    /// Their number, if the header has it.
+    count: Option<u16>,
     encoding: Encoding,
 }
 
+#[derive(Clone, Copy)]
 enum Encoding {
     Listpack,
-    Ziplist,
+    Ziplist { previous_bytes: usize },
     Intset { width: usize },
 }
 
@@ -28,14 +33,20 @@ impl Packed {
     }
 
     pub(super) fn ziplist(bytes: Bytes) -> Result<Self, Error> {
-        Self::framed(bytes, ZIPLIST_HEADER_BYTES, Encoding::Ziplist)
+        Self::framed(bytes, ZIPLIST_HEADER_BYTES, Encoding::Ziplist { previous_bytes: 0 })
     }
 
+    /// Both headers begin with the size of the whole, and end with the number of entries.
     fn framed(bytes: Bytes, header_bytes: usize, encoding: Encoding) -> Result<Self, Error> {
-        let Some([entries @ .., PACK_END]) = bytes.get(header_bytes..) else {
+        let Some((&[a, b, c, d, .., low, high], [entries @ .., PACK_END])) =
+            bytes.split_at_checked(header_bytes)
+        else {
             return Err(MALFORMED);
         };
-        Ok(Self { entries: bytes.slice_ref(entries), encoding })
+        let count = Some(u16::from_le_bytes([low, high])).filter(|count| *count != UNKNOWN_COUNT);
+        let packed = Self { entries: bytes.slice_ref(entries), count, encoding };
+        let has_its_size = u32::from_le_bytes([a, b, c, d]) as usize == bytes.len();
+        if has_its_size && packed.agrees_with_count() { Ok(packed) } else { Err(MALFORMED) }
     }
 
     pub(super) fn intset(mut entries: Bytes) -> Result<Self, Error> {
@@ -47,7 +58,12 @@ impl Packed {
         if u64::from(width) * u64::from(count) != entries.len() as u64 {
             return Err(MALFORMED);
         }
-        Ok(Self { entries, encoding: Encoding::Intset { width: width as usize } })
+        let width = width as usize;
+        let members = entries.chunks(width).map(|mut member| member.get_int_le(width));
+        if !members.is_sorted_by(|earlier, later| earlier < later) {
+            return Err(MALFORMED);
+        }
+        Ok(Self { entries, count: None, encoding: Encoding::Intset { width } })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -57,14 +73,19 @@ impl Packed {
     pub(super) fn string(&mut self) -> Result<Bytes, Error> {
         let entry = match self.encoding {
             Encoding::Listpack => self.listpack_entry(),
-            Encoding::Ziplist => self.ziplist_entry(),
+            Encoding::Ziplist { previous_bytes } => self.ziplist_entry(previous_bytes),
             Encoding::Intset { width } => self.integer(width),
         };
-        entry.ok_or(MALFORMED)
+        self.count = self.count.map(|count| count.saturating_sub(1));
+        entry.filter(|_| self.agrees_with_count()).ok_or(MALFORMED)
     }
 
     pub(super) fn number<T: FromStr>(&mut self) -> Result<T, Error> {
         parse(&self.string()?).ok_or(Error::Malformed("a number"))
+    }
+
+    fn agrees_with_count(&self) -> bool {
+        self.count.is_none_or(|count| (count == 0) == self.is_empty())
     }
 
     fn listpack_entry(&mut self) -> Option<Bytes> {
@@ -78,16 +99,24 @@ impl Packed {
             tag @ 0xF1..=0xF4 => self.integer([2, 3, 4, 8][tag - 0xF1])?,
             _ => return None,
         };
-        self.take(back_length_bytes(before - self.entries.len()))?;
+        let size = before - self.entries.len();
+        let is_next = |form: &BackLength| {
+            let bytes = form.encode(size);
+            self.entries.iter().copied().take(bytes.len()).eq(bytes)
+        };
+        let form = [BackLength::Minimal, BackLength::Padded].into_iter().find(is_next)?;
+        self.take(form.encode(size).len())?;
         Some(entry)
     }
 
-    fn ziplist_entry(&mut self) -> Option<Bytes> {
+    fn ziplist_entry(&mut self, previous_bytes: usize) -> Option<Bytes> {
+        let before = self.entries.len();
         // It begins with the size of the previous entry, in one or five bytes.
-        if self.byte()? == 0xFE {
-            self.take(4)?;
-        }
-        match self.byte()? {
+        let stated_bytes = match self.byte()? {
+            0xFE => self.entries.try_get_u32_le().ok()? as usize,
+            short => short,
+        };
+        let entry = match self.byte()? {
             tag @ 0..0x40 => self.take(tag),
             tag @ 0x40..0x80 => self.byte().and_then(|low| self.take((tag & 0x3F) << 8 | low)),
             0x80 => self.entries.try_get_u32().ok().and_then(|size| self.take(size as usize)),
@@ -98,7 +127,9 @@ impl Packed {
             0xE0 => self.integer(8),
             tag @ 0xF1..=0xFD => Some((tag - 0xF1).to_string().into()),
             _ => None,
-        }
+        };
+        self.encoding = Encoding::Ziplist { previous_bytes: before - self.entries.len() };
+        entry.filter(|_| stated_bytes == previous_bytes)
     }
 
     fn byte(&mut self) -> Option<usize> {

@@ -13,19 +13,29 @@ use crate::format::{ENTRY_DELETED, ENTRY_SAME_FIELDS};
 
 /// The most fields of an entry; each takes far more memory than input.
 const FIELDS_MAX: usize = 1 << 19;
+const MALFORMED_STREAM: Error = Error::Malformed("a stream");
 
 pub(super) fn read<E: From<Error>>(
     tag: u8,
     input: &mut Input<'_>,
     emit: &mut dyn FnMut(Element) -> Result<(), E>,
 ) -> Result<(), E> {
+    let (mut length, mut last_id) = (0, None);
     for _ in 0..input.length()? {
         let mut node = Node::read(input)?;
-        while !node.packed.is_empty() {
-            node.entry()?.map_or(Ok(()), &mut *emit)?;
+        for _ in 0..node.entries {
+            let Some((id, fields)) = node.entry()? else { continue };
+            if last_id.replace(id) >= Some(id) {
+                return Err(MALFORMED_STREAM.into());
+            }
+            length += 1;
+            emit(Element::Entry(id, fields))?;
+        }
+        if !node.packed.is_empty() {
+            return Err(MALFORMED_STREAM.into());
         }
     }
-    emit(Element::StreamState(state(tag, input)?))?;
+    emit(Element::StreamState(state(tag, length, input)?))?;
     (0..input.length()?).try_for_each(|_| emit(Element::Group(group(tag, input)?)))?;
     if tag >= STREAM_4 {
         skip_producers(input)?;
@@ -48,6 +58,8 @@ fn skip_producers(input: &mut Input<'_>) -> Result<(), Error> {
 /// Entries whose ids and field names are stored relative to those of the first.
 struct Node {
     first_id: EntryId,
+    /// Their number, with the deleted ones.
+    entries: u64,
     names: Vec<Bytes>,
     packed: Packed,
 }
@@ -56,14 +68,17 @@ impl Node {
     fn read(input: &mut Input<'_>) -> Result<Self, Error> {
         let id = input.string()?[..].try_into().map_err(|_| Error::Malformed("an id"))?;
         let mut packed = Packed::listpack(input.string()?)?;
-        let (_live, _deleted) = (packed.string()?, packed.string()?);
+        let (live, deleted): (u32, u32) = (packed.number()?, packed.number()?);
         let names = counted_strings(&mut packed, 1)?;
-        let _terminator = packed.string()?;
-        Ok(Self { first_id: EntryId(u128::from_be_bytes(id)), names, packed })
+        if packed.string()? != "0" {
+            return Err(MALFORMED_STREAM);
+        }
+        let entries = u64::from(live) + u64::from(deleted);
+        Ok(Self { first_id: EntryId(u128::from_be_bytes(id)), entries, names, packed })
     }
 
     /// The next entry, unless it is deleted.
-    fn entry(&mut self) -> Result<Option<Element>, Error> {
+    fn entry(&mut self) -> Result<Option<(EntryId, Vec<Bytes>)>, Error> {
         let flags: i64 = self.packed.number()?;
         let ms = self.first_id.ms().wrapping_add_signed(self.packed.number()?);
         let sequence = self.first_id.sequence().wrapping_add_signed(self.packed.number()?);
@@ -73,8 +88,13 @@ impl Node {
             let pairs = self.names.iter().flat_map(|name| [Ok(name.clone()), self.packed.string()]);
             pairs.collect::<Result<_, _>>()?
         };
-        let _size = self.packed.string()?;
-        Ok((flags & ENTRY_DELETED == 0).then(|| Element::Entry(EntryId::new(ms, sequence), fields)))
+        // An entry ends with the number of its parts.
+        let parts =
+            if flags & ENTRY_SAME_FIELDS == 0 { 4 + fields.len() } else { 3 + self.names.len() };
+        if self.packed.number::<usize>()? != parts {
+            return Err(MALFORMED_STREAM);
+        }
+        Ok((flags & ENTRY_DELETED == 0).then_some((EntryId::new(ms, sequence), fields)))
     }
 }
 
@@ -87,8 +107,12 @@ fn counted_strings(packed: &mut Packed, per_field: usize) -> Result<Vec<Bytes>, 
     }
 }
 
-fn state(tag: u8, input: &mut Input<'_>) -> Result<StreamState, Error> {
-    let (length, last_id) = (input.length()?, id(input)?);
+/// The counters of a stream that has `length` entries.
+fn state(tag: u8, length: u64, input: &mut Input<'_>) -> Result<StreamState, Error> {
+    if input.length()? != length {
+        return Err(MALFORMED_STREAM);
+    }
+    let last_id = id(input)?;
     if tag == STREAM_1 {
         return Ok(StreamState { last_id, entries_added: length, ..StreamState::default() });
     }

@@ -7,10 +7,14 @@ use std::mem;
 use bytes::BufMut;
 use crc_fast::Digest;
 
-use super::output::{put_length, put_string, put_wide_length};
+use super::flavor::{Flavor, Loss};
+use super::output::{Listpack, put_length, put_string, put_wide_length};
 use super::value::ValueEncoder;
-use crate::element::{Event, Key};
-use crate::format::{CHECKSUM, SIGNATURE, VERSION_REDIS_5, VERSION_REDIS_7, opcode};
+use crate::element::{Element, Event, Key};
+use crate::format::{
+    CHECKSUM, SIGNATURE, VALKEY_SIGNATURE, VERSION_REDIS_5, VERSION_REDIS_7, VERSION_VALKEY_9,
+    opcode,
+};
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -18,10 +22,13 @@ const BUFFER_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub struct FileWriter<F: Write> {
     file: BufWriter<F>,
+    flavor: Flavor,
     version: u16,
     /// The database of the last key that was written.
     database: Option<u64>,
     key: Key,
+    /// Whether the current key is left out.
+    is_discarded: bool,
     value: ValueEncoder,
     /// Of all complete records.
     checksum: Digest,
@@ -34,13 +41,15 @@ impl<F: Write + Seek> FileWriter<F> {
     ///
     /// # Errors
     /// Those of the file, as in all methods.
-    pub fn new(file: F) -> io::Result<Self> {
+    pub fn new(file: F, flavor: Flavor) -> io::Result<Self> {
         let mut writer = Self {
             file: BufWriter::with_capacity(BUFFER_BYTES, file),
+            flavor,
             version: VERSION_REDIS_5,
             database: None,
             key: Key::default(),
-            value: ValueEncoder::default(),
+            is_discarded: false,
+            value: ValueEncoder::new(flavor),
             checksum: Digest::new(CHECKSUM),
             partial: None,
         };
@@ -48,32 +57,23 @@ impl<F: Write + Seek> FileWriter<F> {
         Ok(writer)
     }
 
-    /// Writes the next event. Properties, and keys that are empty or unsupported, are left out.
-    pub fn write(&mut self, event: Event) -> io::Result<()> {
+    /// Writes the next event, and returns what the current key loses by it. Properties, and keys
+    /// that are empty or unsupported, are left out.
+    pub fn write(&mut self, event: Event) -> io::Result<Option<Loss>> {
         match event {
-            Event::Key(key) => self.key = key,
-            Event::Element(element) => {
-                self.value.push(element);
-                if self.value.body.len() >= BUFFER_BYTES {
-                    self.write_part()?;
-                }
-            }
+            Event::Key(key) => (self.key, self.is_discarded) = (key, false),
+            Event::Element(element) if !self.is_discarded => return self.push(element),
             Event::EndOfKey if !self.value.is_empty() => self.finish_key()?,
-            Event::EndOfKey | Event::Unsupported(_) => {
-                self.value = ValueEncoder::default();
-                if let Some((offset, _)) = self.partial.take() {
-                    self.file.seek(SeekFrom::Start(offset))?;
-                }
-            }
+            Event::EndOfKey | Event::Unsupported(_) => self.discard_key()?,
             Event::Library(code) => {
                 self.version = self.version.max(VERSION_REDIS_7);
                 let mut record = vec![opcode::LIBRARY];
                 put_string(&code, &mut record);
                 self.append(&record)?;
             }
-            Event::Property(..) => {}
+            Event::Element(_) | Event::Property(..) => {}
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Completes the file, and returns the length to which the caller must truncate it.
@@ -89,8 +89,39 @@ impl<F: Write + Seek> FileWriter<F> {
         self.file.flush().map(|()| length)
     }
 
+    fn push(&mut self, element: Element) -> io::Result<Option<Loss>> {
+        let loss = match (&element, self.flavor) {
+            (Element::ExpiringHash, Flavor::Redis7_0) => Some(Loss::FieldExpiry),
+            (Element::Entry(_, strings), _) if strings.is_empty() => Some(Loss::EmptyEntry),
+            (Element::Entry(_, strings), Flavor::Any) => strings
+                .iter()
+                .find(|string| Listpack::is_ambiguous(string))
+                .map(|string| Loss::AmbiguousString { bytes: string.len() }),
+            _ => None,
+        };
+        match loss {
+            Some(loss) if loss.is_total() => self.discard_key()?,
+            _ => self.value.push(element),
+        }
+        if self.value.body.len() >= BUFFER_BYTES {
+            self.write_part()?;
+        }
+        Ok(loss)
+    }
+
+    fn discard_key(&mut self) -> io::Result<()> {
+        (self.value, self.is_discarded) = (ValueEncoder::new(self.flavor), true);
+        match self.partial.take() {
+            Some((offset, _)) => self.file.seek(SeekFrom::Start(offset)).map(drop),
+            None => Ok(()),
+        }
+    }
+
     fn signature(&self) -> Vec<u8> {
-        format!("{SIGNATURE}{:04}", self.version).into_bytes()
+        match self.version {
+            VERSION_VALKEY_9 => format!("{VALKEY_SIGNATURE}{:03}", self.version).into_bytes(),
+            _ => format!("{SIGNATURE}{:04}", self.version).into_bytes(),
+        }
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -125,7 +156,7 @@ impl<F: Write + Seek> FileWriter<F> {
         }
         self.database = Some(self.key.database);
         self.version = self.version.max(self.value.version());
-        let value = mem::take(&mut self.value);
+        let value = mem::replace(&mut self.value, ValueEncoder::new(self.flavor));
         self.append(&value.body)
     }
 

@@ -2,9 +2,11 @@
 //! Redis 5 reads most, streams and functions need 7.0, and fields that expire need 7.4.
 
 mod file;
+mod flavor;
 mod output;
 mod stream;
 mod value;
 
 pub use file::FileWriter;
+pub use flavor::{Flavor, Loss};
 pub use value::ValueEncoder;

@@ -2,7 +2,7 @@
 
 use bytes::BufMut;
 
-use crate::format::{LENGTH_32, LENGTH_64, LISTPACK_HEADER_BYTES, PACK_END, back_length_bytes};
+use crate::format::{BackLength, LENGTH_32, LENGTH_64, LISTPACK_HEADER_BYTES, PACK_END};
 
 pub(super) fn put_length(length: u64, out: &mut Vec<u8>) {
     match length {
@@ -27,14 +27,25 @@ pub(super) fn put_string(string: &[u8], out: &mut Vec<u8>) {
     out.put_slice(string);
 }
 
-#[derive(Default)]
 pub(super) struct Listpack {
+    back_length: BackLength,
     entries: Vec<u8>,
     /// The highest value means that readers have to count.
     count: u16,
 }
 
 impl Listpack {
+    pub(super) fn new(back_length: BackLength) -> Self {
+        Self { back_length, entries: Vec::new(), count: 0 }
+    }
+
+    /// Whether the entry for `string` depends on the form of the back-length. Strings of these
+    /// lengths have only one header, so no encoding avoids that.
+    pub(super) fn is_ambiguous(string: &[u8]) -> bool {
+        const LONG_HEADER_BYTES: usize = 5;
+        BackLength::is_ambiguous(LONG_HEADER_BYTES + string.len())
+    }
+
     pub(super) fn integer(&mut self, number: i64) {
         match number {
             0..0x80 => self.entry(&[number as u8], &[]),
@@ -55,12 +66,7 @@ impl Listpack {
     fn entry(&mut self, header: &[u8], content: &[u8]) {
         self.entries.put_slice(header);
         self.entries.put_slice(content);
-        let size = header.len() + content.len();
-        let groups = back_length_bytes(size);
-        for group in (0..groups).rev() {
-            let continues = if group + 1 < groups { 0x80 } else { 0 };
-            self.entries.push((size >> (7 * group)) as u8 & 0x7F | continues);
-        }
+        self.entries.extend(self.back_length.encode(header.len() + content.len()));
         self.count = self.count.saturating_add(1);
     }
 

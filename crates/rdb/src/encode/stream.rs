@@ -2,6 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 
+use super::flavor::Flavor;
 use super::output::{Listpack, put_length, put_string};
 use crate::element::{EntryId, Group, StreamState};
 use crate::format::ENTRY_SAME_FIELDS;
@@ -12,6 +13,7 @@ const NODE_BYTES_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct StreamEncoder {
+    flavor: Flavor,
     /// The entries that are not written yet, and their size.
     node: Vec<(EntryId, Vec<Bytes>)>,
     node_bytes: usize,
@@ -23,6 +25,10 @@ pub(super) struct StreamEncoder {
 }
 
 impl StreamEncoder {
+    pub(super) fn new(flavor: Flavor) -> Self {
+        Self { flavor, ..Self::default() }
+    }
+
     pub(super) fn entry(&mut self, id: EntryId, fields: Vec<Bytes>, out: &mut Vec<u8>) {
         self.first_id.get_or_insert(id);
         self.length += 1;
@@ -48,7 +54,8 @@ impl StreamEncoder {
 
     fn put_node(&mut self, out: &mut Vec<u8>) {
         let Some((first_id, first_fields)) = self.node.first() else { return };
-        let (names, mut pack) = (first_fields.iter().step_by(2), Listpack::default());
+        let names = first_fields.iter().step_by(2);
+        let mut pack = Listpack::new(self.flavor.back_length());
         let (deleted, terminator) = (0, 0);
         pack.integer(self.node.len() as i64);
         pack.integer(deleted);

@@ -2,14 +2,18 @@
 
 use bytes::{BufMut, Bytes};
 
+use super::flavor::Flavor;
 use super::output::{put_length, put_string};
 use super::stream::StreamEncoder;
 use crate::element::Element;
-use crate::format::{CHECKSUM, VERSION_REDIS_5, VERSION_REDIS_7, VERSION_REDIS_7_4, tag};
+use crate::format::{
+    CHECKSUM, VERSION_REDIS_5, VERSION_REDIS_7, VERSION_REDIS_7_4, VERSION_VALKEY_9, tag,
+};
 
-/// Encodes the elements of one value.
+/// Encodes the elements of one value; by default as Redis 7.4 does.
 #[derive(Debug, Default)]
 pub struct ValueEncoder {
+    flavor: Flavor,
     pub(super) tag: u8,
     /// What follows the header.
     pub(super) body: Vec<u8>,
@@ -18,10 +22,14 @@ pub struct ValueEncoder {
 }
 
 impl ValueEncoder {
+    pub(super) fn new(flavor: Flavor) -> Self {
+        Self { flavor, stream: StreamEncoder::new(flavor), ..Self::default() }
+    }
+
     /// Adds the next element.
     pub fn push(&mut self, element: Element) {
-        if self.tag != tag::EXPIRING_HASH {
-            self.tag = tag_of(&element);
+        if !matches!(self.tag, tag::EXPIRING_HASH | tag::VALKEY_EXPIRING_HASH) {
+            self.tag = tag_of(&element, self.flavor);
         }
         let out = &mut self.body;
         match element {
@@ -39,6 +47,9 @@ impl ValueEncoder {
                 }
                 put_string(&name, out);
                 put_string(&value, out);
+                if self.tag == tag::VALKEY_EXPIRING_HASH {
+                    out.put_u64_le(expiry_ms.unwrap_or(u64::MAX));
+                }
             }
             Element::Entry(id, fields) => self.stream.entry(id, fields, out),
             Element::StreamState(state) => self.stream.state = state,
@@ -85,19 +96,24 @@ impl ValueEncoder {
     pub(super) fn version(&self) -> u16 {
         match self.tag {
             tag::EXPIRING_HASH => VERSION_REDIS_7_4,
+            tag::VALKEY_EXPIRING_HASH => VERSION_VALKEY_9,
             tag::STREAM_2 => VERSION_REDIS_7,
             _ => VERSION_REDIS_5,
         }
     }
 }
 
-fn tag_of(element: &Element) -> u8 {
+fn tag_of(element: &Element, flavor: Flavor) -> u8 {
     match element {
         Element::String(_) => tag::STRING,
         Element::Item(_) => tag::LIST,
         Element::Member(_) => tag::SET,
         Element::Scored(..) => tag::SORTED_SET,
-        Element::ExpiringHash => tag::EXPIRING_HASH,
+        Element::ExpiringHash => match flavor {
+            Flavor::Redis7_0 => tag::HASH,
+            Flavor::Valkey9_1 => tag::VALKEY_EXPIRING_HASH,
+            Flavor::Any | Flavor::Redis7_4 | Flavor::Redis8_8 => tag::EXPIRING_HASH,
+        },
         Element::Field { .. } => tag::HASH,
         Element::Entry(..) | Element::StreamState(_) | Element::Group(_) => tag::STREAM_2,
     }

@@ -3,13 +3,14 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod listpacks;
 mod pages;
 
 use std::io::Cursor;
 
 use bytes::Bytes;
 use flin_rdb::commands::ValueWriter;
-use flin_rdb::{Element, Error, Event, FileWriter, Key, read_file, read_payload};
+use flin_rdb::{Element, Error, Event, FileWriter, Flavor, Key, Loss, read_file, read_payload};
 
 const REDIS_6_2: &[u8] = include_bytes!("files/6.2.rdb");
 const REDIS_7_2: &[u8] = include_bytes!("files/7.2.rdb");
@@ -44,12 +45,18 @@ fn read(mut file: &[u8]) -> Result<Vec<Event>, Error> {
 }
 
 fn write(events: Vec<Event>) -> Vec<u8> {
+    let (file, losses) = write_for(Flavor::Any, events);
+    assert_eq!(losses, []);
+    file
+}
+
+fn write_for(flavor: Flavor, events: Vec<Event>) -> (Vec<u8>, Vec<Loss>) {
     let mut file = Vec::new();
-    let mut writer = FileWriter::new(Cursor::new(&mut file)).unwrap();
-    events.into_iter().for_each(|event| writer.write(event).unwrap());
+    let mut writer = FileWriter::new(Cursor::new(&mut file), flavor).unwrap();
+    let losses = events.into_iter().filter_map(|event| writer.write(event).unwrap()).collect();
     let length = writer.finish().unwrap();
     file.truncate(length as usize);
-    file
+    (file, losses)
 }
 
 /// The commands that create the content of a file, sorted.
@@ -102,6 +109,20 @@ fn written_file_has_the_same_content_and_the_oldest_possible_version() {
         assert_eq!(read(&copy).unwrap(), read(file).unwrap());
     }
     assert!(write(Vec::new()).starts_with(b"REDIS0009"));
+}
+
+#[test]
+fn fields_that_expire_are_written_as_the_server_can_read_them() {
+    let (valkey, losses) = write_for(Flavor::Valkey9_1, read(REDIS_7_4).unwrap());
+    assert!(valkey.starts_with(b"VALKEY080") && losses.is_empty());
+    assert_eq!(read(&valkey).unwrap(), read(REDIS_7_4).unwrap());
+
+    let (old, losses) = write_for(Flavor::Redis7_0, read(REDIS_7_4).unwrap());
+    assert!(old.starts_with(b"REDIS0010"));
+    assert_eq!(losses, [Loss::FieldExpiry; 2]);
+    let mut expected = commands(REDIS_7_4);
+    expected.retain(|line| !line.contains("HPEXPIREAT"));
+    assert_eq!(commands(&old), expected);
 }
 
 #[test]
@@ -168,6 +189,8 @@ fn malformed_payload_is_refused_despite_its_checksum() {
         read_payload(&[&checked[..], &checksum.to_le_bytes()].concat(), 100)
     };
     assert_eq!(decode(b"\x00\x01a").unwrap(), [Element::String("a".into())]);
+    decode(b"\x14\x09\x09\x00\x00\x00\x01\x00\x05\x01\xff").unwrap();
+    decode(b"\x0a\x0d\x0d\0\0\0\x0a\0\0\0\x01\0\x00\xf2\xff").unwrap();
     for (mistake, content) in [
         ("missing elements", &b"\x01\x80\xff\xff\xff\xff"[..]),
         ("a type of Valkey from Redis", b"\x16\x01\x01f\x01v\xff\xff\xff\xff\xff\xff\xff\xff"),
@@ -177,6 +200,11 @@ fn malformed_payload_is_refused_despite_its_checksum() {
         ("a reference to nothing", b"\x00\xc3\x02\x03\x20\x05"),
         ("integers of no bytes", b"\x0b\x08\x00\x00\x00\x00\xff\xff\xff\xff"),
         ("a field without a value", b"\x10\x09\x09\x00\x00\x00\x01\x00\x05\x01\xff"),
+        ("a wrong back-length", b"\x14\x09\x09\x00\x00\x00\x01\x00\x05\x02\xff"),
+        ("a wrong size of a listpack", b"\x14\x09\x0a\x00\x00\x00\x01\x00\x05\x01\xff"),
+        ("a wrong count of a listpack", b"\x14\x09\x09\x00\x00\x00\x02\x00\x05\x01\xff"),
+        ("a wrong previous size", b"\x0a\x0d\x0d\0\0\0\x0a\0\0\0\x01\0\x03\xf2\xff"),
+        ("integers out of order", b"\x0b\x0c\x02\0\0\0\x02\0\0\0\x07\0\x05\0"),
         ("a score that is no number", b"\x05\x01\x01a\xff\xff\xff\xff\xff\xff\xff\xff"),
     ] {
         assert!(decode(content).is_err(), "{mistake}");
