@@ -16,13 +16,14 @@ use tower::{Service, service_fn};
 use crate::configuration::HTTP2;
 use crate::pem::roots;
 use crate::socket::Socket;
-use crate::{CA_FILE, Error, NodeTls, Stream, explain, install_provider, read_ca_file};
+use crate::{CA_FILE, Error, Identity, NodeTls, Stream, explain, install_provider, read_ca_file};
 
 /// Opens connections, with or without TLS. The caller limits how long that may take.
 #[derive(Clone, Debug, Default)]
 pub struct Connector {
     /// `None`: no TLS.
     trust: Option<Trust>,
+    identity: Option<Identity>,
     server_name: Option<String>,
     falls_back: bool,
 }
@@ -86,6 +87,12 @@ impl Connector {
         Connector { server_name: Some(name.to_owned()), ..self }
     }
 
+    /// Presents `identity` to servers that ask for a certificate. A node always presents its own.
+    #[must_use]
+    pub fn with_identity(self, identity: Identity) -> Connector {
+        Connector { identity: Some(identity), ..self }
+    }
+
     /// Connects again without TLS if a handshake fails. Only for the time in which a cluster changes its mode.
     #[must_use]
     pub fn or_plain(self) -> Connector {
@@ -119,7 +126,7 @@ impl Connector {
     /// The CA file cannot be used, or the host is malformed.
     pub fn session(&self, address: &str) -> io::Result<Option<ClientConnection>> {
         let Some(trust) = &self.trust else { return Ok(None) };
-        let config = Arc::new(trust.config().map_err(io::Error::other)?);
+        let config = Arc::new(trust.config(self.identity.as_ref()).map_err(io::Error::other)?);
         ClientConnection::new(config, self.name_of(address)?).map(Some).map_err(io::Error::other)
     }
 
@@ -138,7 +145,7 @@ impl Connector {
     async fn connect_for(&self, address: &str, protocol: Option<&[u8]>) -> io::Result<Stream> {
         let tcp = connect_tcp(address).await?;
         let Some(trust) = &self.trust else { return Ok(Stream::Plain(tcp)) };
-        match trust.handshake(tcp, self.name_of(address)?, protocol).await {
+        match trust.handshake(tcp, self.identity.as_ref(), self.name_of(address)?, protocol).await {
             Ok(stream) => Ok(stream),
             Err(_) if self.falls_back => connect_tcp(address).await.map(Stream::Plain),
             Err(error) => Err(explain(&error).unwrap_or(error)),
@@ -152,7 +159,7 @@ impl Connector {
 }
 
 impl Trust {
-    fn config(&self) -> Result<ClientConfig, Error> {
+    fn config(&self, identity: Option<&Identity>) -> Result<ClientConfig, Error> {
         let roots = match self {
             Trust::Roots(roots) => roots.clone(),
             Trust::File(path) => roots(CA_FILE, &read_ca_file(path)?)?,
@@ -161,16 +168,21 @@ impl Trust {
                 return client.ok_or_else(|| Error::invalid("TLS", "is off on this node"));
             }
         };
-        Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+        let builder = ClientConfig::builder().with_root_certificates(roots);
+        Ok(match identity {
+            Some(Identity(resolver)) => builder.with_client_cert_resolver(Arc::clone(resolver)),
+            None => builder.with_no_client_auth(),
+        })
     }
 
     async fn handshake(
         &self,
         tcp: TcpStream,
+        identity: Option<&Identity>,
         name: ServerName<'static>,
         protocol: Option<&[u8]>,
     ) -> io::Result<Stream> {
-        let mut config = self.config().map_err(io::Error::other)?;
+        let mut config = self.config(identity).map_err(io::Error::other)?;
         config.alpn_protocols.extend(protocol.map(<[u8]>::to_vec));
         let mut tls = TlsConnector::from(Arc::new(config)).connect(name, Socket(tcp)).await?;
         if let Trust::Node(_) = self {

@@ -84,9 +84,7 @@ impl Pem {
 
     pub(crate) fn certified_key(&self) -> Result<CertifiedKey, Error> {
         let chain = certificates(CERTIFICATE_FILE, &self.certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|_| {
-            Error::invalid(KEY_FILE, "must hold a private key in PEM format, without a passphrase")
-        })?;
+        let key = private_key(KEY_FILE, &self.key)?;
         let provider = rustls::crypto::ring::default_provider();
         CertifiedKey::from_der(chain, key, &provider).map_err(|error| {
             let problem = format!("must be the key of the first certificate in {CERTIFICATE_FILE}");
@@ -167,7 +165,13 @@ pub(crate) fn roots(name: &str, pem: &str) -> Result<Arc<RootCertStore>, Error> 
     Ok(Arc::new(roots))
 }
 
-fn certificates(name: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
+pub(crate) fn private_key(name: &str, pem: &str) -> Result<PrivateKeyDer<'static>, Error> {
+    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+        Error::invalid(name, "must hold a private key in PEM format, without a passphrase")
+    })
+}
+
+pub(crate) fn certificates(name: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     match CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>() {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
         _ => Err(Error::invalid(name, "must hold certificates in PEM format (BEGIN CERTIFICATE)")),
