@@ -1,6 +1,6 @@
 //! Programs for tests that Debian lacks, or has only in too old a version. They come from conda-forge.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
@@ -22,25 +22,51 @@ const PACKAGES: [(&str, &str); 4] = [
     ("actionlint", "=1.7"),
 ];
 
-/// The folder of the programs, if they are installed.
+/// Valkey has an environment of its own inside the first one, because it also installs a `redis-server`.
+const VALKEY_PACKAGES: [(&str, &str); 1] = [("valkey-server", "=9.1")];
+
+/// The environments in the cache, in the order of their installation.
+const ENVIRONMENTS: [(&str, &[(&str, &str)]); 2] =
+    [("conda", &PACKAGES), ("conda/valkey", &VALKEY_PACKAGES)];
+
+/// The folder of the programs, if they are installed. Those of Valkey are in `../valkey/bin`.
 pub(crate) fn programs(workspace: &Workspace) -> Option<PathBuf> {
-    let folder = workspace.cache.join("conda/bin");
-    PACKAGES.iter().all(|(name, _)| folder.join(name).is_file()).then_some(folder)
+    let prefix = workspace.cache.join("conda");
+    is_installed(&prefix, &PACKAGES).then(|| prefix.join("bin"))
 }
 
-/// Installs the programs if the machine has `micromamba`.
+/// Installs the missing environments if the machine has `micromamba`.
 pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
-    if programs(workspace).is_some() {
-        step.note("cached");
-        return Ok(());
+    let mut is_cached = true;
+    for (folder, packages) in ENVIRONMENTS {
+        let prefix = workspace.cache.join(folder);
+        if is_installed(&prefix, packages) {
+            continue;
+        }
+        let Some(micromamba) = find("micromamba") else {
+            step.note("micromamba is missing, so the tests that need these programs are skipped");
+            return Ok(());
+        };
+        is_cached = false;
+        run(micromamba)
+            .args([
+                "create",
+                "--yes",
+                "--override-channels",
+                "--channel",
+                "conda-forge",
+                "--prefix",
+            ])
+            .arg(prefix)
+            .args(packages.iter().map(|(name, version)| format!("{name}{version}")))
+            .logged(step.log())?;
     }
-    let Some(micromamba) = find("micromamba") else {
-        step.note("micromamba is missing, so the tests that need these programs are skipped");
-        return Ok(());
-    };
-    run(micromamba)
-        .args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
-        .arg(workspace.cache.join("conda"))
-        .args(PACKAGES.map(|(name, version)| format!("{name}{version}")))
-        .logged(step.log())
+    if is_cached {
+        step.note("cached");
+    }
+    Ok(())
+}
+
+fn is_installed(prefix: &Path, packages: &[(&str, &str)]) -> bool {
+    packages.iter().all(|(name, _)| prefix.join("bin").join(name).is_file())
 }
