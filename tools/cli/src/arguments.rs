@@ -65,7 +65,7 @@ enum Task {
     /// Copy all data of a Redis server, a Redis Cluster or an RDB file into Flin
     Import(migration::Import),
     /// Copy all data of Flin to a Redis server or an RDB file
-    Export(migration::Options),
+    Export(migration::Export),
     /// Print the page docs/CLI.md
     #[command(hide = true)]
     Manual,
@@ -110,7 +110,7 @@ fn run() -> Result<(), Failure> {
         Task::Backup(options) => backup::run(target, output, options),
         Task::Bench(options) => bench::run(&target, output, &options),
         Task::Import(import) => migration::import(&target, output, import),
-        Task::Export(options) => migration::export(&target, output, options),
+        Task::Export(export) => migration::export(&target, output, export),
         Task::Manual => write(manual::markdown(Flin::command()).as_bytes()),
         Task::Completion { shell } => {
             // The generator panics when its output is closed, as `head` does.

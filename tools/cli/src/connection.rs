@@ -287,8 +287,8 @@ pub(crate) fn password(
 
 pub(crate) fn password_of_file(path: &Path) -> Result<String, Failure> {
     let wrong = |words: String| Failure::PasswordFile { path: path.to_owned(), words };
-    let text = fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
-    match text.trim_start_matches('\u{feff}').trim() {
+    let text = fs::File::open(path).map(crate::input::text).and_then(std::io::read_to_string);
+    match text.map_err(|error| wrong(error.to_string()))?.trim() {
         "" => Err(wrong("it is empty".into())),
         password if is_visible(password) => Ok(password.to_owned()),
         _ => Err(wrong("it holds a character that is not visible ASCII".into())),

@@ -19,6 +19,7 @@ Exit codes:
   11  the cluster refused
   12  bench --verify read wrong values
   13  import or export left something out
+  14  source and target differ after an import or export
   65  a backup is missing, damaged or has another key, or its target is not empty";
 
 /// How to choose TLS and its CAs.
@@ -85,9 +86,10 @@ pub(crate) enum Failure {
     /// A line holds no entry.
     #[error(
         "line {number} is no entry: {words}\n\
-         each line is a JSON object, as in {{\"customer\": \"ada\"}}; those before this one are published"
+         each line is a JSON object, as in {{\"customer\": \"ada\"}}; {}",
+        if *.is_checked_first { "nothing is published" } else { "those before this one are published" }
     )]
-    InvalidLine { number: u64, words: String },
+    InvalidLine { number: u64, words: String, is_checked_first: bool },
     /// A command of a script failed.
     #[error("this was line {number} of the commands; those behind it were not done")]
     Script { number: u64, source: Box<Failure> },
@@ -146,6 +148,9 @@ pub(crate) enum Failure {
     /// An import or export was ended with Ctrl-C.
     #[error("interrupted: the copy is incomplete\nremove what was written, and start again")]
     Interrupted,
+    /// An import or export was ended with Ctrl-C while it compared.
+    #[error("interrupted: everything was copied, but not all of it was compared")]
+    ComparisonInterrupted,
     /// An import or export is complete, except for what it has named.
     #[error(
         "not everything was carried over\nthe lines above name what is missing; the rest is complete"
@@ -255,6 +260,7 @@ impl Failure {
             | Failure::NotRecovered { .. }
             | Failure::Unanswered
             | Failure::Interrupted
+            | Failure::ComparisonInterrupted
             | Failure::Output(_) => 1,
             Failure::Load { source } => match source {
                 LoadError::Connect { .. }
@@ -292,9 +298,12 @@ impl Failure {
 fn migration_exit_code(error: &flin_migrate::Error) -> u8 {
     use flin_migrate::Error::*;
     match error {
-        Unavailable { .. } | Resharding | Diverged(_) | Aborted => 1,
-        File(_) | Rdb(_) | TrailingData | ClusterTarget(_) | SameServer => 2,
+        Unavailable { .. } | Incomplete { .. } | Ledger(_) | Resharding | Diverged(_) | Aborted => {
+            1
+        }
+        File(_) | Rdb(_) | TrailingData | ClusterTarget(_) | Sentinel { .. } | SameServer => 2,
         Refused { .. } | NotEmpty(_) | NoReplication(_) => 11,
+        Different(_) => 14,
     }
 }
 

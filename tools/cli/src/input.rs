@@ -2,10 +2,12 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead as _, BufReader, Read};
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::failure::Failure;
 
@@ -28,17 +30,16 @@ impl Source {
         self.0.as_os_str() == "-"
     }
 
-    /// Begins to read it.
+    /// Opens it, without a buffer.
     ///
     /// # Errors
     /// [`Failure::Input`].
-    pub(crate) fn open(&self) -> Result<BufReader<Box<dyn Read>>, Failure> {
-        let input: Box<dyn Read> = if self.is_standard() {
-            Box::new(io::stdin())
-        } else {
-            Box::new(File::open(&self.0).map_err(|error| self.failure(error))?)
+    pub(crate) fn open(&self) -> Result<File, Failure> {
+        let file = match self.is_standard() {
+            true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+            false => File::open(&self.0),
         };
-        Ok(BufReader::with_capacity(BUFFER_BYTES, input))
+        file.map_err(|error| self.failure(error))
     }
 
     /// Everything in it.
@@ -59,5 +60,79 @@ impl Source {
             self.0.display().to_string()
         };
         Failure::Input { name, source }
+    }
+}
+
+/// Text as editors and shells save it, in UTF-8: a byte order mark is dropped, and announces UTF-16.
+pub(crate) fn text(input: impl Read) -> impl Read {
+    DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input)
+}
+
+/// The lines of a [`text`] that are not blank, without their line ends.
+pub(crate) struct Lines<'a> {
+    input: BufReader<Box<dyn Read + 'a>>,
+    number: u64,
+}
+
+impl<'a> Lines<'a> {
+    pub(crate) fn new(input: impl Read + 'a) -> Self {
+        Self { input: BufReader::with_capacity(BUFFER_BYTES, Box::new(text(input))), number: 0 }
+    }
+
+    /// Whether the next line has arrived already.
+    pub(crate) fn has_buffered_line(&self) -> bool {
+        let mut lines = self.input.buffer().split_inclusive(|byte| *byte == b'\n');
+        lines.find(|line| !content(line).is_empty()).is_some_and(|line| line.ends_with(b"\n"))
+    }
+}
+
+impl Iterator for Lines<'_> {
+    /// A line with its number, for which blank lines count too.
+    type Item = io::Result<(u64, Vec<u8>)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            let mut line = Vec::new();
+            self.number += 1;
+            match self.input.read_until(b'\n', &mut line) {
+                Ok(0) => return None,
+                Ok(_) if content(&line).is_empty() => {}
+                Ok(_) => return Some(Ok((self.number, content(&line).to_vec()))),
+                Err(error) => return Some(Err(error)),
+            }
+        }
+    }
+}
+
+/// Files that were joined have their byte order marks at the beginning of later lines.
+fn content(line: &[u8]) -> &[u8] {
+    line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line).trim_ascii_end()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_the_same_however_the_file_was_saved() {
+        let text = "\u{feff}größe\r\n\r\n \t\n\u{feff}b";
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+        let files: [Vec<u8>; 4] =
+            [text.into(), text[3..].into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)];
+        for file in files {
+            let lines: Vec<_> = Lines::new(&file[..]).map(Result::unwrap).collect();
+            assert_eq!(lines, [(1, "größe".into()), (4, "b".into())], "{file:?}");
+        }
+    }
+
+    #[test]
+    fn blank_or_unfinished_line_is_not_waited_for() {
+        for (input, expected) in
+            [("first\n\nb\n", true), ("first\n\n \n", false), ("first\n\nb", false)]
+        {
+            let mut lines = Lines::new(input.as_bytes());
+            lines.next();
+            assert_eq!(lines.has_buffered_line(), expected, "{input:?}");
+        }
     }
 }

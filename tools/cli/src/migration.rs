@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use clap::Args;
-use flin_migrate::{self as migrate, Endpoint, Method, Monitor, Progress, Stage};
-use flin_tls::Connector;
+use clap::{Args, ValueEnum};
+use flin_migrate::{
+    self as migrate, Endpoint, FileTarget, Flavor, Method, Monitor, Progress, Stage,
+};
+use flin_tls::{Connector, Identity};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -35,18 +37,59 @@ pub(crate) struct Import {
     scan: bool,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct Export {
+    #[command(flatten)]
+    options: Options,
+    /// The server that will load the file; without it, streams that some servers would crash on are left out
+    #[arg(long = "for", value_name = "SERVER")]
+    server: Option<Server>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Server {
+    #[value(name = "redis-7.0", alias = "redis-7.2")]
+    Redis7_0,
+    #[value(name = "redis-7.4")]
+    Redis7_4,
+    #[value(name = "redis-8.8")]
+    Redis8_8,
+    #[value(name = "valkey-9.1")]
+    Valkey9_1,
+}
+
+impl From<Server> for Flavor {
+    fn from(server: Server) -> Flavor {
+        match server {
+            Server::Redis7_0 => Flavor::Redis7_0,
+            Server::Redis7_4 => Flavor::Redis7_4,
+            Server::Redis8_8 => Flavor::Redis8_8,
+            Server::Valkey9_1 => Flavor::Valkey9_1,
+        }
+    }
+}
+
 /// What both directions take.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+struct Options {
     /// An RDB file, or a server as `redis://USER:PASSWORD@HOST:PORT` or `rediss://...`; the password may be in FLIN_REDIS_PASSWORD
     #[arg(value_name = "FILE_OR_URL")]
     location: String,
     /// Accept a target that has data, and overwrite what has the same name
     #[arg(long)]
     replace: bool,
+    /// Do not compare source and target at the end, which reads both once more
+    #[arg(long)]
+    no_compare: bool,
     /// The CAs to trust for `rediss://`; by default those of this system
     #[arg(long, value_name = "FILE")]
     redis_ca_file: Option<PathBuf>,
+    /// The client certificate for `rediss://`, if Redis asks for one
+    #[arg(long, value_name = "FILE")]
+    redis_cert_file: Option<PathBuf>,
+    /// The private key of the client certificate, unless it is in the same file
+    #[arg(long, value_name = "FILE", requires = "redis_cert_file")]
+    redis_key_file: Option<PathBuf>,
     /// The RESP port of Flin; by default the port below the gRPC port of --address
     #[arg(long, value_name = "HOST:PORT")]
     resp_address: Option<String>,
@@ -71,12 +114,22 @@ pub(crate) fn import(flin: &Target, format: Format, import: Import) -> Result<()
     })
 }
 
-pub(crate) fn export(flin: &Target, format: Format, options: Options) -> Result<(), Failure> {
+pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<(), Failure> {
+    let Export { options, server } = export;
     let (source, target) = (options.flin(flin)?, options.redis()?);
+    if target.is_some() && server.is_some() {
+        return Err(Failure::Invalid("--for is for files: leave it out with a URL".to_owned()));
+    }
     run(format, move |monitor| match target {
         Some(redis) => migrate::copy_server(&source, &options.target(redis), Method::Scan, monitor),
         None => {
-            migrate::export_file(&source, Path::new(&options.location), options.replace, monitor)
+            let file = FileTarget {
+                path: options.location.into(),
+                flavor: server.map(Flavor::from).unwrap_or_default(),
+                replace: options.replace,
+                compare: !options.no_compare,
+            };
+            migrate::export_file(&source, &file, monitor)
         }
     })
 }
@@ -106,26 +159,41 @@ impl Options {
         let Some(url) = RedisUrl::with_default_port(&self.location, REDIS_PORT)? else {
             return Ok(None);
         };
-        let connector = match &self.redis_ca_file {
-            Some(path) => Connector::from_ca_file(path),
-            None if url.has_tls => Connector::from_system_roots(),
-            None => Ok(Connector::plain()),
-        };
         let password = url.password.or_else(|| std::env::var(REDIS_PASSWORD).ok());
         Ok(Some(Endpoint {
             address: url.address,
             user: url.user.map(Into::into),
             password: password.filter(|password| !password.is_empty()).map(Into::into),
-            connector: connector.map_err(|error| {
-                Failure::Invalid(format!("{error}\nname the CAs of Redis with --redis-ca-file"))
-            })?,
+            connector: self.redis_connector(url.has_tls)?,
             reconnect_delay: Duration::ZERO,
         }))
     }
 
+    fn redis_connector(&self, has_tls: bool) -> Result<Connector, Failure> {
+        let connector = match (&self.redis_ca_file, &self.redis_cert_file) {
+            (Some(path), _) => Connector::from_ca_file(path),
+            (None, _) if has_tls => Connector::from_system_roots(),
+            (None, None) => return Ok(Connector::plain()),
+            (None, Some(_)) => {
+                let words = "a client certificate needs TLS: begin the URL with rediss://";
+                return Err(Failure::Invalid(words.to_owned()));
+            }
+        };
+        let connector = connector.map_err(|error| {
+            Failure::Invalid(format!("{error}\nname the CAs of Redis with --redis-ca-file"))
+        })?;
+
+        let Some(certificate) = &self.redis_cert_file else { return Ok(connector) };
+        let key = self.redis_key_file.as_ref().unwrap_or(certificate);
+        let identity = Identity::from_files(certificate, key).map_err(|error| {
+            Failure::Invalid(format!("{error}\ncheck --redis-cert-file and --redis-key-file"))
+        })?;
+        Ok(connector.with_identity(identity))
+    }
+
     fn target(&self, endpoint: Endpoint) -> migrate::Target {
         let endpoint = Endpoint { reconnect_delay: RECONNECT_DELAY, ..endpoint };
-        migrate::Target { endpoint, replace: self.replace }
+        migrate::Target { endpoint, replace: self.replace, compare: !self.no_compare }
     }
 }
 
@@ -147,9 +215,12 @@ fn run(
     });
     runtime.shutdown_background();
     result?;
-    let Progress { keys, bytes, libraries, writes, omitted, .. } = monitor.progress();
+    let Progress { keys, bytes, libraries, writes, compared, omitted, .. } = monitor.progress();
+    if keys + libraries + writes + omitted == 0 {
+        eprintln!("flin: the source is empty; if that is a surprise, check its name");
+    }
     let seconds = start.elapsed().as_secs_f64();
-    print(&Report { keys, bytes, libraries, writes, omitted, seconds }, format)?;
+    print(&Report { keys, bytes, libraries, writes, compared, omitted, seconds }, format)?;
     if omitted > 0 { Err(Failure::Omitted) } else { Ok(()) }
 }
 
@@ -165,14 +236,20 @@ async fn watch(monitor: &Monitor) -> Result<(), Failure> {
             true if progress.stage == Stage::Following && !monitor.is_cutting_over() => {
                 monitor.cut_over()
             }
+            true if progress.stage == Stage::Comparing => {
+                return Err(Failure::ComparisonInterrupted);
+            }
             true => return Err(Failure::Interrupted),
         }
     }
 }
 
 fn describe(progress: Progress) -> String {
-    let replayed =
+    let mut replayed =
         format!("{}, {} behind", counted(progress.writes, "write"), bytes(progress.lag_bytes));
+    if progress.stale_keys > 0 {
+        replayed += &format!(", {} to copy again", counted(progress.stale_keys, "key"));
+    }
     match progress.stage {
         Stage::Preparing => "checking the source".to_owned(),
         Stage::Copying => {
@@ -181,6 +258,7 @@ fn describe(progress: Progress) -> String {
         Stage::Following => format!("following: {replayed}; stop the clients, then press Ctrl-C"),
         Stage::Draining => format!("waiting until Redis gets no more writes: {replayed}"),
         Stage::Finishing => "setting expiry times".to_owned(),
+        Stage::Comparing => format!("comparing: {}", counted(progress.compared, "key")),
     }
 }
 
@@ -190,6 +268,7 @@ struct Report {
     bytes: u64,
     libraries: u64,
     writes: u64,
+    compared: u64,
     omitted: u64,
     seconds: f64,
 }
@@ -200,6 +279,7 @@ impl Printable for Report {
             ("Keys", format!("{} ({})", self.keys, bytes(self.bytes))),
             ("Libraries", self.libraries.to_string()),
             ("Replayed writes", self.writes.to_string()),
+            ("Compared keys", self.compared.to_string()),
             ("Not carried over", self.omitted.to_string()),
             ("Time", seconds(self.seconds.round() as u64)),
         ])

@@ -17,7 +17,8 @@ const RETRY_TIME: Duration = Duration::from_secs(120);
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-const FLIN_DATABASES: u64 = 16;
+/// The databases of Flin, and by default of Redis.
+const DATABASES: u64 = 16;
 pub(crate) const SCAN_KEYS: usize = 1_000;
 
 pub(crate) struct Client {
@@ -29,13 +30,34 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects, and fails at once if address or password are wrong.
+    /// Connects, and fails at once if address or password are wrong, or if it is a Sentinel.
     pub(crate) fn connect(endpoint: &Endpoint) -> Result<Self, Error> {
         let mut client = Self::lazy(endpoint);
-        match client.attempt(0, [&request!["PING"]])?.remove(0) {
-            Value::Error(reason) => Err(endpoint.refused(reason)),
+        if let Value::Error(reason) = client.attempt(0, [&request!["PING"]])?.remove(0) {
+            return Err(endpoint.refused(reason));
+        }
+        let server = client.text(request!["INFO", "server"])?;
+        // Valkey has the second name.
+        match info_field(&server, "redis_mode").or(info_field(&server, "server_mode")) {
+            Some("sentinel") => {
+                let primaries = client.monitored_primaries()?;
+                Err(Error::Sentinel { address: endpoint.address.clone(), primaries })
+            }
             _ => Ok(client),
         }
+    }
+
+    /// The primaries of a Sentinel as the end of a sentence, if it tells them.
+    fn monitored_primaries(&mut self) -> Result<String, Error> {
+        let describe = |primary| {
+            let map = reply::items(primary)?;
+            let text =
+                |name| Some(reply::string(reply::field(&map, name)?)?.escape_ascii().to_string());
+            Some(format!("{} is at {}:{}", text("name")?, text("ip")?, text("port")?))
+        };
+        let primaries = reply::list(self.call(0, request!["SENTINEL", "MASTERS"])?, describe);
+        let primaries = primaries.filter(|primaries| !primaries.is_empty());
+        Ok(primaries.map(|primaries| format!(": {}", primaries.join(", "))).unwrap_or_default())
     }
 
     /// Connects at the first request.
@@ -56,7 +78,7 @@ impl Client {
             Some(open) => open,
             None => (Connection::open(&self.endpoint)?, 0),
         };
-        let unavailable = |error| self.endpoint.unavailable(error);
+        let unavailable = |error| self.endpoint.broken(error);
         if selected != database {
             // Not in the pipeline: after a refusal the requests would go to another database.
             let reply = connection.call(&request!["SELECT", database]).map_err(unavailable)?;
@@ -125,11 +147,7 @@ impl Client {
         section: &'static str,
         name: &str,
     ) -> Result<Option<String>, Error> {
-        let info = self.text(request!["INFO", section])?;
-        Ok(info
-            .lines()
-            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
-            .map(str::to_owned))
+        Ok(info_field(&self.text(request!["INFO", section])?, name).map(str::to_owned))
     }
 
     pub(crate) fn is_flin(&mut self) -> Result<bool, Error> {
@@ -143,19 +161,19 @@ impl Client {
     /// The databases that have keys.
     pub(crate) fn databases(&mut self) -> Result<Vec<u64>, Error> {
         if !self.is_flin()? {
+            let keyspace = self.text(request!["INFO", "keyspace"])?;
             let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
-            return Ok(self
-                .text(request!["INFO", "keyspace"])?
-                .lines()
-                .filter_map(number)
-                .collect());
+            let databases: Vec<_> = keyspace.lines().filter_map(number).collect();
+            if !databases.is_empty() || keyspace.contains("# Keyspace") {
+                return Ok(databases);
+            }
         }
-        // Flin's INFO leaves out partitions that do not reply.
+        // Flin's INFO leaves out partitions that do not reply, and some proxies have no such section.
         let mut databases = Vec::new();
-        for database in 0..FLIN_DATABASES {
+        for database in 0..DATABASES {
             match self.call(database, request!["DBSIZE"])? {
                 Value::Integer(0) => {}
-                // Clusters at feature level 1 have only one.
+                // Clusters at feature level 1 and proxies have only one.
                 Value::Error(reason) if database > 0 && reason.starts_with("ERR") => break,
                 Value::Error(reason) => return Err(self.endpoint.refused(reason)),
                 _ => databases.push(database),
@@ -211,6 +229,16 @@ pub(crate) fn transient_error(reply: &Value) -> Option<&str> {
     let Value::Error(reason) = reply else { return None };
     let codes = ["TRYAGAIN ", "CLUSTERDOWN ", "LOADING ", "BUSY ", "UNKNOWNOUTCOME "];
     codes.iter().any(|code| reason.starts_with(code)).then_some(reason)
+}
+
+/// The value of a field in the text of `INFO` or `CLUSTER INFO`.
+pub(crate) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+/// Whether an error says that this user may not run the command.
+pub(crate) fn is_forbidden(reason: &str) -> bool {
+    ["NOPERM ", "ERR unknown command"].iter().any(|start| reason.starts_with(start))
 }
 
 /// Whether an error is about one key, unlike a full disk or missing rights.

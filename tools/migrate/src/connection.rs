@@ -34,7 +34,7 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects and logs in.
     pub(crate) fn open(endpoint: &Endpoint) -> Result<Self, Error> {
-        let unavailable = |error: io::Error| endpoint.unavailable(error);
+        let unavailable = |error| endpoint.broken(error);
         let runtime = Builder::new_current_thread().enable_all().build().map_err(unavailable)?;
         let opening = client::Connection::open(&endpoint.connector, &endpoint.address, OPTIONS);
         let mut inner = runtime.block_on(opening).map_err(unavailable)?;

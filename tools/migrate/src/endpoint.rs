@@ -1,9 +1,10 @@
 //! The address and credentials of a server.
 
+use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_tls::Connector;
+use flin_tls::{Connector, Refusal};
 
 use crate::error::Error;
 
@@ -26,6 +27,20 @@ pub struct Endpoint {
 impl Endpoint {
     pub(crate) fn unavailable(&self, reason: impl ToString) -> Error {
         Error::Unavailable { address: self.address.clone(), reason: reason.to_string() }
+    }
+
+    /// The error for a failed connection. In TLS 1.3 a missing certificate fails the first request.
+    pub(crate) fn broken(&self, error: io::Error) -> Error {
+        match Refusal::of(&error) {
+            Refusal::NoCertificate => self.refused(
+                "it wants a client certificate\nname one with --redis-cert-file and --redis-key-file",
+            ),
+            _ => self.unavailable(error),
+        }
+    }
+
+    pub(crate) fn incomplete(&self, reason: impl ToString) -> Error {
+        Error::Incomplete { address: self.address.clone(), reason: reason.to_string() }
     }
 
     pub(crate) fn refused(&self, reason: impl ToString) -> Error {

@@ -29,6 +29,9 @@ pub enum Error {
     /// The file cannot be opened or written.
     #[error("cannot use the file: {0}")]
     File(#[source] io::Error),
+    /// The temporary file with the fingerprints of the copied keys cannot be used.
+    #[error("cannot use a temporary file: {0}; TMPDIR names their folder")]
+    Ledger(#[source] io::Error),
     /// The file, or the snapshot of a server, cannot be read.
     #[error("cannot read the RDB data: {0}")]
     Rdb(#[from] flin_rdb::Error),
@@ -47,6 +50,27 @@ pub enum Error {
         "{0} is in cluster mode\nof Flin use the port 6380; for a Redis Cluster export to a single Redis, and run `redis-cli --cluster import` from there"
     )]
     ClusterTarget(String),
+    /// The server has no data of its own.
+    #[error("{address} is a Sentinel, which has no data\nname a primary instead{primaries}")]
+    Sentinel {
+        /// The server.
+        address: String,
+        /// The primaries that it monitors, as the end of a sentence.
+        primaries: String,
+    },
+    /// The source may lack keys, or have old values.
+    #[error("{address} may not have all of its data: {reason}")]
+    Incomplete {
+        /// The server.
+        address: String,
+        /// Why, and what to do.
+        reason: String,
+    },
+    /// The comparison found this many keys that differ, and has named them.
+    #[error(
+        "source and target differ in {0} of their keys\nthe lines above name them; check that nobody else writes to either side and that the target evicts no keys, then copy again"
+    )]
+    Different(u64),
     /// Keys may have moved between the shards of the source.
     #[error(
         "the slots or primaries of the Redis Cluster are changing\nimport when no resharding or failover is in progress"
@@ -63,17 +87,4 @@ pub enum Error {
     /// Another thread has failed, whose error is returned in place of this one.
     #[error("another part of the migration failed")]
     Aborted,
-}
-
-/// The error that has caused the others.
-pub(crate) fn root_cause(
-    results: impl IntoIterator<Item = Result<(), Error>>,
-) -> Result<(), Error> {
-    let errors = results.into_iter().filter_map(Result::err);
-    errors.min_by_key(|error| matches!(error, Error::Aborted)).map_or(Ok(()), Err)
-}
-
-/// Waits for a thread, and passes its panic on.
-pub(crate) fn join<T>(thread: std::thread::ScopedJoinHandle<'_, T>) -> T {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -2,11 +2,12 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use flin_rdb::{Event, FileWriter, read_file};
+use flin_rdb::{Event, FileWriter, Flavor, Loss, read_file};
 
 use crate::client::Client;
+use crate::compare::{self, Ledger};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::load::{Target, load};
@@ -33,22 +34,36 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result<()
     monitor.update(|progress| progress.stage = Stage::Copying);
     load(&target.endpoint, monitor, &|_| {}, |loader| {
         read_file(&mut file, |event| loader.write(event))
-    })
+    })?;
+    if !target.compare {
+        return Ok(());
+    }
+    file.rewind().map_err(Error::File)?;
+    compare::imported_file(&mut file, &target.endpoint, monitor)
+}
+
+/// The file that an export writes.
+#[derive(Clone, Debug)]
+pub struct FileTarget {
+    /// Its name.
+    pub path: PathBuf,
+    /// The server that is to load it.
+    pub flavor: Flavor,
+    /// Whether it may exist already.
+    pub replace: bool,
+    /// Whether it is read back and compared before it gets its name.
+    pub compare: bool,
 }
 
 /// Writes the content of a Flin cluster to an RDB file, which gets its name once it is complete.
 ///
 /// # Errors
 /// [`Error`]; [`Error::NotEmpty`] if the file exists, unless it is to be replaced.
-pub fn export_file(
-    source: &Endpoint,
-    path: &Path,
-    replace: bool,
-    monitor: &Monitor,
-) -> Result<(), Error> {
+pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) -> Result<(), Error> {
+    let path = &target.path;
     if path.exists() {
         require_regular_file(path)?;
-        if !replace {
+        if !target.replace {
             return Err(Error::NotEmpty(path.display().to_string()));
         }
     }
@@ -61,15 +76,30 @@ pub fn export_file(
     let partial =
         tempfile::NamedTempFile::with_prefix_in("partial-export-", folder).map_err(Error::File)?;
     monitor.update(|progress| progress.stage = Stage::Copying);
-    write(&mut client, partial.as_file(), monitor)?;
+    let ledger = write(&mut client, partial.as_file(), target, monitor)?;
+    if target.compare {
+        let mut file =
+            BufReader::with_capacity(BUFFER_BYTES, partial.reopen().map_err(Error::File)?);
+        compare::exported_file(&mut file, ledger, monitor)?;
+    }
     partial.persist(&path).map_err(|failure| Error::File(failure.error))?;
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(Error::File)
 }
 
-fn write(client: &mut Client, file: &File, monitor: &Monitor) -> Result<(), Error> {
+/// Returns the ledger of what was read, which is empty unless the file is to be compared.
+fn write(
+    client: &mut Client,
+    file: &File,
+    target: &FileTarget,
+    monitor: &Monitor,
+) -> Result<Ledger, Error> {
     let output = Uncached { file, bytes: 0 };
-    let (mut writer, mut current) = (FileWriter::new(output).map_err(Error::File)?, None);
+    let mut writer = FileWriter::new(output, target.flavor).map_err(Error::File)?;
+    let (mut ledger, mut current) = (Ledger::new(), None);
     read_all(client, &mut |event| {
+        if target.compare {
+            ledger.record(&event);
+        }
         match &event {
             Event::Key(key) => current = Some(key.clone()),
             Event::Element(element) => monitor.copied(0, element.bytes()),
@@ -81,10 +111,28 @@ fn write(client: &mut Client, file: &File, monitor: &Monitor) -> Result<(), Erro
             Event::Library(_) => monitor.update(|progress| progress.libraries += 1),
             Event::Property(..) => {}
         }
-        writer.write(event).map_err(Error::File)
+        if let Some(loss) = writer.write(event).map_err(Error::File)?
+            && let Some(key) = &current
+        {
+            monitor.omit_key(key, &describe(loss));
+            current.take_if(|_| loss.is_total());
+        }
+        Ok(())
     })?;
     let length = writer.finish().map_err(Error::File)?;
-    file.set_len(length).and_then(|()| file.sync_all()).map_err(Error::File)
+    file.set_len(length).and_then(|()| file.sync_all()).map_err(Error::File)?;
+    Ok(ledger)
+}
+
+fn describe(loss: Loss) -> String {
+    match loss {
+        Loss::AmbiguousString { bytes } => format!(
+            "the stream has a string of {bytes} bytes, which versions of Redis store differently; \
+             name the server that will load the file with --for, or export to the server"
+        ),
+        Loss::EmptyEntry => "the stream has an entry without fields".to_owned(),
+        Loss::FieldExpiry => "only the expiry times of its fields".to_owned(),
+    }
 }
 
 /// A file that goes to the disk while it is written, and does not fill the page cache.

@@ -6,10 +6,11 @@
 //! a server, with SCAN and DUMP /                     \ an RDB file
 //! ```
 //!
-//! Whatever is left out is named to the [`Monitor`]. All functions block, and must not be called
-//! on a thread of an asynchronous runtime.
+//! Whatever is left out is named to the [`Monitor`], and the rest is compared at the end. All
+//! functions block, and must not be called on a thread of an asynchronous runtime.
 
 mod client;
+mod compare;
 mod connection;
 mod endpoint;
 mod error;
@@ -19,10 +20,12 @@ mod load;
 mod monitor;
 mod server;
 mod source;
+mod threads;
 
 pub use endpoint::Endpoint;
 pub use error::Error;
-pub use file::{export_file, import_file};
+pub use file::{FileTarget, export_file, import_file};
+pub use flin_rdb::Flavor;
 pub use load::Target;
 pub use monitor::{Monitor, Notice, Progress, Stage};
 pub use server::{Method, copy_server};

@@ -28,9 +28,24 @@ pub struct Monitor {
 #[derive(Default)]
 struct State {
     progress: Progress,
-    /// Stage and lag of each source.
-    sources: BTreeMap<String, (Stage, u64)>,
+    sources: BTreeMap<String, SourceProgress>,
     omissions: HashSet<u64>,
+    /// Hashes of the keys that lack something.
+    omitted_keys: HashSet<u64>,
+}
+
+/// The part of [`Progress`] that each shard of a source has for itself.
+#[derive(Default)]
+pub(crate) struct SourceProgress {
+    pub(crate) stage: Stage,
+    pub(crate) lag_bytes: u64,
+    pub(crate) stale_keys: u64,
+}
+
+impl From<Stage> for SourceProgress {
+    fn from(stage: Stage) -> Self {
+        Self { stage, ..Self::default() }
+    }
 }
 
 /// Something that the user must know.
@@ -40,6 +55,13 @@ pub enum Notice {
     Omitted(String),
     /// The source is scanned, because it does not replicate for this reason.
     Scanning(String),
+    /// This key differs between source and target.
+    Differs(String),
+    /// The target has what was read from the source, but could not be shown to equal the source as
+    /// it is now, for this reason.
+    ComparedAsRead(String),
+    /// The comparison is not possible, for this reason.
+    NotCompared(String),
 }
 
 /// What a migration is doing.
@@ -56,6 +78,8 @@ pub enum Stage {
     Draining,
     /// It sets the final expiry times.
     Finishing,
+    /// It compares source and target.
+    Comparing,
 }
 
 /// The counters of a migration.
@@ -73,6 +97,10 @@ pub struct Progress {
     pub writes: u64,
     /// The bytes of writes that are not replayed yet.
     pub lag_bytes: u64,
+    /// The keys whose writes could not be replayed, and which are yet to be copied again.
+    pub stale_keys: u64,
+    /// The keys that were compared.
+    pub compared: u64,
     /// How many things were not carried over.
     pub omitted: u64,
 }
@@ -93,12 +121,13 @@ impl Monitor {
     /// The counters now.
     pub fn progress(&self) -> Progress {
         let state = self.state();
-        let stages = state.sources.values().map(|(stage, _)| *stage);
+        let stages = state.sources.values().map(|source| source.stage);
         Progress {
             stage: stages.min().unwrap_or_default().max(state.progress.stage),
             keys: self.keys.load(Relaxed),
             bytes: self.bytes.load(Relaxed),
-            lag_bytes: state.sources.values().map(|(_, lag)| lag).sum(),
+            lag_bytes: state.sources.values().map(|source| source.lag_bytes).sum(),
+            stale_keys: state.sources.values().map(|source| source.stale_keys).sum(),
             ..state.progress
         }
     }
@@ -130,8 +159,8 @@ impl Monitor {
         change(&mut self.state().progress);
     }
 
-    pub(crate) fn set_source(&self, address: &str, stage: Stage, lag_bytes: u64) {
-        self.state().sources.insert(address.to_owned(), (stage, lag_bytes));
+    pub(crate) fn set_source(&self, address: &str, progress: impl Into<SourceProgress>) {
+        self.state().sources.insert(address.to_owned(), progress.into());
     }
 
     pub(crate) fn notify(&self, notice: Notice) {
@@ -139,9 +168,18 @@ impl Monitor {
     }
 
     pub(crate) fn omit_key(&self, key: &Key, reason: &str) {
-        let name = key.name[..key.name.len().min(NAME_BYTES_MAX)].escape_ascii();
+        {
+            let keys = &mut self.state().omitted_keys;
+            keys.insert(keys.hasher().hash_one((key.database, &key.name[..])));
+        }
         let reason = reason.trim_start_matches("ERR ");
-        self.omit(format!("key \"{name}\" of database {}: {reason}", key.database));
+        self.omit(format!("{}: {reason}", key_name(key.database, &key.name)));
+    }
+
+    /// Whether the key, or a part of it, was named as not carried over.
+    pub(crate) fn is_omitted(&self, database: u64, name: &[u8]) -> bool {
+        let keys = &self.state().omitted_keys;
+        keys.contains(&keys.hasher().hash_one((database, name)))
     }
 
     pub(crate) fn omit(&self, what: String) {
@@ -159,10 +197,23 @@ impl Monitor {
     }
 }
 
+/// A key as notices name it.
+pub(crate) fn key_name(database: u64, name: &[u8]) -> String {
+    let name = name[..name.len().min(NAME_BYTES_MAX)].escape_ascii();
+    format!("key \"{name}\" of database {database}")
+}
+
 impl fmt::Display for Notice {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Omitted(what) => write!(out, "not carried over: {what}"),
+            Self::Differs(what) => write!(out, "differs: {what}"),
+            Self::ComparedAsRead(reason) => {
+                write!(out, "the target equals the source as it was read, but {reason}")
+            }
+            Self::NotCompared(reason) => {
+                write!(out, "source and target are not compared: {reason}")
+            }
             Self::Scanning(reason) => write!(
                 out,
                 "the source does not replicate ({reason}); it is scanned, which can miss writes that happen meanwhile"

@@ -1,16 +1,17 @@
 //! Copies from one server to another.
 
-use std::thread;
-
 use crate::client::Client;
+use crate::compare::{self, Ledger};
 use crate::endpoint::Endpoint;
-use crate::error::{Error, join, root_cause};
+use crate::error::Error;
 use crate::follow::Followers;
 use crate::load::{Target, load};
 use crate::monitor::{Monitor, Notice, Stage};
+use crate::source::health::Health;
 use crate::source::read_all;
 use crate::source::replication::Replica;
-use crate::source::shards::shards;
+use crate::source::shards::{Shard, shards};
+use crate::threads::in_parallel;
 
 /// How a server is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,24 +44,51 @@ pub fn copy_server(
         .iter()
         .map(|shard| Endpoint { address: shard.address.clone(), ..source.clone() })
         .collect();
+    let mut healths = Vec::new();
     for source in &sources {
+        let mut client = Client::connect(source)?;
         // Only the two shards of a migrating slot know of it.
-        shards(&mut Client::connect(source)?)?;
-        monitor.set_source(&source.address, Stage::Preparing, 0);
+        shards(&mut client)?;
+        healths.push(Health::check(&mut client)?);
+        monitor.set_source(&source.address, Stage::Preparing);
     }
+
+    let abort = |_: &Error| monitor.abort();
     if method == Method::Follow {
         let followers = Followers::new(target, sources.len(), monitor);
-        let followed = in_parallel(&sources, monitor, |source| followers.follow(source));
+        let followed = in_parallel(&sources, |source| followers.follow(source).inspect_err(abort));
         followed.and(followers.finish())?;
-    } else {
-        in_parallel(&sources, monitor, |source| {
-            copy_once(source, &target.endpoint, method, monitor)
-        })?;
+        require_same_shards(&mut client, &before)?;
+        return if target.compare {
+            compare::followed_server(&sources, target, monitor)
+        } else {
+            Ok(())
+        };
     }
-    if before.len() > 1 && shards(&mut client)? != before {
-        return Err(Error::Resharding);
+
+    let ledgers = in_parallel(&sources, |source| {
+        copy_once(source, target, method, monitor).inspect_err(abort)
+    })?;
+    require_same_shards(&mut client, &before)?;
+    check_again(&sources, &healths)?;
+    if !target.compare {
+        return Ok(());
     }
-    Ok(())
+    let is_unwritten = || check_again(&sources, &healths);
+    compare::copied_server(&sources, ledgers, is_unwritten, &target.endpoint, monitor)
+}
+
+fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result<(), Error> {
+    if before.len() > 1 && shards(client)? != before { Err(Error::Resharding) } else { Ok(()) }
+}
+
+/// Fails if a source may have lost data meanwhile. Returns whether all are known to have had no writes.
+fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool, Error> {
+    let mut is_unwritten = true;
+    for (source, before) in sources.iter().zip(before) {
+        is_unwritten &= before.check_again(&mut Client::lazy(source))?.is_unwritten_since(before);
+    }
+    Ok(is_unwritten)
 }
 
 /// A large key would be deleted while it is read. The ids of Flin's nodes do not tell their cluster.
@@ -70,28 +98,22 @@ fn may_be_same_server(source: &mut Client, target: &mut Client) -> Result<bool, 
     Ok(has_same_id || source.is_flin()? && target.is_flin()?)
 }
 
-fn in_parallel(
-    sources: &[Endpoint],
-    monitor: &Monitor,
-    copy: impl Fn(&Endpoint) -> Result<(), Error> + Sync,
-) -> Result<(), Error> {
-    let copy = &|source| copy(source).inspect_err(|_| monitor.abort());
-    thread::scope(|scope| {
-        let threads: Vec<_> =
-            sources.iter().map(|source| scope.spawn(move || copy(source))).collect();
-        root_cause(threads.into_iter().map(join))
-    })
-}
-
+/// Returns the ledger of what was read, which is empty unless the target is to be compared.
 fn copy_once(
     source: &Endpoint,
-    target: &Endpoint,
+    target: &Target,
     method: Method,
     monitor: &Monitor,
-) -> Result<(), Error> {
-    monitor.set_source(&source.address, Stage::Copying, 0);
-    load(target, monitor, &|_| {}, |loader| {
-        let mut emit = |event| loader.write(event);
+) -> Result<Ledger, Error> {
+    monitor.set_source(&source.address, Stage::Copying);
+    let mut ledger = Ledger::new();
+    load(&target.endpoint, monitor, &|_| {}, |loader| {
+        let mut emit = |event| {
+            if target.compare {
+                ledger.record(&event);
+            }
+            loader.write(event)
+        };
         if method == Method::Snapshot {
             match Replica::start(source, false)
                 .and_then(|mut replica| replica.read_snapshot(&mut emit))
@@ -101,5 +123,6 @@ fn copy_once(
             }
         }
         read_all(&mut Client::lazy(source), &mut emit)
-    })
+    })?;
+    Ok(ledger)
 }

@@ -19,7 +19,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("script", &["resp"]),
     ("rdb", &["resp"]),
     ("resp-client", &["resp", "tls"]),
-    ("migrate", &["rdb", "resp", "resp-client", "tls"]),
+    ("migrate", &["acl", "rdb", "resp", "resp-client", "tls"]),
     ("check", &[]),
     ("proto", &[]),
     ("tls", &[]),

@@ -181,7 +181,12 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
             let seen_ms = now_ms.saturating_sub(unsigned(field(&map, "idle")?)?);
             Some(Consumer { pending: pending.remove(&name).unwrap_or_default(), name, seen_ms })
         };
-        self.query(request!["XINFO", "CONSUMERS", self.key, group], |all| list(all, consumer))
+        let mut consumers =
+            self.query(request!["XINFO", "CONSUMERS", self.key, group], |all| list(all, consumer))?;
+        // What `XNACK` has released belongs to a consumer without a name, which is not listed.
+        let unlisted = pending.into_iter();
+        consumers.extend(unlisted.map(|(name, pending)| Consumer { name, seen_ms: 0, pending }));
+        Ok(consumers)
     }
 
     /// Visits each page that is not empty.
@@ -244,7 +249,11 @@ fn entry(reply: Value) -> Option<(EntryId, Vec<Bytes>)> {
 
 fn pending_entry(reply: Value, now_ms: u64) -> Option<(Bytes, PendingEntry)> {
     let [name, consumer, idle_ms, deliveries] = tuple(reply)?;
-    let delivered_ms = now_ms.saturating_sub(unsigned(idle_ms)?);
+    let delivered_ms = match idle_ms {
+        // `XNACK` has released it.
+        Value::Integer(-1) => 0,
+        idle_ms => now_ms.saturating_sub(unsigned(idle_ms)?),
+    };
     let entry = PendingEntry { id: id(name)?, delivered_ms, deliveries: unsigned(deliveries)? };
     Some((string(consumer)?, entry))
 }

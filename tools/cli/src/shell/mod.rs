@@ -12,6 +12,7 @@ use tokio::signal::ctrl_c;
 use crate::command::Command;
 use crate::connection::{Connection, Target};
 use crate::failure::Failure;
+use crate::input::Lines;
 use crate::output::Format;
 use crate::port::neighbour;
 use prompt::Prompt;
@@ -73,13 +74,16 @@ pub(crate) fn run(
     mut redis: Redis,
 ) -> Result<(), Failure> {
     let is_script = !io::stdin().is_terminal();
-    let lines: Box<dyn Iterator<Item = io::Result<String>>> = if is_script {
-        Box::new(io::stdin().lines())
+    let lines: Box<dyn Iterator<Item = io::Result<(u64, String)>>> = if is_script {
+        Box::new(Lines::new(io::stdin()).map(|line| line.and_then(decode)))
     } else {
-        Box::new(Prompt::new(connection.address())?)
+        Box::new(
+            Prompt::new(connection.address())?.zip(1..).map(|(line, number)| Ok((number, line?))),
+        )
     };
-    for (line, number) in lines.zip(1..) {
-        let line = line.map_err(|source| Failure::Input { name: "the commands".into(), source })?;
+    for line in lines {
+        let (number, line) =
+            line.map_err(|source| Failure::Input { name: "the commands".into(), source })?;
         if matches!(line.trim(), "exit" | "quit") {
             break;
         }
@@ -98,6 +102,11 @@ pub(crate) fn run(
         }
     }
     Ok(())
+}
+
+fn decode((number, line): (u64, Vec<u8>)) -> io::Result<(u64, String)> {
+    let malformed = |_| io::Error::other(format!("line {number} is not UTF-8"));
+    Ok((number, String::from_utf8(line).map_err(malformed)?))
 }
 
 async fn act(

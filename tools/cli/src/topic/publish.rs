@@ -2,7 +2,8 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::io::BufRead as _;
+use std::fs::File;
+use std::io::{Seek as _, SeekFrom};
 use std::mem;
 use std::os::unix::ffi::OsStringExt as _;
 
@@ -19,11 +20,14 @@ use tonic::Code;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
-use crate::input::Source;
+use crate::input::{Lines, Source};
 use crate::output::{Format, Printable, print_item};
 
 /// The most entries of one call.
 const ENTRIES_MAX: usize = 10_000;
+// The limits of the nodes.
+const KEY_BYTES_MAX: usize = 64 << 10;
+const VALUE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct Publish {
@@ -74,25 +78,42 @@ impl Publish {
             let entry = self.entry(self.fields.clone()).map_err(Failure::Invalid)?;
             return self.send(connection, format, vec![entry]).await;
         };
-        let mut input = source.open()?;
-        let mut line = Vec::new();
-        let mut entries = Vec::new();
-        let mut number = 0;
-        while input.read_until(b'\n', &mut line).map_err(|error| source.failure(error))? > 0 {
-            number += 1;
-            let entry = read_object(&line).and_then(|fields| self.entry(fields));
-            let wrong = entry.map(|entry| entries.push(entry)).err();
-            line.clear();
+        let file = source.open()?;
+        self.check_lines(source, &file)?;
+
+        let (mut lines, mut entries) = (Lines::new(&file), Vec::new());
+        while let Some(line) = lines.next() {
+            let (number, line) = line.map_err(|error| source.failure(error))?;
+            let wrong = self.read_entry(&line).map(|entry| entries.push(entry)).err();
             // Lines that come fast go out together, and one that comes alone goes out at once.
-            let more = input.buffer().contains(&b'\n') && entries.len() < ENTRIES_MAX;
+            let more = lines.has_buffered_line() && entries.len() < ENTRIES_MAX;
             if !entries.is_empty() && (wrong.is_some() || !more) {
                 self.send(connection, format, mem::take(&mut entries)).await?;
             }
             if let Some(words) = wrong {
-                return Err(Failure::InvalidLine { number, words });
+                return Err(Failure::InvalidLine { number, words, is_checked_first: false });
             }
         }
         Ok(())
+    }
+
+    /// Finds a bad line before anything is published, unless the input is a pipe and can be read only once.
+    fn check_lines(&self, source: &Source, mut file: &File) -> Result<(), Failure> {
+        let failure = |error| source.failure(error);
+        if !file.metadata().map_err(failure)?.is_file() {
+            return Ok(());
+        }
+        let start = file.stream_position().map_err(failure)?;
+        for line in Lines::new(file) {
+            let (number, line) = line.map_err(failure)?;
+            let invalid = |words| Failure::InvalidLine { number, words, is_checked_first: true };
+            self.read_entry(&line).map_err(invalid)?;
+        }
+        file.seek(SeekFrom::Start(start)).map(drop).map_err(failure)
+    }
+
+    fn read_entry(&self, line: &[u8]) -> Result<Entry, String> {
+        self.entry(read_object(line)?)
     }
 
     fn entry(&self, fields: Vec<Field>) -> Result<Entry, String> {
@@ -104,6 +125,11 @@ impl Publish {
             }
             (None, None) => Bytes::new(),
         };
+        let strings = fields.iter().flat_map(|field| [&field.name, &field.value]);
+        if key.len() > KEY_BYTES_MAX || strings.map(Bytes::len).any(|bytes| bytes > VALUE_BYTES_MAX)
+        {
+            return Err("its key is over 64 KiB, or a field is over 16 MiB".to_owned());
+        }
         Ok(Entry { key, fields })
     }
 
@@ -130,6 +156,11 @@ fn parse_field(argument: OsString) -> Result<Field, &'static str> {
 }
 
 fn read_object(line: &[u8]) -> Result<Vec<Field>, String> {
+    if line.contains(&0) {
+        return Err(
+            "it has zero bytes; save it as UTF-8, or as UTF-16 with a byte order mark".to_owned()
+        );
+    }
     // It counts lines too, and knows only this one.
     let words = |error: serde_json::Error| error.to_string().replace("line 1 column", "column");
     serde_json::from_slice(line).map(|Object(fields)| fields).map_err(words)

@@ -12,6 +12,14 @@ fn script_ends_at_the_first_failure_with_its_exit_code() {
 }
 
 #[test]
+fn script_of_a_windows_editor_is_run() {
+    let text = "\u{feff}kv increment windows\r\n\r\nkv increment windows\r\n";
+    let utf16: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(output_of("shell", run_with_input("shell", text.as_bytes())), "1\n2\n");
+    assert_eq!(output_of("shell", run_with_input("shell", &utf16)), "3\n4\n");
+}
+
+#[test]
 fn script_is_never_taken_for_a_value() {
     let output = run_with_input("shell", b"kv set stolen --file -\nkv set stolen x\n");
     assert_eq!(output.status.code(), Some(2));

@@ -66,6 +66,40 @@ fn line_that_is_no_entry_is_named_and_all_before_it_are_published() {
     assert_eq!(values, ["1", "2"]);
 }
 
+/// Publishes a file with this content, which is named or is the standard input.
+fn publish_file(topic: &str, content: &[u8], is_standard: bool) -> std::process::Output {
+    let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(topic);
+    std::fs::write(&path, content).unwrap();
+    answer(&format!("topic create {topic} --shards 1"));
+    let mut publish = command(&format!("topic publish {topic} --file"));
+    match is_standard {
+        true => publish.arg("-").stdin(std::fs::File::open(&path).unwrap()),
+        false => publish.arg(&path),
+    };
+    publish.output().unwrap()
+}
+
+#[test]
+fn file_of_a_windows_shell_with_blank_lines_is_published_whole() {
+    let text = "\u{feff}{\"a\": \"ä\"}\r\n \r\n{\"a\": 2}\r\n\r\n";
+    let content: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    output_of("publish", publish_file("windows", &content, false));
+    let entries = answer("topic read windows -o json");
+    let values: Vec<_> = entries.lines().map(|line| fields(line)[0]["value"].clone()).collect();
+    assert_eq!(values, ["ä", "2"]);
+}
+
+#[test]
+fn nothing_of_a_file_with_a_bad_line_is_published() {
+    for (topic, is_standard) in [("named-file", false), ("redirected-file", true)] {
+        let output = publish_file(topic, b"{\"a\": 1}\n\n{\"a\": \n", is_standard);
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2));
+        assert!(errors.contains("line 3") && errors.contains("nothing is published"), "{errors}");
+        assert_eq!(answer(&format!("topic read {topic}")), "");
+    }
+}
+
 #[test]
 fn follower_sees_what_comes_and_ends_with_its_reader() {
     answer("topic create news --shards 1");

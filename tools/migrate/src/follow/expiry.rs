@@ -7,37 +7,66 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
-use flin_rdb::request;
+use flin_rdb::{Element, Event, request};
 use flin_resp::Value;
 
-use crate::client::Client;
+use crate::client::{Client, SCAN_KEYS};
 use crate::error::Error;
+use crate::source::scan::{self, Form};
 
 /// About 220,000 years: no real expiry is mistaken for a postponed one.
 const DELAY_MS: i64 = 7_000_000_000_000_000;
 /// Later times need no delay. This leaves room to add the current time to a relative one.
 const POSTPONED_MS_MAX: i64 = 100_000_000_000_000;
+/// The same for fields, whose times end at 2^48 in Flin, and at 2^46 in Redis.
+const FIELD_DELAY_MS: u64 = 1 << 47;
+const POSTPONED_FIELD_MS_MAX: u64 = 1 << 46;
 
 #[derive(Default)]
 pub(super) struct PostponedExpiries {
-    exist: AtomicBool,
+    of_keys: AtomicBool,
+    of_fields: AtomicBool,
 }
 
 impl PostponedExpiries {
+    /// Postpones the expiry of a key or field that is copied.
+    pub(super) fn postponed(&self, mut event: Event) -> Event {
+        match &mut event {
+            Event::Key(key) => key.expiry_ms = key.expiry_ms.map(|ms| self.postpone(ms, 1)),
+            Event::Element(Element::Field { expiry_ms: Some(ms), .. }) => {
+                *ms = self.postpone_field(*ms)
+            }
+            _ => {}
+        }
+        event
+    }
+
+    fn postpone_field(&self, ms: u64) -> u64 {
+        if ms >= POSTPONED_FIELD_MS_MAX {
+            return ms;
+        }
+        self.of_fields.store(true, Relaxed);
+        ms + FIELD_DELAY_MS
+    }
+
     /// Postpones an absolute or relative time, in units of `unit_ms`.
-    pub(super) fn postpone(&self, time: i64, unit_ms: i64) -> i64 {
+    fn postpone(&self, time: i64, unit_ms: i64) -> i64 {
         if !(1..POSTPONED_MS_MAX / unit_ms).contains(&time) {
             return time;
         }
-        self.exist.store(true, Relaxed);
+        self.of_keys.store(true, Relaxed);
         time + DELAY_MS / unit_ms
     }
 
     /// Postpones the expiry that a write sets. Its `command` is in lower case.
     pub(super) fn rewrite(&self, command: &[u8], request: &mut Vec<Bytes>) {
+        if command == b"hpexpireat"
+            && let Some(ms) = number_at(request, 2)
+        {
+            request[2] = self.postpone_field(ms).to_string().into();
+        }
         let Some((position, unit_ms)) = time_argument(command, request) else { return };
-        let time = request.get(position).and_then(|text| str::from_utf8(text).ok()?.parse().ok());
-        if let Some(time) = time {
+        if let Some(time) = number_at(request, position) {
             request[position] = self.postpone(time, unit_ms).to_string().into();
         }
         if command.ends_with(b"expireat") {
@@ -46,24 +75,69 @@ impl PostponedExpiries {
         }
     }
 
-    /// Gives all keys of the target their real expiry.
+    /// Gives all keys and fields of the target their real expiry.
     pub(super) fn restore(&self, target: &mut Client) -> Result<(), Error> {
-        if !self.exist.load(Relaxed) {
+        let (of_keys, of_fields) = (self.of_keys.load(Relaxed), self.of_fields.load(Relaxed));
+        if !of_keys && !of_fields {
             return Ok(());
         }
+        let mut reader = Client::lazy(&target.endpoint);
         target.scan(|target, database, names| {
-            let reads: Vec<_> = names.iter().map(|name| request!["PEXPIRETIME", name]).collect();
-            let write = |(name, expiry): (&Bytes, Value)| match expiry {
-                Value::Integer(ms) if (DELAY_MS..DELAY_MS + 2 * POSTPONED_MS_MAX).contains(&ms) => {
-                    Some(request!["PEXPIREAT", name, ms - DELAY_MS])
-                }
-                _ => None,
-            };
-            let writes: Vec<_> =
-                names.iter().zip(target.execute(database, &reads)?).filter_map(write).collect();
-            target.execute(database, &writes).map(drop)
+            if of_fields {
+                restore_fields(&mut reader, target, database, names)?;
+            }
+            if of_keys {
+                restore_keys(target, database, names)?;
+            }
+            Ok(())
         })
     }
+}
+
+fn restore_keys(target: &mut Client, database: u64, names: &[Bytes]) -> Result<(), Error> {
+    let reads: Vec<_> = names.iter().map(|name| request!["PEXPIRETIME", name]).collect();
+    let write = |(name, expiry): (&Bytes, Value)| match expiry {
+        Value::Integer(ms) if (DELAY_MS..DELAY_MS + 2 * POSTPONED_MS_MAX).contains(&ms) => {
+            Some(request!["PEXPIREAT", name, ms - DELAY_MS])
+        }
+        _ => None,
+    };
+    let writes: Vec<_> =
+        names.iter().zip(target.execute(database, &reads)?).filter_map(write).collect();
+    target.execute(database, &writes).map(drop)
+}
+
+fn restore_fields(
+    reader: &mut Client,
+    target: &mut Client,
+    database: u64,
+    names: &[Bytes],
+) -> Result<(), Error> {
+    let mut hashes = scan::describe(reader, database, names)?;
+    hashes.retain(|key| key.kind == "hash");
+    let postponed = FIELD_DELAY_MS..FIELD_DELAY_MS + POSTPONED_FIELD_MS_MAX;
+    let (mut key, mut writes) = (Bytes::new(), Vec::new());
+    scan::read_described(reader, database, hashes, Form::Plain, &mut |event| {
+        match event {
+            Event::Key(next) => key = next.name,
+            Event::Element(Element::Field { name, expiry_ms: Some(ms), .. })
+                if postponed.contains(&ms) =>
+            {
+                writes.push(request!["HPEXPIREAT", key, ms - FIELD_DELAY_MS, "FIELDS", "1", name]);
+            }
+            Event::Unsupported(reason) => return Err(target.endpoint.refused(reason)),
+            _ => {}
+        }
+        if writes.len() >= SCAN_KEYS {
+            target.execute(database, &std::mem::take(&mut writes))?;
+        }
+        Ok(())
+    })?;
+    target.execute(database, &writes).map(drop)
+}
+
+fn number_at<T: std::str::FromStr>(request: &[Bytes], position: usize) -> Option<T> {
+    str::from_utf8(request.get(position)?).ok()?.parse().ok()
 }
 
 /// The position of the expiry in a request, and its unit in milliseconds.
@@ -90,6 +164,7 @@ mod tests {
         let words = |line: &'static str| line.split(' ').map(Bytes::from).collect::<Vec<_>>();
         for (write, expected) in [
             ("set ex px NX EX 5", "set ex px NX EX 7000000000005"),
+            ("hpexpireat k 5 GT FIELDS 1 f", "hpexpireat k 140737488355333 GT FIELDS 1 f"),
             ("set px 5", "set px 5"),
             ("psetex k 5 6", "psetex k 7000000000000005 6"),
             ("pexpireat k 9000000000000000000 GT", "pexpireat k 9000000000000000000"),

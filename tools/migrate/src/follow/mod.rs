@@ -1,23 +1,25 @@
-//! Follows a source until the cut-over: its snapshot, its writes, and at last the keys whose writes
+//! Follows a source until the cut-over: its snapshot, its writes, and once more the keys whose writes
 //! could not be replayed (ADR 43).
 
 mod expiry;
+mod recopy;
 mod replay;
 mod stale;
+mod translate;
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use flin_rdb::{Element, Event, Key, request};
+use flin_rdb::{Event, Key, request};
 
-use crate::client::{Client, SCAN_KEYS};
+use crate::client::{Client, info_field};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::load::{Target, load};
-use crate::monitor::{Monitor, Stage};
+use crate::monitor::{Monitor, SourceProgress, Stage};
+use crate::source::health::check_link;
 use crate::source::replication::Replica;
-use crate::source::scan;
 use expiry::PostponedExpiries;
 use replay::{Replayer, database_number};
 use stale::StaleKeys;
@@ -51,7 +53,7 @@ impl<'a> Followers<'a> {
     /// Follows one shard until the target has everything of all shards.
     pub(crate) fn follow(&self, source: &Endpoint) -> Result<(), Error> {
         let mut replica = Replica::start(source, true)?;
-        self.monitor.set_source(&source.address, Stage::Copying, 0);
+        self.monitor.set_source(&source.address, Stage::Copying);
         let mut replayer = self.load_snapshot(source, &mut replica)?;
         let (mut written_at, mut is_complete) = (Instant::now(), false);
         while !is_complete || self.complete.load(SeqCst) < self.shards {
@@ -59,7 +61,9 @@ impl<'a> Followers<'a> {
                 && self.monitor.is_cutting_over()
                 && written_at.elapsed() >= QUIET_TIME;
             if may_complete {
-                self.copy_stale_keys(&mut replayer)?;
+                recopy::copy_all(&mut replayer, self.monitor)?;
+            } else if !is_complete {
+                recopy::copy_due(&mut replayer)?;
             }
             let was_complete = is_complete;
             // The copies count only if the source was not written meanwhile.
@@ -68,6 +72,7 @@ impl<'a> Followers<'a> {
             } else {
                 is_complete |= may_complete;
             }
+            replayer.stale.settle();
             match (was_complete, is_complete) {
                 (false, true) => _ = self.complete.fetch_add(1, SeqCst),
                 // Once all were complete, the others have stopped to follow.
@@ -95,13 +100,10 @@ impl<'a> Followers<'a> {
         let mark = |key: &Key| {
             stale.lock().unwrap_or_else(PoisonError::into_inner).insert(key.database, &key.name)
         };
-        let (mut current, mut database) = (Key::default(), 0);
+        let mut database = 0;
         load(&self.target.endpoint, self.monitor, &mark, |loader| {
             replica.read_snapshot(|event| {
                 match &event {
-                    Event::Key(key) => current = key.clone(),
-                    // The expiry of fields is not postponed.
-                    Event::Element(Element::ExpiringHash) => mark(&current),
                     // A source that is a replica itself does not begin its writes with SELECT.
                     Event::Property(name, value) if name == "repl-stream-db" => {
                         database = database_number(Some(value))?
@@ -109,7 +111,7 @@ impl<'a> Followers<'a> {
                     Event::Library(_) => return Ok(()),
                     _ => {}
                 }
-                loader.write(self.postponed(event))
+                loader.write(self.expiries.postponed(event))
             })
         })?;
         Ok(Replayer {
@@ -125,8 +127,12 @@ impl<'a> Followers<'a> {
     /// Replays at least what the source has executed by now. Returns whether that had writes of
     /// clients, or made keys stale.
     fn catch_up(&self, replica: &mut Replica, replayer: &mut Replayer<'_>) -> Result<bool, Error> {
-        let offset = replayer.source.info("replication", "master_repl_offset")?;
-        let goal: u64 = offset
+        let info = replayer.source.text(request!["INFO", "replication"])?;
+        if self.monitor.is_cutting_over() {
+            // A replica without its link is quiet, whatever its primary gets.
+            check_link(&replayer.source.endpoint, &info)?;
+        }
+        let goal: u64 = info_field(&info, "master_repl_offset")
             .and_then(|text| text.parse().ok())
             .ok_or_else(|| Error::Diverged("its INFO has no replication offset".to_owned()))?;
         let (start, mut has_changed) = (Instant::now(), false);
@@ -138,31 +144,9 @@ impl<'a> Followers<'a> {
                 if self.monitor.is_cutting_over() { Stage::Draining } else { Stage::Following };
             let lag_bytes = goal.saturating_sub(replica.offset);
             self.monitor.update(|progress| progress.writes += replayed.writes);
-            self.monitor.set_source(&replayer.source.endpoint.address, stage, lag_bytes);
+            let progress = SourceProgress { stage, lag_bytes, stale_keys: replayer.stale.count() };
+            self.monitor.set_source(&replayer.source.endpoint.address, progress);
         }
         Ok(has_changed)
-    }
-
-    fn copy_stale_keys(&self, replayer: &mut Replayer<'_>) -> Result<(), Error> {
-        load(&self.target.endpoint, self.monitor, &|_| {}, |loader| {
-            let emit = &mut |event| loader.write(self.postponed(event));
-            for (database, names) in replayer.stale.by_database() {
-                for names in names.chunks(SCAN_KEYS) {
-                    // The source may no longer have them. What the target refuses, it does not have.
-                    let deletions: Vec<_> =
-                        names.iter().map(|name| request!["DEL", name]).collect();
-                    replayer.target.pipeline(database, &deletions)?;
-                    scan::read_keys(&mut replayer.source, database, names, emit)?;
-                }
-            }
-            scan::read_libraries(&mut replayer.source, emit)
-        })
-    }
-
-    fn postponed(&self, mut event: Event) -> Event {
-        if let Event::Key(Key { expiry_ms: Some(ms), .. }) = &mut event {
-            *ms = self.expiries.postpone(*ms, 1);
-        }
-        event
     }
 }

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use std::{mem, thread};
 
 use bytes::Bytes;
+use flin_acl::{CommandInfo, keys_of};
 use flin_rdb::commands::{Request, reply};
 use flin_rdb::request;
-use flin_resp::{Value, commands};
+use flin_resp::Value;
 
 use super::expiry::PostponedExpiries;
 use super::stale::StaleKeys;
+use super::translate::{Step, translate};
 use crate::client::{Client, PAUSE_MAX, concerns_key, transient_error};
 use crate::error::Error;
 use crate::load::exceeds_limits;
 
-/// Flin trims at most this many entries of a stream at a time.
-const TRIMMED_MAX: i64 = 100_000;
 /// A write of several keys is a transaction, for which a pipeline waits. If there is more than one
 /// among so many writes, a single transaction of all is faster.
 const WRITES_PER_TRANSACTION: usize = 50;
@@ -45,7 +45,7 @@ pub(super) struct Replayed {
 struct Write {
     keys: Vec<Bytes>,
     /// `None` if it cannot be replayed.
-    request: Option<Request>,
+    step: Option<Step>,
 }
 
 /// The writes of each database, in their order.
@@ -64,7 +64,7 @@ impl Replayer<'_> {
                     replayed.writes += 1;
                     replayed.deletions +=
                         u64::from(matches!(command, b"del" | b"unlink" | b"hdel"));
-                    self.add(command, request, &mut pipelines)?;
+                    self.add(command, &request, &mut pipelines)?;
                 }
             }
         }
@@ -75,35 +75,57 @@ impl Replayer<'_> {
     fn add(
         &mut self,
         command: &[u8],
-        mut request: Request,
+        request: &Request,
         pipelines: &mut Pipelines,
     ) -> Result<(), Error> {
-        let write = match (command, commands::find(command)) {
+        match command {
             // Libraries are copied at the cut-over.
-            (b"function", _) => return Ok(()),
-            (b"flushall" | b"flushdb", _) if self.owns_target => {
+            b"function" => {}
+            b"flushall" | b"flushdb" if self.owns_target => {
                 self.send(mem::take(pipelines))?;
-                return self.target.execute(self.database, &[request]).map(drop);
+                self.target.execute(self.database, std::slice::from_ref(request))?;
             }
-            (b"flushall" | b"flushdb" | b"swapdb" | b"eval" | b"evalsha", _) => {
-                return Err(not_replayable(&request));
+            b"flushall" | b"flushdb" | b"swapdb" | b"eval" | b"evalsha" => {
+                return Err(not_replayable(request));
             }
-            (_, Some(known)) if known.accepts(request.len()) && command != b"sort" => {
-                let keys: Vec<_> = known.keys(&request).cloned().collect();
-                let other = other_database(command, &request)?;
+            _ => match translate(command, request) {
+                Some(steps) => {
+                    steps.into_iter().try_for_each(|step| self.add_step(step, pipelines))?
+                }
+                None => {
+                    let write = Write { keys: vec![request[1].clone()], step: None };
+                    pipelines.entry(self.database).or_default().push(write);
+                }
+            },
+        }
+        Ok(())
+    }
+
+    fn add_step(&mut self, mut step: Step, pipelines: &mut Pipelines) -> Result<(), Error> {
+        let request = &mut step.request;
+        let command = request[0].to_ascii_lowercase();
+        let write = match CommandInfo::of(request) {
+            Some(known) if known.command.accepts(request.len()) => {
+                let keys: Vec<_> =
+                    keys_of(known, request).map(|(at, _)| request[at].clone()).collect();
+                // A write without keys, such as `CLUSTER FLUSHSLOT`, can change any.
+                if keys.is_empty() {
+                    return Err(not_replayable(request));
+                }
+                let other = other_database(&command, request)?;
                 if let Some(other) = other {
                     pipelines
                         .entry(other)
                         .or_default()
-                        .push(Write { keys: keys.clone(), request: None });
+                        .push(Write { keys: keys.clone(), step: None });
                 }
-                self.expiries.rewrite(command, &mut request);
+                self.expiries.rewrite(&command, request);
+                // SORT reads keys that it does not name, which may be stale.
                 let is_replayable =
-                    other.is_none() && !has_inner_expiry(command) && !exceeds_limits(&request);
-                Write { keys, request: is_replayable.then_some(request) }
+                    other.is_none() && command != b"sort" && !exceeds_limits(request);
+                Write { keys, step: is_replayable.then_some(step) }
             }
-            // SORT reads keys that it does not name, which may be stale.
-            _ => Write { keys: self.ask_for_keys(&request)?, request: None },
+            _ => Write { keys: self.ask_for_keys(request)?, step: None },
         };
         pipelines.entry(self.database).or_default().push(write);
         Ok(())
@@ -111,7 +133,8 @@ impl Replayer<'_> {
 
     fn ask_for_keys(&mut self, request: &Request) -> Result<Vec<Bytes>, Error> {
         let keys = self.source.call(0, [&request!["COMMAND", "GETKEYS"][..], request].concat())?;
-        reply::list(keys, reply::string).ok_or_else(|| not_replayable(request))
+        let keys = reply::list(keys, reply::string).filter(|keys| !keys.is_empty());
+        keys.ok_or_else(|| not_replayable(request))
     }
 
     /// Returns whether the target was unavailable.
@@ -134,8 +157,7 @@ impl Replayer<'_> {
             }
             let mut replies = replies.iter();
             for write in writes {
-                let outcome =
-                    write.request.as_ref().and_then(|request| Some((&request[0], replies.next()?)));
+                let outcome = write.step.as_ref().and_then(|step| Some((step, replies.next()?)));
                 self.track(database, &write.keys, outcome)?;
             }
         }
@@ -144,7 +166,7 @@ impl Replayer<'_> {
 
     /// Returns the replies to the writes that can be replayed.
     fn attempt(&mut self, database: u64, writes: &[Write]) -> Result<Vec<Value>, Error> {
-        let requests = writes.iter().filter_map(|write| write.request.as_ref());
+        let requests = writes.iter().filter_map(|write| Some(&write.step.as_ref()?.request));
         let transactions = writes.iter().filter(|write| write.keys.len() > 1).count();
         if transactions * WRITES_PER_TRANSACTION <= writes.len() {
             return self.target.attempt(database, requests);
@@ -158,24 +180,23 @@ impl Replayer<'_> {
         })
     }
 
-    /// Updates the stale keys after a write, whose `outcome` is its command and reply.
+    /// Updates the stale keys after a write, whose `outcome` is its step and reply.
     fn track(
         &mut self,
         database: u64,
         keys: &[Bytes],
-        outcome: Option<(&Bytes, &Value)>,
+        outcome: Option<(&Step, &Value)>,
     ) -> Result<(), Error> {
-        let is =
-            |name: &[u8]| outcome.is_some_and(|(command, _)| command.eq_ignore_ascii_case(name));
-        let are_stale = match outcome.map(|(_, reply)| reply) {
-            Some(reply @ Value::Error(reason))
+        let is = |step: &Step, name: &[u8]| step.request[0].eq_ignore_ascii_case(name);
+        let are_stale = match outcome {
+            Some((_, reply @ Value::Error(reason)))
                 if !concerns_key(reason) && transient_error(reply).is_none() =>
             {
                 return Err(self.target.endpoint.refused(reason));
             }
-            None | Some(Value::Error(_)) => true,
-            Some(Value::Integer(TRIMMED_MAX..)) if is(b"xtrim") => true,
-            Some(_) if is(b"del") || is(b"unlink") => false,
+            None => true,
+            Some((step, reply)) if !step.expected.is_met_by(reply) => true,
+            Some((step, _)) if is(step, b"del") || is(step, b"unlink") => false,
             Some(_) => keys.iter().any(|key| self.stale.contains(database, key)),
         };
         for key in keys {
@@ -187,11 +208,6 @@ impl Replayer<'_> {
         }
         Ok(())
     }
-}
-
-/// Whether it may set an expiry that is not postponed.
-fn has_inner_expiry(command: &[u8]) -> bool {
-    matches!(command, b"restore" | b"hpexpireat" | b"hsetex" | b"hgetex")
 }
 
 /// The database that `MOVE` or `COPY` writes to.

@@ -1,40 +1,69 @@
-//! The keys that may differ between source and target, and are copied again at the cut-over.
+//! The keys that may differ between source and target, and are copied again.
+//!
+//! A copy is read at a later position of the source than the replay has reached, so the writes in
+//! between would take effect twice. A key is therefore stale until the replay has passed that
+//! position without meeting a write of it:
+//!
+//! ```text
+//! insert -> waiting -> take -> copied -> settle -> (gone)
+//!              ^                  |
+//!              +----- insert -----+
+//! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use crate::error::Error;
 
 const BYTES_MAX: usize = 256 << 20;
-const KEY_OVERHEAD_BYTES: usize = 64;
+const KEY_OVERHEAD_BYTES: usize = 80;
+/// A key that is written all the time waits twice as long after each copy, up to so many rounds.
+const PAUSE_ROUNDS_MAX: u64 = 256;
 
 #[derive(Default)]
 pub(super) struct StaleKeys {
-    databases: BTreeMap<u64, BTreeSet<Bytes>>,
+    databases: BTreeMap<u64, BTreeMap<Bytes, Attempts>>,
+    /// The keys that were taken in this round.
+    taken: Vec<(u64, Bytes)>,
+    round: u64,
     bytes: usize,
     has_overflowed: bool,
 }
 
+#[derive(Default)]
+struct Attempts {
+    is_copied: bool,
+    due_round: u64,
+    pause_rounds: u64,
+}
+
 impl StaleKeys {
     pub(super) fn insert(&mut self, database: u64, name: &[u8]) {
-        self.has_overflowed |= self.bytes > BYTES_MAX;
-        // The name is copied, because it is a slice of a large buffer.
-        if !self.has_overflowed
-            && self.databases.entry(database).or_default().insert(Bytes::copy_from_slice(name))
-        {
+        let names = self.databases.entry(database).or_default();
+        if let Some(attempts) = names.get_mut(name) {
+            attempts.is_copied = false;
+        } else if self.bytes > BYTES_MAX {
+            self.has_overflowed = true;
+        } else {
+            // The name is copied, because it is a slice of a large buffer.
+            names.insert(Bytes::copy_from_slice(name), Attempts::default());
             self.bytes += KEY_OVERHEAD_BYTES + name.len();
         }
     }
 
     pub(super) fn remove(&mut self, database: u64, name: &[u8]) {
-        if self.databases.get_mut(&database).is_some_and(|names| names.remove(name)) {
+        if self.databases.get_mut(&database).and_then(|names| names.remove(name)).is_some() {
             self.bytes -= KEY_OVERHEAD_BYTES + name.len();
         }
     }
 
     pub(super) fn contains(&self, database: u64, name: &[u8]) -> bool {
-        self.databases.get(&database).is_some_and(|names| names.contains(name))
+        self.databases.get(&database).is_some_and(|names| names.contains_key(name))
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.databases.values().map(|names| names.len() as u64).sum()
     }
 
     /// Fails if a key could not be remembered.
@@ -47,7 +76,74 @@ impl StaleKeys {
         }
     }
 
-    pub(super) fn by_database(&self) -> impl Iterator<Item = (u64, Vec<Bytes>)> {
-        self.databases.iter().map(|(database, names)| (*database, names.iter().cloned().collect()))
+    /// Up to `count` keys of each database whose pause is over. The caller copies them, or inserts them again.
+    pub(super) fn take_due(&mut self, count: usize) -> Vec<(u64, Vec<Bytes>)> {
+        self.take(self.round, count)
+    }
+
+    /// As [`StaleKeys::take_due`], for all keys.
+    pub(super) fn take_all(&mut self) -> Vec<(u64, Vec<Bytes>)> {
+        self.take(u64::MAX, usize::MAX)
+    }
+
+    fn take(&mut self, due_round: u64, count: usize) -> Vec<(u64, Vec<Bytes>)> {
+        let mut taken = Vec::new();
+        for (database, names) in &mut self.databases {
+            let due = names.iter_mut().filter(|(_, attempts)| attempts.due_round <= due_round);
+            let take = |(name, attempts): (&Bytes, &mut Attempts)| {
+                let pause_rounds = (2 * attempts.pause_rounds).clamp(1, PAUSE_ROUNDS_MAX);
+                *attempts = Attempts {
+                    is_copied: true,
+                    due_round: self.round + pause_rounds,
+                    pause_rounds,
+                };
+                self.taken.push((*database, name.clone()));
+                name.clone()
+            };
+            taken.push((*database, due.take(count).map(take).collect::<Vec<_>>()));
+        }
+        taken.retain(|(_, names)| !names.is_empty());
+        taken
+    }
+
+    /// Ends a round. The replay must have reached the position that the source had after the copies.
+    pub(super) fn settle(&mut self) {
+        for (database, name) in std::mem::take(&mut self.taken) {
+            let attempts = self.databases.get(&database).and_then(|names| names.get(&name));
+            if attempts.is_some_and(|attempts| attempts.is_copied) {
+                self.remove(database, &name);
+            }
+        }
+        self.round += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_counts_only_if_the_key_is_not_written_in_the_same_round() {
+        let mut stale = StaleKeys::default();
+        stale.insert(0, b"quiet");
+        stale.insert(0, b"busy");
+        assert_eq!(stale.take_due(9), [(0, vec!["busy".into(), "quiet".into()])]);
+        assert!(stale.contains(0, b"quiet"));
+        stale.insert(0, b"busy");
+        stale.settle();
+        assert_eq!(stale.take_all(), [(0, vec!["busy".into()])]);
+    }
+
+    #[test]
+    fn key_that_is_written_all_the_time_is_copied_ever_more_rarely() {
+        let mut stale = StaleKeys::default();
+        stale.insert(0, b"busy");
+        let is_copied = |_: &u64| {
+            let taken = stale.take_due(9);
+            stale.insert(0, b"busy");
+            stale.settle();
+            !taken.is_empty()
+        };
+        assert_eq!(Vec::from_iter((0..20).filter(is_copied)), [0, 1, 3, 7, 15]);
     }
 }

@@ -18,8 +18,9 @@ use flin_resp::Value;
 
 use crate::client::Client;
 use crate::endpoint::Endpoint;
-use crate::error::{Error, join, root_cause};
+use crate::error::Error;
 use crate::monitor::Monitor;
+use crate::threads::{join, root_cause};
 use piece::{BYTES_GOAL, Piece, REQUESTS_GOAL, Splitter};
 use worker::Worker;
 
@@ -33,6 +34,8 @@ pub struct Target {
     pub endpoint: Endpoint,
     /// Whether it may have keys already. Those with the name of a copied key are overwritten.
     pub replace: bool,
+    /// Whether it is compared with the source at the end.
+    pub compare: bool,
 }
 
 impl Target {

@@ -8,9 +8,10 @@ use flin_rdb::commands::reply;
 use flin_rdb::{Element, Event, Key, request};
 use flin_resp::Value;
 
-use super::scan::{Description, Emit, read_described};
+use super::scan::{Description, Emit, Form, read_described};
 use crate::client::Client;
-use crate::error::{Error, join, root_cause};
+use crate::error::Error;
+use crate::threads::{join, root_cause};
 
 #[derive(Default)]
 struct Page {
@@ -25,7 +26,7 @@ pub(super) fn is_available(client: &mut Client) -> Result<bool, Error> {
 }
 
 /// Emits all keys. A thread fetches the next page meanwhile.
-pub(super) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {
+pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result<(), Error> {
     let (sender, pages) = sync_channel(1);
     let mut fetching = Client::lazy(&client.endpoint);
     let fetch = move || {
@@ -43,7 +44,7 @@ pub(super) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result<(), Error>
                 let value = Event::Element(Element::String(value));
                 [key, value, Event::EndOfKey].into_iter().try_for_each(&mut *emit)?;
             }
-            read_described(client, database, page.collections, emit)
+            read_described(client, database, page.collections, form, emit)
         });
         root_cause([join(fetcher), emitted])
     })

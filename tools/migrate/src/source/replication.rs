@@ -39,7 +39,13 @@ impl Replica {
             .unwrap_or_else(|error| error.to_string());
         let position = reply.strip_prefix("+FULLRESYNC ").and_then(|rest| rest.split_once(' '));
         let Some((id, Ok(offset))) = position.map(|(id, offset)| (id, offset.parse())) else {
-            return Err(Error::NoReplication(reply.trim_start_matches('-').to_owned()));
+            let reason = reply.trim_start_matches('-');
+            // A scan would succeed, and find old data or none.
+            let lacks_data = ["NOMASTERLINK ", "MASTERDOWN ", "LOADING "];
+            if lacks_data.iter().any(|code| reason.starts_with(code)) {
+                return Err(source.incomplete(reason));
+            }
+            return Err(Error::NoReplication(reason.to_owned()));
         };
         Ok(Self {
             source: source.clone(),

@@ -7,20 +7,30 @@ use flin_rdb::commands::{Request, ValueReader, ValueSource, reply};
 use flin_rdb::{Element, Event, Key, read_payload, request};
 use flin_resp::Value;
 
+use super::plain;
 use crate::client::Client;
 use crate::error::Error;
 
 /// The size of the replies to one pipeline. Larger collections are read in pages.
-const PIPELINE_BYTES: u64 = 4 << 20;
+pub(crate) const PIPELINE_BYTES: u64 = 4 << 20;
 /// The size that is assumed if the server does not tell it.
 const UNKNOWN_BYTES: u64 = 256 << 10;
 const DECODED_BYTES_MAX: usize = 64 << 20;
 
-pub(super) type Emit<'a> = &'a mut dyn FnMut(Event) -> Result<(), Error>;
+pub(crate) type Emit<'a> = &'a mut dyn FnMut(Event) -> Result<(), Error>;
+
+/// How small collections are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// With `DUMP`, at one moment.
+    Dump,
+    /// With the commands that applications use, which do not share a mistake of the RDB decoder.
+    Plain,
+}
 
 /// Emits all keys.
-pub(super) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {
-    client.scan(|client, database, names| read_keys(client, database, names, emit))
+pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result<(), Error> {
+    client.scan(|client, database, names| read_keys(client, database, names, form, emit))
 }
 
 pub(crate) fn read_libraries(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {
@@ -42,63 +52,75 @@ pub(crate) fn read_keys(
     client: &mut Client,
     database: u64,
     names: &[Bytes],
+    form: Form,
     emit: Emit<'_>,
 ) -> Result<(), Error> {
-    let Some(first) = names.first() else { return Ok(()) };
-    let has_expire_time = !client.call(database, request!["PEXPIRETIME", first])?.is_error();
-    let mut reader = KeyReader { client, database, has_expire_time, emit };
-    let keys = reader.describe(names)?;
-    reader.read_in_batches(keys)
+    let keys = describe(client, database, names)?;
+    read_described(client, database, keys, form, emit)
 }
 
-/// Emits those of the keys of a Flin cluster that still exist.
-pub(super) fn read_described(
+/// Emits those of the keys that still exist. One that has another type by now is unsupported.
+pub(crate) fn read_described(
     client: &mut Client,
     database: u64,
-    keys: Vec<Description>,
+    mut keys: Vec<Description>,
+    form: Form,
     emit: Emit<'_>,
 ) -> Result<(), Error> {
-    KeyReader { client, database, has_expire_time: true, emit }.read_in_batches(keys)
+    let Some(first) = keys.first() else { return Ok(()) };
+    let has_expire_time = !client.call(database, request!["PEXPIRETIME", first.name])?.is_error();
+    strings_first(&mut keys);
+    KeyReader { client, database, form, has_expire_time, emit }.read_in_batches(keys)
 }
 
-pub(super) struct Description {
-    pub(super) name: Bytes,
-    pub(super) kind: String,
-    pub(super) bytes: u64,
+pub(crate) struct Description {
+    pub(crate) name: Bytes,
+    pub(crate) kind: String,
+    pub(crate) bytes: u64,
+}
+
+/// Describes those of the keys that exist.
+pub(crate) fn describe(
+    client: &mut Client,
+    database: u64,
+    names: &[Bytes],
+) -> Result<Vec<Description>, Error> {
+    let requests: Vec<_> = names.iter().map(|name| request!["TYPE", name]).collect();
+    let kinds = client.execute(database, &requests)?;
+    let describe = |(name, kind): (&Bytes, _)| {
+        let kind = reply::string(kind).unwrap_or_default().escape_ascii().to_string();
+        Description { name: name.clone(), kind, bytes: 0 }
+    };
+    let mut keys: Vec<_> = names.iter().zip(kinds).map(describe).collect();
+    keys.retain(|key| key.kind != "none");
+    strings_first(&mut keys);
+
+    let measure = |key: &Description| match &*key.kind {
+        "string" => request!["STRLEN", key.name],
+        _ => request!["MEMORY", "USAGE", key.name],
+    };
+    let sizes = client.pipeline(database, &Vec::from_iter(keys.iter().map(measure)))?;
+    for (key, size) in keys.iter_mut().zip(sizes) {
+        key.bytes = reply::unsigned(size).unwrap_or(UNKNOWN_BYTES);
+    }
+    Ok(keys)
+}
+
+/// Flin executes a pipeline fastest if requests of a kind follow each other.
+fn strings_first(keys: &mut [Description]) {
+    keys.sort_by_key(|key| key.kind != "string");
 }
 
 struct KeyReader<'a> {
     client: &'a mut Client,
     database: u64,
+    form: Form,
     /// Redis 6 tells only the time that is left.
     has_expire_time: bool,
     emit: Emit<'a>,
 }
 
 impl KeyReader<'_> {
-    fn describe(&mut self, names: &[Bytes]) -> Result<Vec<Description>, Error> {
-        let requests: Vec<_> = names.iter().map(|name| request!["TYPE", name]).collect();
-        let kinds = self.client.execute(self.database, &requests)?;
-        let describe = |(name, kind): (&Bytes, _)| {
-            let kind = reply::string(kind).unwrap_or_default().escape_ascii().to_string();
-            Description { name: name.clone(), kind, bytes: 0 }
-        };
-        let mut keys: Vec<_> = names.iter().zip(kinds).map(describe).collect();
-        keys.retain(|key| key.kind != "none");
-        // Flin executes a pipeline fastest if requests of a kind follow each other.
-        keys.sort_by_key(|key| key.kind != "string");
-        let measure = |key: &Description| match &*key.kind {
-            "string" => request!["STRLEN", key.name],
-            _ => request!["MEMORY", "USAGE", key.name],
-        };
-        let sizes =
-            self.client.pipeline(self.database, &Vec::from_iter(keys.iter().map(measure)))?;
-        for (key, size) in keys.iter_mut().zip(sizes) {
-            key.bytes = reply::unsigned(size).unwrap_or(UNKNOWN_BYTES);
-        }
-        Ok(keys)
-    }
-
     fn read_in_batches(&mut self, keys: Vec<Description>) -> Result<(), Error> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for key in keys {
@@ -113,13 +135,7 @@ impl KeyReader<'_> {
     }
 
     fn read(&mut self, keys: &[Description]) -> Result<(), Error> {
-        let fetch = |key: &Description| match &*key.kind {
-            "string" => request!["GET", key.name],
-            _ if key.bytes <= PIPELINE_BYTES => request!["DUMP", key.name],
-            _ => request!["EXISTS", key.name],
-        };
-        let values =
-            self.client.pipeline(self.database, &Vec::from_iter(keys.iter().map(fetch)))?;
+        let values = self.fetch(keys)?;
         let (command, base_ms) = match self.has_expire_time {
             true => ("PEXPIRETIME", 0),
             false => ("PTTL", self.now_ms().cast_signed()),
@@ -129,7 +145,8 @@ impl KeyReader<'_> {
         for ((key, value), expiry) in keys.iter().zip(values).zip(expiries) {
             let expiry_ms = match (&value, expiry) {
                 // It was deleted meanwhile.
-                (Value::Null, _) | (_, Value::Integer(-2)) => continue,
+                (Some(elements), _) if elements.is_empty() => continue,
+                (_, Value::Integer(-2)) => continue,
                 (_, Value::Integer(ms @ 0..)) => Some(base_ms.saturating_add(ms)),
                 _ => None,
             };
@@ -148,13 +165,54 @@ impl KeyReader<'_> {
         Ok(())
     }
 
-    /// Pages also serve where `DUMP` is refused or has a newer format.
-    fn read_value(&mut self, key: &Description, reply: Value) -> Result<(), Stop> {
-        let whole = match reply {
+    /// The elements of each key that can be read whole; none if it does not exist.
+    fn fetch(&mut self, keys: &[Description]) -> Result<Vec<Option<Vec<Element>>>, Error> {
+        let form = self.form;
+        let request = |key: &Description| {
+            let whole = match form {
+                _ if key.kind == "string" => Some(request!["GET", key.name]),
+                Form::Dump if key.bytes <= PIPELINE_BYTES => Some(request!["DUMP", key.name]),
+                Form::Plain if key.bytes < UNKNOWN_BYTES => plain::request(&key.kind, &key.name),
+                _ => None,
+            };
+            whole.unwrap_or_else(|| request!["EXISTS", key.name])
+        };
+        let decode = |(key, reply): (&Description, Value)| match reply {
+            Value::Null => Some(Vec::new()),
             Value::Bulk(value) if key.kind == "string" => Some(vec![Element::String(value)]),
             Value::Bulk(payload) => read_payload(&payload, DECODED_BYTES_MAX).ok(),
-            _ => None,
+            other => plain::elements(&key.kind, other),
         };
+        let replies =
+            self.client.pipeline(self.database, &Vec::from_iter(keys.iter().map(request)))?;
+        let mut values: Vec<_> = keys.iter().zip(replies).map(decode).collect();
+        if form == Form::Plain {
+            self.add_field_expiries(keys, &mut values)?;
+        }
+        Ok(values)
+    }
+
+    fn add_field_expiries(
+        &mut self,
+        keys: &[Description],
+        values: &mut [Option<Vec<Element>>],
+    ) -> Result<(), Error> {
+        let (requests, hashes): (Vec<_>, Vec<_>) = keys
+            .iter()
+            .zip(values)
+            .filter_map(|(key, value)| {
+                Some((plain::expiry_request(&key.name, value.as_ref()?)?, value))
+            })
+            .unzip();
+        for (hash, reply) in hashes.into_iter().zip(self.client.pipeline(self.database, &requests)?)
+        {
+            *hash = hash.take().and_then(|fields| plain::with_expiries(fields, reply));
+        }
+        Ok(())
+    }
+
+    /// Pages also serve where `DUMP` is refused or has a newer format.
+    fn read_value(&mut self, key: &Description, whole: Option<Vec<Element>>) -> Result<(), Stop> {
         match whole {
             Some(elements) => elements.into_iter().try_for_each(|element| self.emit(element)),
             None => ValueReader::read(self, key.name.clone(), &key.kind),
@@ -184,6 +242,11 @@ impl ValueSource for KeyReader<'_> {
     }
 
     fn now_ms(&self) -> u64 {
-        SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+        now_ms()
     }
+}
+
+/// The time of this machine in Unix milliseconds.
+pub(crate) fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }

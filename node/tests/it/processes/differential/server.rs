@@ -36,17 +36,22 @@ impl RedisServer {
 
     /// Starts Redis 8.8. Skips the test if it is not installed.
     pub async fn start_recent(options: &str) -> Self {
-        let Some(programs) = env::var_os("TEST_SERVERS") else {
-            panic!("SKIPPED: Redis 8 is missing; `cargo xtask test` installs it with micromamba");
-        };
-        Self::start_program(PathBuf::from(programs).join("redis-server"), options).await
+        Self::start_program(from_conda("Redis 8", "redis-server"), options).await
+    }
+
+    /// Starts Valkey 9.1. Skips the test if it is not installed.
+    pub async fn start_valkey(options: &str) -> Self {
+        Self::start_program(from_conda("Valkey", "../valkey/bin/valkey-server"), options).await
     }
 
     async fn start_program(program: PathBuf, options: &str) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mut command = Command::new(program);
+        // The file of a Sentinel has to be the first argument.
+        let (file, options) = options.split_at(options.find("--").unwrap_or(options.len()));
         command
             .arg0("redis-server")
+            .args(file.split_whitespace())
             // No port that somebody else could have.
             .args(["--port", "0", "--unixsocket"])
             .arg(directory.path().join("socket"))
@@ -88,6 +93,13 @@ impl Drop for RedisServer {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+fn from_conda(name: &str, path: &str) -> PathBuf {
+    let program = env::var_os("TEST_SERVERS").map(|programs| PathBuf::from(programs).join(path));
+    program.filter(|program| program.is_file()).unwrap_or_else(|| {
+        panic!("SKIPPED: {name} is missing; `cargo xtask test` installs it with micromamba")
+    })
 }
 
 fn program() -> PathBuf {

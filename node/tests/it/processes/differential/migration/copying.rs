@@ -1,22 +1,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use flin_migrate::{export_file, import_file};
 use flin_rdb::request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::*;
-
-fn import(folder: &Path, flin: &Server) -> Migration {
-    let (file, target) = (folder.join("dump.rdb"), flin.target());
-    Migration::start(move |monitor| import_file(&file, &target, monitor))
-}
-
-fn export(flin: &Server, folder: &Path, replace: bool) -> Migration {
-    let (file, source) = (folder.join("dump.rdb"), flin.endpoint.clone());
-    Migration::start(move |monitor| export_file(&source, &file, replace, monitor))
-}
 
 #[tokio::test]
 async fn intact_file_is_imported_and_redis_loads_the_export() {
@@ -29,18 +18,27 @@ async fn intact_file_is_imported_and_redis_loads_the_export() {
     let intact = std::fs::read(&file).unwrap();
     for damaged in [intact[..intact.len() - 1].to_vec(), [&intact[..], b"*1\r\n"].concat()] {
         std::fs::write(&file, damaged).unwrap();
-        import(folder, &flin).result().await.unwrap_err();
+        Migration::import(folder, flin.target()).result().await.unwrap_err();
         assert_eq!(flin.run("DBSIZE").await, Value::Integer(0));
     }
     std::fs::write(&file, intact).unwrap();
-    import(folder, &flin).complete().await;
-    assert!(matches!(import(folder, &flin).result().await, Err(Error::NotEmpty(_))));
-    assert!(matches!(export(&flin, folder, false).result().await, Err(Error::NotEmpty(_))));
+    Migration::import(folder, flin.target()).complete().await;
+    assert!(matches!(
+        Migration::import(folder, flin.target()).result().await,
+        Err(Error::NotEmpty(_))
+    ));
+    assert!(matches!(
+        Migration::export(&flin, folder, Flavor::Any, false).result().await,
+        Err(Error::NotEmpty(_))
+    ));
 
     std::fs::write(&file, "an older export").unwrap();
     flin.run("Q.PUSH jobs one").await;
     let queue = "not carried over: key \"jobs\" of database 0: the type queue has no counterpart";
-    assert_eq!(export(&flin, folder, true).result().await.unwrap(), [queue]);
+    assert_eq!(
+        Migration::export(&flin, folder, Flavor::Any, true).result().await.unwrap(),
+        [queue]
+    );
     assert_eq!(Server::redis_in(folder).await.content().await, redis.content().await);
 }
 
@@ -117,9 +115,9 @@ async fn fields_keep_their_expiry_through_files_and_payloads() {
     let read = "HPEXPIRETIME h FIELDS 2 f g";
     let before =
         flin.run(&format!("HSET h f 1 g 2 | HPEXPIREAT h 4102444800123 FIELDS 1 g | {read}")).await;
-    export(&flin, folder.path(), false).complete().await;
+    Migration::export(&flin, folder.path(), Flavor::Any, false).complete().await;
     flin.run("DEL h").await;
-    import(folder.path(), &flin).complete().await;
+    Migration::import(folder.path(), flin.target()).complete().await;
     let payload = reply::string(flin.run("DUMP h").await).unwrap();
     assert_eq!(
         flin.connection.ask(&request!["RESTORE", "h", "0", payload, "REPLACE"]).await,

@@ -1,23 +1,5 @@
-use flin_migrate::Stage;
-
 use super::*;
 use crate::processes::proxy::Proxy;
-
-impl Migration {
-    async fn follow(source: &Server, target: Target) -> Self {
-        let it = Self::copy(source, target, Method::Follow);
-        wait_until(async || {
-            it.monitor.progress().stage == Stage::Following || it.thread.is_finished()
-        })
-        .await;
-        it
-    }
-
-    async fn cut_over(self) {
-        self.monitor.cut_over();
-        self.complete().await;
-    }
-}
 
 #[tokio::test]
 async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
@@ -45,7 +27,7 @@ async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
 
 #[tokio::test]
 async fn redis_8_is_followed_with_its_released_entries_but_without_its_arrays() {
-    let mut redis = Server::recent_redis().await;
+    let mut redis = Server::start(Product::Redis8, "").await;
     let mut flin = Server::flin().await;
     let script = "XADD K 1-1 f 1 | XADD K 2-1 f 2 | XADD K 3-1 f 3 | XADD K IDMP shop order * f 4
         XGROUP CREATE K g 0 | XREADGROUP GROUP g ada COUNT 3 STREAMS K > | XNACK K g FAIL IDS 1 2-1
@@ -74,7 +56,7 @@ async fn only_the_source_expires_keys_until_the_cut_over() {
     redis.run("SET old v EX 9000").await;
     let proxy = Proxy::to(flin.endpoint.address.clone()).await;
     let endpoint = Endpoint { address: proxy.address(), ..flin.endpoint.clone() };
-    let migration = Migration::follow(&redis, Target { endpoint, replace: false }).await;
+    let migration = Migration::follow(&redis, Target { endpoint, ..flin.target() }).await;
     proxy.jam(true);
     // Time stands still within a script. The session's first expiry has passed when Flin gets it.
     let script = "redis.call('set','session','v','px',1);redis.call('expire','session',9000)";
@@ -85,6 +67,68 @@ async fn only_the_source_expires_keys_until_the_cut_over() {
     for read in ["PEXPIRETIME old", "PEXPIRETIME session", "EXISTS brief"] {
         assert_eq!(flin.run(read).await, redis.run(read).await, "{read}");
     }
+}
+
+#[tokio::test]
+async fn field_that_the_source_extends_in_time_is_not_lost() {
+    let (mut redis, mut flin) = tokio::join!(Server::start(Product::Redis8, ""), Server::flin());
+    redis.run("HSETEX old EX 9000 FIELDS 1 f v").await;
+    let proxy = Proxy::to(flin.endpoint.address.clone()).await;
+    let endpoint = Endpoint { address: proxy.address(), ..flin.endpoint.clone() };
+    let migration = Migration::follow(&redis, Target { endpoint, ..flin.target() }).await;
+    proxy.jam(true);
+    let script = "redis.call('hsetex','cart','px',50,'fields',1,'f','v');\
+                  redis.call('hexpire','cart',9000,'fields',1,'f')";
+    redis.run(&format!("EVAL {script} 0 | HSETEX brief PX 51 FIELDS 1 f v")).await;
+    redis.wait_for("EXISTS brief", "0").await;
+    proxy.jam(false);
+    flin.wait_for("HGET cart f", "Bulk").await;
+    assert_eq!(migration.monitor.progress().stale_keys, 0);
+    migration.cut_over().await;
+    for read in ["HPEXPIRETIME old FIELDS 1 f", "HPEXPIRETIME cart FIELDS 1 f", "EXISTS brief"] {
+        assert_eq!(flin.run(read).await, redis.run(read).await, "{read}");
+    }
+}
+
+#[tokio::test]
+async fn result_that_is_computed_from_a_stale_key_arrives_before_the_cut_over() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.run("SELECT 1 | GEOADD places 1 1 a 1.01 1 b").await;
+    let migration = Migration::follow(&redis, flin.target()).await;
+    let writes = "MULTI | MOVE places 0 | SELECT 0 | GEORADIUS places 1 1 9 km STORE near
+        GEORADIUSBYMEMBER places a 9 km STOREDIST distances | EXEC";
+    redis.run(writes).await;
+    flin.wait_for("EXISTS places near distances", "3").await;
+    migration.cut_over().await;
+}
+
+#[tokio::test]
+async fn key_that_is_copied_again_under_writes_gets_each_of_them_once() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    let migration = Migration::follow(&redis, Target { compare: false, ..flin.target() }).await;
+    redis.run("SELECT 1 | SET counter 0 | MOVE counter 0 | SELECT 0").await;
+    // Flin counts on its own at first, so a value that it has skipped is from a copy.
+    redis.run("SELECT 1 | SET other 1000000 | COPY other counter DB 0 REPLACE | SELECT 0").await;
+    wait_until(async || {
+        redis.run("INCR counter").await;
+        matches!(flin.run("STRLEN counter").await, Value::Integer(7))
+    })
+    .await;
+    wait_until(async || migration.monitor.progress().stale_keys == 0).await;
+    migration.cut_over().await;
+    assert_eq!(flin.run("GET counter").await, redis.run("GET counter").await);
+}
+
+#[tokio::test]
+#[ignore = "long: it copies a stream of more entries than Flin trims at once"]
+async fn trim_beyond_the_limit_of_flin_is_complete() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    let fill = "for n = 1, 100100 do redis.call('XADD', 'log', n, 'f', 'v') end";
+    redis.connection.ask(&flin_rdb::request!["EVAL", fill, "0"]).await;
+    let migration = Migration::follow(&redis, Target { compare: false, ..flin.target() }).await;
+    redis.run("XADD log MINID 100098 200000 f v | XADD log 200001 f v").await;
+    migration.cut_over().await;
+    assert_eq!(flin.run("XLEN log").await, Value::Integer(5));
 }
 
 #[tokio::test]

@@ -1,14 +1,21 @@
 //! Data travels from a real Redis to Flin and on to another Redis, which must then have the same.
 
+mod boundaries;
+mod comparing;
 mod copying;
 mod following;
+mod sources;
+mod writes;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use flin_migrate::{Endpoint, Error, Method, Monitor, Target, copy_server};
+use flin_migrate::{
+    Endpoint, Error, FileTarget, Flavor, Method, Monitor, Stage, Target, copy_server, export_file,
+    import_file,
+};
 use flin_rdb::commands::reply;
 use flin_resp::Value;
 use flin_tls::Connector;
@@ -33,6 +40,24 @@ const DATA: &str = "
 const LIBRARY: &str =
     "#!lua name=greetings\nredis.register_function('hello', function() return 1 end)";
 
+/// The servers that Flin is tested with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Product {
+    Redis7,
+    Redis8,
+    Valkey,
+}
+
+impl Product {
+    fn flavor(self) -> Flavor {
+        match self {
+            Self::Redis7 => Flavor::Redis7_0,
+            Self::Redis8 => Flavor::Redis8_8,
+            Self::Valkey => Flavor::Valkey9_1,
+        }
+    }
+}
+
 /// A Redis or Flin.
 struct Server {
     endpoint: Endpoint,
@@ -47,21 +72,20 @@ impl Server {
     }
 
     async fn redis(options: &str) -> Self {
-        Self::redis_from(RedisServer::start_with, options).await
+        Self::start(Product::Redis7, options).await
     }
 
-    /// Redis 8.8.
-    async fn recent_redis() -> Self {
-        Self::redis_from(RedisServer::start_recent, "").await
-    }
-
-    async fn redis_from(start: impl AsyncFn(&str) -> RedisServer, options: &str) -> Self {
+    async fn start(product: Product, options: &str) -> Self {
         let [port, bus, ..] = free_ports();
         let options = format!(
             "--bind 127.0.0.1 --port {port} --cluster-port {bus} --enable-debug-command yes --sanitize-dump-payload yes \
              --repl-diskless-sync-delay 0 --proto-max-bulk-len 512mb {options}"
         );
-        let process = start(&options).await;
+        let process = match product {
+            Product::Redis7 => RedisServer::start_with(&options).await,
+            Product::Redis8 => RedisServer::start_recent(&options).await,
+            Product::Valkey => RedisServer::start_valkey(&options).await,
+        };
         let mut server = Self::at(format!("127.0.0.1:{port}"), Box::new(process)).await;
         server.wait_for("INFO persistence", "\\nloading:0").await;
         server
@@ -80,7 +104,7 @@ impl Server {
     }
 
     fn target(&self) -> Target {
-        Target { endpoint: self.endpoint.clone(), replace: false }
+        Target { endpoint: self.endpoint.clone(), replace: false, compare: true }
     }
 
     /// Runs commands that must succeed, and returns the last reply.
@@ -177,12 +201,44 @@ impl Migration {
         Self::start(move |monitor| copy_server(&source, &target, method, monitor))
     }
 
+    /// Returns when the snapshot is copied.
+    async fn follow(source: &Server, target: Target) -> Self {
+        let it = Self::copy(source, target, Method::Follow);
+        wait_until(async || {
+            it.monitor.progress().stage == Stage::Following || it.thread.is_finished()
+        })
+        .await;
+        it
+    }
+
+    async fn cut_over(self) {
+        self.monitor.cut_over();
+        self.complete().await;
+    }
+
+    fn import(folder: &Path, target: Target) -> Self {
+        let file = folder.join("dump.rdb");
+        Self::start(move |monitor| import_file(&file, &target, monitor))
+    }
+
+    fn export(flin: &Server, folder: &Path, flavor: Flavor, replace: bool) -> Self {
+        let file = FileTarget { path: folder.join("dump.rdb"), flavor, replace, compare: true };
+        let source = flin.endpoint.clone();
+        Self::start(move |monitor| export_file(&source, &file, monitor))
+    }
+
     /// Waits for the end, and returns the sorted notices.
     async fn result(self) -> Result<Vec<String>, Error> {
+        let (result, notices) = self.outcome().await;
+        result.inspect_err(|_| eprintln!("{notices:#?}")).map(|()| notices)
+    }
+
+    /// As [`Migration::result`], with the notices also after a failure.
+    async fn outcome(self) -> (Result<(), Error>, Vec<String>) {
         wait_until(async || self.thread.is_finished()).await;
         let mut notices = self.notices.lock().unwrap().clone();
         notices.sort();
-        self.thread.join().unwrap().map(|()| notices)
+        (self.thread.join().unwrap(), notices)
     }
 
     async fn complete(self) {

@@ -1,0 +1,148 @@
+//! The comparison at the end of a migration.
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use super::*;
+
+/// Passes requests on, but changes every `!` in them to `?`.
+async fn falsify(mut client: TcpStream, server: String) -> std::io::Result<()> {
+    let mut server = TcpStream::connect(server).await?;
+    let ((mut requests, mut to_client), (mut replies, mut to_server)) =
+        (client.split(), server.split());
+    let forward = async {
+        let mut bytes = Vec::new();
+        while requests.read_buf(&mut bytes).await? > 0 {
+            bytes.iter_mut().filter(|byte| **byte == b'!').for_each(|byte| *byte = b'?');
+            to_server.write_all(&std::mem::take(&mut bytes)).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        result = forward => result,
+        result = copy(&mut replies, &mut to_client) => result.map(drop),
+    }
+}
+
+fn named(notices: &[String]) -> Vec<&str> {
+    let differences = notices.iter().filter_map(|notice| notice.strip_prefix("differs: key \""));
+    differences.filter_map(|rest| rest.split('"').next()).collect()
+}
+
+#[tokio::test]
+async fn values_that_change_on_their_way_are_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut redis, flin) = tokio::join!(Server::redis_in(folder.path()), Server::flin());
+    let script = "SET string a! | RPUSH list a b! | SADD set a b! | HSET hash f v! | ZADD zset 1 a!
+        XADD stream 1-1 f v! | XGROUP CREATE groups g! 0 MKSTREAM | SET intact a | SAVE";
+    redis.run(script).await;
+    let (proxy, mut target) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), flin.target());
+    (target.endpoint.address, target.replace) = (proxy.local_addr().unwrap().to_string(), true);
+    let mut connections = JoinSet::new();
+    let serve = async {
+        while let Ok((client, _)) = proxy.accept().await {
+            connections.spawn(falsify(client, flin.endpoint.address.clone()));
+        }
+    };
+    let copies = async {
+        let other = Server::flin().await;
+        Migration::copy(&redis, other.target(), Method::Snapshot).complete().await;
+        let outcomes = [
+            Migration::copy(&other, Target { replace: false, ..target.clone() }, Method::Scan)
+                .outcome()
+                .await,
+            Migration::copy(&redis, target.clone(), Method::Snapshot).outcome().await,
+            Migration::import(folder.path(), target.clone()).outcome().await,
+        ];
+        for (result, notices) in outcomes {
+            assert!(matches!(result, Err(Error::Different(7))), "{result:?}");
+            assert_eq!(
+                named(&notices),
+                ["groups", "hash", "list", "set", "stream", "string", "zset"]
+            );
+        }
+        Migration::import(folder.path(), Target { compare: false, ..target }).complete().await;
+    };
+    tokio::select! {
+        () = copies => {}
+        () = serve => panic!("the proxy has failed"),
+    }
+}
+
+#[tokio::test]
+async fn export_to_a_server_that_evicts_keys_fails() {
+    let small = Server::redis("--maxmemory 4mb --maxmemory-policy allkeys-random");
+    let (redis, mut flin) = tokio::join!(small, Server::flin());
+    for n in 0..600 {
+        flin.run(&format!("SET {n} x10000")).await;
+    }
+    let (result, notices) = Migration::copy(&flin, redis.target(), Method::Scan).outcome().await;
+    assert!(matches!(result, Err(Error::Different(_))), "{result:?}");
+    assert!(notices[0].ends_with("the target does not have it"), "{notices:?}");
+}
+
+#[tokio::test]
+async fn source_that_is_written_meanwhile_is_compared_as_it_was_read() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.run("SET counter 1 | SET deleted v | SET brief v PX 100").await;
+    flin.run("SET own v").await;
+    // The snapshot is taken at once, and takes long enough to send that the writes come before its end.
+    redis.run("CONFIG SET rdb-key-save-delay 500000").await;
+    let migration =
+        Migration::copy(&redis, Target { replace: true, ..flin.target() }, Method::Snapshot);
+    redis.wait_for("INFO stats", "total_forks:1").await;
+    redis.run("INCR counter | DEL deleted | SET new v").await;
+    let notices = migration.result().await.unwrap();
+    let expected = "the source has changed since in 2 of its keys, such as key \"counter\"";
+    assert!(matches!(&notices[..], [notice] if notice.contains(expected)), "{notices:?}");
+    assert_eq!(
+        flin.run("MGET counter own").await,
+        Value::Array(vec![Value::text("1"), Value::text("v")])
+    );
+}
+
+#[tokio::test]
+async fn users_that_may_only_copy_are_told_what_is_not_compared() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.run("SET k v | ACL SETUSER copier on >secret +ping +info +psync +replconf").await;
+    flin.run("ACL SETUSER copier on >secret ~* +@all -get").await;
+    let log_in = |server: &mut Server| {
+        (server.endpoint.user, server.endpoint.password) =
+            (Some("copier".into()), Some("secret".into()));
+    };
+    log_in(&mut redis);
+    let notices = Migration::copy(&redis, flin.target(), Method::Snapshot).result().await.unwrap();
+    assert!(matches!(&notices[..], [notice] if notice.contains("not read again")), "{notices:?}");
+
+    log_in(&mut flin);
+    flin.run("FLUSHALL").await;
+    let notices = Migration::copy(&redis, flin.target(), Method::Snapshot).result().await.unwrap();
+    assert!(matches!(&notices[..], [notice] if notice.contains("not compared")), "{notices:?}");
+}
+
+#[tokio::test]
+async fn target_that_is_written_while_it_follows_fails_the_cut_over() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.run("MSET changed v deleted v expiring v intact v retyped v").await;
+    let migration = Migration::follow(&redis, flin.target()).await;
+    flin.run(
+        "MSET changed w extra v | DEL deleted retyped | SADD retyped v | EXPIRE expiring 9000",
+    )
+    .await;
+    migration.monitor.cut_over();
+    let (result, notices) = migration.outcome().await;
+    assert!(matches!(result, Err(Error::Different(5))), "{result:?}");
+    assert_eq!(named(&notices), ["changed", "deleted", "expiring", "extra", "retyped"]);
+}
+
+#[tokio::test]
+async fn deliveries_that_redis_does_not_replicate_are_copied_at_the_cut_over() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.run("XADD s 1-1 f v | XGROUP CREATE s g 0 | XREADGROUP GROUP g c STREAMS s >").await;
+    let migration = Migration::follow(&redis, flin.target()).await;
+    redis.run("XREADGROUP GROUP g c STREAMS s 0").await;
+    migration.cut_over().await;
+    let pending = reply::list(flin.run("XPENDING s g - + 9").await, reply::tuple::<4>).unwrap();
+    assert_eq!(pending[0][3], Value::Integer(2));
+}

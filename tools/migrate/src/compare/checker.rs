@@ -1,0 +1,233 @@
+//! Reads keys of the target over several connections, and checks them against fingerprints.
+
+use std::collections::HashMap;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::{mem, thread};
+
+use bytes::Bytes;
+use flin_rdb::commands::reply;
+use flin_rdb::{Key, request};
+use flin_resp::Value;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::findings::Findings;
+use super::fingerprint::{Clock, Difference, Fingerprint, Fingerprinter, KINDS};
+use crate::client::{Client, SCAN_KEYS, is_forbidden};
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+use crate::load::load;
+use crate::monitor::Monitor;
+use crate::source::read_all_keys;
+use crate::source::scan::{self, Description, Form, now_ms};
+use crate::threads::{join, root_cause};
+
+const CONNECTIONS: usize = 4;
+/// The size of the values of one batch, which also bounds that of its fingerprints.
+const BATCH_BYTES_GOAL: u64 = 4 << 20;
+/// How far the clocks of the nodes of one cluster may differ.
+const CLOCK_SKEW_MS: u64 = 1_000;
+
+type Expect<'a> = &'a mut dyn FnMut(Fingerprint) -> Result<(), Error>;
+
+pub(super) struct Checker<'a> {
+    target: &'a Endpoint,
+    monitor: &'a Monitor,
+    /// How far the fastest clock of a server may be ahead of ours.
+    lead_ms: u64,
+    has_exact_expiries: bool,
+}
+
+impl<'a> Checker<'a> {
+    pub(super) fn new(
+        sources: &[Endpoint],
+        target: &'a Endpoint,
+        monitor: &'a Monitor,
+    ) -> Result<Self, Error> {
+        let (mut lead_ms, mut has_exact_expiries) = (0, true);
+        for server in sources.iter().chain([target]) {
+            let mut client = Client::lazy(server);
+            let time_ms = unix_ms(client.call(0, request!["TIME"])?).unwrap_or(0);
+            lead_ms = lead_ms.max(time_ms.saturating_sub(now_ms()));
+            let probe = client.call(0, request!["PEXPIRETIME", ""])?;
+            has_exact_expiries &= !matches!(probe, Value::Error(reason) if is_forbidden(&reason));
+        }
+        Ok(Self { target, monitor, lead_ms: lead_ms + CLOCK_SKEW_MS, has_exact_expiries })
+    }
+
+    /// Checks every key that `source` has now. If it `mends`, a key that differs only in its
+    /// details is copied again first.
+    pub(super) fn check_server(&self, source: &Endpoint, mends: bool) -> Result<Findings, Error> {
+        self.check(mends.then_some(source), |expect| {
+            let mut printer = Fingerprinter::default();
+            read_all_keys(&mut Client::lazy(source), Form::Plain, &mut |event| {
+                let Some(print) = printer.push(&event) else { return Ok(()) };
+                require_rights(source, &print)?;
+                expect(print)
+            })
+        })
+    }
+
+    /// Checks the fingerprints that `source` passes on, except those of keys that were named as omitted.
+    pub(super) fn check(
+        &self,
+        mend_from: Option<&Endpoint>,
+        source: impl FnOnce(Expect<'_>) -> Result<(), Error>,
+    ) -> Result<Findings, Error> {
+        thread::scope(|scope| {
+            let start_worker = |_| {
+                let (sender, prints) = sync_channel(SCAN_KEYS);
+                (sender, scope.spawn(move || self.work(prints, mend_from)))
+            };
+            let (senders, workers): (Vec<_>, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();
+            let result = source(&mut |print| {
+                if self.monitor.is_omitted(print.key.database, &print.key.name) {
+                    return Ok(());
+                }
+                // Two copies of a key go to the same worker, in their order.
+                let worker = xxh3_64(&print.key.name) as usize % CONNECTIONS;
+                senders[worker].send(print).map_err(|_| Error::Aborted)
+            });
+            drop(senders);
+
+            let mut parts = Vec::new();
+            let results =
+                workers.into_iter().map(|worker| join(worker).map(|part| parts.push(part)));
+            root_cause(results.chain([result]))?;
+            Ok(Findings::merge(parts))
+        })
+    }
+
+    fn work(
+        &self,
+        prints: Receiver<Fingerprint>,
+        mend_from: Option<&Endpoint>,
+    ) -> Result<Findings, Error> {
+        let (mut client, mut findings) = (Client::lazy(self.target), Findings::default());
+        let (mut prints, mut batch, mut bytes) = (prints.into_iter().peekable(), Vec::new(), 0);
+        while let Some(print) = prints.next() {
+            let ends_database =
+                prints.peek().is_none_or(|next| next.key.database != print.key.database);
+            bytes += print.bytes + print.key.name.len() as u64;
+            batch.push(print);
+            if ends_database || batch.len() >= SCAN_KEYS || bytes >= BATCH_BYTES_GOAL {
+                self.check_batch(&mut client, &mem::take(&mut batch), mend_from, &mut findings)?;
+                bytes = 0;
+            }
+        }
+        Ok(findings)
+    }
+
+    fn check_batch(
+        &self,
+        client: &mut Client,
+        batch: &[Fingerprint],
+        mend_from: Option<&Endpoint>,
+        findings: &mut Findings,
+    ) -> Result<(), Error> {
+        let mut differences = self.differences(client, batch)?;
+        let inexact =
+            batch.iter().zip(&differences).filter(|(_, one)| **one == Some(Difference::Details));
+        let inexact: Vec<_> = inexact.map(|(print, _)| print.key.name.clone()).collect();
+        if let Some(source) = mend_from.filter(|_| !inexact.is_empty()) {
+            let (source, database) = (&mut Client::lazy(source), batch[0].key.database);
+            load(self.target, self.monitor, &|_| {}, |loader| {
+                scan::read_keys(source, database, &inexact, Form::Dump, &mut |event| {
+                    loader.write(event)
+                })
+            })?;
+            differences = self.differences(client, batch)?;
+        }
+
+        for (Fingerprint { key, .. }, difference) in batch.iter().zip(differences) {
+            findings
+                .set(key, difference.filter(|_| !self.monitor.is_omitted(key.database, &key.name)));
+        }
+        self.monitor.update(|progress| progress.compared += batch.len() as u64);
+        Ok(())
+    }
+
+    /// The difference of each key of a batch, whose keys are of one database.
+    fn differences(
+        &self,
+        client: &mut Client,
+        batch: &[Fingerprint],
+    ) -> Result<Vec<Option<Difference>>, Error> {
+        let describe = |print: &Fingerprint| Description {
+            name: print.key.name.clone(),
+            kind: KINDS[print.kind].to_owned(),
+            bytes: print.bytes,
+        };
+        // Of two copies of a key, the later one says how it is read.
+        let latest: HashMap<_, _> = batch.iter().map(|print| (&print.key.name, print)).collect();
+        let keys = latest.into_values().map(describe).collect();
+
+        let (mut printer, mut actual) = (Fingerprinter::default(), HashMap::new());
+        scan::read_described(client, batch[0].key.database, keys, Form::Plain, &mut |event| {
+            if let Some(print) = printer.push(&event) {
+                require_rights(self.target, &print)?;
+                actual.insert(print.key.name.clone(), print);
+            }
+            Ok(())
+        })?;
+        let clock = self.clock();
+        Ok(batch.iter().map(|print| print.difference(actual.get(&print.key.name), clock)).collect())
+    }
+
+    /// Finds the keys of the target that no shard of the source has.
+    pub(super) fn find_extra_keys(&self, sources: &[Endpoint]) -> Result<Findings, Error> {
+        let mut sources: Vec<_> = sources.iter().map(Client::lazy).collect();
+        let mut findings = Findings::default();
+        Client::lazy(self.target).scan(|target, database, names| {
+            let mut names = names.to_vec();
+            for source in &mut sources {
+                names = absent(source, database, names)?;
+            }
+
+            let requests: Vec<_> = names.iter().map(|name| request!["PEXPIRETIME", name]).collect();
+            let expiries = target.execute(database, &requests)?;
+            let horizon_ms = self.clock().horizon_ms.cast_signed();
+            for (name, expiry) in names.into_iter().zip(expiries) {
+                if matches!(expiry, Value::Integer(ms) if ms == -1 || ms > horizon_ms) {
+                    findings.set(&Key { database, name, expiry_ms: None }, Some(Difference::Extra));
+                }
+            }
+            Ok(())
+        })?;
+        Ok(findings)
+    }
+
+    fn clock(&self) -> Clock {
+        Clock { horizon_ms: now_ms() + self.lead_ms, is_exact: self.has_exact_expiries }
+    }
+}
+
+/// Those of the keys that a server does not have. A shard redirects the keys of other shards.
+fn absent(server: &mut Client, database: u64, names: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
+    let requests: Vec<_> = names.iter().map(|name| request!["EXISTS", name]).collect();
+    let mut absent = Vec::new();
+    for (name, reply) in names.into_iter().zip(server.pipeline(database, &requests)?) {
+        match reply {
+            Value::Error(reason) if is_forbidden(&reason) => {
+                return Err(server.endpoint.refused(reason));
+            }
+            Value::Integer(1) => {}
+            _ => absent.push(name),
+        }
+    }
+    Ok(absent)
+}
+
+/// A key that the user may not read is not known to differ.
+fn require_rights(server: &Endpoint, print: &Fingerprint) -> Result<(), Error> {
+    match &print.failure {
+        Some(reason) if is_forbidden(reason) => Err(server.refused(reason)),
+        _ => Ok(()),
+    }
+}
+
+/// The time in a reply to `TIME`.
+fn unix_ms(reply: Value) -> Option<u64> {
+    let number = |part| str::from_utf8(&reply::string(part)?).ok()?.parse::<u64>().ok();
+    let [seconds, microseconds] = reply::tuple(reply)?;
+    Some(number(seconds)? * 1_000 + number(microseconds)? / 1_000)
+}

@@ -1,0 +1,68 @@
+//! The keys that a comparison found to differ.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use flin_rdb::Key;
+
+use super::fingerprint::Difference;
+use crate::error::Error;
+use crate::monitor::{Monitor, Notice, key_name};
+
+/// Further keys are only counted.
+const NAMED_MAX: usize = 1_000;
+
+#[derive(Default)]
+pub(super) struct Findings {
+    named: BTreeMap<(u64, Bytes), Difference>,
+    unnamed: u64,
+}
+
+impl Findings {
+    /// Sets the result for a key. A scan can return a key twice, and then the later copy counts.
+    pub(super) fn set(&mut self, key: &Key, difference: Option<Difference>) {
+        self.named.remove(&(key.database, key.name.clone()));
+        if let Some(difference) = difference {
+            // The name is copied, because it is a slice of a large buffer.
+            self.add((key.database, Bytes::copy_from_slice(&key.name)), difference);
+        }
+    }
+
+    pub(super) fn merge(parts: impl IntoIterator<Item = Self>) -> Self {
+        let mut all = Self::default();
+        for part in parts {
+            all.unnamed += part.unnamed;
+            part.named.into_iter().for_each(|(key, difference)| all.add(key, difference));
+        }
+        all
+    }
+
+    fn add(&mut self, key: (u64, Bytes), difference: Difference) {
+        if self.named.len() < NAMED_MAX {
+            self.named.insert(key, difference);
+        } else {
+            self.unnamed += 1;
+        }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.named.len() as u64 + self.unnamed
+    }
+
+    /// The name of one of the keys.
+    pub(super) fn example(&self) -> String {
+        let first = self.named.keys().next();
+        first.map(|(database, name)| key_name(*database, name)).unwrap_or_default()
+    }
+
+    /// Names the keys, and fails if there are any.
+    pub(super) fn report(&self, monitor: &Monitor) -> Result<(), Error> {
+        for ((database, name), difference) in &self.named {
+            monitor.notify(Notice::Differs(format!("{}: {difference}", key_name(*database, name))));
+        }
+        match self.count() {
+            0 => Ok(()),
+            count => Err(Error::Different(count)),
+        }
+    }
+}

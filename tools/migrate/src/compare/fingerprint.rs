@@ -1,0 +1,243 @@
+//! Reduces a key to a few numbers that do not depend on its encoding or on the order of a hash or set.
+
+use flin_rdb::{Element, Event, Group, Key};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The names of the types as `TYPE` returns them.
+pub(super) const KINDS: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
+
+/// A key as a comparison sees it. Each hash is the sum of those of the elements.
+///
+/// It leaves out what differs between correct copies: consumers without pending entries, the times
+/// of deliveries, and how many entries a group has read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Fingerprint {
+    pub(super) key: Key,
+    /// The position of its type in [`KINDS`].
+    pub(super) kind: usize,
+    /// About its size.
+    pub(super) bytes: u64,
+    /// All that does not expire by itself and is no detail.
+    pub(super) content: u64,
+    /// What replaying the same writes need not reproduce: the bytes of a HyperLogLog, computed
+    /// scores, and the counters of a stream and of its deliveries.
+    pub(super) details: u64,
+    /// The time and the hash of each field that expires, sorted.
+    pub(super) expiring: Vec<(u64, u64)>,
+    /// Why it could not be read.
+    pub(super) failure: Option<String>,
+}
+
+/// Turns events into fingerprints.
+#[derive(Default)]
+pub(crate) struct Fingerprinter {
+    current: Fingerprint,
+    elements: u64,
+}
+
+impl Fingerprinter {
+    /// Returns the fingerprint at the end of a key, unless the key vanished while it was read.
+    pub(crate) fn push(&mut self, event: &Event) -> Option<Fingerprint> {
+        match event {
+            Event::Key(key) => {
+                *self = Self::default();
+                self.current.key = key.clone();
+            }
+            Event::Element(Element::ExpiringHash) | Event::Library(_) | Event::Property(..) => {}
+            Event::Element(element) => self.add(element),
+            Event::Unsupported(reason) => self.current.failure = Some(reason.clone()),
+            Event::EndOfKey => {
+                let Self { mut current, elements } = std::mem::take(self);
+                current.expiring.sort_unstable();
+                return (elements > 0 || current.failure.is_some()).then_some(current);
+            }
+        }
+        None
+    }
+
+    fn add(&mut self, element: &Element) {
+        let (kind, content, details) = match element {
+            Element::String(value) if value.starts_with(b"HYLL") => ("string", 1, hash(0, [value])),
+            Element::String(value) => ("string", hash(0, [value]), 0),
+            Element::Item(item) => ("list", hash(self.elements, [item]), 0),
+            Element::Member(member) => ("set", hash(0, [member]), 0),
+            // The sum makes the two zeros equal.
+            Element::Scored(member, score) => {
+                ("zset", hash(0, [member]), hash((score + 0.0).to_bits(), [member]))
+            }
+            Element::Field { name, value, expiry_ms: None } => ("hash", hash(0, [name, value]), 0),
+            Element::Field { name, value, expiry_ms: Some(ms) } => {
+                self.current.expiring.push((*ms, hash(0, [name, value])));
+                ("hash", 0, 0)
+            }
+            Element::ExpiringHash => ("hash", 0, 0),
+            Element::Entry(id, fields) => {
+                ("stream", hash(hash(0, [id.0.to_le_bytes()]), fields), 0)
+            }
+            Element::StreamState(state) => {
+                let counters = hash(state.entries_added, [state.max_deleted_id.0.to_le_bytes()]);
+                ("stream", hash(1, [state.last_id.0.to_le_bytes()]), counters)
+            }
+            Element::Group(group) => {
+                let (content, details) = group_hashes(group);
+                ("stream", content, details)
+            }
+        };
+        let print = &mut self.current;
+        print.kind = KINDS.iter().position(|known| *known == kind).expect("all types are listed");
+        print.content = print.content.wrapping_add(content);
+        print.details = print.details.wrapping_add(details);
+        print.bytes += element.bytes() as u64;
+        self.elements += 1;
+    }
+}
+
+/// The content and the details of a group.
+fn group_hashes(group: &Group) -> (u64, u64) {
+    let seed = hash(0, [&group.name[..], &group.last_id.0.to_le_bytes()]);
+    let (mut content, mut details) = (seed, 0_u64);
+    for consumer in &group.consumers {
+        for entry in &consumer.pending {
+            let pending = hash(seed, [&consumer.name[..], &entry.id.0.to_le_bytes()]);
+            content = content.wrapping_add(pending);
+            details = details.wrapping_add(hash(pending, [entry.deliveries.to_le_bytes()]));
+        }
+    }
+    (content, details)
+}
+
+fn hash(seed: u64, parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> u64 {
+    // The seed is hashed first, because similar seeds and similar short inputs can cancel out.
+    let start = xxh3_64_with_seed(&seed.to_le_bytes(), 0);
+    parts.into_iter().fold(start, |hash, part| xxh3_64_with_seed(part.as_ref(), hash))
+}
+
+/// How a key of the target differs from that of the source.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Difference {
+    #[error("the target does not have it")]
+    Missing,
+    #[error("only the target has it")]
+    Extra,
+    #[error("it has another type in the target")]
+    Kind,
+    #[error("it has another value in the target")]
+    Content,
+    #[error("it has other scores, counters or registers in the target")]
+    Details,
+    #[error("it has another expiry time in the target")]
+    Expiry,
+    #[error("it cannot be read: {0}")]
+    Unreadable(String),
+}
+
+/// What a comparison knows about time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Clock {
+    /// What expires until this Unix time may be gone on one side only.
+    pub(super) horizon_ms: u64,
+    /// Redis 6 tells only the time that is left, so there it counts only whether a key expires.
+    pub(super) is_exact: bool,
+}
+
+impl Fingerprint {
+    /// How `actual`, the key of the same name in the target, differs from this one.
+    pub(super) fn difference(&self, actual: Option<&Self>, clock: Clock) -> Option<Difference> {
+        let is_due = self.key.expiry_ms.is_some_and(|ms| ms <= clock.horizon_ms.cast_signed());
+        let lasting = |print: &Self| {
+            let due = print.expiring.partition_point(|(ms, _)| *ms <= clock.horizon_ms);
+            print.expiring[due..].to_vec()
+        };
+        let Some(actual) = actual else {
+            let is_empty = self.failure.is_none() && self.content == 0 && lasting(self).is_empty();
+            return (!is_due && !is_empty).then_some(Difference::Missing);
+        };
+
+        let has_same_expiry = match (self.key.expiry_ms, actual.key.expiry_ms) {
+            (Some(_), Some(_)) if !clock.is_exact => true,
+            (expected, actual) => expected == actual,
+        };
+        match self.failure.as_ref().or(actual.failure.as_ref()) {
+            // It may have expired between two pages.
+            _ if is_due && has_same_expiry => None,
+            Some(reason) if reason.starts_with("WRONGTYPE") => Some(Difference::Kind),
+            Some(reason) => Some(Difference::Unreadable(reason.clone())),
+            None if self.kind != actual.kind => Some(Difference::Kind),
+            None if self.content != actual.content || lasting(self) != lasting(actual) => {
+                Some(Difference::Content)
+            }
+            None if !has_same_expiry => Some(Difference::Expiry),
+            None => (self.details != actual.details).then_some(Difference::Details),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    const CLOCK: Clock = Clock { horizon_ms: 100, is_exact: true };
+
+    fn print(expiry_ms: Option<i64>, elements: &[Element]) -> Fingerprint {
+        let mut printer = Fingerprinter::default();
+        printer.push(&Event::Key(Key { expiry_ms, ..Key::default() }));
+        for element in elements {
+            printer.push(&Event::Element(element.clone()));
+        }
+        printer.push(&Event::EndOfKey).unwrap()
+    }
+
+    fn field(name: &'static str, value: &'static str, expiry_ms: Option<u64>) -> Element {
+        Element::Field { name: name.into(), value: value.into(), expiry_ms }
+    }
+
+    #[test]
+    fn values_are_compared_as_clients_see_them() {
+        use Difference::{Content, Details, Kind};
+        use Element::{Item, Member, Scored};
+        let (a, b) = (|| Bytes::from("a"), || Bytes::from("b"));
+        for (source, target, expected) in [
+            (vec![Member(a()), Member(b())], vec![Member(b()), Member(a())], None),
+            (vec![Item(a()), Item(b())], vec![Item(b()), Item(a())], Some(Content)),
+            (vec![Item(a())], vec![Member(a())], Some(Kind)),
+            (vec![Scored(a(), 0.0)], vec![Scored(a(), -0.0)], None),
+            (vec![Scored(a(), 1.0)], vec![Scored(a(), 2.0)], Some(Details)),
+            (vec![field("ab", "c", None)], vec![field("a", "bc", None)], Some(Content)),
+            (vec![field("a", "1", Some(101))], vec![field("a", "1", Some(102))], Some(Content)),
+            (vec![field("a", "1", Some(99))], vec![field("a", "1", None)], Some(Content)),
+            (
+                vec![field("a", "1", None), field("b", "2", Some(99))],
+                vec![field("a", "1", None)],
+                None,
+            ),
+        ] {
+            let difference = print(None, &source).difference(Some(&print(None, &target)), CLOCK);
+            assert_eq!(difference, expected, "{source:?} {target:?}");
+        }
+    }
+
+    #[test]
+    fn only_what_has_expired_may_be_missing() {
+        let missing = |expiry_ms, field_expiry_ms| {
+            print(expiry_ms, &[field("f", "v", field_expiry_ms)]).difference(None, CLOCK)
+        };
+        assert_eq!([missing(Some(100), None), missing(None, Some(100))], [None, None]);
+        for difference in [missing(None, None), missing(Some(101), None), missing(None, Some(101))]
+        {
+            assert_eq!(difference, Some(Difference::Missing));
+        }
+    }
+
+    #[test]
+    fn expiry_is_exact_unless_a_server_cannot_tell_it() {
+        let expiring = |expiry_ms| print(expiry_ms, &[field("f", "v", None)]);
+        let differs = |source, target, is_exact| {
+            let clock = Clock { is_exact, ..CLOCK };
+            expiring(source).difference(Some(&expiring(target)), clock) == Some(Difference::Expiry)
+        };
+        assert!(differs(Some(500), Some(501), true) && !differs(Some(500), Some(501), false));
+        assert!(differs(Some(500), None, false) && differs(Some(50), None, true));
+    }
+}

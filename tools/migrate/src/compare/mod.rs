@@ -1,0 +1,207 @@
+//! Compares source and target at the end of a migration.
+//!
+//! Both are read with the commands that applications use, so that a mistake of the RDB decoder or of
+//! the replay shows as a difference. What the target has to equal depends on the source:
+//!
+//! | source | the target has to equal |
+//! |---|---|
+//! | a server that was followed | the server now; an empty target may not have gained other keys |
+//! | a server that is known to have had no writes | the server now |
+//! | another server | the server now, or else the [`Ledger`] of what was read from it |
+//! | a file | the file, read once more |
+//!
+//! An exported file is read back, and has to equal the ledger. Keys that were named as omitted are
+//! skipped, and so is what has expired. If rights or temporary space are lacking, a notice says so.
+
+mod checker;
+mod findings;
+mod fingerprint;
+mod ledger;
+
+pub(crate) use ledger::Ledger;
+
+use std::io::{self, Read};
+
+use flin_rdb::read_file;
+
+use crate::client::is_forbidden;
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+use crate::load::Target;
+use crate::monitor::{Monitor, Notice, Stage};
+use crate::threads::in_parallel;
+use checker::Checker;
+use findings::Findings;
+use fingerprint::{Clock, Difference, Fingerprint, Fingerprinter};
+
+/// Compares after the cut-over, when the source gets no more writes.
+pub(crate) fn followed_server(
+    sources: &[Endpoint],
+    target: &Target,
+    monitor: &Monitor,
+) -> Result<(), Error> {
+    conclude(monitor, || {
+        let checker = Checker::new(sources, &target.endpoint, monitor)?;
+        let mut parts = in_parallel(sources, |source| checker.check_server(source, true))?;
+        if !target.replace {
+            parts.push(checker.find_extra_keys(sources)?);
+        }
+        Ok(Findings::merge(parts))
+    })
+}
+
+/// Compares after a copy. `is_unwritten` tells whether the source is known to have had no writes
+/// since the copy began.
+pub(crate) fn copied_server(
+    sources: &[Endpoint],
+    ledgers: Vec<Ledger>,
+    is_unwritten: impl FnOnce() -> Result<bool, Error>,
+    target: &Endpoint,
+    monitor: &Monitor,
+) -> Result<(), Error> {
+    conclude(monitor, || {
+        let checker = Checker::new(sources, target, monitor)?;
+        let now = in_parallel(sources, |source| checker.check_server(source, false));
+        let reason = match now.map(Findings::merge) {
+            Ok(findings) if findings.count() == 0 => return Ok(findings),
+            Ok(findings) if is_unwritten()? => return Ok(findings),
+            Ok(findings) => format!(
+                "the source has changed since in {} of its keys, such as {}",
+                findings.count(),
+                findings.example()
+            ),
+            Err(error @ Error::Refused { .. }) => format!("it was not read again: {error}"),
+            Err(error) => return Err(error),
+        };
+
+        monitor.update(|progress| progress.compared = 0);
+        let findings = Findings::merge(in_parallel(ledgers, |ledger| {
+            checker.check(None, |expect| {
+                let mut prints = ledger.into_fingerprints().map_err(Error::Ledger)?;
+                prints.try_for_each(|print| expect(print.map_err(Error::Ledger)?))
+            })
+        })?);
+        if findings.count() == 0 {
+            monitor.notify(Notice::ComparedAsRead(reason));
+        }
+        Ok(findings)
+    })
+}
+
+pub(crate) fn imported_file(
+    file: &mut dyn Read,
+    target: &Endpoint,
+    monitor: &Monitor,
+) -> Result<(), Error> {
+    conclude(monitor, || {
+        Checker::new(&[], target, monitor)?.check(None, |expect| read_fingerprints(file, expect))
+    })
+}
+
+/// Compares an exported file with its ledger, which has the keys in the same order.
+pub(crate) fn exported_file(
+    file: &mut dyn Read,
+    ledger: Ledger,
+    monitor: &Monitor,
+) -> Result<(), Error> {
+    // Nothing expires in a file.
+    const CLOCK: Clock = Clock { horizon_ms: 0, is_exact: true };
+    let is_kept = |print: &Fingerprint| !monitor.is_omitted(print.key.database, &print.key.name);
+    conclude(monitor, || {
+        let prints = ledger.into_fingerprints().map_err(Error::Ledger)?;
+        let mut expected =
+            prints.filter(|print: &io::Result<_>| print.as_ref().map_or(true, is_kept));
+        let mut findings = Findings::default();
+        read_fingerprints(file, &mut |actual| {
+            if !is_kept(&actual) {
+                return Ok(());
+            }
+            monitor.update(|progress| progress.compared += 1);
+            for print in expected.by_ref() {
+                let print = print.map_err(Error::Ledger)?;
+                if (print.key.database, &print.key.name) == (actual.key.database, &actual.key.name)
+                {
+                    findings.set(&print.key, print.difference(Some(&actual), CLOCK));
+                    return Ok(());
+                }
+                findings.set(&print.key, Some(Difference::Missing));
+            }
+            findings.set(&actual.key, Some(Difference::Extra));
+            Ok(())
+        })?;
+        for print in expected {
+            findings.set(&print.map_err(Error::Ledger)?.key, Some(Difference::Missing));
+        }
+        Ok(findings)
+    })
+}
+
+fn read_fingerprints(
+    file: &mut dyn Read,
+    visit: &mut dyn FnMut(Fingerprint) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut printer = Fingerprinter::default();
+    read_file(file, |event| printer.push(&event).map_or(Ok(()), &mut *visit))
+}
+
+/// Runs a comparison, and reports what it has found or why it is not possible.
+fn conclude(
+    monitor: &Monitor,
+    compare: impl FnOnce() -> Result<Findings, Error>,
+) -> Result<(), Error> {
+    monitor.update(|progress| progress.stage = Stage::Comparing);
+    let error = match compare() {
+        Ok(findings) => return findings.report(monitor),
+        Err(error) => error,
+    };
+    match &error {
+        Error::Refused { reason, .. } if is_forbidden(reason) => {}
+        Error::Ledger(_) => {}
+        _ => return Err(error),
+    }
+    monitor.update(|progress| progress.compared = 0);
+    monitor.notify(Notice::NotCompared(error.to_string()));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+    use std::sync::mpsc::channel;
+
+    use flin_rdb::{Element, Event, FileWriter, Flavor, Key};
+
+    use super::*;
+
+    fn events(pairs: &[(&'static str, &'static str)]) -> impl Iterator<Item = Event> {
+        pairs.iter().flat_map(|&(name, value)| {
+            let key = Key { name: name.into(), ..Key::default() };
+            [Event::Key(key), Event::Element(Element::String(value.into())), Event::EndOfKey]
+        })
+    }
+
+    #[test]
+    fn keys_that_an_exported_file_lacks_or_changes_are_named() {
+        let (mut ledger, mut file) = (Ledger::new(), Vec::new());
+        events(&[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")])
+            .for_each(|event| ledger.record(&event));
+        let mut writer = FileWriter::new(Cursor::new(&mut file), Flavor::Any).unwrap();
+        events(&[("b", "2"), ("c", "9")]).for_each(|event| _ = writer.write(event).unwrap());
+        writer.finish().unwrap();
+
+        let (sender, notices) = channel();
+        let monitor = Monitor::new(move |notice| sender.send(notice.to_string()).unwrap());
+        assert!(matches!(
+            exported_file(&mut &file[..], ledger, &monitor),
+            Err(Error::Different(3))
+        ));
+        assert_eq!(
+            Vec::from_iter(notices.try_iter()),
+            [
+                "differs: key \"a\" of database 0: the target does not have it",
+                "differs: key \"c\" of database 0: it has another value in the target",
+                "differs: key \"d\" of database 0: the target does not have it",
+            ]
+        );
+    }
+}

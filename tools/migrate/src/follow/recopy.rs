@@ -1,0 +1,80 @@
+//! Copies stale keys again: small ones while the source is followed, and the rest at the cut-over.
+
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use flin_rdb::request;
+
+use super::replay::Replayer;
+use crate::client::SCAN_KEYS;
+use crate::error::Error;
+use crate::load::load;
+use crate::monitor::Monitor;
+use crate::source::scan::{self, Description, Form, PIPELINE_BYTES};
+
+/// The replay waits meanwhile, so no further batch begins after this time.
+const ROUND_TIME: Duration = Duration::from_millis(250);
+/// The size of the values of one such batch.
+const BATCH_BYTES_MAX: u64 = 32 << 20;
+
+/// Copies some of the keys that are due. What cannot be copied stays stale and is not named,
+/// because it may be gone by the cut-over.
+pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result<(), Error> {
+    let (start, silent) = (Instant::now(), Monitor::new(drop));
+    while start.elapsed() < ROUND_TIME {
+        let due = replayer.stale.take_due(SCAN_KEYS);
+        if due.is_empty() {
+            break;
+        }
+        for (database, mut names) in due {
+            let keys = scan::describe(&mut replayer.source, database, &names)?;
+            let mut bytes = 0;
+            let (small, large): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| {
+                key.bytes <= PIPELINE_BYTES && {
+                    bytes += key.bytes;
+                    bytes <= BATCH_BYTES_MAX
+                }
+            });
+            let large: HashSet<_> = large.into_iter().map(|key| key.name).collect();
+            large.iter().for_each(|name| replayer.stale.insert(database, name));
+            names.retain(|name| !large.contains(name));
+            copy(replayer, database, &names, small, &silent)?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies all stale keys, and the libraries.
+pub(super) fn copy_all(replayer: &mut Replayer<'_>, monitor: &Monitor) -> Result<(), Error> {
+    for (database, names) in replayer.stale.take_all() {
+        for names in names.chunks(SCAN_KEYS) {
+            let keys = scan::describe(&mut replayer.source, database, names)?;
+            copy(replayer, database, names, keys, monitor)?;
+        }
+    }
+    load(&replayer.target.endpoint, monitor, &|_| {}, |loader| {
+        scan::read_libraries(&mut replayer.source, &mut |event| loader.write(event))
+    })
+}
+
+/// Replaces `names` in the target; `keys` are those of them that the source has.
+fn copy(
+    replayer: &mut Replayer<'_>,
+    database: u64,
+    names: &[Bytes],
+    keys: Vec<Description>,
+    monitor: &Monitor,
+) -> Result<(), Error> {
+    // What the target refuses to delete, it does not have.
+    let deletions: Vec<_> = names.iter().map(|name| request!["DEL", name]).collect();
+    replayer.target.pipeline(database, &deletions)?;
+    load(&replayer.target.endpoint, monitor, &|_| {}, |loader| {
+        let emit = &mut |event| loader.write(replayer.expiries.postponed(event));
+        scan::read_described(&mut replayer.source, database, keys, Form::Dump, emit)
+    })?;
+    for name in names.iter().filter(|name| monitor.is_omitted(database, name)) {
+        replayer.stale.insert(database, name);
+    }
+    Ok(())
+}

@@ -1,0 +1,229 @@
+//! Turns a write that the source has replicated into requests that Flin has.
+//!
+//! The source replicates only writes whose conditions held, so conditions are dropped. Where the
+//! requests have the same effect only in the usual case, their replies show whether it was that case.
+
+use bytes::Bytes;
+use flin_rdb::commands::Request;
+use flin_rdb::request;
+use flin_resp::Value;
+
+/// Flin trims at most this many entries of a stream at a time.
+const TRIMMED_MAX: i64 = 100_000;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) request: Request,
+    pub(super) expected: Expected,
+}
+
+/// What the reply has to be for the step to have the effect that the write had in the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expected {
+    Success,
+    Count(i64),
+    CompleteTrim,
+    NoExpiringField,
+}
+
+impl Expected {
+    pub(super) fn is_met_by(self, reply: &Value) -> bool {
+        match (self, reply) {
+            (Self::Success, reply) => !reply.is_error(),
+            (Self::Count(expected), Value::Integer(count)) => *count == expected,
+            (Self::CompleteTrim, Value::Integer(count)) => *count < TRIMMED_MAX,
+            (Self::NoExpiringField, Value::Array(times)) => {
+                times.iter().all(|time| matches!(time, Value::Integer(..0)))
+            }
+            _ => false,
+        }
+    }
+}
+
+impl From<Request> for Step {
+    fn from(request: Request) -> Self {
+        Self { request, expected: Expected::Success }
+    }
+}
+
+/// The steps for a write whose `command` is in lower case. `None` if there are none with its
+/// effect; it then writes only the key that is its first argument.
+pub(super) fn translate(command: &[u8], request: &[Bytes]) -> Option<Vec<Step>> {
+    let unchanged = || vec![request.to_vec().into()];
+    let [_, key, rest @ ..] = request else { return Some(unchanged()) };
+    match command {
+        b"set" => set(key, rest),
+        b"msetex" => Some(set_many(&request[1..]).unwrap_or_else(unchanged)),
+        b"hsetex" => set_fields(key, rest),
+        b"hgetdel" => Some(vec![[&request!["HDEL", key][..], rest.get(2..)?].concat().into()]),
+        b"xadd" => add_entry(key, rest),
+        b"xtrim" => Some(vec![StreamOptions::parse(key, rest)?.trim?]),
+        b"xdelex" => Some(vec![[&request!["XDEL", key][..], ids(rest)?].concat().into()]),
+        b"xackdel" => acknowledge_and_delete(key, rest),
+        // The producers of `XADD IDMP` are not copied.
+        b"xcfgset" | b"xidmprecord" => Some(Vec::new()),
+        // These can set an expiry that is not postponed, or have no counterpart.
+        b"restore" | b"restore-asking" | b"getex" | b"hgetex" | b"hexpire" | b"hexpireat"
+        | b"hpexpire" | b"xnack" => None,
+        _ => Some(unchanged()),
+    }
+}
+
+/// `value [options]`
+fn set(key: &Bytes, arguments: &[Bytes]) -> Option<Vec<Step>> {
+    let (value, options) = arguments.split_first()?;
+    Some(vec![[request!["SET", key, value], expiry_options(options)?].concat().into()])
+}
+
+/// `count key value [key value ...] [options]`
+fn set_many(arguments: &[Bytes]) -> Option<Vec<Step>> {
+    let (pairs, options) = counted(arguments, 2)?;
+    let options = expiry_options(options)?;
+    let set = |pair: &[Bytes]| [&request!["SET"][..], pair, &options].concat().into();
+    Some(pairs.chunks(2).map(set).collect())
+}
+
+/// The options of `SET` without the conditions.
+fn expiry_options(mut options: &[Bytes]) -> Option<Vec<Bytes>> {
+    let mut kept = Vec::new();
+    while let Some(name) = options.first() {
+        match &name.to_ascii_lowercase()[..] {
+            b"nx" | b"xx" | b"get" => _ = options.split_off(..1)?,
+            b"ifeq" | b"ifne" | b"ifdeq" | b"ifdne" => _ = options.split_off(..2)?,
+            b"keepttl" => kept.extend_from_slice(options.split_off(..1)?),
+            b"ex" | b"px" | b"exat" | b"pxat" => kept.extend_from_slice(options.split_off(..2)?),
+            _ => return None,
+        }
+    }
+    Some(kept)
+}
+
+/// `[options] FIELDS count field value [field value ...] [options]`
+fn set_fields(key: &Bytes, mut arguments: &[Bytes]) -> Option<Vec<Step>> {
+    let (mut pairs, mut expiry_ms, mut keeps_expiry) = (None, None, false);
+    while let Some(name) = arguments.split_off_first() {
+        match &name.to_ascii_lowercase()[..] {
+            b"nx" | b"xx" | b"fnx" | b"fxx" => {}
+            b"keepttl" => keeps_expiry = true,
+            b"pxat" => expiry_ms = Some(arguments.split_off_first()?),
+            b"fields" => {
+                let (fields, rest) = counted(arguments, 2)?;
+                (pairs, arguments) = (Some(fields), rest);
+            }
+            _ => return None,
+        }
+    }
+    let pairs = pairs?;
+    let mut fields = request!["FIELDS", pairs.len() / 2];
+    fields.extend(pairs.iter().step_by(2).cloned());
+
+    // `HSET` removes the expiry of a field.
+    let check = keeps_expiry.then(|| Step {
+        request: [&request!["HPEXPIRETIME", key][..], &fields].concat(),
+        expected: Expected::NoExpiringField,
+    });
+    let write = [&request!["HSET", key][..], pairs].concat().into();
+    let expire = expiry_ms.map(|ms| [request!["HPEXPIREAT", key, ms], fields].concat().into());
+    Some(check.into_iter().chain([write]).chain(expire).collect())
+}
+
+/// `[options] id field value [field value ...]`. The trim is a step of its own, because the reply
+/// to `XADD` does not tell whether it was complete.
+fn add_entry(key: &Bytes, arguments: &[Bytes]) -> Option<Vec<Step>> {
+    let StreamOptions { trim, rest } = StreamOptions::parse(key, arguments)?;
+    let add = [&request!["XADD", key][..], rest].concat().into();
+    Some([add].into_iter().chain(trim).collect())
+}
+
+/// The options of `XADD` and `XTRIM`, and the arguments behind them.
+struct StreamOptions<'a> {
+    trim: Option<Step>,
+    rest: &'a [Bytes],
+}
+
+impl<'a> StreamOptions<'a> {
+    fn parse(key: &Bytes, mut rest: &'a [Bytes]) -> Option<Self> {
+        let (mut trim, mut depends_on_groups) = (None, false);
+        while let [name, arguments @ ..] = rest {
+            rest = match (&name.to_ascii_lowercase()[..], arguments) {
+                (b"maxlen" | b"minid", [sign, ..]) if sign == "~" => return None,
+                (b"maxlen" | b"minid", [sign, ..]) => {
+                    let (threshold, rest) = arguments[usize::from(sign == "=")..].split_first()?;
+                    let request = request!["XTRIM", key, name, threshold];
+                    trim = Some(Step { request, expected: Expected::CompleteTrim });
+                    rest
+                }
+                (b"delref" | b"acked", rest) => {
+                    depends_on_groups = true;
+                    rest
+                }
+                // The source has made an approximate trim exact, and replicas ignore its limit.
+                (b"nomkstream" | b"keepref", rest)
+                | (b"limit" | b"idmpauto", [_, rest @ ..])
+                | (b"idmp", [_, _, rest @ ..]) => rest,
+                _ => break,
+            };
+        }
+        (trim.is_none() || !depends_on_groups).then_some(Self { trim, rest })
+    }
+}
+
+/// `group [KEEPREF] IDS count id [id ...]`, which deletes only the entries that were pending.
+fn acknowledge_and_delete(key: &Bytes, arguments: &[Bytes]) -> Option<Vec<Step>> {
+    let (group, rest) = arguments.split_first()?;
+    let ids = ids(rest)?;
+    let acknowledge = Step {
+        request: [&request!["XACK", key, group][..], ids].concat(),
+        expected: Expected::Count(ids.len() as i64),
+    };
+    Some(vec![acknowledge, [&request!["XDEL", key][..], ids].concat().into()])
+}
+
+/// The ids of `[KEEPREF] IDS count id [id ...]`.
+fn ids(arguments: &[Bytes]) -> Option<&[Bytes]> {
+    let options = usize::from(arguments.first()?.eq_ignore_ascii_case(b"keepref"));
+    let (name, rest) = arguments[options..].split_first()?;
+    let (ids, rest) = counted(rest, 1)?;
+    (name.eq_ignore_ascii_case(b"ids") && rest.is_empty()).then_some(ids)
+}
+
+/// Splits a count with its items of `width` arguments each from what follows them.
+fn counted(arguments: &[Bytes], width: usize) -> Option<(&[Bytes], &[Bytes])> {
+    let (count, rest) = arguments.split_first()?;
+    rest.split_at_checked(str::from_utf8(count).ok()?.parse::<usize>().ok()?.checked_mul(width)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_become_requests_that_flin_has() {
+        for (write, expected) in [
+            ("set k v IFNE ex PXAT 5 GET", Some("SET k v PXAT 5")),
+            ("msetex 2 a 1 b 2 NX KEEPTTL", Some("SET a 1 KEEPTTL | SET b 2 KEEPTTL")),
+            (
+                "hsetex h FIELDS 1 pxat 1 PXAT 5",
+                Some("HSET h pxat 1 | HPEXPIREAT h 5 FIELDS 1 pxat"),
+            ),
+            ("hsetex h FXX KEEPTTL FIELDS 1 f 1", Some("HPEXPIRETIME h FIELDS 1 f | HSET h f 1")),
+            ("hsetex h FIELDS 9 f 1", None),
+            ("hgetdel h FIELDS 2 f g", Some("HDEL h f g")),
+            (
+                "xadd s IDMP p i MAXLEN = 2 LIMIT 9 1-1 acked v",
+                Some("XADD s 1-1 acked v | XTRIM s MAXLEN 2"),
+            ),
+            ("xadd s ACKED 1-1 f v", Some("XADD s 1-1 f v")),
+            ("xtrim s MINID 5 DELREF", None),
+            ("xackdel s g KEEPREF IDS 1 1-1", Some("XACK s g 1-1 | XDEL s 1-1")),
+            ("xdelex s IDS 1 1-1 ACKED", None),
+            ("incr k", Some("incr k")),
+        ] {
+            let request: Vec<_> = write.split(' ').map(Bytes::from).collect();
+            let text = |step: &Step| step.request.join(&b' ').escape_ascii().to_string();
+            let steps = translate(&request[0], &request);
+            let actual = steps.map(|steps| Vec::from_iter(steps.iter().map(text)).join(" | "));
+            assert_eq!(actual.as_deref(), expected, "{write}");
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Tells whether a source has all of its data, and whether that has changed.
+
+use flin_rdb::request;
+
+use crate::client::{Client, info_field};
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+
+/// The state of a source at one moment.
+#[derive(Debug)]
+pub(crate) struct Health {
+    /// It changes with a restart. Each node of Flin has its own, so there it tells nothing.
+    run_id: Option<String>,
+    /// Counters of which one changes with every write, if the server has them. A save changes them too.
+    write_counters: Option<Vec<String>>,
+}
+
+impl Health {
+    /// Fails if the server would answer reads without having its data.
+    pub(crate) fn check(client: &mut Client) -> Result<Self, Error> {
+        if client.is_flin()? {
+            return Ok(Self { run_id: None, write_counters: None });
+        }
+        let info = client.text(request!["INFO"])?;
+        let field = |name| info_field(&info, name);
+        if [field("loading"), field("async_loading")].contains(&Some("1")) {
+            return Err(client
+                .endpoint
+                .incomplete("it is loading\ntry again when it has finished"));
+        }
+        check_link(&client.endpoint, &info)?;
+        if field("cluster_enabled") == Some("1") {
+            let cluster = client.text(request!["CLUSTER", "INFO"])?;
+            if info_field(&cluster, "cluster_state") == Some("fail") {
+                let reason = "its cluster is down\n`redis-cli --cluster check` says why";
+                return Err(client.endpoint.incomplete(reason));
+            }
+        }
+
+        let owned = |name| field(name).map(str::to_owned);
+        let counters = ["rdb_changes_since_last_save", "rdb_last_save_time", "evicted_keys"];
+        let counters: Option<Vec<_>> = counters.into_iter().map(owned).collect();
+        // Redis 6 does not count its saves.
+        let write_counters =
+            counters.map(|all| all.into_iter().chain(owned("rdb_saves")).collect());
+        Ok(Self { run_id: owned("run_id"), write_counters })
+    }
+
+    /// As [`Health::check`], and also fails after a restart, which ends a scan early.
+    pub(crate) fn check_again(&self, client: &mut Client) -> Result<Self, Error> {
+        let now = Self::check(client)?;
+        if now.run_id != self.run_id {
+            return Err(client.endpoint.incomplete("it has restarted meanwhile\ncopy again"));
+        }
+        Ok(now)
+    }
+
+    /// Whether the server is known to have had no writes since `earlier`.
+    pub(crate) fn is_unwritten_since(&self, earlier: &Self) -> bool {
+        self.write_counters.is_some() && self.write_counters == earlier.write_counters
+    }
+}
+
+/// Fails if `info` is that of a replica that does not get the writes of its primary.
+pub(crate) fn check_link(source: &Endpoint, info: &str) -> Result<(), Error> {
+    if info_field(info, "master_link_status").is_none_or(|status| status == "up") {
+        return Ok(());
+    }
+    let [host, port] =
+        ["master_host", "master_port"].map(|name| info_field(info, name).unwrap_or("?"));
+    Err(source.incomplete(format!(
+        "it is a replica without a link to its primary {host}:{port}\n\
+         import from the primary, or wait for the link; if the primary is lost, run REPLICAOF NO ONE first"
+    )))
+}

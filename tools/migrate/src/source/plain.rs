@@ -1,0 +1,61 @@
+//! Reads small collections whole with the commands that applications use, such as `HGETALL`.
+
+use bytes::Bytes;
+use flin_rdb::commands::{Request, reply};
+use flin_rdb::{Element, request};
+use flin_resp::Value;
+
+/// The request for all elements, if the type has one.
+pub(super) fn request(kind: &str, name: &Bytes) -> Option<Request> {
+    match kind {
+        "list" => Some(request!["LRANGE", name, "0", "-1"]),
+        "set" => Some(request!["SMEMBERS", name]),
+        "zset" => Some(request!["ZRANGE", name, "0", "-1", "WITHSCORES"]),
+        "hash" => Some(request!["HGETALL", name]),
+        _ => None,
+    }
+}
+
+/// The elements in the reply to [`request()`]. Fields have no expiry yet.
+pub(super) fn elements(kind: &str, reply: Value) -> Option<Vec<Element>> {
+    let strings = reply::list(reply, reply::string)?;
+    let pairs = strings.as_chunks().0.iter().cloned();
+    let scored = |[member, score]: [Bytes; 2]| {
+        Some(Element::Scored(member, str::from_utf8(&score).ok()?.parse().ok()?))
+    };
+    let field = |[name, value]: [Bytes; 2]| Element::Field { name, value, expiry_ms: None };
+    match kind {
+        "list" => Some(strings.into_iter().map(Element::Item).collect()),
+        "set" => Some(strings.into_iter().map(Element::Member).collect()),
+        "zset" => pairs.map(scored).collect(),
+        "hash" => Some(pairs.map(field).collect()),
+        _ => None,
+    }
+}
+
+/// The request for the expiry times of `elements`, if they are fields.
+pub(super) fn expiry_request(key: &Bytes, elements: &[Element]) -> Option<Request> {
+    let name = |element: &Element| match element {
+        Element::Field { name, .. } => Some(name.clone()),
+        _ => None,
+    };
+    let names: Vec<_> = elements.iter().map_while(name).collect();
+    (!names.is_empty())
+        .then(|| [request!["HPEXPIRETIME", key, "FIELDS", names.len()], names].concat())
+}
+
+/// The fields with the times in the reply to [`expiry_request`], without those that are gone.
+pub(super) fn with_expiries(fields: Vec<Element>, reply: Value) -> Option<Vec<Element>> {
+    // Servers without the command have no fields that expire.
+    if matches!(&reply, Value::Error(reason) if reason.starts_with("ERR")) {
+        return Some(fields);
+    }
+    let complete = |pair| match pair {
+        (Element::Field { name, value, .. }, Value::Integer(ms @ -1..)) => {
+            Some(Element::Field { name, value, expiry_ms: ms.try_into().ok() })
+        }
+        _ => None,
+    };
+    let fields = fields.into_iter().zip(reply::items(reply)?).filter_map(complete);
+    Some([Element::ExpiringHash].into_iter().chain(fields).collect())
+}
