@@ -134,6 +134,19 @@ spec:
                         nullable: true
                         pattern: ^[-.\w]+$
                         type: string
+                      deadlineSeconds:
+                        description: The restore fails if it is not complete after this number of seconds. The default is a day.
+                        format: int32
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      podTemplate:
+                        description: |-
+                          A strategic merge patch of the pod: resources, variables, volumes, labels,
+                          annotations and so on. The container is named `flin`.
+                        nullable: true
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       scratchClaimName:
                         description: |-
                           The name of a PersistentVolumeClaim with room for the replayed log and the keys that it
@@ -142,6 +155,13 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      scratchSize:
+                        description: |-
+                          Without `scratchClaimName`, how much of the machine's disk is reserved and may be used. By
+                          default 1Gi is reserved and 20Gi may be used.
+                        nullable: true
+                        pattern: ^[0-9]+(\.[0-9]+)?(m|Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        x-kubernetes-int-or-string: true
                       store:
                         description: Where the backup is.
                         properties:
@@ -1006,6 +1026,10 @@ spec:
                     - Failed
                     - Skipped
                     type: string
+                  problem:
+                    description: What went wrong last, such as a quota that refuses the pod. The message repeats it.
+                    nullable: true
+                    type: string
                   progress:
                     description: The progress while it runs.
                     nullable: true
@@ -1200,6 +1224,11 @@ spec:
                 type: object
               version:
                 description: The version of the nodes; the lowest one while they differ.
+                nullable: true
+                type: string
+              wakingSince:
+                description: When hibernation ended, while the nodes are still starting.
+                format: date-time
                 nullable: true
                 type: string
             type: object
@@ -1781,11 +1810,13 @@ spec:
                 default:
                   generation: 0
                   graceSeconds: 86400
-                description: The rotation of the password.
+                description: The source and the rotation of the password.
                 properties:
                   generation:
                     default: 0
-                    description: Increase it to get a new password. A rotation waits until the one before has ended.
+                    description: |-
+                      Increase it to get a new password. A rotation waits until the one before has ended. It has no
+                      effect with `secretKeyRef`.
                     format: int32
                     minimum: 0.0
                     type: integer
@@ -1798,6 +1829,26 @@ spec:
                     maximum: 31536000.0
                     minimum: 0.0
                     type: integer
+                  secretKeyRef:
+                    description: |-
+                      An existing Secret with the password, which the operator only reads. A change of it begins a
+                      rotation. Without it, the operator generates the password.
+                    nullable: true
+                    properties:
+                      key:
+                        default: password
+                        description: The key. Line breaks at the end of its value are not a part of the password.
+                        maxLength: 253
+                        pattern: ^[-._a-zA-Z0-9]+$
+                        type: string
+                      name:
+                        description: The name of the Secret, in the same namespace.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - name
+                    type: object
                 type: object
               rules:
                 description: ACL rules as in Redis, which are applied last, for example `-flushdb`.
@@ -1810,7 +1861,8 @@ spec:
               secretName:
                 description: |-
                   The Secret that the operator creates, with `host`, `port`, `username`, `password`, `url` and,
-                  with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed.
+                  with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed. If
+                  `password.secretKeyRef` has the same name, `-credentials` is appended.
                 maxLength: 253
                 nullable: true
                 pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
@@ -1960,8 +2012,23 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
+              deadlineSeconds:
+                description: The backup fails if it is not complete after this number of seconds. The default is a day.
+                format: int32
+                minimum: 1.0
+                nullable: true
+                type: integer
+              podTemplate:
+                description: |-
+                  A strategic merge patch of the pod: resources, variables, volumes, labels,
+                  annotations and so on. The container is named `flin`.
+                nullable: true
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               retention:
-                description: Which backups of the cluster stay in the store after this one. By default all stay.
+                description: |-
+                  Which backups of the cluster stay in the store after this one. By default all stay. It is not
+                  applied if the cluster has had a FlinBackup with this name before.
                 nullable: true
                 properties:
                   count:
@@ -2148,6 +2215,10 @@ spec:
                 - Failed
                 - Skipped
                 type: string
+              problem:
+                description: What went wrong last, such as a quota that refuses the pod. The message repeats it.
+                nullable: true
+                type: string
               progress:
                 description: The progress while it runs.
                 nullable: true
@@ -2252,6 +2323,12 @@ spec:
                 x-kubernetes-validations:
                 - message: 'cluster is fixed: make another FlinBackupSchedule for another cluster'
                   rule: self == oldSelf
+              deadlineSeconds:
+                description: A backup fails if it is not complete after this number of seconds. The default is a day.
+                format: int32
+                minimum: 1.0
+                nullable: true
+                type: integer
               logArchive:
                 description: Also archive the log, so that any point in time can be restored.
                 nullable: true
@@ -2264,6 +2341,13 @@ spec:
                     minimum: 1.0
                     type: integer
                 type: object
+              podTemplate:
+                description: |-
+                  A strategic merge patch of the pods of backups and archive: resources, variables, volumes, labels,
+                  annotations and so on. The container is named `flin`.
+                nullable: true
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               retention:
                 description: Which backups of the cluster stay in the store. By default all stay.
                 nullable: true
@@ -2285,7 +2369,8 @@ spec:
               schedule:
                 description: |-
                   When full backups start, in cron format and UTC, for example `0 3 * * *` or `@daily`. The
-                  first one starts at once. A backup that is due waits for the previous one.
+                  first one starts at once, and so does one after a change of the store or its Secrets. A
+                  backup that is due waits for the previous one.
                 maxLength: 256
                 minLength: 1
                 type: string
@@ -2388,7 +2473,9 @@ spec:
                 nullable: true
                 type: string
               conditions:
-                description: 'The condition Ready: whether the last backup succeeded and the log archive keeps up.'
+                description: |-
+                  The condition Ready: whether the last backup succeeded with the present settings, and the
+                  log archive keeps up.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2423,6 +2510,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              fingerprint:
+                description: |-
+                  Identifies the cluster, the store and the Secrets of the last successful backup. It is
+                  removed when one of them changes. It is a keyed hash, which does not help to guess a secret.
+                nullable: true
+                type: string
               lastBackup:
                 description: The last successful backup.
                 nullable: true
@@ -2533,7 +2626,7 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch]
-  # The Secret with the passwords, which it reads by name.
+  # The Secrets with passwords and keys, which it reads by name.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, update]
@@ -2554,6 +2647,10 @@ rules:
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
+  # Only events say why a Job gets no pod, or a pod no volume.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]

@@ -189,7 +189,7 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch]
-  # The Secret with the passwords, which it reads by name.
+  # The Secrets with passwords and keys, which it reads by name.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, update]
@@ -210,6 +210,10 @@ rules:
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
+  # Only events say why a Job gets no pod, or a pod no volume.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
@@ -271,7 +275,7 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch]
-  # The Secret with the passwords, which it reads by name.
+  # The Secrets with passwords and keys, which it reads by name.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, update]
@@ -292,6 +296,10 @@ rules:
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
+  # Only events say why a Job gets no pod, or a pod no volume.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
@@ -647,6 +655,35 @@ spec:
               or max by (namespace, flin_cluster) (flin_operator_backup_last_failed{schedule!=""}) == 1
             )
             and on (namespace, flin_cluster) flin_operator_backup_next_timestamp_seconds
+          for: 10m
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinBackupStalled
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinbackupstalled
+            summary: FlinBackupSchedule {{ $labels.namespace }}/{{ $labels.schedule }} has
+              waited two hours for a backup.
+          expr: |
+            max by (namespace, flin_cluster, schedule) (
+              (flin_operator_backup_next_timestamp_seconds unless on (namespace, flin_cluster, schedule) flin_operator_backup_last_success_timestamp_seconds)
+              or flin_operator_backup_schedule_ready{reason=~"WaitingForBackup|BackupFailed|InvalidSpec"}
+            )
+          for: 2h
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinArchiveBehind
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinarchivebehind
+            summary: Recent writes to {{ $labels.namespace }}/{{ $labels.flin_cluster }} are
+              not in its log archive.
+          expr: |
+            max by (namespace, flin_cluster, schedule) (
+              time() - flin_operator_backup_archive_timestamp_seconds > 20 * 60
+              or flin_operator_backup_schedule_ready{reason="ArchiveBehind"}
+            )
+            unless on (namespace, flin_cluster, schedule) flin_operator_backup_schedule_ready{reason=~"Suspended|ClusterNotAvailable"}
           for: 10m
           labels:
             severity: warning

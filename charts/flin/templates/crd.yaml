@@ -1207,6 +1207,11 @@ spec:
                 description: The version of the nodes; the lowest one while they differ.
                 nullable: true
                 type: string
+              wakingSince:
+                description: When hibernation ended, while the nodes are still starting.
+                format: date-time
+                nullable: true
+                type: string
             type: object
         required:
         - spec
@@ -1771,11 +1776,13 @@ spec:
                 default:
                   generation: 0
                   graceSeconds: 86400
-                description: The rotation of the password.
+                description: The source and the rotation of the password.
                 properties:
                   generation:
                     default: 0
-                    description: Increase it to get a new password. A rotation waits until the one before has ended.
+                    description: |-
+                      Increase it to get a new password. A rotation waits until the one before has ended. It has no
+                      effect with `secretKeyRef`.
                     format: int32
                     minimum: 0.0
                     type: integer
@@ -1788,6 +1795,26 @@ spec:
                     maximum: 31536000.0
                     minimum: 0.0
                     type: integer
+                  secretKeyRef:
+                    description: |-
+                      An existing Secret with the password, which the operator only reads. A change of it begins a
+                      rotation. Without it, the operator generates the password.
+                    nullable: true
+                    properties:
+                      key:
+                        default: password
+                        description: The key. Line breaks at the end of its value are not a part of the password.
+                        maxLength: 253
+                        pattern: ^[-._a-zA-Z0-9]+$
+                        type: string
+                      name:
+                        description: The name of the Secret, in the same namespace.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - name
+                    type: object
                 type: object
               rules:
                 description: ACL rules as in Redis, which are applied last, for example `-flushdb`.
@@ -1800,7 +1827,8 @@ spec:
               secretName:
                 description: |-
                   The Secret that the operator creates, with `host`, `port`, `username`, `password`, `url` and,
-                  with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed.
+                  with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed. If
+                  `password.secretKeyRef` has the same name, `-credentials` is appended.
                 maxLength: 253
                 nullable: true
                 pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
