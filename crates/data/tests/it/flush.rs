@@ -15,7 +15,7 @@ const ABORT: TransactionWrite = TransactionWrite::Finish { commit: false };
 const FLUSH: u64 = 9;
 
 fn key(database: i64, name: impl ToString) -> Bytes {
-    Database::new(database).unwrap().key(&name.to_string().into())
+    Database::new(database).expect("a database of clients").key(&name.to_string().into())
 }
 
 fn script() -> Bytes {
