@@ -357,8 +357,14 @@ impl<'a> Run<'a> {
     }
 
     fn flush_client(&mut self) -> FlushClient {
-        let coordinators = Coordinators::new(self.coordinators.clone(), false);
-        FlushClient { client: self.client(), history: self.flush_history.clone(), coordinators }
+        let [writers, flushers] =
+            [(); 2].map(|()| Coordinators::new(self.coordinators.clone(), false));
+        FlushClient {
+            client: self.client(),
+            history: self.flush_history.clone(),
+            writers,
+            flushers,
+        }
     }
 
     fn key_client(&mut self, number: u32, pause_us: u64) -> KeyClient {

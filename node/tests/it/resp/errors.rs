@@ -1,7 +1,9 @@
+use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::routing::requests::RequestError;
 use flin_node::resp::Mode;
+use flin_storage::ids::FeatureLevel;
 use tokio::net::TcpStream;
 
 use super::fake::{Store, open, options, proxy, proxy_with_stall_timeout};
@@ -85,6 +87,10 @@ async fn a_command_of_several_partitions_fails_if_one_of_them_does() {
 async fn a_write_that_some_partitions_have_done_never_says_that_nothing_was_done() {
     let (store, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
+    store.fail_next(RequestError::TryLater("busy".into()));
+    assert_eq!(wire.ask("FLUSHALL").await, "-TRYAGAIN busy");
+    // Below the third level a flush is no transaction.
+    Arc::make_mut(&mut store.cluster.lock().unwrap()).feature_level = FeatureLevel::SECOND;
     for request in ["DEL a b c", "UNLINK a b c", "FLUSHALL"] {
         store.fail_next(RequestError::TryLater("busy".into()));
         let error = wire.ask(request).await;

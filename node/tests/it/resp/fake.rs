@@ -45,7 +45,7 @@ pub enum Call {
 pub struct Store {
     engine: MemoryEngine,
     groups: Mutex<BTreeMap<GroupId, GroupState>>,
-    cluster: Mutex<Arc<ClusterState>>,
+    pub cluster: Mutex<Arc<ClusterState>>,
     leaders: Mutex<Vec<Option<NodeId>>>,
     pub now_ms: AtomicU64,
     /// Whether every node has all records at hand and may answer at once.

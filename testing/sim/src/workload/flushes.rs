@@ -82,7 +82,9 @@ fn precedes(first: &Sent, second: &Sent) -> bool {
 pub(crate) struct FlushClient {
     pub client: Client,
     pub history: FlushHistory,
-    pub coordinators: Coordinators,
+    pub writers: Coordinators,
+    /// Separate, or most flushes would die with a coordinator of the many transactions.
+    pub flushers: Coordinators,
 }
 
 impl FlushClient {
@@ -133,7 +135,7 @@ impl FlushClient {
         let keys: Vec<_> = (0..KEYS).map(key).collect();
         let writes = keys.iter().map(|key| Write::set(key.clone(), "")).collect();
         let complete = self.invoke(database, keys);
-        self.coordinators.spawn(&mut self.client, node, async move |coordinator| {
+        self.writers.spawn(&mut self.client, node, async move |coordinator| {
             coordinate(coordinator, writes, |result| complete(result.map(drop))).await;
         });
     }
@@ -141,7 +143,7 @@ impl FlushClient {
     fn send_flush(&mut self, database: Database) {
         let Some(node) = self.client.random_node() else { return };
         let complete = self.invoke(database, Vec::new());
-        self.coordinators.spawn(&mut self.client, node, async move |coordinator| {
+        self.flushers.spawn(&mut self.client, node, async move |coordinator| {
             complete(coordinator.flush(Some(database)).await.map(drop));
         });
     }

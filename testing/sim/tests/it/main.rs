@@ -71,7 +71,8 @@ fn flushes_leave_transactions_whole_under_faults() {
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         outcome.counts.flushes
     };
-    assert!((1..=10).map(flushes).sum::<u64>() > 10);
+    let acknowledged: u64 = (1..=30).map(flushes).sum();
+    assert!(acknowledged > 30, "{acknowledged}");
 }
 
 /// Runs the queue, stream, topic, sorted set and hash workloads in this many seeds. Leases need clocks with a bounded error.
