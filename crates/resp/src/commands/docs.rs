@@ -19,7 +19,7 @@ Commands with several keys depend on the partitions of these keys, which the col
 | partition | atomic for the keys in each partition, not across partitions | the same; `CROSSSLOT` unless all keys share a slot |
 | atomic | any keys, as a [transaction](TRANSACTIONS.md) | the same; `CROSSSLOT` unless all keys share a slot |
 | partitions | all partitions, one after the other | the partitions that the node leads |
-| cluster | all partitions, not atomic: keys that are written meanwhile may stay | the same |
+| cluster | all partitions, as a [transaction](TRANSACTIONS.md) | the same |
 
 Keys with the same `{hash tag}` share a slot and a partition. When a part of a command over several partitions fails, its
 reply is the first error; the other parts stay done.

@@ -114,7 +114,7 @@ pub enum Scope {
     PartitionEach,
     /// Every partition in turn: on port 6380 of the cluster, on 6384 those that the node leads.
     Partitions,
-    /// Every partition of the cluster on both ports, each atomically, the whole not.
+    /// Every partition of the cluster on both ports, as one transaction.
     Cluster,
 }
 
