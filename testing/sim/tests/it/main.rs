@@ -80,6 +80,8 @@ fn run_collections_under_faults(seeds: usize, size: PlanSize) {
     let (mut deliveries, mut ended_fields) = ([0; 4], 0);
     let plans = (1..).map(|seed| Plan { workers: 3, ..Plan::from_seed(seed, size) });
     for plan in plans.filter(|plan| plan.clock_error_ms > 0).take(seeds) {
+        // A test program that is silent for ten minutes is taken to hang.
+        println!("seed {}", plan.seed);
         let outcome = run(&plan, false);
         assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
         deliveries.iter_mut().zip(outcome.deliveries).for_each(|(sum, count)| *sum += count);
