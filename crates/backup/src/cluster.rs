@@ -58,7 +58,7 @@ pub trait Target: Sync {
         Ok(Vec::new())
     }
 
-    /// Creates a user that nobody manages. [`Error::Refused`] says why the target cannot have this one.
+    /// Creates an unmanaged user. [`Error::Refused`] says why the target cannot have this one.
     fn put_user(&self, _: &User) -> Result<()> {
         Err(Error::Refused("the target has no users".into()))
     }

@@ -46,7 +46,7 @@ pub enum Error {
     /// The key is wrong, missing, or given for a backup without encryption.
     #[error("{0}")]
     Key(String),
-    /// Somebody has made this backup with another key than that of a running archiver, whose key may therefore be outdated.
+    /// This backup has another key than the running archiver, whose key may therefore be outdated.
     #[error(
         "the new backup {0} does not have the key of this archive: start the archive again with the current passphrase"
     )]

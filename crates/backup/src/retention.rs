@@ -107,7 +107,7 @@ impl Repository {
         for backup in &expired {
             self.delete_backup(&backup.cluster_id, &backup.name)?;
         }
-        // Nobody knows which objects belong to a manifest that cannot be read.
+        // The objects of a manifest that cannot be read would look abandoned.
         if let Some(newest) = past.last().filter(|_| unreadable.is_empty()) {
             self.delete_abandoned(newest, &backups)?;
         }

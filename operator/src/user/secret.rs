@@ -1,4 +1,4 @@
-//! The Secret of a user, which an application mounts as it is, and the Secret of somebody else that may give its
+//! The Secret of a user, which an application mounts as it is, and the Secret of another owner that may give its
 //! password.
 
 use flin_crds::{FlinUser, PasswordSecretKey, names, reason};

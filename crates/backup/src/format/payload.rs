@@ -69,7 +69,7 @@ pub struct User {
     /// Its ACL rules, with hashes in place of passwords.
     #[prost(string, repeated, tag = "2")]
     pub rules: Vec<String>,
-    /// Who manages it, such as a FlinUser; empty if nobody does.
+    /// Its manager, such as a FlinUser; empty for an unmanaged user.
     #[prost(string, tag = "3")]
     pub managed_by: String,
 }

@@ -1,6 +1,6 @@
 //! `FLUSHALL` and `FLUSHDB` as a transaction of all partitions (ADR-0050).
 //!
-//! A flush reads nothing, so it has nothing to validate and conflicts with nobody: it prepares behind the transactions that are
+//! A flush reads nothing, so it has nothing to validate and has no conflicts: it prepares behind the transactions that are
 //! prepared already, and locks all keys of its databases. It may have more keys to remove than one entry should, so `Finish` is
 //! repeated until it is done.
 //!

@@ -46,7 +46,7 @@ pub struct Participation {
     pub(crate) changed: KeySet,
     /// The number of rows in which its changes are stored.
     pub(crate) intent_rows: u32,
-    /// What it empties, if it is a prepared flush. Nobody may read or change those keys.
+    /// What it empties, if it is a prepared flush. Reads and writes of those keys wait.
     pub(crate) flush: Option<Flush>,
 }
 
