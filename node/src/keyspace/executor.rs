@@ -9,10 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::Reply;
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::{RequestError, Requests};
 use flin_groups::transaction::Coordinator;
+use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -30,6 +33,7 @@ const THREADS_MAX: usize = 16;
 #[derive(Clone)]
 pub(crate) struct Executor {
     jobs: mpsc::Sender<Box<dyn Job>>,
+    flusher: Arc<dyn Flusher>,
     tasks: TaskTracker,
 }
 
@@ -96,20 +100,31 @@ where
     }
 }
 
+/// The executor's coordinator, without the type of its requests.
+trait Flusher: Send + Sync {
+    fn flush(&self, database: Option<Database>) -> BoxFuture<'_, Result<Reply, RequestError>>;
+}
+
+impl<R: Requests> Flusher for Runner<R> {
+    fn flush(&self, database: Option<Database>) -> BoxFuture<'_, Result<Reply, RequestError>> {
+        Box::pin(self.coordinator.flush(database))
+    }
+}
+
 impl Executor {
     /// Starts an executor, which ends after its last handle.
     pub(crate) fn start(requests: impl Requests, clock: Arc<dyn Clock>) -> Self {
         let (jobs, waiting) = mpsc::channel(WAITING_MAX);
         let tasks = TaskTracker::new();
-        let runner = Runner {
+        let runner = Arc::new(Runner {
             coordinator: Coordinator::new(requests, clock, rand::random()),
             batches: Arc::new(Semaphore::new(THREADS_MAX)),
             alone: Semaphore::new(THREADS_MAX),
             tasks: tasks.clone(),
-        };
-        tasks.spawn(Arc::new(runner).dispatch(waiting));
+        });
+        tasks.spawn(runner.clone().dispatch(waiting));
         tasks.close();
-        Executor { jobs, tasks }
+        Executor { jobs, flusher: runner, tasks }
     }
 
     /// Resolves when the executor has ended, and has released the locks of its transactions.
@@ -134,6 +149,14 @@ impl Executor {
         outcome.await.unwrap_or_else(|_| {
             Err(RequestError::Unknown("the transaction was interrupted".into()))
         })
+    }
+
+    /// Empties `database`, or all those of clients, as a transaction outside of the batches.
+    ///
+    /// # Errors
+    /// Those of [`Coordinator::flush`].
+    pub(crate) async fn flush(&self, database: Option<Database>) -> Result<Reply, RequestError> {
+        self.flusher.flush(database).await
     }
 }
 

@@ -213,6 +213,7 @@ impl Read {
             | Read::List { .. }
             | Read::Stream { .. }
             | Read::Topic { .. } => FeatureLevel::FIRST,
+            Read::Transaction(TransactionRead::Applied) => FeatureLevel::THIRD,
             Read::Waiter(_) | Read::Bitmap { .. } | Read::Transaction(_) => FeatureLevel::SECOND,
         }
     }

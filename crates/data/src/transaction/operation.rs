@@ -115,6 +115,8 @@ pub enum TransactionRead {
     },
     /// Returns `Int`: how many transactions over several partitions have changed this one.
     Commits,
+    /// Returns `Int`: the index of the last applied entry.
+    Applied,
 }
 
 impl Prepare {
@@ -242,7 +244,7 @@ impl TransactionRead {
         match self {
             TransactionRead::Rows { key, .. } => std::slice::from_ref(key),
             TransactionRead::Unlocked { keys } => keys,
-            TransactionRead::Commits => &[],
+            TransactionRead::Commits | TransactionRead::Applied => &[],
         }
     }
 
@@ -258,6 +260,7 @@ impl TransactionRead {
                 put_byte_strings(out, keys);
             }
             TransactionRead::Commits => out.push(3),
+            TransactionRead::Applied => out.push(4),
         }
     }
 
@@ -267,6 +270,7 @@ impl TransactionRead {
             1 => TransactionRead::Rows { key: input.bytes()?, fetch: Fetch::take(input)? },
             2 => TransactionRead::Unlocked { keys: input.byte_strings()? },
             3 => TransactionRead::Commits,
+            4 => TransactionRead::Applied,
             _ => return Err(error),
         })
     }

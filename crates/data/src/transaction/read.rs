@@ -31,7 +31,7 @@ pub fn is_locked(table: &TransactionTable, reads: &[Read], arrived: LogIndex) ->
 
 fn blocks(transaction: &Participation, read: &Read) -> bool {
     let locks = match read {
-        Read::Transaction(TransactionRead::Commits) => return false,
+        Read::Transaction(TransactionRead::Commits | TransactionRead::Applied) => return false,
         Read::Transaction(TransactionRead::Unlocked { .. }) => &transaction.locked,
         _ => &transaction.changed,
     };
@@ -56,6 +56,7 @@ pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResu
         }
         TransactionRead::Unlocked { .. } => Reply::Ok,
         TransactionRead::Commits => Reply::of_count(view.state.transactions.commits),
+        TransactionRead::Applied => Reply::of_count(view.state.applied.0),
     })
 }
 

@@ -5,13 +5,16 @@ use flin_data::command::Command;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::restore::RestoreWrite;
-use flin_data::transaction::{PrepareFlush, Status, TransactionId, TransactionWrite, is_locked};
+use flin_data::transaction::{
+    PrepareFlush, Status, TransactionId, TransactionRead, TransactionWrite, is_locked,
+};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
 use crate::partition::Partition;
 use crate::transactions::{COMMIT, LOCKED, NOW, run, step};
 
 const ABORT: TransactionWrite = TransactionWrite::Finish { commit: false };
+const APPLIED: Read = Read::Transaction(TransactionRead::Applied);
 const FLUSH: u64 = 9;
 
 fn key(database: i64, name: impl ToString) -> Bytes {
@@ -27,9 +30,13 @@ fn fill(database: i64, keys: usize) -> Write {
 }
 
 fn prepare(database: Option<i64>) -> TransactionWrite {
+    prepare_after(LogIndex(1_000), database)
+}
+
+fn prepare_after(read_index: LogIndex, database: Option<i64>) -> TransactionWrite {
     TransactionWrite::PrepareFlush(Box::new(PrepareFlush {
         participants: vec![PartitionId(0), PartitionId(1)],
-        read_index: LogIndex(1_000),
+        read_index,
         database: database.and_then(Database::new),
     }))
 }
@@ -93,6 +100,21 @@ fn transaction_that_read_before_a_flush_cannot_prepare_after_it() {
 }
 
 #[test]
+fn flush_prepares_with_the_index_that_it_read_unless_it_was_fenced_out_since() {
+    let inquire = TransactionWrite::Inquire { after: LogIndex(0) };
+    for (is_fenced_out, status) in [(false, Status::Prepared), (true, Status::Aborted)] {
+        let mut partition = Partition::default();
+        step(&mut partition, 1, inquire.clone());
+        let index = partition.read(NOW, &APPLIED).to_integer().expect("an index").unsigned_abs();
+        if is_fenced_out {
+            step(&mut partition, FLUSH, inquire.clone());
+        }
+        assert_eq!(step(&mut partition, FLUSH, prepare_after(LogIndex(index), None)), status);
+        assert!(!is_locked(&partition.state.transactions, &[APPLIED], LogIndex(u64::MAX)));
+    }
+}
+
+#[test]
 fn flush_beside_other_keys_takes_the_same_steps_however_the_entries_are_divided_into_runs() {
     for sizes in [[0, 0], [999, 0], [1_000, 0], [1_000, 1], [700, 700], [2_500, 600]] {
         let mut writes = vec![Write::set(script(), "v"), fill(0, sizes[0]), fill(3, sizes[1])];
@@ -126,4 +148,5 @@ fn only_a_flush_of_all_databases_abandons_a_restore() {
 #[test]
 fn flush_is_kept_from_nodes_of_the_second_level() {
     assert_eq!(of_flush(prepare(None)).feature_level(), FeatureLevel::THIRD);
+    assert_eq!(APPLIED.feature_level(), FeatureLevel::THIRD);
 }

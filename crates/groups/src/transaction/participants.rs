@@ -49,11 +49,6 @@ impl<R: Requests> Participants<R> {
         count.ok_or_else(|| RequestError::TryLater("the node is starting".into()))
     }
 
-    /// The index of the last step that a partition has answered.
-    pub fn last_index(&self, partition: PartitionId) -> Option<LogIndex> {
-        Some(self.known().get(&partition)?.last_step?.0)
-    }
-
     /// What a follower must have applied to be probably up to date; `None` if there is no telling.
     pub fn recent_index(&self, partition: PartitionId) -> Option<LogIndex> {
         let (index, at_ms) = self.known().get(&partition)?.last_step?;
@@ -94,21 +89,27 @@ impl<R: Requests> Participants<R> {
         statuses
     }
 
-    /// Sends steps that may be repeated, until all partitions have replied or the time is over.
+    /// Sends steps that may be repeated, until the status of each partition `is_final` or none has made progress for too long.
     async fn send_with_retries(
         &self,
         id: TransactionId,
         mut steps: BTreeMap<PartitionId, TransactionWrite>,
+        is_final: impl Fn(Status) -> bool,
     ) -> Statuses {
-        let deadline_ms = self.clock.monotonic_ms() + RETRY_TIME_MS;
+        let mut deadline_ms = self.clock.monotonic_ms() + RETRY_TIME_MS;
         let mut statuses = Statuses::new();
         loop {
             statuses.extend(self.send(id, steps.clone()).await);
-            steps.retain(|partition, _| statuses[partition].is_err());
-            if steps.is_empty() || self.clock.monotonic_ms() >= deadline_ms {
+            steps.retain(|partition, _| !statuses[partition].clone().is_ok_and(&is_final));
+            let now_ms = self.clock.monotonic_ms();
+            if steps.keys().any(|partition| statuses[partition] == Ok(Status::Prepared)) {
+                // A flush has removed some of its keys.
+                deadline_ms = now_ms + RETRY_TIME_MS;
+            } else if steps.is_empty() || now_ms >= deadline_ms {
                 return statuses;
+            } else {
+                self.clock.sleep(RETRY_PAUSE).await;
             }
-            self.clock.sleep(RETRY_PAUSE).await;
         }
     }
 
@@ -126,7 +127,7 @@ impl<R: Requests> Participants<R> {
         let mut statuses = self.send(id, steps).await;
         inquiries
             .retain(|partition, _| matches!(statuses[partition], Err(RequestError::Unknown(_))));
-        let replies = self.send_with_retries(id, inquiries).await;
+        let replies = self.send_with_retries(id, inquiries, |_| true).await;
         statuses.extend(replies.into_iter().filter(|(_, status)| status.is_ok()));
         statuses
     }
@@ -138,26 +139,11 @@ impl<R: Requests> Participants<R> {
         partitions: &[PartitionId],
         commit: bool,
     ) -> bool {
-        let mut steps = for_all(partitions, &TransactionWrite::Finish { commit });
-        let mut deadline_ms = self.clock.monotonic_ms() + RETRY_TIME_MS;
-        loop {
-            let statuses = self.send(id, steps.clone()).await;
-            // A flush takes many steps, and waits for the transactions before it.
-            steps.retain(|partition, _| {
-                matches!(statuses[partition], Ok(Status::Prepared | Status::Busy) | Err(_))
-            });
-            if steps.is_empty() {
-                return true;
-            }
-            let now_ms = self.clock.monotonic_ms();
-            if statuses.values().any(|status| *status == Ok(Status::Prepared)) {
-                deadline_ms = now_ms + RETRY_TIME_MS;
-            } else if now_ms >= deadline_ms {
-                return false;
-            } else {
-                self.clock.sleep(RETRY_PAUSE).await;
-            }
-        }
+        // A flush takes many steps, and waits for the transactions before it.
+        let is_final = |status| !matches!(status, Status::Prepared | Status::Busy);
+        let steps = for_all(partitions, &TransactionWrite::Finish { commit });
+        let statuses = self.send_with_retries(id, steps, is_final).await;
+        statuses.into_values().all(|status| status.is_ok_and(is_final))
     }
 
     fn batch(&self, partition: PartitionId, id: TransactionId, write: TransactionWrite) -> Batch {

@@ -1,13 +1,15 @@
 //! Empties databases in all partitions as one transaction.
 
 use flin_data::database::Database;
-use flin_data::operation::{Refusal, Reply};
-use flin_data::transaction::{PrepareFlush, Status, TransactionId, TransactionWrite};
-use flin_storage::ids::PartitionId;
+use flin_data::operation::{Read, Refusal, Reply};
+use flin_data::transaction::{
+    PrepareFlush, Status, TransactionId, TransactionRead, TransactionWrite,
+};
+use flin_storage::ids::{LogIndex, PartitionId};
 
-use super::{CONFLICTS_TIME_MS, Coordinator, Failure, failure_of, not_done, pause};
-use crate::routing::requests::{RequestError, Requests};
-use crate::transaction::participants::{for_all, has_committed};
+use super::{CONFLICTS_TIME_MS, Committed, Coordinator, Failure, failure_of, not_done, pause};
+use crate::routing::requests::{Batch, BatchResult, Operations, RequestError, Requests, Route};
+use crate::transaction::participants::has_committed;
 
 impl<R: Requests> Coordinator<R> {
     /// Empties `database`, or all those of clients. Replies `Ok`, or [`Refusal::Restoring`]. It needs feature level 3.
@@ -39,22 +41,16 @@ impl<R: Requests> Coordinator<R> {
         database: Option<Database>,
     ) -> Result<Reply, Failure> {
         let participants = &self.participants;
-        // This step only asks for an index. If a partition is unavailable, the flush fails here, before it has locked the others.
-        let asked = participants.send(id, for_all(all, &TransactionWrite::Unlock)).await;
-        asked.into_values().try_for_each(|status| status.map(drop).map_err(not_done))?;
-
-        let step = |partition: &PartitionId| {
-            let read_index = participants.last_index(*partition).unwrap_or_default();
+        // If a partition is unavailable, the flush fails here, before it has locked the others.
+        let indexes = self.applied_indexes(all).await.map_err(not_done)?;
+        let step = |(partition, read_index): (&PartitionId, LogIndex)| {
             let share = PrepareFlush { participants: all.to_vec(), read_index, database };
             (*partition, (read_index, TransactionWrite::PrepareFlush(share.into())))
         };
-        let statuses = participants.prepare(id, all.iter().map(step)).await;
+        let statuses = participants.prepare(id, all.iter().zip(indexes).map(step)).await;
         if has_committed(&statuses) {
             // If it cannot be finished now, its locks hide the keys until the partitions have resolved it.
-            if participants.finish(id, all, true).await {
-                let forget = TransactionWrite::Forget { by_coordinator: true };
-                participants.send(id, for_all(all, &forget)).await;
-            }
+            self.release(Committed { id, partitions: all.to_vec(), has_locks: true }).await;
             return Ok(Reply::Ok);
         }
 
@@ -64,5 +60,19 @@ impl<R: Requests> Coordinator<R> {
             participants.finish(id, all, false).await;
         }
         if is_restoring { Ok(Refusal::Restoring.into()) } else { Err(failure) }
+    }
+
+    async fn applied_indexes(&self, all: &[PartitionId]) -> Result<Vec<LogIndex>, RequestError> {
+        let batch = |partition: &PartitionId| Batch {
+            partition: *partition,
+            operations: Operations::Reads(vec![Read::Transaction(TransactionRead::Applied)]),
+            route: Route::LEADER,
+        };
+        let index = |result: BatchResult| match result?.as_slice() {
+            [Reply::Int(index)] => Ok(LogIndex(index.unsigned_abs())),
+            _ => Err(RequestError::TryLater("a partition sent no index".into())),
+        };
+        let results = self.participants.requests.run_all(all.iter().map(batch).collect()).await;
+        results.into_iter().map(index).collect()
     }
 }

@@ -3,7 +3,6 @@
 use flin_data::database::Database;
 use flin_data::operation::{DatabaseWrite, Write};
 use flin_groups::routing::requests::{Operations, Requests};
-use flin_groups::transaction::Coordinator;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 use futures::future::join_all;
 use tokio::sync::Semaphore;
@@ -26,9 +25,7 @@ pub(super) async fn run<R: Requests>(
     if !context.topology.allows(FeatureLevel::THIRD) {
         return partition_by_partition(context, database).await;
     }
-    let (requests, clock) = (context.keyspace.requests, &context.services.options.clock);
-    let coordinator = Coordinator::new(requests.clone(), clock.clone(), rand::random());
-    let reply = coordinator.flush(database).await;
+    let reply = context.services.executor.flush(database).await;
     reply.map_err(|error| OperationError::Failed { error, is_write: true })?.accepted()?;
     Ok(())
 }
