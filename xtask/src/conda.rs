@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 
 use crate::progress::Step;
-use crate::shell::{find, run};
+use crate::shell::{Run, find, run};
 use crate::workspace::Workspace;
 
 /// The variable by which tests find the servers. Without it they are skipped.
-pub(crate) const SERVERS_VARIABLE: &str = "TEST_SERVERS";
+const SERVERS_VARIABLE: &str = "TEST_SERVERS";
 
 /// What the user has to do when the programs are missing.
 pub(crate) const REMEDY: &str = "install micromamba, with which `cargo xtask` fetches it";
@@ -33,6 +33,14 @@ const ENVIRONMENTS: [(&str, &[(&str, &str)]); 2] =
 pub(crate) fn programs(workspace: &Workspace) -> Option<PathBuf> {
     let prefix = workspace.cache.join("conda");
     is_installed(&prefix, &PACKAGES).then(|| prefix.join("bin"))
+}
+
+/// Tells `tests` where the servers are, if they are installed.
+pub(crate) fn with_servers(workspace: &Workspace, tests: Run) -> Run {
+    match programs(workspace) {
+        Some(folder) => tests.env(SERVERS_VARIABLE, folder),
+        None => tests,
+    }
 }
 
 /// Installs the missing environments if the machine has `micromamba`.

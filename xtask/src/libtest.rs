@@ -141,13 +141,17 @@ pub(crate) fn read_scenarios(log: &str) -> Tests {
     for line in log.lines() {
         if line.starts_with("ok      ") {
             tests.passed += 1;
+        } else if let Some((name, reason)) =
+            line.strip_prefix("skipped ").and_then(|rest| rest.split_once(' '))
+        {
+            tests.skipped.push(format!("scenario {name}: {}", reason.trim()));
         } else if let Some(rest) = line.strip_prefix("FAILED  ") {
             tests.failed += 1;
             let name = rest.split("  ").next().unwrap_or(rest);
             tests.failures.push(format!("scenario {}", name.trim()));
         }
     }
-    tests.programs = usize::from(tests.passed + tests.failed > 0);
+    tests.programs = usize::from(tests.passed + tests.failed + tests.skipped.len() > 0);
     tests
 }
 
@@ -279,10 +283,12 @@ error: test failed, to rerun pass `-p flin-backup --test it`
     fn scenarios_are_counted() {
         let log = "$ `flin-e2e run`\nok      install                 2.1 s  all is there\n\
                    FAILED  durability             60.0 s  50,000 keys survive\n        why\n\
+                   skipped backup-settings      rclone is missing\n\
                    FAILED  clean up\n";
         let tests = read_scenarios(log);
         assert_eq!((tests.passed, tests.failed, tests.programs), (1, 2, 1));
         assert_eq!(tests.failures, ["scenario durability", "scenario clean up"]);
+        assert_eq!(tests.skipped, ["scenario backup-settings: rclone is missing"]);
         assert_eq!(read_scenarios("could not connect").programs, 0);
     }
 

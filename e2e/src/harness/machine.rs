@@ -1,5 +1,6 @@
 //! The machines of the kind cluster, which are containers: stopped and started as with a power switch.
 
+use std::net::IpAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -157,6 +158,13 @@ impl Machine {
         let done =
             self.nodes().patch(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await;
         done.map(drop).with_context(|| format!("change the taints of {}", self.name))
+    }
+
+    /// Its address in the network of the kind cluster.
+    pub(super) async fn address(&self) -> Result<IpAddr> {
+        let addresses = self.nodes().get(&self.name).await?.status.and_then(|it| it.addresses);
+        let internal = addresses.into_iter().flatten().find(|it| it.type_ == "InternalIP");
+        Ok(internal.with_context(|| format!("{} has no address", self.name))?.address.parse()?)
     }
 
     fn nodes(&self) -> Api<Node> {

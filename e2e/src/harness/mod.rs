@@ -1,5 +1,5 @@
 //! What scenarios are written with: a client for the kind cluster, test namespaces, conditions with a timeout,
-//! FlinClusters, Jobs that run this program, small disks, ways to kill pods, failpoints of the operator, and a
+//! FlinClusters, Jobs that run this program, small disks, an S3 server, ways to kill pods, failpoints of the operator, and a
 //! watcher that checks the status.
 
 mod condition;
@@ -21,6 +21,7 @@ mod port_forward;
 mod release;
 mod released_version;
 mod resource;
+mod s3;
 mod small_disk;
 mod user;
 mod watch;
@@ -43,6 +44,7 @@ pub(crate) use operator::OPERATOR_TIMEOUT;
 pub(crate) use release::{CHART, Release};
 pub(crate) use released_version::ReleasedVersion;
 pub(crate) use resource::Resource;
+pub(crate) use s3::S3Server;
 pub(crate) use small_disk::SmallDisks;
 pub(crate) use user::FlinUser;
 pub(crate) use watch::{Observation, Observer, PhaseChange, StatusWatcher, WatchOptions};
@@ -55,3 +57,8 @@ pub(crate) const OPERATOR_NAMESPACE: &str = "flin-system";
 pub(crate) const OPERATOR: &str = "flin-operator";
 /// Where the demo cluster answers outside Kubernetes.
 pub(crate) const DEMO_RESP: &str = "127.0.0.1:6380";
+
+/// The error of a scenario that cannot run on this machine, with what is missing.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Skipped(&'static str);

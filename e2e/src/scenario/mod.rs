@@ -41,7 +41,7 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tokio::time::{Instant, timeout};
 
-use crate::harness::{Kubernetes, await_all_removed};
+use crate::harness::{Kubernetes, Skipped, await_all_removed};
 
 /// How long one scenario may take, whatever it waits for inside.
 const SCENARIO_MAX: Duration = Duration::from_secs(900);
@@ -360,7 +360,7 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
     let begin = Instant::now();
     let kubernetes = &Kubernetes { rest: options.tier.rest(), ..kubernetes.clone() };
     let chosen = chosen(&options.scenario, options.tier)?;
-    let mut failed = Vec::new();
+    let (mut failed, mut skipped) = (Vec::new(), 0);
     for scenario in &chosen {
         let begin = Instant::now();
         let result = timeout(SCENARIO_MAX, (scenario.run)(kubernetes)).await;
@@ -370,6 +370,10 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
         let seconds = begin.elapsed().as_secs_f64();
         match result {
             Ok(summary) => println!("ok      {:<20} {seconds:6.1} s  {summary}", scenario.name),
+            Err(error) if error.is::<Skipped>() => {
+                println!("skipped {:<20} {error}", scenario.name);
+                skipped += 1;
+            }
             Err(error) => {
                 println!("FAILED  {:<20} {seconds:6.1} s  {}", scenario.name, scenario.about);
                 println!("{}", indented(&format!("{error:?}")));
@@ -385,7 +389,7 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
     }
     let (all, seconds) = (chosen.len(), begin.elapsed().as_secs());
     if failed.is_empty() {
-        println!("{all} scenarios passed in {seconds} s");
+        println!("{} scenarios passed in {seconds} s, {skipped} skipped", all - skipped);
         return Ok(());
     }
     bail!("{} of {all} scenarios failed in {seconds} s: {}", failed.len(), failed.join(", "))

@@ -1,7 +1,5 @@
-//! Each Secret and the store of a schedule change in turn under writes. Then the cluster and the old store are
-//! deleted, and the newest settings alone restore all data up to the last write.
-//!
-//! The keys of S3 are left out, because the kind cluster has no S3 server.
+//! Each Secret and the store of a schedule change in turn under writes: from a volume to S3, whose keys are then revoked.
+//! Then the cluster and the volume are deleted, and the newest settings alone restore all data up to the last write.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -16,26 +14,24 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::data::{Session, Written};
 use super::{CLUSTER, await_archive, create_store, delete_with_volumes};
 use crate::harness::{
-    FlinCluster, Kubernetes, Poll, Resource, TestNamespace, await_condition, small_spec_with,
-    with_namespace,
+    FlinCluster, Kubernetes, Poll, Resource, S3Server, TestNamespace, await_condition,
+    small_spec_with, with_namespace,
 };
 
 const PASSPHRASE_SECRET: &str = "passphrase";
+const S3_SECRET: &str = "s3-keys";
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// A kubelet may take two minutes to update the files of a Secret.
 const PASSWORD_TIMEOUT: Duration = Duration::from_secs(150);
 
 pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> {
+    let mut s3 = S3Server::new(kubernetes).await?;
     with_namespace(kubernetes, "e2e-backup-settings", async |namespace| {
-        let old_store = encrypted_store(namespace, "old").await?;
-        let new_store = encrypted_store(namespace, "new").await?;
-        let secret = json!({
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "metadata": {"name": PASSPHRASE_SECRET},
-            "stringData": {"passphrase": "the passphrase that leaked"},
-        });
-        namespace.post("api/v1/{ns}/secrets", secret).await?;
+        let old_store = encrypted(create_store(namespace, "old").await?);
+        let new_store = encrypted(json!({"s3": s3.store(S3_SECRET), "path": "flin"}));
+        let passphrase = json!({"passphrase": "the passphrase that leaked"});
+        create_secret(namespace, PASSPHRASE_SECRET, passphrase).await?;
+        create_secret(namespace, S3_SECRET, s3.replace_keys().await?).await?;
         let cluster = FlinCluster::create_available(namespace, CLUSTER, spec()).await?;
         let schedule = Resource::new(kubernetes, &namespace.name, "FlinBackupSchedule", "yearly");
 
@@ -43,7 +39,7 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         let mut session = Session::open_as(&cluster, &cluster.user().credentials().await?).await?;
         let is_done = Cell::new(false);
         let changes = async {
-            change_in_turn(&cluster, &schedule, &old_store, &new_store).await?;
+            change_in_turn(&cluster, &schedule, &old_store, &new_store, &mut s3).await?;
             is_done.set(true);
             anyhow::Ok(())
         };
@@ -60,7 +56,7 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         restored["bootstrap"] = json!({"restoreFrom": {"store": new_store, "time": "latest"}});
         let cluster = FlinCluster::create_available(namespace, CLUSTER, restored).await?;
         Session::open(&cluster).await?.compare(&written, &expected).await?;
-        Ok(format!("{written}, restored after new passwords, a new store and a new passphrase"))
+        Ok(format!("{written}, restored after new passwords, store, passphrase and keys"))
     })
     .await
 }
@@ -76,10 +72,9 @@ fn spec() -> Value {
     }))
 }
 
-async fn encrypted_store(namespace: &TestNamespace, claim: &str) -> Result<Value> {
-    let mut store = create_store(namespace, claim).await?;
+fn encrypted(mut store: Value) -> Value {
     store["encryptionSecretName"] = json!(PASSPHRASE_SECRET);
-    Ok(store)
+    store
 }
 
 async fn write_until(session: &mut Session, is_done: &Cell<bool>) -> Result<Written> {
@@ -97,6 +92,7 @@ async fn change_in_turn(
     schedule: &Resource,
     old_store: &Value,
     new_store: &Value,
+    s3: &mut S3Server,
 ) -> Result<()> {
     let namespace = &cluster.namespace;
     let spec = json!({
@@ -118,7 +114,10 @@ async fn change_in_turn(
 
     let passphrase = json!({"passphrase": "the passphrase that restores"});
     let passphrase = change_secret(namespace, PASSPHRASE_SECRET, passphrase);
-    await_backup_after(schedule, "a new passphrase", passphrase).await
+    await_backup_after(schedule, "a new passphrase", passphrase).await?;
+
+    let keys = async { change_secret(namespace, S3_SECRET, s3.replace_keys().await?).await };
+    await_backup_after(schedule, "new keys of S3", keys).await
 }
 
 /// Makes a change, and waits until the schedule is ready with other settings than before.
@@ -156,6 +155,16 @@ async fn change_operator_password(namespace: &TestNamespace) -> Result<()> {
     let mut state: Value = serde_json::from_slice(&state.0)?;
     state["operatorPassword"] = json!("");
     change_secret(namespace, &name, json!({"state.json": state.to_string()})).await
+}
+
+async fn create_secret(namespace: &TestNamespace, name: &str, values: Value) -> Result<()> {
+    let secret = json!({
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": name},
+        "stringData": values,
+    });
+    namespace.post("api/v1/{ns}/secrets", secret).await.map(drop)
 }
 
 async fn change_secret(namespace: &TestNamespace, name: &str, values: Value) -> Result<()> {

@@ -48,10 +48,7 @@ pub(super) fn xtask(workspace: &Workspace, step: &Step) -> Result<Tests> {
 /// `cargo test`, with the variables by which tests find other programs.
 pub(super) fn cargo_test(workspace: &Workspace) -> Result<Run> {
     let tests = cargo(workspace)?.arg("test").env(released::VARIABLE, released::folder(workspace));
-    Ok(match conda::programs(workspace) {
-        Some(folder) => tests.env(conda::SERVERS_VARIABLE, folder),
-        None => tests,
-    })
+    Ok(conda::with_servers(workspace, tests))
 }
 
 fn of_workspace(workspace: &Workspace) -> Result<Run> {

@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::libtest::{self, Tests};
 use crate::progress::Step;
 use crate::workspace::Workspace;
-use crate::{released, shell};
+use crate::{conda, released, shell};
 
 /// How often the soak repeats the scenario `durability`.
 const SOAK_ROUNDS: usize = 10;
@@ -26,6 +26,7 @@ pub(super) fn run(
         .args(names.iter().flat_map(|name| ["--scenario", name]))
         .env("HELM", workspace.tool("helm"))
         .env(released::VARIABLE, released::folder(workspace));
+    let scenarios = conda::with_servers(workspace, scenarios);
     libtest::run_to_end(scenarios, step, libtest::read_scenarios)
 }
 
