@@ -27,7 +27,8 @@ impl KeyUse {
         self.0.contains(&"access")
     }
 
-    pub(crate) fn writes(self) -> bool {
+    /// Whether the command may change the key.
+    pub fn writes(self) -> bool {
         !self.0.contains(&"RO")
     }
 }

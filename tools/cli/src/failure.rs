@@ -302,7 +302,7 @@ fn migration_exit_code(error: &flin_migrate::Error) -> u8 {
             1
         }
         File(_) | Rdb(_) | TrailingData | ClusterTarget(_) | Sentinel { .. } | SameServer => 2,
-        Refused { .. } | NotEmpty(_) | NoReplication(_) => 11,
+        Refused { .. } | NotEmpty(_) | OtherLibrary { .. } | NoReplication(_) => 11,
         Different(_) => 14,
     }
 }

@@ -45,6 +45,16 @@ pub enum Error {
         "{0} already has data, and nothing was changed\nadd --replace to overwrite what has the same name"
     )]
     NotEmpty(String),
+    /// The target has a library of functions with the name of one in the source, and other code.
+    #[error(
+        "{address} already has another library {name}, and nothing was changed\nadd --replace to overwrite what has the same name"
+    )]
+    OtherLibrary {
+        /// The server.
+        address: String,
+        /// The name of the library.
+        name: String,
+    },
     /// The target redirects clients.
     #[error(
         "{0} is in cluster mode\nof Flin use the port 6380; for a Redis Cluster export to a single Redis, and run `redis-cli --cluster import` from there"

@@ -26,7 +26,7 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result<()
     require_regular_file(path)?;
     let mut file = BufReader::with_capacity(BUFFER_BYTES, File::open(path).map_err(Error::File)?);
     target.check()?;
-    read_file(&mut file, |_| Ok::<_, Error>(()))?;
+    target.check_libraries(|emit| read_file(&mut file, emit))?;
     if !file.fill_buf().map_err(Error::File)?.is_empty() {
         return Err(Error::TrailingData);
     }

@@ -10,6 +10,7 @@ use crate::monitor::{Monitor, Notice, Stage};
 use crate::source::health::Health;
 use crate::source::read_all;
 use crate::source::replication::Replica;
+use crate::source::scan::read_libraries;
 use crate::source::shards::{Shard, shards};
 use crate::threads::in_parallel;
 
@@ -36,6 +37,7 @@ pub fn copy_server(
 ) -> Result<(), Error> {
     let mut client = Client::connect(source)?;
     target.check()?;
+    target.check_libraries(|emit| read_libraries(&mut client, emit))?;
     if target.replace && may_be_same_server(&mut client, &mut Client::lazy(&target.endpoint))? {
         return Err(Error::SameServer);
     }
@@ -75,7 +77,7 @@ pub fn copy_server(
         return Ok(());
     }
     let is_unwritten = || check_again(&sources, &healths);
-    compare::copied_server(&sources, ledgers, is_unwritten, &target.endpoint, monitor)
+    compare::copied_server(&sources, ledgers, is_unwritten, target, monitor)
 }
 
 fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result<(), Error> {

@@ -15,6 +15,8 @@ use crate::request;
 const PAGE_ELEMENTS_FIRST: usize = 3;
 const PAGE_ELEMENTS_MAX: usize = 1_000;
 const PAGE_BYTES_GOAL: usize = 1 << 20;
+/// How Flin refuses a page that does not fit into a reply.
+const REPLY_TOO_LARGE: &str = "ERR reply exceeds maximum allowed size";
 
 /// The server that has a value, and the receiver of its elements.
 pub trait ValueSource {
@@ -74,8 +76,11 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
     fn list(&mut self) -> Result<(), S::Error> {
         let (mut start, mut last) = (0, None);
         loop {
-            let (overlap, end) = (usize::from(last.is_some()), start + self.page_elements);
-            let range = request!["LRANGE", self.key, start - overlap, end - 1];
+            let (overlap, mut end) = (usize::from(last.is_some()), start);
+            let range = |key: &Bytes, count: usize| {
+                end = start + count;
+                request!["LRANGE", key, start - overlap, end - 1]
+            };
             let page = self.page(range, |page| list(page, string))?;
             if last.is_some() && page.first() != last.as_ref() {
                 return Err(S::unreadable("ERR the list changed while it was read".to_owned()));
@@ -150,8 +155,9 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         let state = self.query(request!["XINFO", "STREAM", self.key], stream_state)?;
         let mut next = Some(EntryId::default());
         while let Some(from) = next.take().filter(|from| *from <= state.last_id) {
-            let range =
-                request!["XRANGE", self.key, from, state.last_id, "COUNT", self.page_elements];
+            let range = |key: &Bytes, count: usize| {
+                request!["XRANGE", key, from, state.last_id, "COUNT", count]
+            };
             for (id, fields) in self.page(range, |page| list(page, entry))? {
                 next = id.0.checked_add(1).map(EntryId);
                 self.source.emit(Element::Entry(id, fields))?;
@@ -197,7 +203,8 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
     ) -> Result<(), S::Error> {
         let mut cursor = Bytes::from("0");
         loop {
-            let request = request![command, self.key, cursor, "COUNT", self.page_elements];
+            let request =
+                |key: &Bytes, count: usize| request![command, key, cursor, "COUNT", count];
             let (next, page) = self.page(request, scan_page)?;
             if !page.is_empty() {
                 visit(self, page)?;
@@ -209,17 +216,26 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         }
     }
 
-    /// Reads a page, and adapts the next one to the size of its elements.
+    /// Reads a page with the `request` for a number of elements of the key, and adapts the next page to the size of its elements.
     fn page<T>(
         &mut self,
-        request: Request,
+        mut request: impl FnMut(&Bytes, usize) -> Request,
         parse: impl FnOnce(Value) -> Option<T>,
     ) -> Result<T, S::Error> {
-        let (bytes, page) =
-            self.query(request, |reply| Some((reply.approximate_bytes(), parse(reply)?)))?;
-        self.page_elements =
-            (self.page_elements * PAGE_BYTES_GOAL / bytes).clamp(1, PAGE_ELEMENTS_MAX);
-        Ok(page)
+        let reply = loop {
+            match self.source.call(request(&self.key, self.page_elements))? {
+                // Large elements follow small ones.
+                Value::Error(reason)
+                    if reason.starts_with(REPLY_TOO_LARGE) && self.page_elements > 1 =>
+                {
+                    self.page_elements /= 2;
+                }
+                reply => break reply,
+            }
+        };
+        let fitting = self.page_elements * PAGE_BYTES_GOAL / reply.approximate_bytes();
+        self.page_elements = fitting.clamp(1, PAGE_ELEMENTS_MAX);
+        Self::parsed(reply, parse)
     }
 
     fn query<T>(
@@ -227,7 +243,11 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         request: Request,
         parse: impl FnOnce(Value) -> Option<T>,
     ) -> Result<T, S::Error> {
-        match self.source.call(request)? {
+        Self::parsed(self.source.call(request)?, parse)
+    }
+
+    fn parsed<T>(reply: Value, parse: impl FnOnce(Value) -> Option<T>) -> Result<T, S::Error> {
+        match reply {
             Value::Error(reason) => Err(S::unreadable(reason.into_owned())),
             reply => parse(reply).ok_or_else(Self::unexpected),
         }

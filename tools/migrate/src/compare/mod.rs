@@ -28,7 +28,7 @@ use crate::client::is_forbidden;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::load::Target;
-use crate::monitor::{Monitor, Notice, Stage};
+use crate::monitor::{Monitor, Notice, Progress, Stage};
 use crate::threads::in_parallel;
 use checker::Checker;
 use findings::Findings;
@@ -56,13 +56,21 @@ pub(crate) fn copied_server(
     sources: &[Endpoint],
     ledgers: Vec<Ledger>,
     is_unwritten: impl FnOnce() -> Result<bool, Error>,
-    target: &Endpoint,
+    target: &Target,
     monitor: &Monitor,
 ) -> Result<(), Error> {
     conclude(monitor, || {
-        let checker = Checker::new(sources, target, monitor)?;
-        let now = in_parallel(sources, |source| checker.check_server(source, false));
-        let reason = match now.map(Findings::merge) {
+        let checker = Checker::new(sources, &target.endpoint, monitor)?;
+        let compare_with_now = || {
+            let mut parts = in_parallel(sources, |source| checker.check_server(source, false))?;
+            // If the source has fewer keys than were copied, they have expired or were deleted.
+            let Progress { compared, keys, .. } = monitor.progress();
+            if compared < keys && !target.replace {
+                parts.push(checker.find_extra_keys(sources)?);
+            }
+            Ok(Findings::merge(parts))
+        };
+        let reason = match compare_with_now() {
             Ok(findings) if findings.count() == 0 => return Ok(findings),
             Ok(findings) if is_unwritten()? => return Ok(findings),
             Ok(findings) => format!(

@@ -43,9 +43,23 @@ pub(super) struct Replayed {
 }
 
 struct Write {
-    keys: Vec<Bytes>,
+    /// The keys that it may change. No others become stale, because the target may have keys of its own with their names.
+    written: Vec<Bytes>,
+    /// The keys that it only reads.
+    read: Vec<Bytes>,
     /// `None` if it cannot be replayed.
     step: Option<Step>,
+}
+
+impl Write {
+    /// A write that cannot be replayed.
+    fn of_keys(written: Vec<Bytes>) -> Self {
+        Self { written, read: Vec::new(), step: None }
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.written.iter().chain(&self.read)
+    }
 }
 
 /// The writes of each database, in their order.
@@ -93,7 +107,7 @@ impl Replayer<'_> {
                     steps.into_iter().try_for_each(|step| self.add_step(step, pipelines))?
                 }
                 None => {
-                    let write = Write { keys: vec![request[1].clone()], step: None };
+                    let write = Write::of_keys(vec![request[1].clone()]);
                     pipelines.entry(self.database).or_default().push(write);
                 }
             },
@@ -106,26 +120,30 @@ impl Replayer<'_> {
         let command = request[0].to_ascii_lowercase();
         let write = match CommandInfo::of(request) {
             Some(known) if known.command.accepts(request.len()) => {
-                let keys: Vec<_> =
-                    keys_of(known, request).map(|(at, _)| request[at].clone()).collect();
+                let keys = |are_written| -> Vec<Bytes> {
+                    let all = keys_of(known, request);
+                    let chosen = all.filter(|(_, key_use)| key_use.writes() == are_written);
+                    chosen.map(|(at, _)| request[at].clone()).collect()
+                };
+                let (written, read) = (keys(true), keys(false));
                 // A write without keys, such as `CLUSTER FLUSHSLOT`, can change any.
-                if keys.is_empty() {
+                if written.is_empty() && read.is_empty() {
                     return Err(not_replayable(request));
                 }
                 let other = other_database(&command, request)?;
                 if let Some(other) = other {
-                    pipelines
-                        .entry(other)
-                        .or_default()
-                        .push(Write { keys: keys.clone(), step: None });
+                    pipelines.entry(other).or_default().push(Write::of_keys(written.clone()));
+                    if command == b"copy" {
+                        return Ok(());
+                    }
                 }
                 self.expiries.rewrite(&command, request);
                 // SORT reads keys that it does not name, which may be stale.
                 let is_replayable =
                     other.is_none() && command != b"sort" && !exceeds_limits(request);
-                Write { keys, step: is_replayable.then_some(step) }
+                Write { written, read, step: is_replayable.then_some(step) }
             }
-            _ => Write { keys: self.ask_for_keys(request)?, step: None },
+            _ => Write::of_keys(self.ask_for_keys(request)?),
         };
         pipelines.entry(self.database).or_default().push(write);
         Ok(())
@@ -158,7 +176,7 @@ impl Replayer<'_> {
             let mut replies = replies.iter();
             for write in writes {
                 let outcome = write.step.as_ref().and_then(|step| Some((step, replies.next()?)));
-                self.track(database, &write.keys, outcome)?;
+                self.track(database, &write, outcome)?;
             }
         }
         Ok(has_failures)
@@ -167,7 +185,7 @@ impl Replayer<'_> {
     /// Returns the replies to the writes that can be replayed.
     fn attempt(&mut self, database: u64, writes: &[Write]) -> Result<Vec<Value>, Error> {
         let requests = writes.iter().filter_map(|write| Some(&write.step.as_ref()?.request));
-        let transactions = writes.iter().filter(|write| write.keys.len() > 1).count();
+        let transactions = writes.iter().filter(|write| write.keys().count() > 1).count();
         if transactions * WRITES_PER_TRANSACTION <= writes.len() {
             return self.target.attempt(database, requests);
         }
@@ -184,7 +202,7 @@ impl Replayer<'_> {
     fn track(
         &mut self,
         database: u64,
-        keys: &[Bytes],
+        write: &Write,
         outcome: Option<(&Step, &Value)>,
     ) -> Result<(), Error> {
         let is = |step: &Step, name: &[u8]| step.request[0].eq_ignore_ascii_case(name);
@@ -197,9 +215,9 @@ impl Replayer<'_> {
             None => true,
             Some((step, reply)) if !step.expected.is_met_by(reply) => true,
             Some((step, _)) if is(step, b"del") || is(step, b"unlink") => false,
-            Some(_) => keys.iter().any(|key| self.stale.contains(database, key)),
+            Some(_) => write.keys().any(|key| self.stale.contains(database, key)),
         };
-        for key in keys {
+        for key in &write.written {
             if are_stale {
                 self.stale.insert(database, key)
             } else {

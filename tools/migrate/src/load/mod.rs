@@ -8,6 +8,7 @@ mod worker;
 
 pub(crate) use piece::exceeds_limits;
 
+use std::collections::HashMap;
 use std::mem;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
@@ -20,6 +21,7 @@ use crate::client::Client;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::monitor::Monitor;
+use crate::source::scan::{Emit, read_libraries};
 use crate::threads::{join, root_cause};
 use piece::{BYTES_GOAL, Piece, REQUESTS_GOAL, Splitter};
 use worker::Worker;
@@ -50,6 +52,44 @@ impl Target {
         }
         Ok(())
     }
+
+    /// Checks that no library among what `source` emits would replace another one of the target, unless that is allowed.
+    pub(crate) fn check_libraries(
+        &self,
+        source: impl FnOnce(Emit<'_>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut own = HashMap::new();
+        if !self.replace {
+            read_libraries(&mut Client::lazy(&self.endpoint), &mut |event| {
+                if let Event::Library(code) = event {
+                    own.insert(library_name(&code), code);
+                }
+                Ok(())
+            })?;
+        }
+        source(&mut |event| {
+            let Event::Library(code) = event else { return Ok(()) };
+            let name = library_name(&code);
+            match own.get(&name) {
+                Some(other) if *other != code => {
+                    Err(Error::OtherLibrary { address: self.endpoint.address.clone(), name })
+                }
+                _ => Ok(()),
+            }
+        })
+    }
+}
+
+/// The first line of a library, such as `#!lua name=greetings`.
+fn shebang(code: &[u8]) -> String {
+    code.split(|byte| *byte == b'\n').next().unwrap_or_default().escape_ascii().to_string()
+}
+
+fn library_name(code: &[u8]) -> String {
+    let shebang = shebang(code);
+    let rest = shebang.to_ascii_lowercase().find("name=").map_or("", |at| &shebang[at + 5..]);
+    let mut words = rest.split(|sign: char| !sign.is_ascii_alphanumeric() && sign != '_');
+    words.find(|word| !word.is_empty()).unwrap_or_default().to_owned()
 }
 
 /// Writes what `source` passes to the loader, and returns when all of it is acknowledged. A key
@@ -103,8 +143,7 @@ impl Loader<'_> {
     fn load_library(&mut self, code: &Bytes) -> Result<(), Error> {
         match self.client.call(0, request!["FUNCTION", "LOAD", "REPLACE", code])? {
             Value::Error(reason) => {
-                let header = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
-                self.monitor.omit(format!("library \"{}\": {reason}", header.escape_ascii()));
+                self.monitor.omit(format!("library \"{}\": {reason}", shebang(code)));
             }
             _ => self.monitor.update(|progress| progress.libraries += 1),
         }

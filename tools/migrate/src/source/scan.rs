@@ -1,5 +1,6 @@
 //! Reads a server with ordinary commands: small keys whole and in pipelines, large ones in pages.
 
+use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -28,9 +29,29 @@ pub(crate) enum Form {
     Plain,
 }
 
-/// Emits all keys.
+/// Emits all keys, and how many the server hides from the user.
 pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result<(), Error> {
-    client.scan(|client, database, names| read_keys(client, database, names, form, emit))
+    let mut listed = BTreeMap::<u64, u64>::new();
+    client.scan(|client, database, names| {
+        *listed.entry(database).or_default() += names.len() as u64;
+        read_keys(client, database, names, form, emit)
+    })?;
+    if !may_hide_keys(client)? {
+        return Ok(());
+    }
+    for (database, listed) in listed {
+        let all = client.query(database, request!["DBSIZE"], reply::unsigned)?;
+        if let hidden @ 1.. = all.saturating_sub(listed) {
+            let what = format!("{hidden} keys of database {database} that the user may not see");
+            emit(Event::Unsupported(what))?;
+        }
+    }
+    Ok(())
+}
+
+/// Flin lists only the keys that the user's patterns match. A pattern that matches the empty name matches all others too.
+fn may_hide_keys(client: &mut Client) -> Result<bool, Error> {
+    Ok(client.is_flin()? && client.call(0, request!["TYPE", ""])?.is_error())
 }
 
 pub(crate) fn read_libraries(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {

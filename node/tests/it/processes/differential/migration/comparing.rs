@@ -103,6 +103,18 @@ async fn source_that_is_written_meanwhile_is_compared_as_it_was_read() {
 }
 
 #[tokio::test]
+async fn keys_that_the_source_deletes_meanwhile_count_as_changed() {
+    let (mut redis, flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.run("MSET a 1 b 2 c 3 | CONFIG SET rdb-key-save-delay 500000").await;
+    let migration = Migration::copy(&redis, flin.target(), Method::Snapshot);
+    redis.wait_for("INFO stats", "total_forks:1").await;
+    redis.run("DEL a b").await;
+    let notices = migration.result().await.unwrap();
+    let expected = "the source has changed since in 2 of its keys, such as key \"a\"";
+    assert!(matches!(&notices[..], [notice] if notice.contains(expected)), "{notices:?}");
+}
+
+#[tokio::test]
 async fn users_that_may_only_copy_are_told_what_is_not_compared() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET k v | ACL SETUSER copier on >secret +ping +info +psync +replconf").await;

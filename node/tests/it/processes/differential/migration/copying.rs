@@ -172,3 +172,61 @@ async fn pieces_whose_replies_are_lost_take_effect_once() {
     assert!(losses.load(Relaxed) >= 6);
     assert_eq!(flin.exported().await.content().await, redis.content().await);
 }
+
+#[tokio::test]
+async fn keys_that_the_exporting_user_does_not_see_are_counted() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut flin = Server::flin().await;
+    flin.run("MSET app:1 1 other 2 secret 3 | SELECT 4 | SET secret 4").await;
+    (flin.endpoint.user, flin.endpoint.password) = (Some("user".into()), Some("secret".into()));
+    let hidden = |keys, database| {
+        format!("not carried over: {keys} keys of database {database} that the user may not see")
+    };
+    for (rules, expected) in [
+        ("~app:*", vec![hidden(1, 4), hidden(2, 0)]),
+        ("~[^s]* -export", vec![hidden(1, 0), hidden(1, 4)]),
+        ("~?*", Vec::new()),
+        ("~* -export", Vec::new()),
+    ] {
+        flin.run(&format!("ACL SETUSER user reset on >secret +@all {rules}")).await;
+        let to_file = Migration::export(&flin, folder.path(), Flavor::Any, true).result().await;
+        assert_eq!(to_file.unwrap(), expected, "{rules}");
+        let redis = Server::redis("").await;
+        let to_server = Migration::copy(&flin, redis.target(), Method::Scan).result().await;
+        assert_eq!(to_server.unwrap(), expected, "{rules}");
+    }
+}
+
+#[tokio::test]
+async fn another_library_of_the_same_name_is_overwritten_only_with_replace() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut redis, mut flin) = tokio::join!(Server::redis_in(folder.path()), Server::flin());
+    redis.run("FUNCTION LOAD LIBRARY | SAVE").await;
+    let own = Bytes::from(LIBRARY.replace("return 1", "return 2"));
+    assert!(!flin.connection.ask(&request!["FUNCTION", "LOAD", own]).await.is_error());
+    for migration in [
+        Migration::import(folder.path(), flin.target()),
+        Migration::copy(&redis, flin.target(), Method::Snapshot),
+        Migration::copy(&flin, redis.target(), Method::Scan),
+    ] {
+        let error = migration.result().await.unwrap_err();
+        assert!(error.to_string().contains("already has another library greetings,"), "{error}");
+    }
+    assert_eq!(flin.run("FCALL hello 0").await, Value::Integer(2));
+
+    Migration::import(folder.path(), Target { replace: true, ..flin.target() }).complete().await;
+    assert_eq!(flin.run("FCALL hello 0").await, Value::Integer(1));
+    Migration::import(folder.path(), flin.target()).complete().await;
+}
+
+#[tokio::test]
+async fn large_elements_after_small_ones_are_copied_in_both_directions() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    redis.run("RPUSH list a b c | XADD log 1 f a | XADD log 2 f b | XADD log 3 f c").await;
+    for n in 4..=70 {
+        redis.run(&format!("RPUSH list x1050000 | XADD log {n} f x1050000")).await;
+    }
+    Migration::copy(&redis, flin.target(), Method::Snapshot).complete().await;
+    assert_eq!(flin.run("LLEN list").await, Value::Integer(70));
+    assert_eq!(flin.exported().await.run("DEBUG DIGEST").await, redis.run("DEBUG DIGEST").await);
+}

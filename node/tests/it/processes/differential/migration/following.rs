@@ -142,6 +142,20 @@ async fn flush_of_the_source_does_not_remove_other_keys() {
 }
 
 #[tokio::test]
+async fn keys_that_the_source_only_reads_are_not_removed_from_the_target() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    flin.run("SET b own | SADD own v | SELECT 2 | SET a own | SELECT 0").await;
+    redis.run("SET a 1").await;
+    let migration = Migration::follow(&redis, Target { replace: true, ..flin.target() }).await;
+    redis.run("COPY a b DB 2").await;
+    redis.run("SELECT 3 | SADD moved 2 | MOVE moved 0 | SELECT 0 | SDIFFSTORE d moved own").await;
+    migration.cut_over().await;
+    assert_eq!(flin.run("EXISTS b own").await, Value::Integer(2));
+    let copied = Value::Array(vec![Value::text("own"), Value::text("1")]);
+    assert_eq!(flin.run("SELECT 2 | MGET a b").await, copied);
+}
+
+#[tokio::test]
 async fn all_shards_of_a_redis_cluster_are_followed() {
     let shard = || Server::redis("--cluster-enabled yes");
     let (mut low, mut high, mut flin) = tokio::join!(shard(), shard(), Server::flin());
