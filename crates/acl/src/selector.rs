@@ -1,6 +1,7 @@
 //! A set of commands with the keys and channels that they may use.
 
 use bytes::Bytes;
+use flin_data::operation::SHARDS_MAX;
 use flin_data::read::{matches, matches_all_under};
 use flin_resp::commands::{Flag, Group};
 
@@ -143,8 +144,11 @@ impl Selector {
         if self.allows_all_keys() {
             return None;
         }
-        let has_shards =
-            matches!(command.command.group, Group::Queue | Group::Topic | Group::Stream);
+        // The commands of a script are checked in their turn.
+        let has_shards = matches!(
+            command.command.group,
+            Group::Queue | Group::Topic | Group::Stream | Group::Scripting
+        ) || matches!(command.name.as_str(), "exists" | "type" | "watch");
         let needs_read = returns_values(command, request);
         let is_allowed = |key: &[u8], usage| {
             let patterns = || self.keys.iter().filter(|pattern| pattern.read || !needs_read);
@@ -209,9 +213,11 @@ impl KeyPattern {
     }
 }
 
-/// `jobs` for `jobs[12]`.
+/// `jobs` for `jobs[12]`, but not for a number that no shard has, as in `jobs[2024]` or `jobs[012]`.
 pub(crate) fn without_shard(key: &[u8]) -> Option<&[u8]> {
     let key = key.strip_suffix(b"]")?;
-    let digits = key.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
-    key[..key.len() - digits].strip_suffix(b"[").filter(|_| digits > 0)
+    let bracket = key.iter().rposition(|byte| *byte == b'[')?;
+    let digits = str::from_utf8(&key[bracket + 1..]).ok()?;
+    let shard = digits.parse().ok().filter(|shard| *shard < SHARDS_MAX)?;
+    (u32::to_string(&shard) == digits).then(|| &key[..bracket])
 }

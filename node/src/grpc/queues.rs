@@ -140,7 +140,8 @@ impl<R: Requests> Queues for QueuesService<R> {
         let reservation = reservation_of(&request);
         let mut caller = Caller::of(&request)?;
         let TakeRequest { queue, count, visible_ms, wait_ms } = request.into_inner();
-        let needed = ["q.take".into(), queue.clone()];
+        let command = if visible_ms == Some(0) { "q.pop" } else { "q.take" };
+        let needed = [command.into(), queue.clone()];
         caller.check_request(&needed)?;
         let lease = QueueWrite::Lease { count: count.max(1), visible_ms };
         let wait = Duration::from_millis(wait_ms);

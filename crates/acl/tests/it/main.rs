@@ -54,6 +54,11 @@ fn name_of_a_queue_or_topic_covers_its_shards() {
         "q.take jobs[12], xrange jobs[0] - +, t.read streams jobs[1] 0",
         "get jobs[1], q.take jobs[], q.take jobs[a], q.take jobs1], q.take jobs2[1]",
     );
+    assert_rights(
+        "+@all ~jobs",
+        "xlen jobs[255], type jobs[0], exists jobs[0], watch jobs[0], eval script 1 jobs[0]",
+        "xlen jobs[256], xlen jobs[20240101], xlen jobs[01], xlen jobs[+1], del jobs[0]",
+    );
 }
 
 #[test]

@@ -8,8 +8,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_data::keys::prefix_end;
-use flin_data::operation::{KEY_BYTES_MAX, PairPage, Read, Reply};
+use flin_data::operation::{PairPage, Read, Reply};
 use flin_groups::routing::requests::{Operations, Requests};
 use flin_proto::keys::scan_response::Pair;
 use flin_proto::keys::{Consistency, ScanRequest, ScanResponse};
@@ -58,8 +57,8 @@ impl Range {
     }
 }
 
-/// The first page of `range` with pairs that `login` may `GET`, or the last page. The position of the next page is
-/// derived from such a pair, because any other would be the name of a forbidden key.
+/// The first page of the pairs in `range` that `login` may `GET`. Neither its length nor the position of the next page depends on
+/// other keys: a caller who varies the range could work out their names from that.
 pub(super) async fn readable_page<R: Requests>(
     keyspace: &Keyspace<'_, R>,
     mut range: Range,
@@ -68,27 +67,21 @@ pub(super) async fn readable_page<R: Requests>(
     if login.user().reads_all_under(b"") {
         return page(keyspace, &range).await;
     }
-    let limit = range.limit as usize;
+    let mut readable = Page::new(range.limit as usize);
+    // The pair after the last one is the position of the next page.
+    range.limit = LIMIT_MAX.min(range.limit + 1);
     loop {
-        let ScanResponse { mut pairs, next } = page(keyspace, &range).await?;
-        pairs.retain(|pair| login.allows(&["get".into(), pair.key.clone()]));
+        let ScanResponse { pairs, next } = page(keyspace, &range).await?;
+        let pairs =
+            pairs.into_iter().filter(|pair| login.allows(&["get".into(), pair.key.clone()]));
+        let pairs = pairs.map(|Pair { key, value }| (key, value)).collect();
+        readable.merge(PairPage { pairs, next: None });
         let ahead = next.as_deref().and_then(|next| login.user().next_visible(next));
-        if let Some(ahead) = ahead.filter(|_| pairs.is_empty()) {
-            (range.from, range.limit) = (Bytes::copy_from_slice(ahead), LIMIT_DEFAULT);
-            continue;
-        }
-        let has_more = ahead.is_some() || pairs.len() > limit;
-        pairs.truncate(limit);
-        let next = pairs.last().filter(|_| has_more).and_then(|last| successor(&last.key));
-        return Ok(ScanResponse { pairs, next });
+        let Some(ahead) = ahead.filter(|_| readable.horizon.is_none()) else {
+            return Ok(readable.into_response());
+        };
+        (range.from, range.limit) = (Bytes::copy_from_slice(ahead), LIMIT_DEFAULT);
     }
-}
-
-/// The smallest possible key after `key`.
-fn successor(key: &[u8]) -> Option<Bytes> {
-    let next =
-        if key.len() < KEY_BYTES_MAX { Some([key, b"\0"].concat()) } else { prefix_end(key) };
-    next.map(Bytes::from)
 }
 
 /// The first page of `range`.

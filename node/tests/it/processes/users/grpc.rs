@@ -98,6 +98,20 @@ async fn calls_on_several_keys_touch_only_those_of_their_user() {
 }
 
 #[tokio::test]
+async fn taking_messages_for_good_needs_the_right_to_pop() {
+    let (cluster, mut admin, _) = with_user("~jobs").await;
+    let mut queues = QueuesClient::new(cluster.channel(0));
+    for (command, allowed_ms, refused_ms) in [("q.take", None, Some(0)), ("q.pop", Some(0), None)] {
+        set_user(&mut admin, &format!("ada -@all +{command}")).await;
+        for (visible_ms, expected) in [(allowed_ms, Code::Ok), (refused_ms, Code::PermissionDenied)]
+        {
+            let take = TakeRequest { queue: "jobs".into(), visible_ms, ..Default::default() };
+            assert_eq!(code(queues.take(sent_by("ada", take)).await), expected, "{command}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn revocation_ends_waiting_calls_and_streams() {
     let (cluster, mut admin, _) = with_user("role:admin ~*").await;
     let mut queues = QueuesClient::new(cluster.channel(0));

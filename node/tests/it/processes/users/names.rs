@@ -73,6 +73,21 @@ async fn ordered_walks_are_complete_and_their_cursors_name_no_forbidden_key() {
 }
 
 #[tokio::test]
+async fn page_is_the_same_whether_its_range_ends_before_or_after_forbidden_keys() {
+    let (cluster, mut admin, _) = with_user("role:read ~[^s]*").await;
+    fill(&mut admin).await;
+    let mut keys = KeysClient::new(cluster.channel(0));
+    for (to, limit) in [("salary", 1), ("salary1\0", 1), ("salary2", 2), ("t", 1_500)] {
+        let request = ScanRequest { from: "a2".into(), to: to.into(), limit, ..Default::default() };
+        let page = keys.scan(sent_by("ada", request)).await.unwrap().into_inner();
+        assert_eq!((page.pairs.len(), page.next), (1, None), "{to}");
+    }
+    let request = ScanRequest { from: "a2".into(), limit: 2, ..Default::default() };
+    let page = keys.scan(sent_by("ada", request)).await.unwrap().into_inner();
+    assert_eq!(Vec::from_iter(page.pairs.into_iter().map(|pair| pair.key)), ["a2", "z:1"]);
+}
+
+#[tokio::test]
 async fn console_shows_slow_requests_and_refusals_without_forbidden_keys() {
     let cluster = Cluster::start(1, 1, &[("slowlog-threshold-ms", "0")]).await;
     let mut admin = connect(&cluster, 0).await;
