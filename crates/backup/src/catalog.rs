@@ -3,7 +3,8 @@
 use flin_storage::ids::ClusterId;
 
 use crate::error::{Error, Result};
-use crate::format::manifest::{EMBEDDED, Manifest};
+use crate::format::manifest::{CLOCK_SKEW_MS_MAX, EMBEDDED, Manifest};
+use crate::objects::checkpoints;
 use crate::parallel;
 use crate::repository::Repository;
 
@@ -78,15 +79,24 @@ impl Repository {
     /// Those of the store.
     pub fn restorable_until_ms(&self, backup: &Manifest) -> Result<u64> {
         let chunks = self.without_key(&backup.cluster_id, &backup.id).chunks()?;
-        Ok(chunks.iter().filter_map(|chunk| chunk.time_ms).fold(backup.time_ms, u64::max))
+        Ok(checkpoints(&chunks)
+            .into_iter()
+            .map(|(_, time_ms)| time_ms)
+            .fold(backup.time_ms, u64::max))
     }
 
     /// The newest of the selected backups that reaches `until`, and the time that this means.
     pub(crate) fn find(&self, selection: &Selection, until: Until) -> Result<(Manifest, u64)> {
         let Catalog { backups, mut unreadable } = self.list(selection)?;
         // It may be the newest, and an older one must not be taken for that.
-        if let Some(error) = unreadable.pop() {
-            return Err(error);
+        match unreadable.pop() {
+            Some(error) if selection.name.is_some() => return Err(error),
+            Some(error) => {
+                return Err(Error::Refused(format!(
+                    "{error}; it may be the newest: name the backup that you mean, or delete this one"
+                )));
+            }
+            None => {}
         }
         check_one_cluster(backups.iter().map(|backup| &backup.cluster_id))?;
         if !matches!(until, Until::Time(_)) {
@@ -113,9 +123,12 @@ impl Repository {
         let mut candidates = backups.iter().zip(ends);
         let latest = candidates.clone().max_by_key(|(_, end)| *end);
         let newest = candidates.next_back();
-        // An archiver with the old passphrase may finish a round after the first backup with a new one.
-        let is_useless =
-            latest != newest && latest.is_some_and(|(backup, _)| self.has_other_key(backup));
+        // A wrong clock may have dated the last round of a log. And an archiver with the old passphrase may finish a round after the
+        // first backup with a new one.
+        let is_useless = latest != newest
+            && latest.is_some_and(|(backup, end_ms)| {
+                end_ms > now_ms() + CLOCK_SKEW_MS_MAX || self.has_other_key(backup)
+            });
         Ok(if is_useless { newest } else { latest })
     }
 
@@ -166,10 +179,13 @@ impl Repository {
     }
 }
 
+fn now_ms() -> u64 {
+    jiff::Timestamp::now().as_millisecond().unsigned_abs()
+}
+
 /// Refuses to take a backup for the newest that is only dated so.
 fn check_order(backups: &[Manifest]) -> Result<()> {
-    let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
-    let Some(last) = backups.last().filter(|last| last.is_from_future(now_ms)) else {
+    let Some(last) = backups.last().filter(|last| last.is_from_future(now_ms())) else {
         return Ok(());
     };
     let later = backups.iter().rfind(|backup| backup.log_entries() > last.log_entries());

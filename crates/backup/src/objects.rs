@@ -8,7 +8,7 @@ use prost::Message;
 
 use crate::error::{Error, Result};
 use crate::format::key::Key;
-use crate::format::manifest::{Manifest, Snapshot};
+use crate::format::manifest::{CLOCK_SKEW_MS_MAX, Manifest, Snapshot};
 use crate::format::object;
 use crate::format::payload::{Checkpoint, Chunk, User, Users};
 use crate::parallel::{self, WORKERS};
@@ -48,6 +48,23 @@ impl ChunkName {
         let [sequence, writer, ref time @ ..] = numbers[..] else { return None };
         Some(ChunkName { sequence, writer, time_ms: time.first().copied() })
     }
+}
+
+/// The position and time of each checkpoint among `chunks`, without those that a wrong clock has dated ahead: the times jump forward
+/// to them, and back after them. Such a checkpoint lacks writes from before its date.
+pub(crate) fn checkpoints(chunks: &[ChunkName]) -> Vec<(usize, u64)> {
+    let jumps = |from_ms: u64, to_ms: u64| to_ms.saturating_sub(from_ms) > CLOCK_SKEW_MS_MAX;
+    let mut kept: Vec<(usize, u64)> = Vec::new();
+    for (position, chunk) in chunks.iter().enumerate() {
+        let Some(time_ms) = chunk.time_ms else { continue };
+        if let Some(before) = kept.iter().rposition(|(_, kept_ms)| !jumps(time_ms, *kept_ms))
+            && kept.get(before + 1).is_some_and(|(_, next_ms)| jumps(kept[before].1, *next_ms))
+        {
+            kept.truncate(before + 1);
+        }
+        kept.push((position, time_ms));
+    }
+    kept
 }
 
 pub(crate) fn part_path(snapshot: &Snapshot, number: u32) -> String {
@@ -138,10 +155,8 @@ impl<'a> Objects<'a> {
     ) -> Result<Checkpoint> {
         let incomplete = || self.incomplete();
         let chunks = self.chunks()?;
-        let last = chunks
-            .iter()
-            .position(|chunk| chunk.time_ms >= Some(time_ms))
-            .ok_or_else(incomplete)?;
+        let reaching = checkpoints(&chunks).into_iter().find(|(_, until_ms)| *until_ms >= time_ms);
+        let (last, _) = reaching.ok_or_else(incomplete)?;
         let mut reached: Vec<u64> =
             manifest.snapshots.iter().map(|snapshot| snapshot.index).collect();
         let mut checkpoint = None;

@@ -5,6 +5,7 @@
 //!
 //! - the newest backup that is intact, and the newest that can be restored with the key at hand;
 //! - the same two among the backups that have keys, because those of an emptied cluster are intact too;
+//! - if none has keys, the one with the most entries in its archived log, which may be the only copy of the data;
 //! - the backup that has come furthest in the log, and the one that was just made, because clocks can be wrong.
 
 use std::collections::BTreeMap;
@@ -146,9 +147,24 @@ impl Repository {
                 "nothing was deleted, because each backup is damaged or has another key: `flin backup verify NAME` says which".into(),
             ));
         }
-        let with_keys = [newest(Integrity::Intact, 1)?, newest(Integrity::Restorable, 1)?];
+        let with_keys = match [newest(Integrity::Intact, 1)?, newest(Integrity::Restorable, 1)?] {
+            [None, None] => [self.with_longest_log(backups)?, None],
+            found => found,
+        };
         let furthest = backups.iter().max_by_key(|backup| backup.log_entries());
         Ok([intact, restorable, furthest, created].into_iter().chain(with_keys).flatten().collect())
+    }
+
+    /// Of the backups with an archived log, the one after which most was written until the next.
+    fn with_longest_log<'a>(&self, backups: &'a [Manifest]) -> Result<Option<&'a Manifest>> {
+        let mut archived = Vec::new();
+        for (backup, next) in backups.iter().zip(backups.iter().skip(1)) {
+            let entries = next.log_entries().saturating_sub(backup.log_entries());
+            if entries > 0 && self.restorable_until_ms(backup)? > backup.time_ms {
+                archived.push((entries, backup));
+            }
+        }
+        Ok(archived.into_iter().max_by_key(|(entries, _)| *entries).map(|(_, backup)| backup))
     }
 
     fn delete_backup(&self, cluster_id: &str, name: &str) -> Result<()> {

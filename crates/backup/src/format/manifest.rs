@@ -16,7 +16,7 @@ const FORMAT: u32 = 1;
 /// In place of a cluster id, for an embedded database.
 pub(crate) const EMBEDDED: &str = "embedded";
 /// How far clocks may differ before one of them counts as wrong.
-const CLOCK_SKEW_MS_MAX: u64 = 5 * 60_000;
+pub(crate) const CLOCK_SKEW_MS_MAX: u64 = 5 * 60_000;
 
 /// A complete backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

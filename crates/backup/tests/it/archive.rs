@@ -9,6 +9,7 @@ use crate::store::MemoryStore;
 
 const OLD_KEY: Option<&str> = Some("the old passphrase");
 const NEW_KEY: Option<&str> = Some("the new passphrase");
+const YEAR_3000_MS: u64 = 32_503_680_000_000;
 
 fn no_gap(reason: &Error) {
     panic!("{reason}");
@@ -153,7 +154,6 @@ fn archived_time_is_restorable_although_the_backup_has_a_clock_that_is_ahead() {
 
 #[test]
 fn backup_from_the_future_is_not_taken_for_the_newest() {
-    const YEAR_3000_MS: u64 = 32_503_680_000_000;
     let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
     repository.create(source.at(YEAR_3000_MS), Some("future")).unwrap();
     source.at(10).write(Write::set("a", "1"));
@@ -162,6 +162,48 @@ fn backup_from_the_future_is_not_taken_for_the_newest() {
         let error = Cluster::new(1).restore_from(&repository, until).unwrap_err();
         assert!(error.to_string().contains("present has later writes"), "{error}");
     }
+}
+
+#[test]
+fn rounds_with_a_clock_that_is_ahead_hide_no_later_writes() {
+    for wrong_ms in [86_400_000, YEAR_3000_MS] {
+        let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+        repository.create(source.at(10), None).unwrap();
+        let mut archiver = Archiver::new(&repository, &source);
+        for (key, written_ms, round_ms) in
+            [("a", 20, wrong_ms), ("b", 30, wrong_ms + 9), ("c", 40, 45)]
+        {
+            source.at(written_ms).write(Write::set(key, "1"));
+            source.at(round_ms);
+            archiver.round(no_gap).unwrap();
+        }
+        assert_eq!([25, 35, 45].map(|time| keys_at(&repository, time)), ["a", "ab", "abc"]);
+        assert_eq!(Cluster::restored(&repository, Until::Latest).existing("abc"), "abc");
+    }
+}
+
+#[test]
+fn round_with_a_clock_that_is_behind_takes_nothing_back() {
+    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    repository.create(source.at(10), None).unwrap();
+    let mut archiver = Archiver::new(&repository, &source);
+    for (key, time_ms) in [("a", 250_000), ("b", 500_000), ("c", 750_000)] {
+        source.at(time_ms).write(Write::set(key, "1"));
+        archiver.round(no_gap).unwrap();
+    }
+    source.at(20);
+    archiver.round(no_gap).unwrap();
+    assert_eq!(Cluster::restored(&repository, Until::Latest).existing("abc"), "abc");
+}
+
+#[test]
+fn log_that_ends_in_the_future_is_not_taken_for_the_latest() {
+    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    repository.create(source.at(10), None).unwrap();
+    Archiver::new(&repository, source.at(YEAR_3000_MS)).round(no_gap).unwrap();
+    source.at(20).write(Write::set("a", "1"));
+    repository.create(&source, None).unwrap();
+    assert_eq!(Cluster::restored(&repository, Until::Latest).existing("a"), "a");
 }
 
 #[test]

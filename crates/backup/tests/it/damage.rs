@@ -81,4 +81,5 @@ fn newer_format_is_named_and_no_older_backup_is_taken_for_the_newest() {
     let cluster = store.list("").unwrap().remove(0);
     store.put(&format!("{cluster}/next.json"), r#"{"format": 2}"#.into()).unwrap();
     assert!(failure(&store, None).to_string().contains("has format 2: use a newer version"));
+    assert!(failure(&store, None).to_string().contains("name the backup that you mean"));
 }

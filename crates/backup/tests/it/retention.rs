@@ -1,7 +1,7 @@
 //! What pruning deletes, and what it never does.
 
 use bytes::Bytes;
-use flin_backup::{Created, Retention, Selection, Store};
+use flin_backup::{Archiver, Created, Retention, Selection, Store};
 use flin_data::operation::Write;
 use flin_storage::ids::PartitionId;
 
@@ -175,4 +175,17 @@ fn new_backup_stays_and_shortens_no_window_whatever_the_clocks_say() {
     let window = Retention { count: 0, window_ms: Some(DAY_MS), now_ms: WEEK_MS };
     assert_eq!(repository.prune_after(&created, window).unwrap(), [""; 0]);
     assert_eq!(repository.prune_after(&created, KEEP_ONE).unwrap(), ["20"]);
+}
+
+#[test]
+fn backup_of_an_empty_cluster_stays_if_its_log_has_the_only_copy_of_the_data() {
+    let fixture = Fixture { source: Cluster::new(1), store: MemoryStore::default() };
+    let (source, repository) = (&fixture.source, fixture.store.open(None));
+    for (time_ms, keys) in [(10, &["a", "b"][..]), (20, &[]), (30, &[])] {
+        fixture.create(time_ms, None);
+        keys.iter().for_each(|key| _ = source.write(Write::set(*key, "1")));
+        source.at(time_ms + 1).write_to(PartitionId(0), Write::Flush);
+        Archiver::new(&repository, source).round(|gap| panic!("{gap}")).unwrap();
+    }
+    assert_eq!(fixture.prune(None), ["20"]);
 }
