@@ -23,7 +23,7 @@ const CONTAINER_FIELDS: [(&str, &str); 4] = [
 ];
 /// The variables that choose cluster, store and passphrase. With others than those of the spec,
 /// the status would describe backups that a restore does not find.
-const VARIABLES: [&str; 10] = [
+const VARIABLES: [&str; 12] = [
     "FLIN_ADDRESS",
     "FLIN_USER",
     "FLIN_PASSWORD",
@@ -33,7 +33,9 @@ const VARIABLES: [&str; 10] = [
     "FLIN_BACKUP_KEY",
     "FLIN_BACKUP_SCRATCH",
     "FLIN_BACKUP_RESULT_FILE",
+    "AWS_ENDPOINT",
     "AWS_ENDPOINT_URL",
+    "AWS_ENDPOINT_URL_S3",
 ];
 const VOLUMES: [&str; 3] = ["backups", "scratch", "credentials"];
 const DIRECTORIES: [&str; 3] = [DIRECTORY_STORE, DIRECTORY_SCRATCH, "/etc/flin/credentials"];

@@ -8,6 +8,7 @@ use k8s_openapi::api::batch::v1::{
 use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
 use kube::core::ObjectMeta;
 use kube::{Client, ResourceExt};
+use serde_json::Value;
 
 use super::output;
 use super::pod::{CONTAINER, is_owned_by};
@@ -146,6 +147,9 @@ fn succeeded(job: &Job, pod: Option<&Pod>) -> TransferStatus {
         }
         None => format!("Job {} is complete; its pod with the result is gone", job.name_any()),
     };
+    let result = pod.and_then(output::result::<Value>).unwrap_or_default();
+    let prune_error = result["prune_error"].as_str();
+    message.extend(prune_error.map(|error| format!("; old backups were not deleted: {error}")));
     let problem = pod.and_then(output::lingering_sidecar).map(|sidecar| {
         format!(
             "the sidecar {sidecar} did not end, so the Job is deleted: turn off its injection \

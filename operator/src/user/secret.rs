@@ -4,6 +4,7 @@
 use flin_crds::{FlinUser, PasswordSecretKey, names, reason};
 use flin_tls::CA_FILE;
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::jiff::Timestamp;
 use kube::core::ObjectMeta;
 use kube::{Client, Resource, ResourceExt};
@@ -82,6 +83,11 @@ fn metadata(user: &FlinUser) -> ObjectMeta {
 /// The passwords in the Secret of `user`. One that was set by hand begins a rotation, unless the password has
 /// another source.
 pub(super) fn passwords(user: &FlinUser, secret: &Secret, now: Timestamp) -> Option<Passwords> {
+    // The Secret of a deleted FlinUser of this name stays until the garbage collector finds it.
+    let is_owner = |owner: &OwnerReference| Some(&owner.uid) == user.metadata.uid.as_ref();
+    if !secret.owner_references().is_empty() && !secret.owner_references().iter().any(is_owner) {
+        return None;
+    }
     let (password, spec) = (text(secret, PASSWORD_KEY)?, &user.spec.password);
     let stored = text(secret, ROTATION_KEY).and_then(|json| serde_json::from_str(json).ok());
     let mut passwords =

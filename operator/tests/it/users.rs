@@ -310,6 +310,18 @@ async fn resource_that_cannot_be_applied_ends_the_user_of_its_predecessor() {
 }
 
 #[tokio::test]
+async fn resource_that_is_created_again_does_not_inherit_the_password_of_its_predecessor() {
+    let test = TestUser::ready().await;
+    let leaked = test.password();
+    test.cluster.api.change(&secret_path("shop"), |secret| {
+        secret["metadata"]["ownerReferences"][0]["uid"] = json!("that of the predecessor");
+    });
+    assert_eq!(test.pass().await, "Settled");
+    assert_ne!(test.password(), leaked);
+    assert_eq!(test.stored().passwords, [test.password()]);
+}
+
+#[tokio::test]
 async fn resource_that_was_never_applied_leaves_an_unmanaged_user_of_its_name() {
     let test = TestUser::new().await;
     test.put_user("");

@@ -80,6 +80,7 @@ async fn template_that_would_break_the_backup_is_refused_with_its_field() {
         (json!({"tolerance": []}), "tolerance is not a field"),
         (flin("args", json!(["list"])), "args cannot"),
         (flin("env", json!([{"name": "FLIN_BACKUP_STORE", "value": "/tmp"}])), "env[FLIN_BACKUP"),
+        (flin("env", json!([{"name": "AWS_ENDPOINT_URL_S3", "value": "x"}])), "env[AWS_ENDPOINT"),
         (flin("volumeMounts", json!([{"name": "x", "mountPath": "/backups/a"}])), "[/backups/a]"),
     ] {
         create_with_template(&test, &json!({"spec": pod}));

@@ -39,6 +39,19 @@ async fn backup_waits_for_its_cluster_shows_progress_and_runs_once() {
 }
 
 #[tokio::test]
+async fn status_says_why_old_backups_were_not_deleted() {
+    let test = TestCluster::new().with_backups().await;
+    create(&test, store());
+    pass(&test).await;
+    let mut result = result("2026-03-01T03:00:00.250Z");
+    result["prune_error"] = json!("AccessDenied");
+    test.end_job(0, &result);
+    let status = pass(&test).await;
+    assert_eq!(status.phase, Succeeded);
+    assert!(status.message.ends_with("old backups were not deleted: AccessDenied"), "{status:?}");
+}
+
+#[tokio::test]
 async fn status_says_why_a_backup_does_not_start_or_has_failed() {
     let test = TestCluster::new().with_backups().await;
     create(&test, store());
