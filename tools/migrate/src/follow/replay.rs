@@ -125,9 +125,13 @@ impl Replayer<'_> {
                     let chosen = all.filter(|(_, key_use)| key_use.writes() == are_written);
                     chosen.map(|(at, _)| request[at].clone()).collect()
                 };
-                let (written, read) = (keys(true), keys(false));
+                let (mut written, mut read) = (keys(true), keys(false));
+                // A step that only reads checks the keys of the next one, which are stale if it fails.
+                if written.is_empty() {
+                    written = mem::take(&mut read);
+                }
                 // A write without keys, such as `CLUSTER FLUSHSLOT`, can change any.
-                if written.is_empty() && read.is_empty() {
+                if written.is_empty() {
                     return Err(not_replayable(request));
                 }
                 let other = other_database(&command, request)?;
