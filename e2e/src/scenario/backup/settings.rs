@@ -109,7 +109,10 @@ async fn change_in_turn(
     let operator_password = change_operator_password(namespace);
     await_backup_after(schedule, "a new password of the operator", operator_password).await?;
 
-    let store = schedule.change(json!({"store": new_store}));
+    // A merge patch keeps the fields that it does not name.
+    let mut store = new_store.clone();
+    store["volume"] = Value::Null;
+    let store = schedule.change(json!({"store": store}));
     await_backup_after(schedule, "a new store", store).await?;
 
     let passphrase = json!({"passphrase": "the passphrase that restores"});
