@@ -1,6 +1,7 @@
 //! The machines of the kind cluster, which are containers: stopped and started as with a power switch.
 
 use std::net::IpAddr;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -177,6 +178,15 @@ impl Machine {
     /// When one fails.
     pub(super) async fn run(&self, script: &str) -> Result<()> {
         docker(&["exec", &self.name, "sh", "-ec", script]).await
+    }
+
+    /// Copies a file into a `folder` of the machine.
+    ///
+    /// # Errors
+    /// When Docker does not.
+    pub(super) async fn upload(&self, file: &Path, folder: &str) -> Result<()> {
+        let target = format!("{}:{folder}/", self.name);
+        docker(&["cp", "--follow-link", &file.to_string_lossy(), &target]).await
     }
 
     /// Whether a pod runs here.

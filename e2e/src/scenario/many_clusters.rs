@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
+use kube::api::ListParams;
 use serde_json::json;
 
 use crate::harness::{
@@ -24,6 +26,10 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let limit = format!("resources.limits.memory={MEMORY_MIB_MAX}Mi");
         release.install(CHART, &["operatorClass=many", "log.level=warn", &limit]).await?;
         create_clusters(namespace).await?;
+        // This takes minutes, and a test without output counts as stuck.
+        println!("        the operator has created the objects of {CLUSTERS} clusters");
+        await_claims(namespace).await?;
+        println!("        Kubernetes has created their volume claims");
         measure(&release).await
     };
     with_namespace(kubernetes, "e2e-many-clusters", scenario).await
@@ -43,6 +49,17 @@ async fn create_clusters(namespace: &TestNamespace) -> Result<()> {
     await_condition("every cluster has a status", TIMEOUT, async || {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let count = Release(namespace).metrics().await?.matches(r#"condition="Available""#).count();
+        Ok(Poll::when(count as u64 == CLUSTERS, count.to_string()))
+    })
+    .await
+}
+
+/// Kubernetes creates a few claims a second, and each causes a pass that reads everything. The clusters are at rest only after that.
+async fn await_claims(namespace: &TestNamespace) -> Result<()> {
+    await_condition("every cluster has its volume claim", TIMEOUT, async || {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let claims = namespace.api::<PersistentVolumeClaim>();
+        let count = claims.list_metadata(&ListParams::default()).await?.items.len();
         Ok(Poll::when(count as u64 == CLUSTERS, count.to_string()))
     })
     .await

@@ -25,8 +25,8 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 const PASSWORD_TIMEOUT: Duration = Duration::from_secs(150);
 
 pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    let mut s3 = S3Server::new(kubernetes).await?;
-    with_namespace(kubernetes, "e2e-backup-settings", async |namespace| {
+    let s3 = S3Server::new(kubernetes).await?;
+    let result = with_namespace(kubernetes, "e2e-backup-settings", async |namespace| {
         let old_store = encrypted(create_store(namespace, "old").await?);
         let new_store = encrypted(json!({"s3": s3.store(S3_SECRET), "path": "flin"}));
         let passphrase = json!({"passphrase": "the passphrase that leaked"});
@@ -39,7 +39,7 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         let mut session = Session::open_as(&cluster, &cluster.user().credentials().await?).await?;
         let is_done = Cell::new(false);
         let changes = async {
-            change_in_turn(&cluster, &schedule, &old_store, &new_store, &mut s3).await?;
+            change_in_turn(&cluster, &schedule, &old_store, &new_store, &s3).await?;
             is_done.set(true);
             anyhow::Ok(())
         };
@@ -58,7 +58,9 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         Session::open(&cluster).await?.compare(&written, &expected).await?;
         Ok(format!("{written}, restored after new passwords, store, passphrase and keys"))
     })
-    .await
+    .await;
+    let removed = s3.remove().await;
+    result.and_then(|summary| removed.map(|()| summary))
 }
 
 /// One node, on which an old password ends after two seconds instead of ten minutes.
@@ -92,7 +94,7 @@ async fn change_in_turn(
     schedule: &Resource,
     old_store: &Value,
     new_store: &Value,
-    s3: &mut S3Server,
+    s3: &S3Server,
 ) -> Result<()> {
     let namespace = &cluster.namespace;
     let spec = json!({
