@@ -1,14 +1,16 @@
 //! The content of an entry of the replicated log, and the form in which it is applied.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
-use crate::codec::{Decoder, Malformed, put_all, put_varint};
+use crate::codec::{Decoder, Malformed, Wire, put_varint};
 use crate::operation::Write;
 use flin_storage::ids::{LogIndex, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
 /// The version of the envelope that this build writes and reads.
 const VERSION: u8 = 1;
+/// The version, and two numbers: the timestamp, and how many writes follow.
+const HEAD_BYTES_MAX: usize = 21;
 
 /// One entry of a partition's log: the writes of any number of clients, applied in order at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,12 +24,10 @@ pub struct Command {
 impl Command {
     /// The binary form.
     pub fn encode(&self) -> Bytes {
-        let size: usize = self.writes.iter().map(Write::size_bytes).sum();
-        let mut out = Vec::with_capacity(24 + size);
-        out.push(VERSION);
-        put_varint(&mut out, self.stamp.0);
-        put_all(&mut out, &self.writes, 0);
-        Bytes::from(out)
+        let mut encoder = CommandEncoder::default();
+        encoder.reserve(self.writes.iter().map(Write::size_bytes).sum());
+        self.writes.iter().for_each(|write| encoder.push(write));
+        encoder.finish(self.stamp)
     }
 
     /// The inverse of [`Command::encode`]; keys and values share the memory of `bytes`.
@@ -42,6 +42,65 @@ impl Command {
         let writes = input.list(0)?;
         input.end()?;
         Ok(Command { stamp, writes })
+    }
+}
+
+/// Encodes a [`Command`] write by write.
+#[derive(Clone, Default)]
+pub(crate) struct CommandEncoder {
+    /// Room for the head, then the writes.
+    out: Vec<u8>,
+    count: u64,
+}
+
+/// How far a [`CommandEncoder`] had got.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct EncoderPosition {
+    bytes: usize,
+    count: u64,
+}
+
+impl CommandEncoder {
+    /// Makes room for writes of so many bytes.
+    pub fn reserve(&mut self, bytes: usize) {
+        if self.out.is_empty() {
+            self.out.reserve(HEAD_BYTES_MAX + bytes);
+            self.out.resize(HEAD_BYTES_MAX, 0);
+        }
+        self.out.reserve(bytes);
+    }
+
+    pub fn push(&mut self, write: &Write) {
+        self.reserve(0);
+        write.put(&mut self.out, 1);
+        self.count += 1;
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        self.out.len()
+    }
+
+    pub fn position(&self) -> EncoderPosition {
+        EncoderPosition { bytes: self.out.len(), count: self.count }
+    }
+
+    /// Removes the writes after `position`.
+    pub fn truncate(&mut self, position: EncoderPosition) {
+        self.out.truncate(position.bytes);
+        self.count = position.count;
+    }
+
+    pub fn finish(mut self, stamp: Timestamp) -> Bytes {
+        self.reserve(0);
+        let mut head = Vec::with_capacity(HEAD_BYTES_MAX);
+        head.push(VERSION);
+        put_varint(&mut head, stamp.0);
+        put_varint(&mut head, self.count);
+        let start = HEAD_BYTES_MAX - head.len();
+        self.out[start..HEAD_BYTES_MAX].copy_from_slice(&head);
+        let mut bytes = Bytes::from(self.out);
+        bytes.advance(start);
+        bytes
     }
 }
 

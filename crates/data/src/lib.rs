@@ -16,6 +16,7 @@ pub mod command;
 pub mod database;
 pub mod event;
 mod glob;
+mod key_map;
 pub mod keys;
 mod limits;
 mod list;

@@ -4,7 +4,7 @@
 //! - [`log::SharedLog`] implements [`flin_storage::log::Log`] over segment files on a [`disk::Disk`].
 //! - [`memory::MemoryEngine`] and, with the feature `rocksdb`, `rocks::RocksEngine` implement
 //!   [`flin_storage::engine::Engine`].
-//! - [`record_cache::CachedEngine`] caches user records in front of either.
+//! - [`table::Table`] keeps recent writes and hot records in memory, in front of either.
 //! - [`data_dir::DataDir`] makes sure that the directory belongs to this node and that no other
 //!   process uses it.
 //!
@@ -17,7 +17,6 @@ pub mod data_dir;
 pub mod disk;
 pub mod log;
 pub mod memory;
-pub mod memtable;
-pub mod record_cache;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+pub mod table;

@@ -10,7 +10,7 @@ use flin_data::operation::{Condition, Read, Reply, Write};
 use flin_engine::disk::{Crash, MemoryDisk};
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memory::MemoryEngine;
-use flin_engine::memtable::MemtableEngine;
+use flin_engine::table::{Table, TableOptions};
 use flin_storage::engine::Reader as _;
 use flin_storage::ids::Timestamp;
 use proptest::prelude::*;
@@ -26,8 +26,8 @@ use crate::options::Durability::{self, Fsync, Relaxed};
 struct Machine {
     disk: MemoryDisk,
     engine: MemoryEngine,
-    /// The size at which the engine gets what is in the memtable; with 0 it gets each write at once.
-    table_bytes_max: usize,
+    /// The size at which the engine gets the dirty rows; with 0 it gets each write at once.
+    dirty_bytes_max: usize,
     clock_ms: Arc<AtomicU64>,
 }
 
@@ -47,7 +47,10 @@ impl Machine {
         }
         let clock_ms = self.clock_ms.clone();
         let dependencies = Dependencies {
-            engine: Box::new(MemtableEngine::new(self.engine.clone(), self.table_bytes_max)),
+            engine: Box::new(Table::new(
+                self.engine.clone(),
+                TableOptions { dirty_bytes: self.dirty_bytes_max, cache_bytes: 1 << 16 },
+            )),
             log: Box::new(log),
             clock: Clock::from(move || Timestamp(clock_ms.load(Ordering::Relaxed))),
             directory: None,
@@ -82,7 +85,7 @@ fn numbers(database: &Database) -> u64 {
 struct Run {
     /// Changes of the disk until the power fails.
     operations: u64,
-    table_bytes_max: usize,
+    dirty_bytes_max: usize,
     /// After how many writes the log is truncated, and after how many it is synced.
     truncate_every: u64,
     sync_every: u64,
@@ -91,9 +94,9 @@ struct Run {
 
 fn runs() -> impl Strategy<Value = Vec<Run>> {
     let run = (0..120_u64, 0..5_000_usize, 1..40_u64, 1..40_u64, any::<u64>());
-    let run = run.prop_map(|(operations, table_bytes_max, truncate_every, sync_every, seed)| Run {
+    let run = run.prop_map(|(operations, dirty_bytes_max, truncate_every, sync_every, seed)| Run {
         operations,
-        table_bytes_max,
+        dirty_bytes_max,
         truncate_every,
         sync_every,
         seed,
@@ -106,7 +109,7 @@ fn crash_repeatedly(durability: Durability, runs: Vec<Run>) {
     let mut machine = Machine::default();
     let mut there = 0;
     for run in runs {
-        machine.table_bytes_max = run.table_bytes_max;
+        machine.dirty_bytes_max = run.dirty_bytes_max;
         let (mut durable, mut next) = (there, there);
         machine.disk.power_off_after(run.operations);
         // The power may fail before the database is open.

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use flin_engine::data_dir::EmbeddedDir;
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::memtable::{MemtableEngine, TABLE_BYTES};
-use flin_engine::record_cache::CachedEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
+use flin_engine::table::{DIRTY_BYTES, Table, TableOptions};
 
 use crate::clock::Clock;
 use crate::database::{self, Database, Dependencies};
@@ -67,8 +66,9 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies> {
     let cache_bytes = options.cache_bytes / 2;
     let rocks_options = RocksOptions { block_cache_bytes: cache_bytes, ..RocksOptions::default() };
     let engine = RocksEngine::open(directory.state_dir(), rocks_options);
-    let engine = CachedEngine::new(engine.map_err(Error::unusable)?, cache_bytes);
-    let engine = MemtableEngine::with_flusher(engine, TABLE_BYTES).map_err(Error::unusable)?;
+    let table_options = TableOptions { dirty_bytes: DIRTY_BYTES, cache_bytes };
+    let engine = Table::with_flusher(engine.map_err(Error::unusable)?, table_options);
+    let engine = engine.map_err(Error::unusable)?;
     Ok(Dependencies {
         engine: Box::new(engine),
         log: Box::new(log),

@@ -27,7 +27,7 @@ pub struct Dependencies {
     pub outbox: Box<dyn Outbox>,
     /// What this node knows of leaders, members and peers.
     pub cluster_view: Arc<ClusterView>,
-    /// The metrics of worker and applier.
+    /// The metrics of worker and executor.
     pub metrics: RaftMetrics,
     /// The length of ticks, and the timeouts in ticks.
     pub timing: Timing,
@@ -35,10 +35,10 @@ pub struct Dependencies {
     pub lease_reads: bool,
     /// The most bytes of large values that may be in memory between the engine and the clients that read them.
     pub answer_bytes_max: u64,
-    /// The most bytes of large writes that are proposed and not applied yet: each is in memory several times
+    /// The most bytes of large writes that are executed and not committed yet: each is in memory several times
     /// meanwhile.
     pub write_bytes_max: u64,
-    /// The bytes of entries that may wait for the applier before the node takes no new ones.
+    /// The bytes of entries that may wait for the executor before the node takes no new ones.
     pub apply_bytes_max: u64,
     /// Limits the old entries that all leaders of the node have in flight to followers.
     pub catch_up_window: CatchUpWindow,

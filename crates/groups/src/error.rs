@@ -33,9 +33,9 @@ pub enum Fatal {
     /// A replica could not be restored or created.
     #[error("host a group")]
     Host(#[from] HostError),
-    /// The applier stopped first; its own result has the cause.
-    #[error("the applier ended")]
-    ApplierGone,
+    /// The executor stopped first; its own result has the cause.
+    #[error("the executor ended")]
+    ExecutorGone,
     /// A committed entry cannot be read: a newer version wrote it, or it is damaged.
     #[error("entry {index} of group {group} cannot be applied: {what}")]
     Entry {

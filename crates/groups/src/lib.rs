@@ -1,20 +1,21 @@
 //! All raft groups of a node: the meta group, and one for each partition that has a replica here.
 //!
-//! Two threads run them. The **raft worker** ([`raft::worker`]) owns the replicas and the log. The **applier**
-//! ([`apply::applier`]) owns the state machines. A write takes this way:
+//! The **raft worker** ([`raft::worker`]) is a thread that owns the replicas and the log. Each **executor** ([`executor`]) is a
+//! thread that owns the state machines of some groups. A write takes this way:
 //!
 //! ```text
-//! router -> mailbox -> worker: propose, replicate, persist -> apply queue -> applier: engine, reply
+//! router -> executor: run it -> worker: propose, replicate, persist -> executor: engine, reply
 //! ```
 //!
-//! A read that holds a lease is answered on the thread of its connection ([`read::lease`]), any other by the applier.
+//! A read that holds a lease is answered on the thread of its connection ([`read::lease`]), any other by the executor.
 //!
 //! What must never happen, and which module prevents it:
 //!
 //! | never | because |
 //! |---|---|
 //! | an acknowledgement or vote before it is durable | [`raft::round`] sends both after the sync |
-//! | effects of an entry without its index, or the index without the effects | [`apply::applier`] writes both in one batch |
+//! | effects of an entry without its index, or the index without the effects | [`executor`] writes both in one batch |
+//! | a reply, event or read that rests on an uncommitted write | [`executor`] holds them until the commit |
 //! | "not done" for a write that may be done | [`raft::pending`] decides by the entry's index and term |
 //! | a removed replica that comes back | [`membership::removal`] writes a tombstone before it deletes the state |
 //! | a stale read from a deposed leader | [`read::lease`] ends before another leader can be elected |
@@ -24,10 +25,10 @@
 //!
 //! [`Stepper`] runs the same code on one thread for simulations.
 
-pub mod apply;
 pub mod clock;
 mod dependencies;
 mod error;
+pub mod executor;
 mod mailbox;
 pub mod membership;
 pub mod metrics;
@@ -39,11 +40,12 @@ pub mod snapshot;
 pub mod transaction;
 mod wait;
 
-pub use apply::event_sink::EventSink;
 pub use dependencies::{Blocking, Dependencies, Outbox, Timing};
 pub use error::{Fatal, HostError};
+pub use executor::event_sink::EventSink;
 pub use flin_replica::CatchUpWindow;
 pub use mailbox::{Groups, INPUTS_MAX, Input, Mailbox};
 pub use membership::build::Build;
-pub use raft_store::{RaftStore, Stepper};
+pub use raft_store::{RaftLoop, RaftStore, Stepper};
 pub use read::freshness::STALENESS_MAX;
+pub use routing::requests::Job;

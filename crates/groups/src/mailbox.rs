@@ -1,4 +1,4 @@
-//! What can be said to the raft worker, and the handle to say it with.
+//! What can be said to the raft worker and the executors, and the handle to say it with.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -12,11 +12,13 @@ use flin_data::operation::{QueueWrite, Read, Refusal, Reply, WaitFor, Write};
 use flin_meta::{Change, ClusterState};
 use flin_replica::Message;
 use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
-use crate::apply::change_feed::ChangeFeeds;
-use crate::apply::event_sink::EventSink;
 use crate::clock::within;
+use crate::executor::change_feed::ChangeFeeds;
+use crate::executor::event_sink::EventSink;
+use crate::executor::queue::Executors;
+use crate::executor::task::Request;
 use crate::read::lease::Leases;
 use crate::routing::completion::{Completion, ReplySender, completion};
 use crate::routing::requests::{BatchResult, Operations, RequestError};
@@ -30,18 +32,16 @@ pub const INPUTS_MAX: usize = 16_384;
 pub enum Input {
     /// Raft messages of one peer, in order.
     Messages(Vec<Message>),
-    /// The batches of one pipeline.
+    /// The reads of one pipeline.
     Batches(Vec<Input>),
-    /// A run of writes of one partition.
-    Write { group: GroupId, writes: Vec<Write>, answer: ReplySender },
     /// A run of reads of one partition.
     Read { group: GroupId, reads: Vec<Read>, answer: ReplySender },
     /// A run of reads that a replica may answer which does not lead; dropped if it cannot.
     ReadReplica { group: GroupId, reads: Vec<Read>, answer: ReplySender },
     /// A change of the meta state.
     Change { change: Change, answer: oneshot::Sender<Result<(), RequestError>> },
-    /// The applier has done something that the worker should hear of now, and not only with whatever comes next.
-    Applied,
+    /// An executor has done something that the worker should hear of now, and not only with whatever comes next.
+    Progress,
     /// The content of a snapshot is staged; raft decides whether it is wanted.
     Staged { message: Message, done: oneshot::Sender<()> },
     /// A snapshot reached a follower, or did not.
@@ -69,14 +69,15 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    /// An empty mailbox with room for [`INPUTS_MAX`].
-    #[expect(clippy::new_without_default, reason = "it is not a value")]
-    pub fn new() -> Self {
+    /// An empty mailbox with room for [`INPUTS_MAX`], of a node whose groups are spread over so many `executors`.
+    pub fn new(executors: usize) -> Self {
         let (sender, inputs) = sync_channel(INPUTS_MAX);
         let (leases, key_notifier) = (Arc::new(Leases::new()), Arc::default());
         Mailbox {
             groups: Groups {
                 inputs: sender,
+                has_inputs: Arc::default(),
+                executors: Executors::new(executors),
                 leases,
                 key_notifier,
                 change_feeds: Arc::default(),
@@ -87,10 +88,13 @@ impl Mailbox {
     }
 }
 
-/// The handle to the raft worker: cheap to clone, never blocks.
+/// The handle to the raft worker and the executors: cheap to clone, never blocks.
 #[derive(Clone)]
 pub struct Groups {
     inputs: SyncSender<Input>,
+    /// Wakes the worker, which also waits for sockets.
+    pub(crate) has_inputs: Arc<Notify>,
+    pub(crate) executors: Executors,
     pub(crate) leases: Arc<Leases>,
     pub(crate) key_notifier: Arc<KeyNotifier>,
     pub(crate) change_feeds: Arc<ChangeFeeds>,
@@ -103,12 +107,17 @@ impl Groups {
         let _ = self.event_sink.set(sink);
     }
 
-    /// A handle to a worker that is not there.
-    pub(crate) fn disconnected() -> Self {
-        Mailbox::new().groups
+    /// Where keyspace events go, if somebody wants them now.
+    pub(crate) fn event_sink(&self) -> Option<&dyn EventSink> {
+        self.event_sink.get().map(|sink| &**sink).filter(|sink| sink.is_enabled())
     }
 
-    /// Proposes writes if this node leads the group. A lease from a queue without a message is answered as a read, so
+    /// A handle to a worker that is not there.
+    pub(crate) fn disconnected() -> Self {
+        Mailbox::new(1).groups
+    }
+
+    /// Executes writes if this node leads the group. A lease from a queue without a message is answered as a read, so
     /// idle workers write nothing to the log.
     pub async fn write(&self, group: GroupId, writes: Vec<Write>) -> BatchResult {
         if let [Write::Queue { key, write: QueueWrite::Lease { .. } }] = &writes[..] {
@@ -120,37 +129,34 @@ impl Groups {
         if self.needs_handoff(group, &writes) {
             return Box::pin(self.write_with_handoff(group, &writes)).await;
         }
-        self.replicate(group, &writes).await
+        self.run(group, Operations::Writes(writes)).await
     }
 
-    /// Proposes writes, and again those that meet a lock.
-    pub(crate) async fn replicate(&self, group: GroupId, writes: &[Write]) -> BatchResult {
-        let replies = self.run(group, Operations::Writes(writes.to_vec())).await?;
-        self.retry_locked(group, writes, replies).await
-    }
-
-    /// Hands batches to the worker as one message.
-    pub(crate) fn submit(
-        &self,
-        batches: Vec<(GroupId, Operations)>,
-    ) -> Result<Completion, RequestError> {
+    /// Hands over batches together: writes to the executors, reads to the worker.
+    pub(crate) fn submit(&self, batches: Vec<(GroupId, Operations)>) -> Completion {
         let (senders, completion) = completion(batches.len());
-        let input = |((group, operations), answer)| match operations {
-            Operations::Writes(writes) => Input::Write { group, writes, answer },
-            Operations::Reads(reads) => Input::Read { group, reads, answer },
-        };
-        let mut inputs: Vec<_> = batches.into_iter().zip(senders).map(input).collect();
-        let input = match inputs.len() {
-            1 => inputs.remove(0),
-            _ => Input::Batches(inputs),
-        };
-        self.ask(input)?;
-        Ok(completion)
+        let mut inputs = Vec::new();
+        let requests =
+            batches.into_iter().zip(senders).filter_map(|((group, operations), answer)| {
+                match operations {
+                    Operations::Writes(writes) => Some((group, Request::Writes { writes, answer })),
+                    Operations::Reads(reads) => {
+                        inputs.push(Input::Read { group, reads, answer });
+                        None
+                    }
+                }
+            });
+        self.executors.submit(requests);
+        if !inputs.is_empty() {
+            // Reads without a result are tried again later.
+            let _ = self.ask(Input::Batches(inputs));
+        }
+        completion
     }
 
     pub(crate) async fn run(&self, group: GroupId, operations: Operations) -> BatchResult {
         let are_writes = operations.are_writes();
-        let mut completion = self.submit(vec![(group, operations)])?;
+        let mut completion = self.submit(vec![(group, operations)]);
         (&mut completion).await;
         let result = completion.take_results().pop().flatten();
         result.unwrap_or_else(|| Err(stopped(are_writes)))
@@ -282,29 +288,33 @@ impl Groups {
     /// Says something that needs no answer. A full mailbox loses it, which raft and its callers survive;
     /// returns whether it was taken.
     pub fn tell(&self, input: Input) -> bool {
-        self.inputs.try_send(input).is_ok()
+        self.ask(input).is_ok()
     }
 
     /// Says something that must not be lost, off the reactor; returns false once the worker is gone.
     pub fn tell_blocking(&self, input: Input) -> bool {
-        self.inputs.send(input).is_ok()
+        self.inputs.send(input).inspect(|()| self.has_inputs.notify_one()).is_ok()
     }
 
     fn ask(&self, input: Input) -> Result<(), RequestError> {
-        self.inputs.try_send(input).map_err(|error| match error {
-            TrySendError::Full(_) => RequestError::TryLater(format!(
-                "this node is overloaded: {INPUTS_MAX} requests are waiting"
-            )),
-            TrySendError::Disconnected(_) => RequestError::TryLater("the node is stopping".into()),
+        self.inputs.try_send(input).map(|()| self.has_inputs.notify_one()).map_err(|error| {
+            match error {
+                TrySendError::Full(_) => RequestError::TryLater(format!(
+                    "this node is overloaded: {INPUTS_MAX} requests are waiting"
+                )),
+                TrySendError::Disconnected(_) => {
+                    RequestError::TryLater("the node is stopping".into())
+                }
+            }
         })
     }
 }
 
-/// The worker ended before it knew a result.
+/// A request was dropped without a result.
 pub(crate) fn stopped(is_write: bool) -> RequestError {
     if is_write {
         RequestError::Unknown("the node stopped before it knew the outcome".into())
     } else {
-        RequestError::TryLater("the node stopped".into())
+        RequestError::TryLater("the node is overloaded, or has stopped".into())
     }
 }

@@ -1,11 +1,11 @@
-//! The metrics of raft worker and applier.
+//! The metrics of raft worker and executor.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-/// The metrics of raft worker and applier; clones share them.
+/// The metrics of raft worker and executor; clones share them.
 #[derive(Clone)]
 pub struct RaftMetrics {
     pub(crate) proposals: Counter,

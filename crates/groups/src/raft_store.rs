@@ -1,26 +1,30 @@
-//! All raft groups of a node: restored from its disk, and then run by two threads, or step by step in a
-//! simulation.
+//! All raft groups of a node: restored from its disk, and then run by threads, or step by step in a simulation.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
 
 use flin_meta::ClusterState;
 use flin_storage::ids::{GroupId, ReplicaId, Term};
 use flin_storage::log::Entry;
 use flin_storage::membership::Configuration;
+use tokio::sync::Notify;
 
-use crate::apply::applier::{APPLY_TASKS_MAX, Applier, StateMachine};
-use crate::apply::progress::ApplyProgress;
-use crate::apply::queue::{ApplyQueue, LocalApplyQueue};
+use crate::clock::within;
 use crate::dependencies::Dependencies;
 use crate::error::Fatal;
+use crate::executor::progress::ExecutorProgress;
+use crate::executor::{Executor, StateMachine};
 use crate::mailbox::{Groups, Input, Mailbox};
 use crate::membership::hosting;
 use crate::raft::group::Group;
 use crate::raft::worker::Worker;
 use crate::read::local::{LocalReader, disk_read_permits};
 use crate::routing::in_flight::InFlightBytes;
+
+/// The most inputs that one turn of the worker takes, so that a flood of them does not delay what must be persisted.
+const INPUTS_PER_TURN: usize = 4_096;
 
 /// The raft groups of a node, restored and not running yet.
 pub struct RaftStore {
@@ -56,35 +60,24 @@ impl RaftStore {
         self.cluster.as_ref()
     }
 
-    /// What two threads have to run: the raft worker, which ends on [`Input::Stop`] or a failure, and the
-    /// applier, which ends after it.
-    pub fn threads(
-        self,
-    ) -> (
-        impl FnOnce() -> Result<(), Fatal> + Send + 'static,
-        impl FnOnce() -> Result<(), Fatal> + Send + 'static,
-    ) {
-        let (sender, tasks) = sync_channel(APPLY_TASKS_MAX);
-        let (worker, inputs, applier) = self.build(|applier| (Box::new(sender), applier));
-        (move || worker.run(&inputs), move || applier.run(&tasks))
+    /// What threads have to run: the raft worker, and the executors, which end after it.
+    pub fn threads(self) -> (RaftLoop, Vec<impl FnOnce() -> Result<(), Fatal> + Send + 'static>) {
+        let (raft, executors) = self.build();
+        (raft, executors.into_iter().map(|executor| move || executor.run()).collect())
     }
 
-    /// Worker and applier on the caller's thread, run step by step.
+    /// Worker and executors on the caller's thread, run step by step.
     pub fn stepper(self) -> Stepper {
-        let (worker, inputs, apply_queue) = self.build(|applier| {
-            let apply_queue = LocalApplyQueue::new(applier);
-            (Box::new(apply_queue.clone()), apply_queue)
-        });
-        Stepper { worker, inputs, waiting: VecDeque::new(), apply_queue }
+        let (raft, executors) = self.build();
+        let executors = executors.into_iter().map(|executor| (executor, false)).collect();
+        let mut stepper = Stepper { raft, executors };
+        stepper.take_committed();
+        stepper
     }
 
-    /// Builds worker and applier. `connect` makes the queue between them, and returns what is left for the caller.
-    fn build<A>(
-        self,
-        connect: impl FnOnce(Applier) -> (Box<dyn ApplyQueue>, A),
-    ) -> (Worker, Receiver<Input>, A) {
+    fn build(self) -> (RaftLoop, Vec<Executor>) {
         let RaftStore { deps, groups, inputs, restored, cluster } = self;
-        let apply_progress = Arc::new(ApplyProgress::new(deps.apply_bytes_max));
+        let progress = Arc::new(ExecutorProgress::new(deps.apply_bytes_max));
         let leases = groups.leases.clone();
         let unsent_replies = InFlightBytes::new(deps.answer_bytes_max);
         leases.set_reader(LocalReader {
@@ -94,38 +87,82 @@ impl RaftStore {
             blocking: deps.blocking,
             disk_reads: disk_read_permits(deps.answer_bytes_max),
         });
-        for (group, state) in &restored.states {
-            leases.of(*group).publish(state);
-        }
-        let states = restored.states.into_iter();
-        let applier = Applier {
+        let queues = groups.executors.queues();
+        let executor = |queue: &Arc<_>| Executor {
             engine: deps.engine.clone(),
             clock: deps.clock.clone(),
             cluster_view: deps.cluster_view.clone(),
-            apply_progress: apply_progress.clone(),
-            worker: groups,
+            queue: Arc::clone(queue),
+            progress: progress.clone(),
+            worker: groups.clone(),
             metrics: deps.metrics.clone(),
-            groups: states.map(|(group, state)| (group, StateMachine::new(state))).collect(),
-            cluster,
+            groups: BTreeMap::new(),
+            busy: BTreeSet::new(),
+            cluster: None,
             next_estimate: 0,
             evict_above_bytes: deps.evict_above_bytes,
-            unsent_replies,
+            unsent_replies: unsent_replies.clone(),
+            uncommitted_writes: InFlightBytes::new(deps.write_bytes_max / queues.len() as u64),
         };
-        let (apply_queue, rest) = connect(applier);
-        let worker = Worker::new(deps, apply_progress, apply_queue, leases, restored.groups);
+        let mut executors: Vec<Executor> = queues.iter().map(executor).collect();
+        executors[groups.executors.number_of(GroupId::META)].cluster = cluster;
+        for (group, state) in restored.states {
+            leases.of(group).publish(&state);
+            executors[groups.executors.number_of(group)]
+                .groups
+                .insert(group, StateMachine::new(state));
+        }
+        let worker = Worker::new(deps, progress, groups.executors, leases, restored.groups);
         // Peers learn how long a lease may be before they get an answer that grants one.
         worker.report();
-        (worker, inputs, rest)
+        (RaftLoop { worker, inputs, next: None, has_inputs: groups.has_inputs }, executors)
+    }
+}
+
+/// The event loop of the raft worker. Its thread calls [`RaftLoop::turn`] and [`RaftLoop::idle`] in turns, and can serve sockets
+/// during the latter.
+pub struct RaftLoop {
+    worker: Worker,
+    inputs: Receiver<Input>,
+    /// An input that was received only to know that there is one.
+    next: Option<Input>,
+    has_inputs: Arc<Notify>,
+}
+
+impl RaftLoop {
+    /// One turn, which may wait for the disk. Returns false after [`Input::Stop`].
+    ///
+    /// # Errors
+    /// [`Fatal`]: the node has to stop.
+    pub fn turn(&mut self) -> Result<bool, Fatal> {
+        let inputs = self.next.take().into_iter().chain(self.inputs.try_iter());
+        self.worker.turn(inputs.take(INPUTS_PER_TURN))?;
+        Ok(!self.worker.is_stopped)
+    }
+
+    /// Waits until there may be something to do.
+    pub async fn idle(&mut self) {
+        let clock = self.worker.deps.clock.clone();
+        loop {
+            let idle_ms = self.worker.due_ms().saturating_sub(clock.monotonic_ms());
+            if idle_ms == 0 || self.has_inputs() {
+                return;
+            }
+            within(&*clock, Duration::from_millis(idle_ms), self.has_inputs.notified()).await;
+        }
+    }
+
+    fn has_inputs(&mut self) -> bool {
+        self.next = self.next.take().or_else(|| self.inputs.try_recv().ok());
+        self.next.is_some()
     }
 }
 
 /// Runs the raft groups of a node step by step, for simulations: nothing happens between two calls.
 pub struct Stepper {
-    worker: Worker,
-    inputs: Receiver<Input>,
-    /// Inputs that [`Stepper::has_inputs`] has received and the worker has not taken yet.
-    waiting: VecDeque<Input>,
-    apply_queue: LocalApplyQueue,
+    raft: RaftLoop,
+    /// Each with whether its last turn has left something to do.
+    executors: Vec<(Executor, bool)>,
 }
 
 impl Stepper {
@@ -134,38 +171,41 @@ impl Stepper {
     /// # Errors
     /// [`Fatal`]: the node has to stop.
     pub fn turn(&mut self) -> Result<(), Fatal> {
-        let waiting = std::mem::take(&mut self.waiting);
-        self.worker.turn(waiting.into_iter().chain(self.inputs.try_iter()))
+        self.raft.turn().map(drop)
     }
 
     /// Whether inputs wait for the worker.
     pub fn has_inputs(&mut self) -> bool {
-        self.waiting.extend(self.inputs.try_iter());
-        !self.waiting.is_empty()
+        self.raft.has_inputs()
     }
 
     /// When the next turn is due if no input comes before, in milliseconds of the monotonic clock; 0 means at
     /// once.
     pub fn due_ms(&self) -> u64 {
-        self.worker.due_ms()
+        self.raft.worker.due_ms()
     }
 
-    /// Lets the applier run at most `tasks` tasks of its queue.
+    /// One turn of an executor, with at most `tasks` tasks of its queue.
     ///
     /// # Errors
     /// [`Fatal`]: the node has to stop.
-    pub fn apply(&mut self, tasks: usize) -> Result<(), Fatal> {
-        self.apply_queue.run(tasks)
+    pub fn execute(&mut self, number: usize, tasks: usize) -> Result<(), Fatal> {
+        let (executor, has_more) = &mut self.executors[number];
+        *has_more = executor.turn(tasks)?;
+        Ok(())
     }
 
-    /// The number of tasks that wait for the applier.
-    pub fn to_apply(&self) -> usize {
-        self.apply_queue.len()
+    /// The numbers of the executors that have something to do.
+    pub fn busy_executors(&self) -> Vec<usize> {
+        let executors = self.executors.iter().enumerate();
+        let busy =
+            executors.filter(|(_, (executor, has_more))| *has_more || executor.queue.len() > 0);
+        busy.map(|(number, _)| number).collect()
     }
 
     /// The entries that this node knows as committed since the last call.
     pub fn take_committed(&mut self) -> Vec<(GroupId, Entry)> {
-        self.apply_queue.take_committed()
+        self.executors.iter().flat_map(|(executor, _)| executor.queue.take_committed()).collect()
     }
 
     /// All replicas of the node: group, id, term, and whether it leads.
@@ -173,12 +213,13 @@ impl Stepper {
         let summary = |(group, hosted): (&GroupId, &Group)| {
             (*group, hosted.id, hosted.replica.term(), hosted.is_leader())
         };
-        self.worker.replicas().map(summary)
+        self.raft.worker.replicas().map(summary)
     }
 
     /// The raft status of this node's replica of a group, for messages.
     pub fn describe(&self, group: GroupId) -> String {
-        self.worker
+        self.raft
+            .worker
             .groups
             .get(&group)
             .map_or_else(String::new, |hosted| format!("{:?}", hosted.replica.status()))
@@ -186,6 +227,6 @@ impl Stepper {
 
     /// The configuration that this node's replica of a group has applied.
     pub fn configuration(&self, group: GroupId) -> Option<&Configuration> {
-        self.worker.groups.get(&group).map(|hosted| &hosted.configuration)
+        self.raft.worker.groups.get(&group).map(|hosted| &hosted.configuration)
     }
 }

@@ -192,16 +192,31 @@ impl Replica {
     /// # Errors
     /// [`ProposeError`]; then it is certainly not in the log.
     pub fn propose(&mut self, data: Bytes) -> Result<LogIndex, ProposeError> {
+        self.propose_all(vec![data])
+    }
+
+    /// As [`Replica::propose`] for one or more entries, which followers get in one message. Returns the index of the last.
+    ///
+    /// # Errors
+    /// [`ProposeError`]; then none of them is in the log.
+    pub fn propose_all(&mut self, entries: Vec<Bytes>) -> Result<LogIndex, ProposeError> {
         if !self.begin_call() || !self.leading() {
             return Err(ProposeError::NotLeader { leader: self.leader() });
         }
-        if data.is_empty() {
+        if entries.is_empty() || entries.iter().any(Bytes::is_empty) {
             return Err(ProposeError::Empty);
         }
         if self.raft.raft.lead_transferee.is_some() {
             return Err(ProposeError::Transferring);
         }
-        self.raft.propose(Vec::new(), Vec::from(data)).map_err(|_| ProposeError::Busy)?;
+        let entry = |data| eraftpb::Entry { data: Vec::from(data), ..eraftpb::Entry::default() };
+        let proposal = eraftpb::Message {
+            msg_type: MessageType::MsgPropose.into(),
+            from: self.options.replica.0,
+            entries: entries.into_iter().map(entry).collect(),
+            ..eraftpb::Message::default()
+        };
+        self.raft.raft.step(proposal).map_err(|_| ProposeError::Busy)?;
         self.reset_election_timeout();
         Ok(LogIndex(self.raft.raft.raft_log.last_index()))
     }

@@ -1,6 +1,8 @@
 //! Scans that merge changes in memory with what an engine holds.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
 
 use crate::engine::{Reader, Result, Visit};
 
@@ -73,4 +75,39 @@ pub fn merge<B: AsRef<[u8]>>(
 
 fn visit_change<B: AsRef<[u8]>>((key, value): (B, Option<B>), visit: Visit<'_>) -> ControlFlow<()> {
     value.map_or(ControlFlow::Continue(()), |value| visit(key.as_ref(), value.as_ref()))
+}
+
+/// Scans `reader` without the `deleted` ranges. Each may have millions of keys, so the scan does not enter them.
+///
+/// # Errors
+/// Those of the reader.
+pub fn scan_around<'a>(
+    direction: Direction,
+    reader: &dyn Reader,
+    (mut from, to): (&'a [u8], &'a [u8]),
+    deleted: &'a mut [Range<Bytes>],
+    visit: Visit<'_>,
+) -> Result<()> {
+    if deleted.is_empty() {
+        return direction.scan(reader, from, to, visit);
+    }
+    deleted.sort_unstable_by(|one, other| one.start.cmp(&other.start));
+    let mut parts = Vec::new();
+    for range in &*deleted {
+        parts.push((from, to.min(&range.start[..])));
+        from = from.max(&range.end[..]);
+    }
+    parts.push((from, to));
+
+    let mut flow = ControlFlow::Continue(());
+    for (from, to) in direction.order(parts.into_iter().filter(|(from, to)| from < to)) {
+        direction.scan(reader, from, to, &mut |key, value| {
+            flow = visit(key, value);
+            flow
+        })?;
+        if flow.is_break() {
+            break;
+        }
+    }
+    Ok(())
 }

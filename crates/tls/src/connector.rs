@@ -107,6 +107,17 @@ impl Connector {
         self.connect_for(address, None).await
     }
 
+    /// Begins TLS, if this connector has it, on a connection to `address` that the caller has opened.
+    ///
+    /// # Errors
+    /// As [`Connector::connect`].
+    pub async fn upgrade(&self, tcp: TcpStream, address: &str) -> io::Result<Stream> {
+        let Some(trust) = &self.trust else { return Ok(Stream::Plain(tcp)) };
+        let stream =
+            trust.handshake(tcp, self.identity.as_ref(), self.name_of(address)?, None).await;
+        stream.map_err(|error| explain(&error).unwrap_or(error))
+    }
+
     /// Connects a gRPC channel to an endpoint from [`grpc_endpoint`](crate::grpc_endpoint).
     ///
     /// # Errors

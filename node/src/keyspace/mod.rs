@@ -1,11 +1,11 @@
 //! All partitions as one keyspace: the operations on keys, queues and topics that RESP and gRPC share.
 
 pub(crate) mod atomic_reads;
-pub(crate) mod executor;
 pub(crate) mod queues;
 pub(crate) mod reply;
 pub(crate) mod shard_counts;
 pub(crate) mod topics;
+pub(crate) mod transactions;
 mod wait;
 
 use std::collections::BTreeMap;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_tls::{Acceptor, Mode, NodeTls, Refusal, Stream, is_handshake};
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -79,7 +80,7 @@ impl Listener {
     /// Established connections. While `connections_max` are open or in their handshake, more wait in the system's queue.
     pub(crate) fn sockets(self, connections_max: usize) -> Sockets {
         let permits = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
-        Sockets { listener: self, permits, handshakes: JoinSet::new() }
+        Sockets { listener: self, permits, handshakes: JoinSet::new(), diversion: None }
     }
 }
 
@@ -125,6 +126,21 @@ impl Incoming {
         }
     }
 
+    /// The same connection, whose events the runtime of the caller gets.
+    pub(crate) fn into_current_runtime(self) -> io::Result<Incoming> {
+        Ok(Incoming { tcp: TcpStream::from_std(self.tcp.into_std()?)?, ..self })
+    }
+
+    /// Reads the first byte if it is `prefix`, and returns whether it is; `None` if none comes.
+    async fn take_prefix(&mut self, prefix: u8) -> Option<bool> {
+        let mut first = [0];
+        timeout(Acceptor::TIMEOUT, self.tcp.peek(&mut first)).await.ok()?.ok()?;
+        if first == [prefix] {
+            self.tcp.read_u8().await.ok()?;
+        }
+        Some(first == [prefix])
+    }
+
     /// Looks at the first byte; `None` if none comes.
     async fn wants_tls(&self) -> Option<bool> {
         let mut first = [0];
@@ -143,9 +159,21 @@ pub(crate) struct Sockets {
     listener: Listener,
     permits: Arc<Semaphore>,
     handshakes: JoinSet<Option<Socket>>,
+    diversion: Option<(u8, Arc<Accept>)>,
 }
 
+type Accept = dyn Fn(Incoming) + Send + Sync;
+
 impl Sockets {
+    /// Gives the connections that begin with `byte` to `accept` instead, without that byte.
+    pub(crate) fn diverting(
+        self,
+        byte: u8,
+        accept: impl Fn(Incoming) + Send + Sync + 'static,
+    ) -> Self {
+        Sockets { diversion: Some((byte, Arc::new(accept))), ..self }
+    }
+
     /// The connections as tonic takes them.
     pub(crate) fn into_stream(self) -> impl futures::Stream<Item = io::Result<Socket>> {
         futures::stream::unfold(self, async |mut sockets| Some((Ok(sockets.next().await), sockets)))
@@ -162,9 +190,15 @@ impl Sockets {
                 Some(ended) = self.handshakes.join_next() => if let Ok(Some(socket)) = ended {
                     return socket;
                 },
-                (permit, incoming) = accept => {
-                    let handshake = async { Some(incoming.establish().await?.holding(permit)) };
-                    self.handshakes.spawn(handshake);
+                (permit, mut incoming) = accept => {
+                    let diversion = self.diversion.clone();
+                    self.handshakes.spawn(async move {
+                        if let Some((byte, accept)) = diversion && incoming.take_prefix(byte).await? {
+                            accept(incoming);
+                            return None;
+                        }
+                        Some(incoming.establish().await?.holding(permit))
+                    });
                 }
             }
         }

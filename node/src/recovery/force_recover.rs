@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_data::keys::{GroupState, group_deletion};
 use flin_groups::Fatal;
-use flin_groups::apply::replay::replay;
+use flin_groups::executor::replay::replay;
 use flin_meta::{ClusterState, Placement};
 use flin_replica::repair_log;
 use flin_storage::engine::{Edit, Engine, EngineError, WriteBatch};

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::database::Database;
+use flin_data::keys::hash_of;
 use flin_data::operation::{Read, Refusal, Reply, Write};
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::EventSink;
-use flin_groups::routing::requests::RequestError;
 use flin_resp::Value;
-use flin_resp::commands::Command;
+use flin_resp::commands::{Command, Group};
 
 use super::operation::Operation;
 use super::{Services, errors, monitor};
 use crate::auth::Login;
-use crate::keyspace::executor::{Interrupt, Scheduling};
+use crate::keyspace::transactions::{Interrupt, Scheduling};
 use crate::pubsub::events;
 
 /// What a command does in a transaction. It may run several times, so all other effects belong in [`Atomic::after_commit`].
 pub(super) type Body = Box<dyn Fn(&mut Atomic<'_, '_>) -> Result<Value, Stop> + Send>;
 
-/// The most bytes of lines for monitors that wait for the commit of one pipeline.
+/// The most bytes of lines for monitors that wait for the commit of one request.
 const MONITORED_BYTES_MAX: usize = 256 << 10;
 
 type Effect = Box<dyn FnOnce() + Send>;
@@ -142,47 +142,41 @@ pub(super) struct AtomicRequest {
     pub(super) database: Database,
     /// The keys that it names.
     pub(super) keys: Vec<Bytes>,
+    /// The same number for requests of one kind, such as the calls of one script.
+    pub(super) kind: u64,
     pub(super) body: Body,
 }
 
-/// Runs requests of one client in their order, with one commit, and returns their replies.
-pub(super) async fn run_all(
-    services: &Arc<Services>,
-    login: Option<Login>,
-    mut requests: Vec<AtomicRequest>,
-) -> Result<Vec<Value>, RequestError> {
-    let keys = requests.iter_mut().flat_map(|request| std::mem::take(&mut request.keys)).collect();
-    let (shared, count) = (services.clone(), requests.len() as u64);
-    let body = move |transaction: &mut Transaction<'_>, scheduling| {
-        shared.options.stats.transactions.runs.inc_by(count);
-        let (database, effects) = Default::default();
-        let mut atomic = Atomic {
-            transaction,
-            services: &shared,
-            login: login.as_ref(),
-            database,
-            scheduling,
-            renames_events: false,
-            effects,
-            monitored_bytes: 0,
-        };
-        let replies = requests
-            .iter_mut()
-            .map(|request| request.run(&mut atomic))
-            .collect::<Result<_, _>>()?;
-        Ok((replies, atomic.effects))
-    };
-    let outcome = services.executor.run(keys, body).await;
-    services.options.stats.transactions.of(&outcome).inc_by(count);
-    let (replies, effects) = outcome?;
-    effects.into_iter().for_each(|effect| effect());
-    Ok(replies)
+/// The [kind](AtomicRequest::kind) of a request with these `arguments`.
+pub(super) fn kind_of(command: &Command, arguments: &[Bytes]) -> u64 {
+    let is_script = command.group == Group::Scripting;
+    hash_of(arguments.get(1).filter(|_| is_script).map_or(command.name.as_bytes(), |script| script))
 }
 
+/// The reply of a run, and what happens if it commits.
+pub(super) type Output = (Value, Vec<Effect>);
+
 impl AtomicRequest {
-    fn run(&mut self, atomic: &mut Atomic<'_, '_>) -> Result<Value, Interrupt> {
-        atomic.database = self.database;
-        match atomic.with_events(self.command, |atomic| (self.body)(atomic)) {
+    /// Runs it once, for the client that has `login`.
+    pub(super) fn run(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        scheduling: Scheduling,
+        services: &Arc<Services>,
+        login: Option<&Login>,
+    ) -> Result<Output, Interrupt> {
+        services.options.stats.transactions.runs.inc();
+        let mut atomic = Atomic {
+            transaction,
+            services,
+            login,
+            database: self.database,
+            scheduling,
+            renames_events: false,
+            effects: Vec::new(),
+            monitored_bytes: 0,
+        };
+        let reply = match atomic.with_events(self.command, |atomic| (self.body)(atomic)) {
             Ok(reply) | Err(Stop::Reply(reply)) => Ok(reply),
             Err(Stop::Refused(refusal)) => Ok(errors::refused(refusal, self.command)),
             Err(Stop::Interrupted(interrupt)) => Err(interrupt),
@@ -190,6 +184,7 @@ impl AtomicRequest {
                 self.body = Box::new(move |_| Ok(reply.clone()));
                 Err(Abort::Restart.into())
             }
-        }
+        };
+        reply.map(|reply| (reply, atomic.effects))
     }
 }

@@ -329,8 +329,8 @@ impl<R: Requests> Run<'_, R> {
         if let Some(list_move) =
             ListMove::across_partitions(&source.operation, self.keyspace.partitions)
         {
-            let executor = &self.context.services.executor;
-            let moved = executor
+            let transactions = &self.context.services.transactions;
+            let moved = transactions
                 .run(list_move.keys(), move |transaction, _| Ok(list_move.run(transaction)?));
             let reply =
                 moved.await.map_err(|error| OperationError::Failed { error, is_write: true })?;

@@ -6,7 +6,7 @@ use flin_data::operation::{Read, Reply, Write};
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
-use super::atomic::{Atomic, Stop};
+use super::atomic::{Atomic, Stop, kind_of};
 use super::commands::{self, Plan, Procedure, in_database};
 use super::errors;
 use super::operation::Operation;
@@ -46,6 +46,15 @@ impl Exec {
             }
         }
         keys
+    }
+
+    /// Its [kind](super::atomic::AtomicRequest::kind).
+    pub(super) fn kind(&self) -> u64 {
+        let kind = |step: &Step| match step {
+            Step::Known(_) => 0,
+            Step::Request { command, arguments, .. } => kind_of(command, arguments),
+        };
+        self.steps.iter().map(kind).fold(0, u64::wrapping_add)
     }
 
     /// Executes the requests as a part of a transaction.

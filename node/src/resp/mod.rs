@@ -17,6 +17,7 @@ mod diagnostics;
 mod errors;
 mod exec;
 mod execution;
+mod jobs;
 mod list_move;
 mod monitor;
 mod operation;
@@ -56,8 +57,8 @@ pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};
 use crate::auth::Auth;
 use crate::client_memory::ClientMemory;
 use crate::keyspace::atomic_reads::CommitCounts;
-use crate::keyspace::executor::Executor;
 use crate::keyspace::shard_counts::ShardCounts;
+use crate::keyspace::transactions::Transactions;
 use crate::listener::{Incoming, Listener};
 use crate::pubsub::Broker;
 use clients::Connections;
@@ -117,7 +118,8 @@ struct Port<R> {
 /// What running commands use of a port.
 struct Services {
     options: RespOptions,
-    executor: Executor,
+    transactions: Transactions,
+    declined: jobs::Declined,
     scripting: Scripting,
     /// How many shards queues have.
     shard_counts: ShardCounts,
@@ -154,12 +156,13 @@ pub async fn serve<R: Requests>(
     let connections = options.stats.add_port();
     let services = Arc::new(Services {
         options: options.clone(),
-        executor: Executor::start(requests.clone(), options.clock.clone()),
+        transactions: Transactions::start(requests.clone(), options.clock.clone()),
+        declined: jobs::Declined::default(),
         scripting: Scripting::default(),
         shard_counts: ShardCounts::default(),
         commit_counts: CommitCounts::default(),
     });
-    let transactions_ended = services.executor.ended();
+    let transactions_ended = services.transactions.ended();
     let port = Arc::new(Port {
         requests,
         options,

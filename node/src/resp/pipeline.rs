@@ -17,7 +17,7 @@ use flin_resp::commands::{Command, Scope};
 use flin_resp::{Protocol, Value};
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
-use super::atomic::{self, AtomicRequest, Body};
+use super::atomic::{Atomic, AtomicRequest, kind_of};
 use super::commands::multi_read::MultiRead;
 use super::commands::{Plan, Procedure, in_database};
 use super::context::{Client, Context};
@@ -27,7 +27,7 @@ use super::execution::{PendingBatch, execute};
 use super::operation::Operation;
 use super::pending::{FinishedReply, PendingReply, ReplySource, Results};
 use super::reply::value;
-use super::{INPUT_BYTES_MIN, Mode, Services};
+use super::{INPUT_BYTES_MIN, Mode, Services, jobs};
 use crate::client_memory::MemoryReservation;
 use crate::keyspace::Keyspace;
 
@@ -178,12 +178,9 @@ impl Pipeline {
         let operations =
             if is_one_partition && self.transactions == 0 { exec.operations() } else { None };
         let Some((operations, replies)) = operations else {
-            return self.atomic(
-                command,
-                Database::DEFAULT,
-                keys,
-                Box::new(move |atomic| exec.run(atomic)),
-            );
+            let (kind, database) = (exec.kind(), Database::DEFAULT);
+            let body = Box::new(move |atomic: &mut Atomic<'_, '_>| exec.run(atomic));
+            return self.atomic(AtomicRequest { command, database, keys, kind, body });
         };
         let Some(slot) = slot else { return Err(StepReply::collect(replies, Vec::new())) };
         let (route, first) = (self.route(false), self.operations);
@@ -202,13 +199,8 @@ impl Pipeline {
         Ok(ReplySource::Transaction { command, slot, operations, is_atomic, replies })
     }
 
-    fn atomic(
-        &mut self,
-        command: &'static Command,
-        database: Database,
-        keys: Vec<Bytes>,
-        body: Body,
-    ) -> Result<ReplySource, Value> {
+    fn atomic(&mut self, request: AtomicRequest) -> Result<ReplySource, Value> {
+        let keys = &request.keys;
         let partition = |key: &Bytes| partition_of_key(key, self.partitions().unwrap_or(1));
         if !self.allows_transactions()
             && keys.iter().any(|key| partition(key) != partition(&keys[0]))
@@ -231,7 +223,7 @@ impl Pipeline {
             ));
         }
         self.transactions += 1;
-        Ok(ReplySource::Atomic(AtomicRequest { command, database, keys, body }))
+        Ok(ReplySource::Atomic(request))
     }
 
     fn plan(&self, request: Request<'_>) -> Result<Plan, Value> {
@@ -309,7 +301,10 @@ impl Pipeline {
                 let operation = self.push(partition, route, operation);
                 return Ok(ReplySource::One { command, slot, operation, format });
             }
-            Plan::Atomic(body) => return self.atomic(command, database, request.keys(), body),
+            Plan::Atomic(body) => {
+                let (keys, kind) = (request.keys(), kind_of(command, arguments));
+                return self.atomic(AtomicRequest { command, database, keys, kind, body });
+            }
             Plan::Procedure(procedure) => {
                 return Ok(ReplySource::Procedure { command, stale_reads, procedure });
             }
@@ -424,7 +419,12 @@ impl Pipeline {
     }
 
     /// Replaces the transactions among the replies by their results.
-    async fn run_transactions(&mut self, reservation: &MemoryReservation, client: &Client<'_>) {
+    async fn run_transactions(
+        &mut self,
+        cluster: &impl Requests,
+        reservation: &MemoryReservation,
+        client: &Client<'_>,
+    ) {
         let (mut requests, mut sources) = (Vec::new(), Vec::new());
         for PendingReply { source, .. } in &mut self.replies {
             match std::mem::replace(source, ReplySource::Ready(Value::Null)) {
@@ -435,12 +435,15 @@ impl Pipeline {
                 other => *source = other,
             }
         }
-        let values = match atomic::run_all(&self.services, client.login.cloned(), requests).await {
-            Ok(values) => values,
-            Err(error) => {
-                vec![errors::failed(&error, true, None, self.mode, &self.topology); sources.len()]
-            }
-        };
+        let partitions = self.topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
+        let (mut values, error) =
+            jobs::run_all(cluster, partitions, &self.services, client.login, requests).await;
+        if let Some(error) = error {
+            values.resize(
+                sources.len(),
+                errors::failed(&error, true, None, self.mode, &self.topology),
+            );
+        }
         for (source, value) in sources.into_iter().zip(values) {
             reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
             *source = ReplySource::Ready(value);
@@ -462,7 +465,7 @@ impl Pipeline {
             }
         }
         if self.transactions > 0 {
-            self.run_transactions(reservation, &client).await;
+            self.run_transactions(requests, reservation, &client).await;
         }
         let Pipeline { mode, topology, mut replies, services, .. } = self;
         if let Some(last) = replies.last_mut()

@@ -25,12 +25,13 @@ impl TransactionMetrics {
         }
     }
 
-    /// The counter of transactions that ended like this.
-    pub(super) fn of<T>(&self, outcome: &Result<T, RequestError>) -> &Counter {
-        match outcome {
-            Ok(_) => &self.committed,
-            Err(RequestError::Unknown(_)) => &self.unknown,
-            Err(_) => &self.aborted,
+    /// Counts transactions that have `committed`, and so many `others` that have ended in `error`.
+    pub(super) fn count(&self, committed: usize, others: usize, error: Option<&RequestError>) {
+        self.committed.inc_by(committed as u64);
+        match error {
+            None => {}
+            Some(RequestError::Unknown(_)) => _ = self.unknown.inc_by(others as u64),
+            Some(_) => _ = self.aborted.inc_by(others as u64),
         }
     }
 }

@@ -11,9 +11,8 @@ use std::sync::Arc;
 use flin_engine::data_dir::{BOOTSTRAP_MARKER_FILE, CLUSTER_STATE_FILE, DataDir, DataDirError};
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::memtable::{MemtableEngine, TABLE_BYTES};
-use flin_engine::record_cache::CachedEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions, lower_compaction_priority};
+use flin_engine::table::{DIRTY_BYTES, Table, TableOptions};
 use flin_groups::HostError;
 use flin_groups::membership::hosting::{NewReplica, create_replicas};
 use flin_storage::engine::{Engine, EngineError};
@@ -226,11 +225,13 @@ impl LockedDataDir {
         };
         lower_compaction_priority(&options);
         let engine = RocksEngine::open(self.directory.state_dir(), options)?;
-        let table_bytes = TABLE_BYTES.min(in_memory(memory.write_buffer_bytes / 8));
-        let engine = MemtableEngine::with_flusher(engine, table_bytes)
-            .map_err(|error| EngineError::new("start the thread that drains memtables", error))?;
-        let engine: Arc<dyn Engine> =
-            Arc::new(CachedEngine::new(engine, in_memory(memory.hot_record_bytes)));
+        let options = TableOptions {
+            dirty_bytes: DIRTY_BYTES.min(in_memory(memory.write_buffer_bytes / 8)),
+            cache_bytes: in_memory(memory.hot_record_bytes),
+        };
+        let table = Table::with_flusher(engine, options)
+            .map_err(|error| EngineError::new("start the thread that drains the table", error))?;
+        let engine: Arc<dyn Engine> = Arc::new(table);
         if founding.exists() {
             create_meta_replica(&*engine, &*log, bootstrap, node)?;
             unmark(&founding)?;

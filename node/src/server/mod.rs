@@ -10,6 +10,7 @@ mod ports;
 mod readiness;
 mod reload;
 mod shutdown;
+mod threads;
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -218,7 +219,7 @@ impl Node {
         };
         let cluster_view = ClusterView::new(id);
         context.readiness.set_running(cluster_view.clone());
-        let mailbox = Mailbox::new();
+        let mailbox = Mailbox::new(threads::executor_count());
         let groups = mailbox.groups.clone();
         let credentials = Arc::new(Credentials::new(bootstrap.genesis.cluster_id, id, &settings));
         let memory = settings.memory();
@@ -268,7 +269,7 @@ impl Node {
         };
         let host = RaftStore::open(deps, mailbox)?;
         let cluster = host.cluster().cloned();
-        let (threads, fatal) = spawn(host)?;
+        let (threads, fatal) = threads::spawn(host, &peers).map_err(ServerError::Start)?;
         // The newer one is kept: a replica of the meta group may have been away for long.
         for state in [cluster, cluster::load_cached(&data.cluster_cache)].into_iter().flatten() {
             cluster_view.set_cluster(Arc::new(state));
@@ -440,29 +441,4 @@ impl Node {
             Err(error) => error!(%error, "the shutdown failed"),
         }
     }
-}
-
-/// The threads of the replicas, and the error that ended one of them.
-type Threads = (Vec<JoinHandle<()>>, mpsc::Receiver<Fatal>);
-
-/// Starts the two threads of the replicas.
-fn spawn(host: RaftStore) -> Result<Threads, ServerError> {
-    let (failed, fatal) = mpsc::channel(2);
-    let (worker, applier) = host.threads();
-    let worker = thread("raft", worker, failed.clone())?;
-    Ok((vec![worker, thread("apply", applier, failed)?], fatal))
-}
-
-fn thread(
-    name: &str,
-    work: impl FnOnce() -> Result<(), Fatal> + Send + 'static,
-    failed: mpsc::Sender<Fatal>,
-) -> Result<JoinHandle<()>, ServerError> {
-    let work = move || {
-        if let Err(error) = work() {
-            let _ = failed.blocking_send(error);
-        }
-    };
-    let thread = std::thread::Builder::new().name(name.to_owned());
-    thread.spawn(work).map_err(ServerError::Start)
 }

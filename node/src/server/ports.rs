@@ -26,6 +26,8 @@ use crate::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind};
 use crate::metrics::{self, Metrics};
 use crate::resp::{self, Mode, RespOptions};
 use crate::settings::Settings;
+use crate::transport::inbox::Inbox;
+use crate::transport::link::LINK_BYTE;
 use crate::transport::server::PeerService;
 use crate::transport::snapshot::{self, SnapshotReceiver};
 use crate::transport::{
@@ -227,12 +229,15 @@ fn serve_peers(
     let (view, reserve) = (node.cluster_view.clone(), node.settings.disk_reserve_bytes);
     let has_room =
         move || super::disk_space::has_room_for_snapshots(view.disk(view.node()), reserve);
+    let unread = InFlightBytes::new(node.metrics.client_memory.bytes_max() / 2);
+    let (inbox, links) = (Inbox { groups: node.groups.clone(), unread }, node.peers.links.clone());
     let service = PeerService {
         credentials: node.peers.credentials.clone(),
         groups: node.groups.clone(),
         broker: node.peers.broker.clone(),
         stats: node.metrics.resp.clone(),
-        unread: InFlightBytes::new(node.metrics.client_memory.bytes_max() / 2),
+        inbox: inbox.clone(),
+        links: links.clone(),
         cluster_view: node.cluster_view.clone(),
         router: node.router.clone(),
         snapshots: Arc::new(SnapshotReceiver::new(
@@ -264,7 +269,9 @@ fn serve_peers(
             .layer(InterceptorLayer::new(refuse_plain_peer))
             .add_service(service)
             .add_service(replicas);
-        let incoming = listener.sockets(CONNECTIONS_MAX).into_stream();
+        let incoming = listener.sockets(CONNECTIONS_MAX);
+        let accept_link = move |incoming| links.accept(incoming, inbox.clone());
+        let incoming = incoming.diverting(LINK_BYTE, accept_link).into_stream();
         run("peer", server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned())).await;
     }
 }

@@ -26,6 +26,14 @@ pub(crate) struct Dialer {
 pub(crate) struct PeerConnection {
     pub(crate) channel: Channel,
     pub(crate) is_plain: bool,
+    pub(super) destination: Destination,
+}
+
+/// How to open another connection like one that exists.
+#[derive(Clone, Debug)]
+pub(super) struct Destination {
+    pub(super) address: SocketAddr,
+    pub(super) connector: Connector,
 }
 
 impl PeerConnection {
@@ -51,15 +59,23 @@ impl Dialer {
         timeout: Duration,
     ) -> Result<PeerConnection, Error> {
         let endpoint = endpoint(to, timeout);
+        let endpoint = &endpoint;
+        let connect = |connector: Connector, is_plain| async move {
+            let channel = connector.channel(endpoint).await?;
+            Ok(PeerConnection {
+                channel,
+                is_plain,
+                destination: Destination { address: to, connector },
+            })
+        };
         if mode != Mode::Off {
             let connector = Connector::from_node(self.tls.clone());
-            match connector.with_server_name(self.name_of(address)).channel(&endpoint).await {
-                Ok(channel) => return Ok(PeerConnection { channel, is_plain: false }),
-                Err(error) if mode == Mode::Required => return Err(error),
-                Err(_) => {}
+            let result = connect(connector.with_server_name(self.name_of(address)), false).await;
+            if result.is_ok() || mode == Mode::Required {
+                return result;
             }
         }
-        Ok(PeerConnection { channel: Connector::plain().channel(&endpoint).await?, is_plain: true })
+        connect(Connector::plain(), true).await
     }
 
     /// The name that the certificate of the node at `address` must have.

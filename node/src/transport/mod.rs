@@ -1,6 +1,6 @@
 //! The protocol between nodes: gRPC on the peer port.
 //!
-//! For each pair of nodes and each direction one stream carries the raft messages of all groups ([`raft`]), and another one
+//! For each pair of nodes and each direction one stream carries the raft messages of all groups ([`raft`], [`link`]), and another one
 //! the requests that one node forwards to the leader on the other ([`forward`]). Each snapshot has its own connection
 //! ([`snapshot`]), within the rate limit of the cluster ([`rate_limiter`]). Host names are resolved for every connection
 //! ([`connecting`]). Every call carries the cluster id, the ids of both nodes, and the peer secret ([`handshake`]); [`server`]
@@ -11,7 +11,9 @@ pub(crate) mod connecting;
 pub(crate) mod dialer;
 pub(crate) mod forward;
 pub(crate) mod handshake;
+pub(crate) mod inbox;
 pub(crate) mod joining;
+pub(crate) mod link;
 pub(crate) mod opening;
 mod peer;
 pub(crate) mod peers;

@@ -12,11 +12,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::connecting::PeerAddress;
 use super::handshake::Credentials;
+use super::link::{LinkSender, Links};
 
 /// One other node.
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
     pub(crate) address: PeerAddress,
+    pub(super) link: LinkSender,
+    /// The raft messages that have found no link.
     pub(super) outbox: mpsc::Sender<Round>,
     /// The bytes that are left in the queue of raft messages.
     pub(super) room: Arc<Semaphore>,
@@ -38,5 +41,6 @@ pub(crate) struct PeerContext {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) groups: Groups,
+    pub(crate) links: Arc<Links>,
     pub(crate) stop: CancellationToken,
 }

@@ -21,6 +21,7 @@ use super::connecting::PeerAddress;
 use super::dialer::PeerConnection;
 use super::forward;
 use super::handshake::Credentials;
+use super::link::{LinkSender, Links};
 use super::peer::{Peer, PeerContext, Round};
 use super::{pubsub, raft};
 use crate::pubsub::Broker;
@@ -34,6 +35,7 @@ pub(crate) struct Peers {
     pub(crate) credentials: Arc<Credentials>,
     /// Its messages go to all peers.
     pub(crate) broker: Arc<Broker>,
+    pub(crate) links: Arc<Links>,
     /// The most bytes of raft messages that may wait for one peer. A larger round counts as half of that, so that it can be
     /// queued beside small ones.
     outbox_bytes_max: usize,
@@ -61,6 +63,7 @@ impl Peers {
             cluster_view,
             groups,
             broker: Arc::default(),
+            links: Arc::default(),
             known: RwLock::default(),
             runtime,
             tasks,
@@ -84,7 +87,8 @@ impl Peers {
             let stop = self.stop.child_token();
             let address = PeerAddress::new(address, self.credentials.dialer.clone());
             let room = Arc::new(Semaphore::new(self.outbox_bytes_max));
-            let peer = Peer { node, address, outbox, room, forward, stop: stop.clone() };
+            let link = LinkSender::default();
+            let peer = Peer { node, address, link, outbox, room, forward, stop: stop.clone() };
             let peer = Arc::new(peer);
             known.insert(node, peer.clone());
             let context = PeerContext {
@@ -92,6 +96,7 @@ impl Peers {
                 credentials: self.credentials.clone(),
                 cluster_view: self.cluster_view.clone(),
                 groups: self.groups.clone(),
+                links: self.links.clone(),
                 stop,
             };
             self.tasks.spawn_on(raft::send_loop(context.clone(), messages), &self.runtime);
@@ -138,9 +143,13 @@ impl Peers {
         Ok((peer, connection.map_err(|error| Status::unavailable(error.to_string()))?))
     }
 
-    /// Queues a round of raft messages for `node`; returns false when they are dropped.
+    /// Sends or queues a round of raft messages for `node`; returns false when they are dropped.
     pub(crate) fn post(&self, node: NodeId, messages: Vec<Message>) -> bool {
         let Some(peer) = self.get(node) else { return false };
+        let messages = match peer.link.post(messages, self.outbox_bytes_max) {
+            Ok(is_sent) => return is_sent,
+            Err(messages) => messages,
+        };
         let bytes = messages.iter().map(|message| message.bytes.len()).sum::<usize>();
         let bytes = bytes.min(self.outbox_bytes_max / 2) as u32;
         let Ok(room) = peer.room.clone().try_acquire_many_owned(bytes) else { return false };

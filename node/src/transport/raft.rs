@@ -3,17 +3,20 @@
 use std::time::Duration;
 
 use flin_groups::Input;
-use flin_groups::raft::wire::wire;
 use flin_proto::peer::{LeaderReport, RaftBatch};
+use flin_storage::feature_level::FeatureLevel;
 use futures::StreamExt;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tracing::{debug, info};
 
 use super::RECONNECT_DELAY;
-use super::dialer::PeerConnection;
+use super::dialer::{Destination, PeerConnection};
+use super::inbox;
+use super::link::{self, LinkSender};
 use super::opening::{open, open_and_run};
 use super::peer::{PeerContext, Round};
 
@@ -21,8 +24,9 @@ use super::peer::{PeerContext, Round};
 const ROUNDS_PER_BATCH: usize = 64;
 /// Batches that may wait for the connection.
 const BATCHES_MAX: usize = 8;
-/// A batch is sent once its messages exceed this.
-const BATCH_BYTES: usize = 4 << 20;
+/// The pauses before a link is opened, doubled after each failure.
+const LINK_PAUSE_MIN: Duration = Duration::from_millis(20);
+const LINK_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Sends raft messages to the peer of `context` until told to stop, and reconnects whenever necessary. Messages that cannot be
 /// sent are dropped and the peer is reported as unreachable: raft sends them again.
@@ -81,44 +85,68 @@ async fn stream(
     reports: &mut watch::Receiver<LeaderReport>,
 ) -> Option<Status> {
     let (batches, stream) = mpsc::channel(BATCHES_MAX);
+    let token = rand::random::<u128>();
+    let link = keep_link(context.clone(), connection.destination.clone(), token);
+    let _link = context.links.runtime().map(|runtime| AbortOnDropHandle::new(runtime.spawn(link)));
     let mut client = connection.client();
     let opened = CancellationToken::new();
     let taken = opened.clone();
     let stream = ReceiverStream::new(stream).inspect(move |_| taken.cancel());
-    let call = client.raft(context.credentials.request(context.peer.node, stream));
+    let mut request = context.credentials.request(context.peer.node, stream);
+    request
+        .metadata_mut()
+        .insert(link::TOKEN, token.to_string().parse().expect("digits are ASCII"));
+    let call = client.raft(request);
     let call = open_and_run(call, opened.cancelled());
     tokio::pin!(call);
     let mut rounds = Vec::with_capacity(ROUNDS_PER_BATCH);
     reports.mark_changed();
     loop {
-        let mut batch = RaftBatch::default();
+        let mut report = None;
         // The first report precedes all messages: it says how long a lease their answers allow.
         tokio::select! {
             biased;
             () = context.stop.cancelled() => return None,
             end = &mut call => return Some(ended(end.err())),
-            Ok(()) = reports.changed() => batch.report = Some(reports.borrow_and_update().clone()),
+            Ok(()) = reports.changed() => report = Some(reports.borrow_and_update().clone()),
             _ = outbox.recv_many(&mut rounds, ROUNDS_PER_BATCH) => {}
         }
-        let mut bytes = 0;
-        for message in rounds.drain(..).flat_map(|round: Round| round.messages) {
-            bytes += message.bytes.len();
-            batch.messages.push(wire(message));
-            if bytes > BATCH_BYTES {
-                bytes = 0;
-                let full = std::mem::take(&mut batch);
-                tokio::select! {
-                    sent = batches.send(full) => if sent.is_err() { break },
-                    end = &mut call => return Some(ended(end.err())),
-                }
+        let report =
+            report.map(|report| RaftBatch { report: Some(report), ..RaftBatch::default() });
+        let messages = rounds.drain(..).flat_map(|round: Round| round.messages);
+        for batch in report.into_iter().chain(inbox::batches(messages)) {
+            tokio::select! {
+                sent = batches.send(batch) => if sent.is_err() {
+                    return Some(ended(open(call).await.err()));
+                },
+                end = &mut call => return Some(ended(end.err())),
             }
         }
-        tokio::select! {
-            sent = batches.send(batch) => if sent.is_err() {
-                return Some(ended(open(call).await.err()));
-            },
-            end = &mut call => return Some(ended(end.err())),
+    }
+}
+
+/// Keeps a link beside the call that has `token`, if the peer knows links.
+async fn keep_link(context: PeerContext, destination: Destination, token: u128) {
+    let (peer, mut pause) = (&context.peer, LINK_PAUSE_MIN);
+    loop {
+        tokio::time::sleep(pause).await;
+        let build = context.cluster_view.build(peer.node);
+        if build.is_none_or(|build| build.feature_level < FeatureLevel::THIRD) {
+            pause = RECONNECT_DELAY;
+            continue;
         }
+        let error = match LinkSender::open(&destination, token).await {
+            Ok(stream) => {
+                debug!(peer = %peer.node, "opened a link to peer");
+                let error = peer.link.run(stream).await;
+                context.groups.tell(Input::Unreachable(peer.node));
+                pause = LINK_PAUSE_MIN;
+                error
+            }
+            Err(error) => error,
+        };
+        debug!(peer = %peer.node, %error, "no link to peer: raft messages go through gRPC");
+        pause = (pause * 2).min(LINK_PAUSE_MAX);
     }
 }
 

@@ -4,9 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use flin_groups::clock::Clock;
-use flin_groups::raft::wire::unwire;
 use flin_groups::routing::cluster_view::ClusterView;
-use flin_groups::routing::in_flight::InFlightBytes;
 use flin_groups::routing::router::Router;
 use flin_groups::{Groups, Input, routing::forward};
 use flin_proto::peer::peer_server::Peer;
@@ -17,7 +15,6 @@ use flin_proto::peer::{
     PrepareFeatureLevelResponse, RaftBatch, RaftEnd, SnapshotFrame, SurveyRequest, SurveyResponse,
     WatchClusterRequest,
 };
-use flin_replica::Message;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
 use futures::stream::FuturesUnordered;
@@ -30,7 +27,9 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::handshake::Credentials;
+use super::inbox::Inbox;
 use super::joining;
+use super::link::{self, Links};
 use super::snapshot::{self, SnapshotReceiver};
 use crate::cluster::UpgradeCoordinator;
 use crate::pubsub::Broker;
@@ -50,8 +49,8 @@ const ANSWERS_MAX: usize = 8;
 pub(crate) struct PeerService {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) groups: Groups,
-    /// Counts the raft messages that the worker has not read yet.
-    pub(crate) unread: InFlightBytes,
+    pub(crate) inbox: Inbox,
+    pub(crate) links: Arc<Links>,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) broker: Arc<Broker>,
     pub(crate) stats: Arc<Stats>,
@@ -78,7 +77,9 @@ impl Peer for PeerService {
         request: Request<Streaming<RaftBatch>>,
     ) -> Result<Response<RaftEnd>, Status> {
         let from = self.credentials.check(request.metadata())?;
-        let mut stream = request.into_inner();
+        let token =
+            request.metadata().get(link::TOKEN).and_then(|token| token.to_str().ok()?.parse().ok());
+        let (mut stream, mut expected_link) = (request.into_inner(), None);
         loop {
             tokio::select! {
                 () = self.stop.cancelled() => return Err(Status::unavailable("the node is stopping")),
@@ -87,6 +88,8 @@ impl Peer for PeerService {
                     None => return Ok(Response::new(RaftEnd {})),
                 }
             }
+            // Only after the first report, which has to precede all messages.
+            expected_link = expected_link.or_else(|| token.map(|token| self.links.expect(token)));
         }
     }
 
@@ -185,15 +188,7 @@ impl PeerService {
             self.cluster_view.apply_report(report, self.clock.monotonic_ms());
             self.groups.tell(Input::Leaving { node: from, leaving: report.leaving });
         }
-        // Messages beyond the limits are dropped: raft sends them again, and slows down meanwhile.
-        let messages = batch.messages.into_iter().filter_map(unwire);
-        let messages = messages.filter(|message| self.unread.has_room(message.bytes.len()));
-        let messages: Vec<Message> = messages
-            .map(|message| Message { bytes: self.unread.count(message.bytes), ..message })
-            .collect();
-        if !messages.is_empty() {
-            self.groups.tell(Input::Messages(messages));
-        }
+        self.inbox.take(batch.messages);
     }
 }
 

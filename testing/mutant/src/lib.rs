@@ -31,11 +31,11 @@ pub enum Bug {
     SplitApplyBatch,
     /// A batch is written with the applied index from before it.
     LoseAppliedIndex,
-    /// A write is acknowledged while snapshots of the memtable lack the end of its batch.
+    /// A write is acknowledged while snapshots of the table lack the end of its batch.
     PublishPartOfBatch,
-    /// A memtable is drained without the applied indexes.
+    /// The table is drained without the applied indexes.
     DrainWithoutAppliedIndex,
-    /// A memtable is drained with an overwritten value of a key.
+    /// The table is drained with an overwritten value of a key.
     DrainOldValue,
     /// A leader serves reads without confirming that it still leads.
     ReadWithoutQuorum,
@@ -79,6 +79,20 @@ pub enum Bug {
     ForgetOutcomeEarly,
     /// Reads return expired fields of a hash until they are removed.
     ReadExpiredFields,
+    /// A transaction that only reads replies although it has seen uncommitted writes.
+    ReplyBeforeCommit,
+    /// A transaction that only reads replies although its leader has no lease.
+    ExecuteWithoutLease,
+    /// A leader keeps its uncommitted rows for its next term.
+    KeepUncommittedRows,
+    /// The rows of an entry are in the engine before it is committed.
+    PublishBeforeCommit,
+    /// A transaction in the executor reads keys that a prepared transaction has locked.
+    ExecuteThroughLocks,
+    /// The messages and events of a transaction leave before it is committed.
+    NotifyBeforeCommit,
+    /// The log keeps the writes of a transaction that the leader has undone, so followers compute another result.
+    LogUndoneWrites,
 }
 
 #[cfg(feature = "deliberate")]

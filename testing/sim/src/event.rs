@@ -13,8 +13,8 @@ pub(crate) enum Event {
     Deliver { to: MachineId, packet: Packet, sender: ProcessId, sent_us: u64 },
     /// The raft worker of a process runs one round.
     RunWorker(ProcessId),
-    /// The applier of a process runs.
-    RunApplier(ProcessId),
+    /// The executor of a process runs.
+    RunExecutor(ProcessId),
     /// A node gets the meta state of another node.
     PullState(ProcessId),
     /// A node checks the size of its log.
@@ -40,7 +40,7 @@ impl Event {
         let (kind, machine) = match self {
             Event::Deliver { to, packet, .. } => (packet.to.0 << 8, *to),
             Event::RunWorker(process) => (1, process.machine),
-            Event::RunApplier(process) => (2, process.machine),
+            Event::RunExecutor(process) => (2, process.machine),
             Event::PullState(process) => (3, process.machine),
             Event::CompactLog(process) => (4, process.machine),
             Event::Disconnect(process, peer) => (5 + (peer.0 << 8), process.machine),
@@ -58,7 +58,7 @@ impl Event {
         match self {
             Event::Deliver { to, .. } => Some(*to),
             Event::RunWorker(process)
-            | Event::RunApplier(process)
+            | Event::RunExecutor(process)
             | Event::PullState(process)
             | Event::CompactLog(process)
             | Event::Disconnect(process, _)

@@ -1,6 +1,6 @@
 //! Deterministic simulation of whole Flin clusters under faults, in the manner of FoundationDB and TigerBeetle.
 //!
-//! The code under test is the code that ships: raft worker, applier, log, router, balancer, state machines and snapshot
+//! The code under test is the code that ships: raft worker, executor, log, router, balancer, state machines and snapshot
 //! frames, with their dependencies replaced by simulated ones: time and tasks ([`runtime`]), disks that lose unsynced data
 //! ([`flin_engine::disk::MemoryDisk`]), clocks with errors ([`clock`]), and a network that drops, duplicates, delays and
 //! reorders packets ([`network`]).

@@ -8,8 +8,7 @@ use std::time::Duration;
 use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memory::MemoryEngine;
-use flin_engine::memtable::MemtableEngine;
-use flin_engine::record_cache::CachedEngine;
+use flin_engine::table::{Table, TableOptions};
 use flin_groups::clock::Clock;
 use flin_groups::membership::hosting::{NewReplica, create_replicas};
 use flin_groups::metrics::RaftMetrics;
@@ -39,11 +38,8 @@ use crate::runtime::Time;
 pub const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };
 
-/// Small, so that records are evicted often.
-const HOT_RECORDS_BYTES: usize = 32 << 10;
-
-/// Small, so that a memtable is drained every few writes.
-const MEMTABLE_BYTES: usize = 4 << 10;
+/// Small, so that rows are drained every few writes, and records are evicted often.
+const TABLE: TableOptions = TableOptions { dirty_bytes: 2 << 10, cache_bytes: 32 << 10 };
 
 /// Small, so that followers that catch up are slowed down.
 const FLOW_CONTROL_BYTES: u64 = 4 << 10;
@@ -100,7 +96,7 @@ pub struct Process {
     pub router: Router,
     /// The log, which is compacted from outside.
     pub log: Arc<dyn Log>,
-    /// The machine's engine with the memtables and the cache of this process in front of it.
+    /// The machine's engine with the table of this process in front of it.
     pub engine: Arc<dyn Engine>,
     /// What it has sent.
     pub outgoing: Arc<Mutex<Outgoing>>,
@@ -116,8 +112,8 @@ pub struct Process {
     pub busy_until_us: u64,
     /// When the raft worker is scheduled to run next.
     pub next_round_us: Option<u64>,
-    /// Whether the applier is scheduled to run.
-    pub applier_scheduled: bool,
+    /// Whether an executor is scheduled to run.
+    pub executor_scheduled: bool,
     /// Stops its background tasks.
     pub stop: CancellationToken,
 }
@@ -231,6 +227,7 @@ impl Machine {
         node: NodeId,
         genesis: &Genesis,
         log_size: LogSize,
+        executors: usize,
         seed: u64,
     ) -> Result<(), StartError> {
         // Ids differ between processes, so that a response to an earlier one is ignored.
@@ -245,11 +242,10 @@ impl Machine {
         };
         let log = SharedLog::open(self.disk.clone(), Path::new("/log"), options);
         let log: Arc<dyn Log> = Arc::new(log.map_err(StartError::Log)?);
-        let engine = MemtableEngine::new(self.engine.clone(), MEMTABLE_BYTES);
-        let engine: Arc<dyn Engine> = Arc::new(CachedEngine::new(engine, HOT_RECORDS_BYTES));
+        let engine: Arc<dyn Engine> = Arc::new(Table::new(self.engine.clone(), TABLE));
         create_meta_replica(&*engine, &*log, genesis, node)
             .map_err(|e| StartError::RaftStore(e.into()))?;
-        let mailbox = Mailbox::new();
+        let mailbox = Mailbox::new(executors);
         let groups = mailbox.groups.clone();
         let cluster_view = ClusterView::new(node);
         let transport = Transport { node, outgoing: outgoing.clone() };
@@ -298,7 +294,7 @@ impl Machine {
             outgoing_snapshots: BTreeMap::new(),
             busy_until_us: 0,
             next_round_us: None,
-            applier_scheduled: false,
+            executor_scheduled: false,
             stop: CancellationToken::new(),
         });
         Ok(())

@@ -20,6 +20,9 @@ use crate::runtime::Owner;
 use crate::scheduling::{COMPACT_LOG_US, PULL_STATE_US};
 use crate::simulator::Simulator;
 
+/// Each process has one to so many executors.
+const EXECUTORS_MAX: u64 = 4;
+
 impl Simulator {
     /// Handles a process that has ended itself. That is a violation unless a fault was injected into its disk.
     pub(crate) fn fail(&mut self, machine_id: MachineId, fatal: &Fatal) {
@@ -103,9 +106,10 @@ impl Simulator {
         let (genesis, log_size) = (self.genesis.clone(), self.log_size);
         let is_older = self.mixes_versions && !self.healed && self.prng.percent(50);
         let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
+        let executors = 1 + (seed % EXECUTORS_MAX) as usize;
         let version = if is_older { FeatureLevel::FIRST } else { FeatureLevel::NEWEST };
         machine.feature_level = version.max(machine.format);
-        if let Err(error) = machine.start(node, &genesis, log_size, seed) {
+        if let Err(error) = machine.start(node, &genesis, log_size, executors, seed) {
             return self.handle_failed_start(machine_id, &error);
         }
         machine.disk_faulty = machine.disk_full;

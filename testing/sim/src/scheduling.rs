@@ -1,4 +1,4 @@
-//! Runs the steps of processes: the raft worker, the applier and the periodic tasks. After each step it collects what the
+//! Runs the steps of processes: the raft worker, the executor and the periodic tasks. After each step it collects what the
 //! process has sent, and schedules the next one.
 
 use flin_groups::clock::Clock;
@@ -19,8 +19,8 @@ pub(crate) const PULL_STATE_US: u64 = 250_000;
 pub(crate) const COMPACT_LOG_US: u64 = 1_000_000;
 /// The time that a round of the raft worker takes, without the disk.
 const ROUND_US: u64 = 20;
-/// The longest delay between a round and the applier.
-const APPLIER_DELAY_US: u64 = 3_000;
+/// The longest delay between a round and the executor.
+const EXECUTOR_DELAY_US: u64 = 1_500;
 /// How long it takes a node to notice a broken connection.
 const DISCONNECT_US: (u64, u64) = (1_000, 400_000);
 
@@ -50,11 +50,13 @@ impl Simulator {
         }
     }
 
-    pub(crate) fn run_applier(&mut self, id: ProcessId) {
-        let items = 1 + self.prng.below(64);
+    pub(crate) fn run_executor(&mut self, id: ProcessId) {
+        let (items, choice) = (1 + self.prng.below(64) as usize, self.prng.next_u64() as usize);
         let Some(process) = self.process(id) else { return };
-        process.applier_scheduled = false;
-        match process.stepper.apply(usize::try_from(items).unwrap_or(1)) {
+        process.executor_scheduled = false;
+        let busy = process.stepper.busy_executors();
+        let Some(number) = choice.checked_rem(busy.len()).map(|at| busy[at]) else { return };
+        match process.stepper.execute(number, items) {
             Ok(()) => self.after_step(id.machine),
             Err(fatal) => self.fail(id.machine, &fatal),
         }
@@ -67,7 +69,7 @@ impl Simulator {
         self.collect_outgoing(machine_id);
         self.publish_changes(machine_id);
         let now_us = self.time.now_us();
-        let delay_us = self.prng.below(APPLIER_DELAY_US);
+        let delay_us = self.prng.below(EXECUTOR_DELAY_US);
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let Some(process) = &mut machine.process else { return };
         let id = process.id;
@@ -83,13 +85,15 @@ impl Simulator {
         if !is_scheduled {
             process.next_round_us = Some(at_us);
         }
-        let has_entries = process.stepper.to_apply() > 0 && !process.applier_scheduled;
-        process.applier_scheduled |= has_entries;
+        let has_entries =
+            !process.executor_scheduled && !process.stepper.busy_executors().is_empty();
+        process.executor_scheduled |= has_entries;
         if !is_scheduled {
             self.schedule_at(at_us, Event::RunWorker(id));
         }
         if has_entries {
-            self.schedule_at(soon_us + delay_us, Event::RunApplier(id));
+            // Executors work while the worker waits for the disk.
+            self.schedule_at(now_us + ROUND_US + delay_us, Event::RunExecutor(id));
         }
     }
 

@@ -193,7 +193,7 @@ impl Simulator {
         match event {
             Event::Deliver { to, packet, .. } => self.deliver(to, packet),
             Event::RunWorker(process) => self.run_worker(process),
-            Event::RunApplier(process) => self.run_applier(process),
+            Event::RunExecutor(process) => self.run_executor(process),
             Event::PullState(process) => self.pull_state(process),
             Event::CompactLog(process) => self.compact_log(process),
             Event::Disconnect(process, peer) => self.disconnect(process, peer),

@@ -24,6 +24,9 @@ const FORBIDDEN: &[(&str, &str)] = &[
     ("tokio::", "a runtime"),
 ];
 
+/// Files that may use one of these names, because no result can depend on it.
+const ALLOWED: &[(&str, &str)] = &[("crates/data/src/key_map.rs", "RandomState")];
+
 pub(super) fn check(file: &SourceFile) -> Vec<String> {
     // Tests of pure code may read their scripts from files.
     if !PURE.contains(&file.part.as_str()) || !file.path.contains("/src/") {
@@ -32,6 +35,7 @@ pub(super) fn check(file: &SourceFile) -> Vec<String> {
     let code = code(&file.text);
     let mut problems: Vec<String> = FORBIDDEN
         .iter()
+        .filter(|(word, _)| !ALLOWED.contains(&(&file.path, word)))
         .filter_map(|(word, what)| {
             let line = line_with(&code, word).or_else(|| used(&code, word))?;
             Some(format!("{}:{line}: {} is pure: `{word}` brings in {what}", file.path, file.part))

@@ -30,14 +30,13 @@ pub(crate) struct ApplyContext<'a> {
     replaced_bytes: BTreeMap<Bytes, usize>,
     /// How many ids the current command has given.
     pub ids_given: u64,
+    /// Whether a write of the current command has met a lock.
+    pub has_met_lock: bool,
 }
 
 impl<'a> ApplyContext<'a> {
     pub fn new(reader: &'a dyn Reader, group: GroupId, state: &'a mut GroupState) -> Self {
-        let mut buffer = WriteBuffer::new(reader, group, state);
-        if state.transactions.is_used() {
-            buffer.version_all_kinds();
-        }
+        let buffer = WriteBuffer::new(reader, group, state);
         let (intents, installed) = (Intents::new(reader, group), Vec::new());
         ApplyContext {
             group,
@@ -49,12 +48,23 @@ impl<'a> ApplyContext<'a> {
             command_bytes: 0,
             replaced_bytes: BTreeMap::new(),
             ids_given: 0,
+            has_met_lock: false,
         }
+    }
+
+    /// Drops all changes, and begins again from `state`.
+    pub fn reset(&mut self, state: &GroupState) {
+        self.state.clone_from(state);
+        let reader = self.buffer.reader();
+        self.buffer = WriteBuffer::new(reader, self.group, state);
+        self.intents = Intents::new(reader, self.group);
+        self.installed.clear();
+        self.has_flushed = false;
     }
 
     /// Begins a command: the entry at `index`, proposed at `timestamp`.
     pub fn begin_command(&mut self, index: LogIndex, timestamp: Timestamp) {
-        (self.command_bytes, self.ids_given) = (0, 0);
+        (self.command_bytes, self.ids_given, self.has_met_lock) = (0, 0, false);
         self.replaced_bytes.clear();
         self.buffer.set_log_index(index);
         self.state.last_time = self.state.last_time.max(timestamp);

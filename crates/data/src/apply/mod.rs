@@ -15,6 +15,8 @@ pub(crate) mod element_changes;
 pub(crate) mod expiry;
 mod install;
 mod keys;
+pub(crate) mod meter;
+mod open_entry;
 mod record_edits;
 pub(crate) mod unique_ids;
 pub(crate) mod write_buffer;
@@ -33,7 +35,10 @@ use crate::reply::Reply;
 use crate::restore;
 use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
 use flin_storage::engine::{Reader, Result, WriteBatch};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::{GroupId, LogIndex, Term};
+
+pub use meter::MeteredReader;
+pub use open_entry::{ExecutedEntry, OpenEntry};
 
 /// A run that keeps more than this in memory is full: finish it and begin another.
 pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -86,13 +91,14 @@ impl<'a> Apply<'a> {
             }
             Content::Command(command) => {
                 self.context.begin_command(entry.index, command.stamp);
-                self.writes(command.writes)?
+                command
+                    .writes
+                    .into_iter()
+                    .map(|write| self.next_write(write))
+                    .collect::<Result<_>>()?
             }
         };
-        let ApplyContext { state, buffer, .. } = &mut self.context;
-        state.applied = entry.index;
-        state.applied_term = entry.term;
-        buffer.save_key_counts(state);
+        self.end_entry(entry.index, entry.term);
         Ok(replies)
     }
 
@@ -131,25 +137,27 @@ impl<'a> Apply<'a> {
         Ok(())
     }
 
-    /// Applies the writes of a command. After one that meets a lock the others are refused too: they may be of the same client,
-    /// and must not overtake it.
-    fn writes(&mut self, writes: Vec<Write>) -> Result<Vec<Reply>> {
-        let mut has_met_lock = false;
-        let apply = |write| {
-            if !matches!(write, Write::Transaction { .. } | Write::ExpireDue { .. }) {
-                has_met_lock = has_met_lock || self.is_locked(&write);
-                if has_met_lock {
-                    return Ok(Refusal::Locked.into());
-                }
+    fn end_entry(&mut self, index: LogIndex, term: Term) {
+        let ApplyContext { state, buffer, .. } = &mut self.context;
+        (state.applied, state.applied_term) = (index, term);
+        buffer.save_key_counts(state);
+    }
+
+    /// Applies the next write of a command. After one that meets a lock the others are refused too: they may be of the same
+    /// client, and must not overtake it. Only leaders of 0.2.0 log such writes.
+    fn next_write(&mut self, write: Write) -> Result<Reply> {
+        if obeys_locks(&write) {
+            self.context.has_met_lock = self.context.has_met_lock || self.is_locked(&write);
+            if self.context.has_met_lock {
+                return Ok(Refusal::Locked.into());
             }
-            self.write(write)
-        };
-        writes.into_iter().map(apply).collect()
+        }
+        self.write(write)
     }
 
     fn is_locked(&self, write: &Write) -> bool {
         let table = &self.context.state.transactions;
-        if !table.has_locks() || is_active(Bug::WriteThroughLocks) {
+        if !table.has_locks() || !obeys_locks(write) || is_active(Bug::WriteThroughLocks) {
             return false;
         }
         let keys = write.keys();
@@ -265,6 +273,10 @@ impl<'a> Apply<'a> {
             }
         }
     }
+}
+
+fn obeys_locks(write: &Write) -> bool {
+    !matches!(write, Write::Transaction { .. } | Write::ExpireDue { .. })
 }
 
 fn read_in_transaction(context: &mut ApplyContext<'_>, read: &Read) -> Result<Reply> {

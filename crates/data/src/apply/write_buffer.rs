@@ -3,16 +3,17 @@
 mod databases;
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use indexmap::map::Entry;
 
 use crate::apply::buffered_key::{BufferedKey, KeyEntry, KeyEntryWithoutValue};
 use crate::apply::element_changes::{ElementChanges, MergedElements};
 use crate::apply::record_edits::RecordEdits;
 use crate::database::Database;
 use crate::event::EventLog;
+use crate::key_map::KeyMap;
 use crate::keys::{
     EngineKey, GroupState, Kind, Record, RecordHeader, Space, element_of, element_range,
     expiry_range, field_expiry_range, hash_of, space_range, unreadable_record,
@@ -30,7 +31,7 @@ const KEY_OVERHEAD_BYTES: usize = 160;
 pub(crate) struct WriteBuffer<'a> {
     reader: &'a dyn Reader,
     group: GroupId,
-    keys: BTreeMap<Bytes, BufferedKey>,
+    keys: KeyMap<BufferedKey>,
     /// The number of records of each database, including this run's changes.
     key_counts: BTreeMap<Database, u64>,
     /// Whether the engine may hold records or elements.
@@ -56,7 +57,7 @@ pub(crate) struct WriteBuffer<'a> {
 /// The content of a write buffer, which a transaction keeps between its operations.
 #[derive(Default)]
 pub(crate) struct BufferedKeys {
-    keys: BTreeMap<Bytes, BufferedKey>,
+    keys: KeyMap<BufferedKey>,
     memory_bytes: usize,
 }
 
@@ -89,14 +90,14 @@ impl<'a> WriteBuffer<'a> {
         WriteBuffer {
             reader,
             group,
-            keys: BTreeMap::new(),
+            keys: KeyMap::default(),
             key_counts,
             has_stored_rows: state.keys > 0,
             flushed: false,
             memory_bytes: 0,
             scratch: Vec::new(),
             log_index: LogIndex(0),
-            versions_all_kinds: false,
+            versions_all_kinds: state.transactions.is_used(),
             index_offset: state.restore.index_offset,
             orphans: Vec::new(),
             ends_run: false,

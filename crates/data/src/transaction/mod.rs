@@ -1,6 +1,7 @@
-//! Transactions over any keys: optimistic concurrency control with a parallel commit (ADR-0035).
+//! Transactions. A short one in one partition runs in its leader's [open entry](crate::apply::OpenEntry::run). All others use
+//! optimistic concurrency control with a parallel commit (ADR-0035).
 //!
-//! A coordinator, which is any node, runs a [`Transaction`] on a [`Workspace`]: the state machine executes its operations there
+//! Their coordinator, which is any node, runs a [`Transaction`] on a [`Workspace`]: the state machine executes its operations there
 //! on rows that it [fetches](Fetch) from replicas. That leaves the versions of the keys that were read, and the changes. Each
 //! partition gets its share in a [`Prepare`], checks the versions, locks the keys and stores the changes.
 //!
@@ -12,17 +13,21 @@ pub(crate) mod apply;
 pub(crate) mod change;
 pub(crate) mod fetch;
 mod flush;
+mod in_entry;
 pub(crate) mod intents;
 pub(crate) mod operation;
 pub(crate) mod read;
 mod remote;
+mod scope;
 pub(crate) mod table;
 mod workspace;
 
 pub use change::KeyChange;
 pub use fetch::{Fetch, Rows};
+pub use in_entry::ClusterFacts;
 pub use operation::{Prepare, PrepareFlush, Status, TransactionRead, TransactionWrite, Vote};
 pub use read::is_locked;
 pub use remote::{Abort, Source};
+pub use scope::Transaction;
 pub use table::{Participation, Phase, TransactionId, TransactionTable};
-pub use workspace::{Transaction, Workspace};
+pub use workspace::Workspace;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::key_map::KeyMap;
 use crate::keys::{EngineKey, Record, element_of, element_range};
 use crate::operation::Read;
 use crate::reply::{PairPage, Reply};
@@ -35,6 +36,12 @@ pub enum Abort {
     /// The transaction wants to begin again, to leave out something that it has done.
     #[error("the transaction begins again")]
     Restart,
+    /// In a leader's entry: it has met the lock of another transaction.
+    #[error("another transaction has locked a key")]
+    Locked,
+    /// In a leader's entry: it needs another partition, or takes too long. It has to run in a workspace.
+    #[error("the transaction does not fit into one entry")]
+    Declined,
 }
 
 /// Where a transaction gets its data from. Calls may block.
@@ -42,13 +49,18 @@ pub trait Source {
     /// Rows of a key from any replica: the commit finds out if they are stale.
     fn fetch(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort>;
 
+    /// The records of the first of `keys`, as many as one request can bring. There may be none.
+    fn fetch_records(&self, _partition: PartitionId, _keys: &[Bytes]) -> Result<Vec<Rows>, Abort> {
+        Ok(Vec::new())
+    }
+
     /// The reply of a partition's leader.
     fn read(&self, partition: PartitionId, read: Read) -> Result<Reply, Abort>;
 }
 
 /// What a transaction has read of a partition.
 pub(super) struct ReadSet {
-    pub records: BTreeMap<Bytes, Option<Record>>,
+    pub records: KeyMap<Option<Record>>,
     /// The least and the greatest applied index at which a record was read.
     pub indexes: (LogIndex, LogIndex),
     /// The time at which the transaction runs in this partition.

@@ -8,19 +8,23 @@ use bytes::Bytes;
 use crate::apply::Apply;
 use crate::apply::write_buffer::BufferedKeys;
 use crate::collection::Elements;
-use crate::event::EventLog;
+use crate::key_map::KeyMap;
 use crate::keys::{GroupState, Record};
 use crate::limits::{PREPARE_BYTES_MAX, TRANSACTION_BYTES_MAX};
 use crate::operation::{Read, Write};
-use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::slot::partition_of_key;
 use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::operation::Prepare;
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
+use crate::transaction::scope::{Call, Scope, Transaction};
 use flin_storage::engine;
 use flin_storage::ids::{PartitionId, Timestamp};
+
+/// The most keys that are fetched with one request, and the most that are remembered for that.
+const FETCHED_KEYS_MAX: usize = 250;
+const EXPECTED_KEYS_MAX: usize = 1 << 18;
 
 /// What one attempt of a transaction has read and changed.
 pub struct Workspace {
@@ -29,6 +33,8 @@ pub struct Workspace {
     shares: BTreeMap<PartitionId, Share>,
     /// The memory of all shares.
     bytes: usize,
+    /// See [`Transaction::expect`].
+    expected: KeyMap<()>,
 }
 
 /// The part of a workspace that is about one partition.
@@ -41,18 +47,16 @@ struct Share {
     grows: bool,
 }
 
-/// Executes operations on any keys. Each sees those before it.
-pub struct Transaction<'a> {
-    workspace: &'a mut Workspace,
-    source: &'a dyn Source,
-    /// The keyspace events of its writes.
-    pub event_log: EventLog,
-}
-
 impl Workspace {
     /// An empty workspace at the time `now`, for a cluster of so many `partitions`.
     pub fn new(partitions: u16, now: Timestamp) -> Self {
-        Workspace { partitions, now, shares: BTreeMap::new(), bytes: 0 }
+        Workspace {
+            partitions,
+            now,
+            shares: BTreeMap::new(),
+            bytes: 0,
+            expected: KeyMap::default(),
+        }
     }
 
     /// Adds the record of a key, so that the transaction need not wait for it.
@@ -79,7 +83,7 @@ impl Workspace {
 
     /// The transaction that runs here.
     pub fn transaction<'a>(&'a mut self, source: &'a dyn Source) -> Transaction<'a> {
-        Transaction { workspace: self, source, event_log: EventLog::default() }
+        Transaction::new(self, source)
     }
 
     /// The keys that the transaction has used.
@@ -121,84 +125,82 @@ impl Share {
     }
 }
 
-impl Transaction<'_> {
-    /// The number of partitions of the cluster.
-    pub fn partitions(&self) -> u16 {
-        self.workspace.partitions
+impl Scope for Workspace {
+    fn partitions(&self) -> u16 {
+        self.partitions
     }
 
-    /// When this attempt began. Time stands still in a transaction.
-    pub fn now(&self) -> Timestamp {
-        self.workspace.now
+    fn now(&self) -> Timestamp {
+        self.now
     }
 
-    /// Executes a write, which is refused unless it names keys of one partition.
-    pub fn write(&mut self, write: Write) -> Result<Reply, Abort> {
-        if let Err(refusal) = write.check() {
-            return Ok(refusal.into());
-        }
-        let keys = write.keys();
-        let mut partitions = keys.iter().map(|key| partition_of_key(key, self.partitions()));
-        if !partitions.next().is_some_and(|first| partitions.all(|other| other == first)) {
-            return Ok(Refusal::NotInBatch.into());
-        }
-        self.run(&keys, write.grows(), |apply| apply.write(write))
+    fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort> {
+        self.run(keys, write.grows(), call, |apply| apply.write(write))
     }
 
-    /// Executes a read, which is refused unless it names keys of one partition.
-    pub fn read(&mut self, read: Read) -> Result<Reply, Abort> {
-        self.write(Write::Ask(read))
+    fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
+        let read = Write::Ask(read);
+        self.write(&read.keys(), read, call)
     }
 
-    /// Executes a read outside of the transaction, such as a scan: it does not see its changes, and is not validated.
-    pub fn read_committed(&self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
-        self.source.read(partition, read)
+    fn read_committed(
+        &mut self,
+        partition: PartitionId,
+        read: Read,
+        call: Call<'_>,
+    ) -> Result<Reply, Abort> {
+        call.source.read(partition, read)
     }
 
-    /// Whether `key` was read or written so far.
-    pub fn has_used(&self, key: &[u8]) -> bool {
-        let share = self.workspace.shares.get(&partition_of_key(key, self.partitions()));
+    fn has_used(&self, key: &[u8]) -> bool {
+        let share = self.shares.get(&partition_of_key(key, self.partitions));
         share.is_some_and(|share| share.buffered.contains(key))
     }
 
-    /// The keys that were used so far.
-    pub fn keys(&self) -> Vec<Bytes> {
-        self.workspace.keys().cloned().collect()
+    fn used_keys(&self, partition: PartitionId) -> Vec<Bytes> {
+        let share = self.shares.get(&partition);
+        share.map_or_else(Vec::new, |share| share.buffered.names().cloned().collect())
     }
 
-    /// Whether `key` is a hash with a field that expires.
-    pub fn has_expiring_fields(&mut self, key: &Bytes) -> Result<bool, Abort> {
-        self.run(std::slice::from_ref(key), false, |Apply { context }| {
+    fn expect(&mut self, keys: Vec<Bytes>) {
+        if self.expected.len() > EXPECTED_KEYS_MAX {
+            self.expected.clear();
+        }
+        self.expected.extend(keys.into_iter().map(|key| (key, ())));
+    }
+
+    fn has_expiring_fields(&mut self, key: &Bytes, call: Call<'_>) -> Result<bool, Abort> {
+        self.run(std::slice::from_ref(key), false, call, |Apply { context }| {
             let entry = context.buffer.entry(key, context.state.last_time)?;
             Ok(entry.record().is_some_and(|record| record.first_field_expiry().is_some()))
         })
     }
 
-    /// Replaces whatever `to` holds by the value and expiry of `from`, and returns whether that exists. If not, nothing changes.
-    /// The caller has checked the length of both keys, and that neither is a queue or a topic, which may have shards.
-    pub fn copy(&mut self, from: &Bytes, to: &Bytes) -> Result<bool, Abort> {
+    fn copy(&mut self, from: &Bytes, to: &Bytes, call: Call<'_>) -> Result<bool, Abort> {
         let mut elements = Vec::new();
         let mut bytes = 0;
-        let record = self.run(std::slice::from_ref(from), false, |Apply { context }| {
-            let record = context.buffer.entry(from, context.state.last_time)?.record().cloned();
-            if let Some(record) = record.as_ref().filter(|record| record.kind.is_collection())
-                && let Some(collection) = context.collection(from, record.kind)?
-            {
-                collection.visit(&[], &mut |element, value| {
-                    bytes += element.len() + value.len();
-                    elements.push((
-                        Bytes::copy_from_slice(element),
-                        Some(Bytes::copy_from_slice(value)),
-                    ));
-                    if bytes > PREPARE_BYTES_MAX {
-                        ControlFlow::Break(())
-                    } else {
-                        ControlFlow::Continue(())
-                    }
-                })?;
-            }
-            Ok(record)
-        })?;
+        let reading = Call { source: call.source, event_log: call.event_log };
+        let record =
+            self.run(std::slice::from_ref(from), false, reading, |Apply { context }| {
+                let record = context.buffer.entry(from, context.state.last_time)?.record().cloned();
+                if let Some(record) = record.as_ref().filter(|record| record.kind.is_collection())
+                    && let Some(collection) = context.collection(from, record.kind)?
+                {
+                    collection.visit(&[], &mut |element, value| {
+                        bytes += element.len() + value.len();
+                        elements.push((
+                            Bytes::copy_from_slice(element),
+                            Some(Bytes::copy_from_slice(value)),
+                        ));
+                        if bytes > PREPARE_BYTES_MAX {
+                            ControlFlow::Break(())
+                        } else {
+                            ControlFlow::Continue(())
+                        }
+                    })?;
+                }
+                Ok(record)
+            })?;
         if bytes > PREPARE_BYTES_MAX {
             return Err(Abort::TooLarge);
         }
@@ -206,11 +208,45 @@ impl Transaction<'_> {
             return Ok(false);
         }
         let change = KeyChange { key: to.clone(), record, clears: true, elements };
-        self.run(std::slice::from_ref(to), true, |Apply { context }| {
+        self.run(std::slice::from_ref(to), true, call, |Apply { context }| {
             context.buffer.install(change, context.state.last_time)
         })?;
-        self.event_log.record(to, "copy_to");
         Ok(true)
+    }
+}
+
+impl Workspace {
+    fn has_record(&self, partition: PartitionId, key: &Bytes) -> bool {
+        self.shares.get(&partition).is_some_and(|share| share.read_set.records.contains_key(key))
+    }
+
+    /// Fetches the record of `key` unless it is here, and those of the keys that are expected after it.
+    fn fetch(
+        &mut self,
+        partition: PartitionId,
+        key: &Bytes,
+        source: &dyn Source,
+    ) -> Result<(), Abort> {
+        if self.has_record(partition, key) {
+            return Ok(());
+        }
+        // What is fetched in vain must not fill the workspace.
+        if let Some(first) =
+            self.expected.get_index_of(key).filter(|_| self.bytes < TRANSACTION_BYTES_MAX / 4)
+        {
+            let next = self.expected.as_slice()[first..].keys().take(FETCHED_KEYS_MAX);
+            let is_missing = |key: &&Bytes| {
+                partition_of_key(key, self.partitions) == partition
+                    && !self.has_record(partition, key)
+            };
+            let keys: Vec<Bytes> = next.filter(is_missing).cloned().collect();
+            let found = source.fetch_records(partition, &keys)?;
+            keys.into_iter().zip(found).try_for_each(|(key, rows)| self.insert(key, rows))?;
+        }
+        if !self.has_record(partition, key) {
+            self.insert(key.clone(), source.fetch(key, Fetch::Record)?)?;
+        }
+        Ok(())
     }
 
     /// Lets the state machine do `work` on `keys`, which are of one partition.
@@ -218,27 +254,19 @@ impl Transaction<'_> {
         &mut self,
         keys: &[Bytes],
         grows: bool,
+        Call { source, event_log }: Call<'_>,
         work: impl FnOnce(&mut Apply<'_>) -> engine::Result<T>,
     ) -> Result<T, Abort> {
-        let workspace = &mut *self.workspace;
-        let partition = partition_of_key(&keys[0], workspace.partitions);
-        for key in keys {
-            if !workspace
-                .shares
-                .get(&partition)
-                .is_some_and(|share| share.read_set.records.contains_key(key))
-            {
-                workspace.insert(key.clone(), self.source.fetch(key, Fetch::Record)?)?;
-            }
-        }
-        let share = workspace.shares.get_mut(&partition).expect("a key of it was fetched");
-        workspace.bytes -= share.bytes();
+        let partition = partition_of_key(&keys[0], self.partitions);
+        keys.iter().try_for_each(|key| self.fetch(partition, key, source))?;
+        let share = self.shares.get_mut(&partition).expect("a key of it was fetched");
+        self.bytes -= share.bytes();
         share.grows |= grows;
         // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that these keys have.
         let (index, time) = (share.read_set.indexes.1.next(), share.read_set.time);
         let mut state = GroupState::blank();
         state.restore.index_offset = share.read_set.index_offset;
-        let reader = RemoteReader::new(self.source, &mut share.read_set);
+        let reader = RemoteReader::new(source, &mut share.read_set);
         let mut apply = Apply::begin(&reader, partition.group(), &mut state);
         let context = &mut apply.context;
         context.begin_command(index, time);
@@ -248,12 +276,12 @@ impl Transaction<'_> {
         // Keys that are only read are loaded as well: they are validated, and removed if they have expired.
         let loaded = keys.iter().try_for_each(|key| context.buffer.entry(key, time).map(drop));
         // Only from here on: the partition itself reports what has expired.
-        apply.event_log().is_enabled = self.event_log.is_enabled;
+        apply.event_log().is_enabled = event_log.is_enabled;
         let result = loaded.and_then(|()| work(&mut apply)).map_err(|_| reader.abort.get());
         apply.context.buffer.swap_keys(&mut share.buffered);
-        self.event_log.events.append(&mut apply.event_log().events);
+        event_log.events.append(&mut apply.event_log().events);
         share.ids_given = apply.context.ids_given;
-        workspace.bytes += share.bytes();
-        workspace.check_size().and(result)
+        self.bytes += share.bytes();
+        self.check_size().and(result)
     }
 }

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use flin_engine::memory::MemoryEngine;
-use flin_engine::memtable::MemtableEngine;
+use flin_engine::table::{Table, TableOptions};
 use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
 
 fn put(key: &str, value: &str) -> Edit {
@@ -161,11 +161,12 @@ fn memory_engine_fulfils_the_contract() {
 }
 
 #[test]
-fn memtables_fulfil_the_contract() {
+fn table_fulfils_the_contract() {
     for check in CHECKS {
-        for table_bytes_max in [1, 1 << 20] {
-            check(&MemtableEngine::new(MemoryEngine::new(), table_bytes_max));
-            let engine = MemtableEngine::with_flusher(MemoryEngine::new(), table_bytes_max);
+        for dirty_bytes in [1, 1 << 20] {
+            let options = TableOptions { dirty_bytes, cache_bytes: 1 << 20 };
+            check(&Table::new(MemoryEngine::new(), options));
+            let engine = Table::with_flusher(MemoryEngine::new(), options);
             check(&engine.expect("a thread"));
         }
     }

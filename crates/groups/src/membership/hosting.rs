@@ -15,10 +15,10 @@ use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
 use flin_storage::log::{GroupRecord, HardState, Log, LogEdit};
 use flin_storage::membership::Configuration;
 
-use crate::apply::applier::ApplyTask;
-use crate::apply::queue::ApplyQueue;
 use crate::dependencies::{Dependencies, Timing};
 use crate::error::{Fatal, HostError};
+use crate::executor::queue::Executors;
+use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
 use crate::read::lease::Leases;
 
@@ -122,11 +122,11 @@ pub fn create_replicas(
     Ok(states)
 }
 
-/// Creates replicas while the node runs, and hands their state to the applier.
+/// Creates replicas while the node runs, and hands their state to the executor.
 pub(crate) fn add_replicas(
     deps: &Dependencies,
     leases: &Leases,
-    apply_queue: &dyn ApplyQueue,
+    executors: &Executors,
     new_replicas: &[NewReplica],
 ) -> Result<Vec<(GroupId, Group)>, Fatal> {
     let states = create_replicas(&*deps.engine, &*deps.log, new_replicas)?;
@@ -139,7 +139,10 @@ pub(crate) fn add_replicas(
             // It does not delay the node's readiness: it gets a vote only after it has caught up.
             group.catch_up = CatchUp::Done;
         }
-        apply_queue.push(ApplyTask::AddGroup { group: new_replica.group, state: state.into() })?;
+        executors.push(
+            new_replica.group,
+            Task::AddGroup { group: new_replica.group, state: state.into() },
+        )?;
         created.push((new_replica.group, group));
     }
     Ok(created)
@@ -149,7 +152,7 @@ pub(crate) fn add_replicas(
 pub(crate) struct RestoredGroups {
     /// For the worker.
     pub(crate) groups: BTreeMap<GroupId, Group>,
-    /// For the applier.
+    /// For the executor.
     pub(crate) states: BTreeMap<GroupId, GroupState>,
 }
 

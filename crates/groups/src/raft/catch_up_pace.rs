@@ -49,7 +49,7 @@ impl CatchUpPace {
         let sending = groups.values().filter(|hosted| hosted.replica.sends_old_entries()).count();
         let share = self.next_limit().map(|bytes| bytes / sending.max(1) as u64);
         for hosted in groups.values_mut() {
-            let is_stalled = !hosted.pending.is_empty()
+            let is_stalled = hosted.awaits_commit()
                 && now_us.saturating_sub(hosted.pending_since_us) >= STALLED_US;
             hosted.replica.limit_old_entries(share.filter(|_| !is_stalled));
         }

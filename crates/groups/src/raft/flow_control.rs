@@ -1,7 +1,7 @@
-//! Backpressure from the applier to raft, without blocking the worker.
+//! Backpressure from the executor to raft, without blocking the worker.
 //!
-//! A follower writes its log faster than it applies it. So while the applier is behind, the worker takes no new entries:
-//! writes of clients are not proposed, and append messages wait unanswered, which slows their leaders down. Heartbeats
+//! A follower writes its log faster than it applies it. So while the executor is behind, the worker takes no new entries:
+//! append messages wait unanswered, which slows their leaders down. Heartbeats
 //! and votes go on. Raft allows any message to be late.
 
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ const ROUND_BYTES: usize = 4 << 20;
 /// Append messages are dropped while so many bytes of them wait. Their leaders send them again.
 const DEFERRED_BYTES_MAX: usize = 64 << 20;
 
-/// The bytes of entries that the applier was given and has not applied.
+/// The bytes of entries that the executor was given and has not applied.
 pub(crate) struct ApplyBacklog {
     bytes_max: u64,
     bytes: AtomicU64,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
 use flin_data::keys::GroupState;
-use flin_data::operation::{Read, Write};
+use flin_data::operation::Read;
 use flin_meta::Change;
 use flin_proto::peer::{GroupMember, JobReport};
 use flin_replica::{Ready, Replica, Status};
@@ -13,10 +13,11 @@ use flin_storage::ids::{LogIndex, NodeId, ReplicaId, Timestamp};
 use flin_storage::membership::Configuration;
 use tokio::sync::oneshot;
 
-use crate::raft::pending::Pending;
+use crate::executor::progress::Proposal;
+use crate::executor::task::{ChangeSender, Permit};
+use crate::raft::pending::{Pending, UNKNOWN_AFTER_REMOVAL};
 use crate::read::lease::Lease;
 use crate::routing::completion::ReplySender;
-use crate::routing::in_flight::InFlightGuard;
 use crate::routing::requests::RequestError;
 
 /// A raft group that has a replica on this node.
@@ -28,16 +29,20 @@ pub(crate) struct Group {
     pub(crate) configuration: Configuration,
     /// The replica that the placement prefers as leader.
     pub(crate) preferred_leader: Option<ReplicaId>,
-    /// The last index that the applier has applied.
+    /// The last index that the executor has applied.
     pub(crate) applied: LogIndex,
     /// What `applied` was at the last two ticks, the earlier one first.
     pub(crate) applied_at_ticks: [LogIndex; 2],
     /// When a step of a transaction was last proposed.
     pub(crate) last_transaction: Option<Timestamp>,
-    /// Batches of writes that are not proposed yet.
-    pub(crate) writes: Vec<(Vec<Write>, ReplySender)>,
+    /// While the executor may make entries. Its `after` is the last of them that was proposed.
+    pub(crate) permit: Option<Permit>,
+    /// The executor's entries that are not proposed yet.
+    pub(crate) proposals: Vec<Proposal>,
+    /// The last of them that was proposed, until it is committed.
+    pub(crate) uncommitted: Option<LogIndex>,
     /// Changes of the meta state that are not proposed yet.
-    pub(crate) changes: Vec<(Change, oneshot::Sender<Result<(), RequestError>>)>,
+    pub(crate) changes: Vec<(Change, ChangeSender)>,
     /// Batches of reads for which no read index was requested yet.
     pub(crate) reads: Vec<ReadBatch>,
     /// Read index requests that raft has not answered, by their context.
@@ -46,9 +51,9 @@ pub(crate) struct Group {
     pub(crate) lease: Arc<Lease>,
     /// How this replica, while it follows, finds out how stale it is.
     pub(crate) freshness_check: FreshnessCheck,
-    /// Who waits for entries that were proposed and are not committed yet.
-    pub(crate) pending: Pending<Waiter>,
-    /// Since when the first of them waits, by the monotonic clock.
+    /// Who waits for changes that were proposed and are not committed yet.
+    pub(crate) pending: Pending<ChangeSender>,
+    /// Since when a proposal waits for its commit, by the monotonic clock.
     pub(crate) pending_since_us: u64,
     pub(crate) catch_up: CatchUp,
     /// While this replica leads: how far the group's job (a move of a replica) is, for the next report.
@@ -57,7 +62,7 @@ pub(crate) struct Group {
     pub(crate) leadership_check: Option<LeadershipCheck>,
 }
 
-/// A group that takes no part in rounds while the applier works on its state, see [`crate::raft::suspension`].
+/// A group that takes no part in rounds while the executor works on its state, see [`crate::raft::suspension`].
 pub(crate) enum Suspended {
     /// Its state is being replaced by a snapshot.
     Installing(Box<Installation>),
@@ -104,26 +109,6 @@ pub(crate) struct ReadIndexRequest {
     pub(crate) lease_from_us: Option<u64>,
 }
 
-/// Who waits for a proposed entry.
-#[derive(Debug)]
-pub(crate) enum Waiter {
-    /// A batch of `count` writes. `guard` counts their bytes until they are applied.
-    Writes { count: usize, answer: ReplySender, guard: InFlightGuard },
-    /// A change of the meta state.
-    Change(oneshot::Sender<Result<(), RequestError>>),
-}
-
-impl Waiter {
-    /// Ends the wait with an error.
-    pub(crate) fn fail(self, error: RequestError) {
-        // The receiver may be gone: a cancelled request does not cancel its proposal.
-        match self {
-            Waiter::Writes { answer, .. } => drop(answer.send(Err(error))),
-            Waiter::Change(answer) => drop(answer.send(Err(error))),
-        }
-    }
-}
-
 /// Whether this replica has caught up with its leader since the node started: it has applied an index that the
 /// leader confirmed shortly before. Until then its state may be arbitrarily old, and the node does not report
 /// itself ready.
@@ -167,7 +152,9 @@ impl Group {
             applied,
             applied_at_ticks: [applied; 2],
             last_transaction: None,
-            writes: Vec::new(),
+            permit: None,
+            proposals: Vec::new(),
+            uncommitted: None,
             changes: Vec::new(),
             reads: Vec::new(),
             read_index_requests: BTreeMap::new(),
@@ -188,8 +175,16 @@ impl Group {
 
     /// Whether a round would have something to do for this group.
     pub(crate) fn has_work(&self) -> bool {
-        let proposes = !self.writes.is_empty() && !self.gathers_writes();
-        proposes || !self.reads.is_empty() || !self.changes.is_empty() || self.replica.has_ready()
+        self.has_proposals()
+            || self.permit.is_some() != self.allows_permit()
+            || !self.reads.is_empty()
+            || !self.changes.is_empty()
+            || self.replica.has_ready()
+    }
+
+    /// Whether something that was proposed here waits for its commit.
+    pub(crate) fn awaits_commit(&self) -> bool {
+        self.uncommitted.is_some() || !self.pending.is_empty()
     }
 
     /// The state machine has reached `index`, by entries or by a snapshot.
@@ -245,9 +240,6 @@ impl Group {
     /// [`RequestError::Unknown`] what was.
     pub(crate) fn fail_requests(mut self, not_done: &RequestError) {
         self.lease.invalidate();
-        for (_, answer) in self.writes.drain(..) {
-            let _ = answer.send(Err(not_done.clone()));
-        }
         for (_, answer) in self.changes.drain(..) {
             let _ = answer.send(Err(not_done.clone()));
         }
@@ -256,10 +248,8 @@ impl Group {
         for batch in self.reads.drain(..).chain(waiting) {
             let _ = batch.answer.send(Err(not_done.clone()));
         }
-        for waiter in self.pending.skip(LogIndex(u64::MAX - 1)) {
-            waiter.fail(RequestError::Unknown(
-                "this node's replica was removed before it knew the outcome".into(),
-            ));
+        for answer in self.pending.skip(LogIndex(u64::MAX - 1)) {
+            let _ = answer.send(Err(RequestError::Unknown(UNKNOWN_AFTER_REMOVAL.into())));
         }
     }
 

@@ -83,7 +83,7 @@ impl Worker {
     }
 
     /// The nodes with a voter that is more than a tick behind, in any group that is led here. Writes would wait for such a
-    /// leader: until it has the whole log, and while its applier is busy with the old entries of other groups.
+    /// leader: until it has the whole log, and while its executor is busy with the old entries of other groups.
     fn lagging_nodes(&self) -> BTreeSet<NodeId> {
         let mut lagging = BTreeSet::new();
         for hosted in self.groups.values().filter(|hosted| hosted.is_leader()) {

@@ -1,4 +1,4 @@
-//! The Raft thread: it proposes writes, persists and sends what the replicas have ready, and compacts the log.
+//! The Raft thread: it proposes entries, persists and sends what the replicas have ready, and compacts the log.
 //!
 //! Start at [`worker`], which owns the replicas, and [`round`], which is one turn of its loop.
 
@@ -6,7 +6,6 @@ pub(crate) mod catch_up_pace;
 pub(crate) mod flow_control;
 pub(crate) mod group;
 pub(crate) mod leader_transfer;
-pub(crate) mod locked_writes;
 pub mod log_compaction;
 pub(crate) mod pending;
 pub(crate) mod proposals;

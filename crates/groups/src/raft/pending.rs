@@ -8,6 +8,12 @@ use std::collections::BTreeMap;
 use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{LogIndex, Term};
 
+/// Why the outcome of a proposal stays unknown.
+pub(crate) const UNKNOWN_AFTER_REMOVAL: &str =
+    "this node's replica was removed before it knew the outcome";
+pub(crate) const UNKNOWN_AFTER_SNAPSHOT: &str =
+    "the leader changed, and a snapshot hides whether this write took effect";
+
 /// Who waits for an entry: one waiter per run of writes coalesced into it.
 #[derive(Debug)]
 pub(crate) struct Pending<W> {
@@ -56,6 +62,20 @@ impl<W> Pending<W> {
     pub(crate) fn skip(&mut self, index: LogIndex) -> Vec<W> {
         let later = self.waiting.split_off(&(index.next(), Term(0)));
         std::mem::replace(&mut self.waiting, later).into_values().flatten().collect()
+    }
+
+    /// Those of `term` after `index`, which were not proposed after all.
+    pub(crate) fn withdraw(&mut self, index: LogIndex, term: Term) -> Vec<W> {
+        let mut later = self.waiting.split_off(&(index.next(), Term(0)));
+        let mut withdrawn = Vec::new();
+        later.retain(|(_, own), waiters| {
+            if *own == term {
+                withdrawn.append(waiters);
+            }
+            *own != term
+        });
+        self.waiting.append(&mut later);
+        withdrawn
     }
 
     /// Whether nobody waits.

@@ -1,25 +1,17 @@
-//! Turns the requests that wait for a group into raft proposals and read index requests.
+//! Turns what waits for a group into raft proposals and read index requests.
 //!
-//! An entry costs about the same whether it has one write or a thousand: messages, a log record and an
-//! fdatasync on every replica. So all writes that wait when a round begins go into as few entries as their size
-//! allows, and all reads share one read index request. Batches grow with the load, and a single request waits
-//! for nobody.
+//! A round costs about the same whether it has one entry or a hundred: messages, a log record and an fdatasync on every replica. So
+//! all entries that wait when a round begins are proposed together, and all reads share one read index request. Batches grow with
+//! the load, and a single request waits for nobody.
 
-use flin_data::command::Command;
-use flin_data::operation::Write;
 use flin_replica::ProposeError;
-use flin_storage::ids::Timestamp;
+use flin_storage::ids::{GroupId, Timestamp};
 use tracing::debug;
 
-use crate::raft::group::{CatchUp, Group, ReadBatch, ReadIndexRequest, Waiter};
-use crate::routing::in_flight::InFlightBytes;
+use crate::executor::progress::{Proposal, TransactionStep};
+use crate::executor::task::{Permit, Task};
+use crate::raft::group::{CatchUp, Group, ReadBatch, ReadIndexRequest};
 use crate::routing::requests::RequestError;
-
-/// An entry gets no further batch once its writes exceed this; a batch is never split.
-const ENTRY_BYTES: usize = 1 << 20;
-
-/// So many waiting batches are proposed although earlier entries are not committed yet.
-const BATCHES_GATHERED_MAX: usize = 256;
 
 /// Read index requests without an answer expire after this many ticks. Raft drops them silently, for example
 /// when the leader changes.
@@ -32,75 +24,91 @@ const CAUGHT_UP_TICKS_MAX: u64 = 20;
 pub(crate) const EAGER_COMMIT_MS: u64 = 1_000;
 
 impl Group {
-    /// Whether waiting writes should wait for more of them: while an entry is not committed, the next one is
-    /// gathered (as in Nagle's algorithm, RFC 896). A client that writes alone never waits.
-    pub(crate) fn gathers_writes(&self) -> bool {
-        self.is_leader() && !self.pending.is_empty() && self.writes.len() < BATCHES_GATHERED_MAX
+    /// Whether an executor may make the next entries.
+    pub(crate) fn allows_permit(&self) -> bool {
+        self.replica.takes_proposals() && self.replica.group() != GroupId::META
     }
 
-    /// Proposes the waiting writes, and fails those that raft refuses. When `unapplied` has no room for a
-    /// batch, it and all after it go on waiting.
-    pub(crate) fn propose_writes(&mut self, now: Timestamp, unapplied: &InFlightBytes) {
-        let mut batches = std::mem::take(&mut self.writes).into_iter().peekable();
-        while batches.peek().is_some() {
-            let (mut writes, mut waiters, mut bytes) = (Vec::new(), Vec::new(), 0);
-            while bytes < ENTRY_BYTES
-                && let Some((batch, _)) = batches.peek()
-            {
-                let batch_bytes = batch.iter().map(Write::size_bytes).sum::<usize>();
-                let Some(guard) = unapplied.reserve(batch_bytes) else { break };
-                let (batch, answer) = batches.next().expect("it was peeked at");
-                bytes += batch_bytes;
-                waiters.push(Waiter::Writes { count: batch.len(), answer, guard });
-                writes.extend(batch);
-            }
-            if waiters.is_empty() {
-                break;
-            }
-            self.choose_eager_commit(now, &writes);
-            self.propose(Command { stamp: now, writes }.encode(), waiters);
+    /// Permits the executor to make entries, unless it has a permit or must not. `id` is that of the new one.
+    pub(crate) fn grant_permit(&mut self, id: u64) -> Option<Task> {
+        if self.permit.is_some() || !self.allows_permit() {
+            return None;
         }
-        self.writes = batches.collect();
+        let permit = Permit { id, term: self.replica.term(), after: self.replica.last_index() };
+        self.permit = Some(permit);
+        Some(Task::Permit { group: self.replica.group(), permit })
     }
 
-    fn choose_eager_commit(&mut self, now: Timestamp, writes: &[Write]) {
-        if writes.iter().any(|write| matches!(write, Write::Transaction { .. })) {
+    /// Revokes the permit if the executor's next entry would not get the index and term that it expects.
+    pub(crate) fn check_permit(&mut self) -> Option<Task> {
+        let Permit { term, after, .. } = self.permit?;
+        let holds = self.allows_permit()
+            && (term, after) == (self.replica.term(), self.replica.last_index());
+        if holds { None } else { self.revoke_permit() }
+    }
+
+    fn revoke_permit(&mut self) -> Option<Task> {
+        let proposed = self.permit.take()?.after;
+        self.proposals.clear();
+        self.uncommitted = None;
+        Some(Task::Revoke { group: self.replica.group(), proposed, error: self.not_leader() })
+    }
+
+    /// Takes an entry of the executor. One of a revoked permit is dropped: the executor knows by then that it is not proposed.
+    pub(crate) fn take_proposal(&mut self, proposal: Proposal) {
+        if let Some(permit) = self.permit.filter(|permit| permit.id == proposal.permit) {
+            let expected = self.proposals.last().map_or(permit.after, |last| last.index).next();
+            assert_eq!(proposal.index, expected, "an executor numbers its entries without a gap");
+            self.proposals.push(proposal);
+        }
+    }
+
+    /// Whether entries can be proposed. While earlier ones are not committed they gather, as in Nagle's algorithm (RFC 896).
+    pub(crate) fn has_proposals(&self) -> bool {
+        !self.proposals.is_empty() && self.uncommitted.is_none()
+    }
+
+    /// Proposes the executor's entries under a permit that holds. If raft refuses them, that ends it.
+    pub(crate) fn propose_entries(&mut self, now: Timestamp) -> Option<Task> {
+        self.choose_eager_commit(now);
+        let entries = self.proposals.drain(..).map(|proposal| proposal.data).collect();
+        match (self.replica.propose_all(entries), &mut self.permit) {
+            (Ok(last), Some(permit)) => {
+                (permit.after, self.uncommitted) = (last, Some(last));
+                None
+            }
+            _ => self.revoke_permit(),
+        }
+    }
+
+    fn choose_eager_commit(&mut self, now: Timestamp) {
+        let mut steps = self.proposals.iter().map(|proposal| proposal.step);
+        if steps.clone().any(|step| step != TransactionStep::None) {
             self.last_transaction = Some(now);
         }
         let is_recent =
             self.last_transaction.is_some_and(|last| now.0.abs_diff(last.0) < EAGER_COMMIT_MS);
         // `Finish` follows at once, and tells them.
-        let is_followed = matches!(
-            writes.last(),
-            Some(Write::Transaction { write, .. }) if write.participants().is_some_and(|all| all.len() > 1)
-        );
+        let is_followed = steps.next_back() == Some(TransactionStep::Prepare);
         self.replica.set_eager_commit(is_recent && !is_followed);
     }
 
     /// Proposes the waiting changes of the meta state, one entry each.
     pub(crate) fn propose_changes(&mut self) {
         for (change, answer) in std::mem::take(&mut self.changes) {
-            self.propose(change.encode(), vec![Waiter::Change(answer)]);
-        }
-    }
-
-    fn propose(&mut self, data: bytes::Bytes, waiters: Vec<Waiter>) {
-        match self.replica.propose(data) {
-            Ok(index) => self.pending.insert(index, self.replica.term(), waiters),
-            Err(error) => {
-                let error = match error {
-                    ProposeError::NotLeader { .. } => self.not_leader(),
-                    // Another replica is about to lead; a retry finds out which.
-                    ProposeError::Transferring => RequestError::NotLeader { leader: None },
-                    busy @ (ProposeError::Busy
-                    | ProposeError::Empty
-                    | ProposeError::ConfigurationPending
-                    | ProposeError::Impossible(_)) => {
-                        RequestError::TryLater(format!("the partition is overloaded: {busy}"))
-                    }
-                };
-                waiters.into_iter().for_each(|waiter| waiter.fail(error.clone()));
-            }
+            let error = match self.replica.propose(change.encode()) {
+                Ok(index) => {
+                    self.pending.insert(index, self.replica.term(), vec![answer]);
+                    continue;
+                }
+                Err(ProposeError::NotLeader { .. }) => self.not_leader(),
+                // Another replica is about to lead; a retry finds out which.
+                Err(ProposeError::Transferring) => RequestError::NotLeader { leader: None },
+                Err(busy) => {
+                    RequestError::TryLater(format!("the meta group is overloaded: {busy}"))
+                }
+            };
+            let _ = answer.send(Err(error));
         }
     }
 

@@ -7,11 +7,11 @@
 //! may lose committed writes, or help to elect two leaders. So every round has this order, for all groups at
 //! once:
 //!
-//! 1. Waiting requests are proposed, or become read index requests.
+//! 1. The executor's entries are proposed, and waiting reads become read index requests.
 //! 2. Messages that promise nothing leave: a leader replicates its entries while it writes them itself
-//!    (Ongaro's thesis, 10.2.1).
+//!    (Ongaro's thesis, 10.2.1). Entries that were committed before go to the executor, which works during the sync.
 //! 3. What all groups have to persist goes into the log as one record, with one fdatasync.
-//! 4. Only now acknowledgements and votes leave, and committed entries go to the applier.
+//! 4. Only now acknowledgements and votes leave, and what the sync has committed goes to the executor.
 //!
 //! The invariant: **nothing that promises durability leaves before [`Log::sync`](flin_storage::log::Log::sync)
 //! has returned.** It holds because raft messages are sent nowhere else.
@@ -19,11 +19,11 @@
 use flin_mutant::{Bug, is_active};
 use flin_replica::{Message, Ready, RoleChange};
 use flin_storage::ids::{GroupId, LogIndex};
-use flin_storage::log::{Entry, LogEdit};
+use flin_storage::log::{Entry, EntryKind, LogEdit};
 use tracing::debug;
 
-use crate::apply::applier::ApplyTask;
 use crate::error::Fatal;
+use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
 use crate::raft::worker::Worker;
 
@@ -36,7 +36,7 @@ impl Worker {
         let dirty = std::mem::take(&mut self.dirty);
         let mut readies = Vec::with_capacity(dirty.len());
         for group in dirty {
-            self.submit_requests(group);
+            self.submit_requests(group)?;
             let Some(hosted) = self.groups.get_mut(&group) else { continue };
             let ready =
                 hosted.replica.ready().map_err(|source| Fatal::Replica { group, source })?;
@@ -52,7 +52,23 @@ impl Worker {
             readies.push((group, ready));
         }
         self.flush_messages();
+        for (group, ready) in &mut readies {
+            self.apply_early(*group, ready)?;
+        }
         self.finish_round(readies)
+    }
+
+    /// Hands over the committed entries that need not wait for the sync. Raft calls only those committed that this node's log
+    /// has durably.
+    fn apply_early(&mut self, group: GroupId, ready: &mut Ready) -> Result<(), Fatal> {
+        let are_commands = ready.committed.iter().all(|entry| entry.kind == EntryKind::Command);
+        if ready.committed.is_empty() || !are_commands || ready.role_changed.is_some() {
+            return Ok(());
+        }
+        // A follower that learns of a commit only with the next entries is in no hurry.
+        let follows = self.groups.get(&group).is_some_and(|hosted| !hosted.is_leader());
+        let may_wait = follows && ready.must_sync && group != GroupId::META;
+        self.apply_committed(group, std::mem::take(&mut ready.committed), may_wait)
     }
 
     /// Persists what groups have ready with one record, and carries out what had to wait for that.
@@ -60,6 +76,7 @@ impl Worker {
         let edits: Vec<_> =
             readies.iter_mut().flat_map(|(_, ready)| ready.edits.drain(..)).collect();
         if !edits.is_empty() {
+            self.wake_executors();
             self.persist(&edits, readies.iter().any(|(_, ready)| ready.must_sync))?;
         }
         for (group, ready) in readies {
@@ -69,37 +86,33 @@ impl Worker {
         Ok(())
     }
 
-    /// Turns the requests that wait for a group into proposals and a read index request.
-    fn submit_requests(&mut self, group: GroupId) {
-        let now = self.deps.clock.now();
-        let tick = self.tick;
-        let has_reads = self.groups.get(&group).is_some_and(|hosted| !hosted.reads.is_empty());
-        let context = if has_reads { self.next_context() } else { 0 };
-        let Some(hosted) = self.groups.get_mut(&group) else { return };
-        if hosted.pending.is_empty() && !(hosted.writes.is_empty() && hosted.changes.is_empty()) {
+    /// Turns what waits for a group into proposals and a read index request.
+    fn submit_requests(&mut self, group: GroupId) -> Result<(), Fatal> {
+        let (tick, context) = (self.tick, self.next_context());
+        let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
+        let has_reads = !hosted.reads.is_empty();
+        if !hosted.awaits_commit() && (hosted.has_proposals() || !hosted.changes.is_empty()) {
             hosted.pending_since_us = self.deps.clock.monotonic_us();
         }
-        if !hosted.writes.is_empty() && !hosted.gathers_writes() {
-            let waiting = hosted.writes.len();
-            if !self.apply_progress.backlog.is_full() || !hosted.is_leader() {
-                hosted.propose_writes(now, &self.unapplied_writes);
-            }
-            self.deps.metrics.proposals.inc_by((waiting - hosted.writes.len()) as u64);
-            if !hosted.writes.is_empty() {
-                self.throttled.insert(group);
-            }
+        let mut revoked = hosted.check_permit();
+        if hosted.has_proposals() {
+            revoked = hosted.propose_entries(self.deps.clock.now());
+        }
+        for task in revoked.into_iter().chain(hosted.grant_permit(context)) {
+            self.executors.push(group, task)?;
         }
         if !hosted.changes.is_empty() {
             hosted.propose_changes();
         }
         if has_reads && is_active(Bug::ReadWithoutQuorum) {
             let batches = hosted.reads.drain(..).map(|batch| (batch.reads, batch.answer)).collect();
-            let read = ApplyTask::Read { group, index: LogIndex(0), batches, is_leader: true };
-            return self.apply_queue.try_push(read);
+            let read = Task::Read { group, index: LogIndex(0), batches, is_leader: true };
+            return self.executors.push(group, read);
         }
         if has_reads {
             hosted.request_read_index(context, tick, self.deps.clock.boot_us());
         }
+        Ok(())
     }
 
     fn persist(&self, edits: &[LogEdit], must_sync: bool) -> Result<(), Fatal> {
@@ -130,14 +143,14 @@ impl Worker {
         }
         self.queue_messages(group, messages);
         if !committed.is_empty() {
-            self.apply_committed(group, committed)?;
+            self.apply_committed(group, committed, false)?;
         }
         for read in read_states {
             self.on_read_index(group, read.context, read.index)?;
         }
         // Raft may have more, such as the next page of committed entries.
         if self.groups.get(&group).is_some_and(Group::has_work) {
-            match self.apply_progress.backlog.is_full() {
+            match self.progress.backlog.is_full() {
                 true => self.throttled.insert(group),
                 false => self.dirty.insert(group),
             };
@@ -145,9 +158,14 @@ impl Worker {
         Ok(())
     }
 
-    /// Hands committed entries to the applier, with the requests that wait for them. A request whose entry was
+    /// Hands committed entries to the executor, with the changes that wait for them. A change whose entry was
     /// replaced by another leader's is surely not done, and fails.
-    fn apply_committed(&mut self, group: GroupId, entries: Vec<Entry>) -> Result<(), Fatal> {
+    fn apply_committed(
+        &mut self,
+        group: GroupId,
+        entries: Vec<Entry>,
+        may_wait: bool,
+    ) -> Result<(), Fatal> {
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         let mut waiters = Vec::new();
         if !hosted.pending.is_empty() {
@@ -157,10 +175,15 @@ impl Worker {
                     waiters.push((entry.index, decided.committed));
                 }
                 let error = hosted.not_leader();
-                decided.replaced.into_iter().for_each(|waiter| waiter.fail(error.clone()));
+                decided
+                    .replaced
+                    .into_iter()
+                    .for_each(|answer| drop(answer.send(Err(error.clone()))));
             }
         }
-        if !waiters.is_empty() {
+        let committed = entries.last().map(|entry| entry.index);
+        let has_own = hosted.uncommitted.take_if(|last| Some(*last) <= committed).is_some();
+        if has_own || !waiters.is_empty() {
             let now_us = self.deps.clock.monotonic_us();
             let took_us =
                 now_us.saturating_sub(std::mem::replace(&mut hosted.pending_since_us, now_us));
@@ -169,8 +192,12 @@ impl Worker {
             self.deps.metrics.commit_seconds.observe(took_us as f64 / 1e6);
         }
         self.deps.metrics.entries_committed.inc_by(entries.len() as u64);
-        self.apply_progress.backlog.add(&entries);
-        self.apply_queue.push(ApplyTask::Commit { group, entries, waiters })
+        self.progress.backlog.add(&entries);
+        let task = Task::Commit { group, entries, waiters };
+        match may_wait && !self.progress.backlog.is_full() {
+            true => self.executors.push_lazily(group, task, self.deps.clock.monotonic_ms()),
+            false => self.executors.push(group, task),
+        }
     }
 
     /// A majority has confirmed the read index `index`, which was requested with `context`. Four things are
@@ -202,7 +229,7 @@ impl Worker {
         }
         let batches = request.batches.into_iter().map(|batch| (batch.reads, batch.answer));
         let (batches, is_leader) = (batches.collect(), hosted.is_leader());
-        self.apply_queue.push(ApplyTask::Read { group, index, batches, is_leader })
+        self.executors.push(group, Task::Read { group, index, batches, is_leader })
     }
 
     fn on_role_change(&mut self, group: GroupId, change: RoleChange) {

@@ -1,4 +1,4 @@
-//! Suspends a group while the applier installs its snapshot or deletes its state.
+//! Suspends a group while the executor installs its snapshot or deletes its state.
 //!
 //! Both may wait for the disk for longer than an election timeout, so the worker goes on with the other groups. A
 //! suspended group gets no ticks, its messages are dropped, and no new replica of it is created on this node.
@@ -12,10 +12,11 @@ use flin_storage::ids::GroupId;
 use tokio::sync::oneshot;
 use tracing::info;
 
-use crate::apply::applier::ApplyTask;
 use crate::error::Fatal;
+use crate::executor::task::Task;
 use crate::membership::hosting;
 use crate::raft::group::{Installation, Suspended};
+use crate::raft::pending::UNKNOWN_AFTER_SNAPSHOT;
 use crate::raft::worker::Worker;
 use crate::routing::requests::RequestError;
 use crate::snapshot::stage_name;
@@ -53,17 +54,17 @@ impl Worker {
         let (done, installed) = sync_channel(1);
         let installation = Installation { hosted, ready, installed, done: None };
         self.suspended.insert(group, Suspended::Installing(Box::new(installation)));
-        self.apply_queue.push(ApplyTask::InstallSnapshot { group, done })
+        self.executors.push(group, Task::InstallSnapshot { group, done })
     }
 
     /// Begins to delete the state of a group whose replica was removed.
     pub(crate) fn begin_deletion(&mut self, group: GroupId) -> Result<(), Fatal> {
         let (done, deleted) = sync_channel(1);
         self.suspended.insert(group, Suspended::Deleting(deleted));
-        self.apply_queue.push(ApplyTask::RemoveGroup { group, done })
+        self.executors.push(group, Task::RemoveGroup { group, done })
     }
 
-    /// Ends the suspension of the groups that the applier is done with.
+    /// Ends the suspension of the groups that the executor is done with.
     pub(crate) fn resume_groups(&mut self) -> Result<(), Fatal> {
         let before = self.suspended.len();
         for (group, suspended) in mem::take(&mut self.suspended) {
@@ -98,10 +99,8 @@ impl Worker {
         hosted.configuration = state.configuration.clone();
         hosted.preferred_leader =
             self.cluster.as_ref().and_then(|cluster| hosting::preferred_leader(cluster, group));
-        for waiter in hosted.pending.skip(state.applied) {
-            waiter.fail(RequestError::Unknown(
-                "the leader changed, and a snapshot hides whether this write took effect".into(),
-            ));
+        for answer in hosted.pending.skip(state.applied) {
+            let _ = answer.send(Err(RequestError::Unknown(UNKNOWN_AFTER_SNAPSHOT.into())));
         }
         self.groups.insert(group, hosted);
         self.finish_round(vec![(group, ready)])?;
@@ -116,6 +115,6 @@ fn poll<T>(result: &Receiver<T>) -> Result<Option<T>, Fatal> {
     match result.try_recv() {
         Ok(result) => Ok(Some(result)),
         Err(TryRecvError::Empty) => Ok(None),
-        Err(TryRecvError::Disconnected) => Err(Fatal::ApplierGone),
+        Err(TryRecvError::Disconnected) => Err(Fatal::ExecutorGone),
     }
 }

@@ -1,13 +1,13 @@
 //! What the worker does at every raft tick (10 times a second), and what it does at every few.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flin_proto::peer::{LeaderReport, LedGroup};
 use flin_storage::ids::{GroupId, NodeId};
 use tracing::warn;
 
-use crate::apply::applier::ApplyTask;
 use crate::error::Fatal;
+use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
 use crate::raft::worker::Worker;
 use crate::read::lease;
@@ -17,6 +17,8 @@ use crate::routing::requests::RequestError;
 const REPORT_TICKS: u64 = 10;
 /// Ticks between two sweeps for expired keys.
 const SWEEP_TICKS: u64 = 10;
+/// An executor counts as stuck once a request has run for so long that its client has given up.
+const EXECUTION_TICKS_MAX: u32 = 100;
 
 impl Worker {
     /// Lets one raft tick pass in all groups, and does what is due.
@@ -40,7 +42,7 @@ impl Worker {
         self.dirty.extend(busy.map(|(group, _)| *group));
         self.publish_readiness();
         self.drive_moves();
-        self.check_applier();
+        self.check_executors();
         if self.stepping_down {
             self.transfer_all_leaders();
         }
@@ -59,31 +61,53 @@ impl Worker {
             self.report();
         }
         if self.tick.is_multiple_of(SWEEP_TICKS) {
-            let led = self
-                .groups
-                .iter()
-                .filter(|(group, hosted)| group.partition().is_some() && hosted.is_leader());
-            let groups = led.map(|(group, _)| *group).collect();
-            self.apply_queue.try_push(ApplyTask::Sweep { groups });
+            self.request_sweeps();
         }
         Ok(())
     }
 
-    /// An applier that is stuck, as on a failing disk, stops no heartbeats. So after two election timeouts the node gives
-    /// its leaderships away, and the writes that wait here look for the next leader.
-    fn check_applier(&mut self) {
-        let is_full = self.apply_progress.backlog.is_full();
-        self.stalled_ticks = if is_full { self.stalled_ticks.saturating_add(1) } else { 0 };
-        let Some(overdue) = self.stalled_ticks.checked_sub(2 * self.deps.timing.election_ticks)
-        else {
-            return;
-        };
-        if overdue == 0 {
-            warn!("the engine takes no writes: transferring all leaderships to other nodes");
+    fn request_sweeps(&self) {
+        let mut led: BTreeMap<usize, Vec<GroupId>> = BTreeMap::new();
+        for (group, hosted) in &self.groups {
+            if group.partition().is_some() && hosted.is_leader() {
+                led.entry(self.executors.number_of(*group)).or_default().push(*group);
+            }
         }
-        self.transfer_all_leaders();
-        for (_, answer) in self.groups.values_mut().flat_map(|hosted| hosted.writes.drain(..)) {
-            let _ = answer.send(Err(RequestError::NotLeader { leader: None }));
+        for groups in led.into_values() {
+            self.executors.try_push(groups[0], Task::Sweep { groups });
+        }
+    }
+
+    /// An executor that is stuck, as on a failing disk, stops no heartbeats. So after two election timeouts the node gives
+    /// its leaderships away, and the requests that wait here look for the next leader.
+    fn check_executors(&mut self) {
+        let mut is_stuck = false;
+        for (queue, watch) in self.executors.queues().iter().zip(&mut self.executor_watches) {
+            let is_needed =
+                queue.has_requests() || (self.progress.backlog.is_full() && queue.len() > 0);
+            let is_stalled = std::mem::replace(&mut watch.turns, queue.turns()) == watch.turns;
+            watch.stalled_ticks = match is_stalled {
+                true if is_needed || watch.stalled_ticks > 0 => {
+                    watch.stalled_ticks.saturating_add(1)
+                }
+                _ => 0,
+            };
+            // A request that takes long would do so at the next leader, too.
+            let ticks_max = if queue.is_executing() {
+                EXECUTION_TICKS_MAX
+            } else {
+                2 * self.deps.timing.election_ticks
+            };
+            if watch.stalled_ticks == ticks_max {
+                warn!("the engine takes no writes: transferring all leaderships to other nodes");
+            }
+            if watch.stalled_ticks >= ticks_max {
+                queue.refuse_requests(&RequestError::NotLeader { leader: None });
+                is_stuck = true;
+            }
+        }
+        if is_stuck {
+            self.transfer_all_leaders();
         }
     }
 

@@ -6,60 +6,53 @@
 //! batch system). The more groups are busy, the more of them share a sync.
 //!
 //! The worker is an event loop. Each turn of it
-//! 1. takes inputs from the [mailbox](crate::mailbox): raft messages of peers, and requests;
-//! 2. takes over how far the [applier](crate::apply::applier) has got;
+//! 1. takes inputs from the [mailbox](crate::mailbox): raft messages of peers, and reads;
+//! 2. takes over from the [executors](crate::executor) how far they have got, and their new entries;
 //! 3. lets one raft tick pass, if one is due ([`ticks`](crate::raft::ticks));
-//! 4. persists, sends and hands over to the applier what all groups have ready ([`round`](crate::raft::round)).
+//! 4. persists, sends and hands over to the executor what all groups have ready ([`round`](crate::raft::round)).
 //!
 //! Nobody else touches a [`Replica`](flin_replica::Replica) or writes the log while the worker runs, so none of
 //! this needs a lock. The price: whatever blocks the worker blocks all groups, and after an election timeout the
 //! node loses its leaderships. So it waits for the log's disk, and leaves everything else to others. While the
-//! applier is busy, only new entries ([`flow_control`](crate::raft::flow_control)) or one group
+//! executor is busy, only new entries ([`flow_control`](crate::raft::flow_control)) or one group
 //! ([`suspension`](crate::raft::suspension)) wait for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::time::Duration;
 
-use flin_data::operation::Write;
 use flin_meta::ClusterState;
 use flin_replica::{Message, StepError};
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 use tracing::{debug, info};
 
-use crate::apply::progress::{ApplyProgress, GroupProgress};
-use crate::apply::queue::ApplyQueue;
 use crate::dependencies::{Dependencies, Timing};
 use crate::error::Fatal;
+use crate::executor::progress::{ExecutorProgress, GroupProgress};
+use crate::executor::queue::Executors;
 use crate::mailbox::Input;
 use crate::membership::hosting;
 use crate::raft::catch_up_pace::CatchUpPace;
 use crate::raft::flow_control::DeferredAppends;
 use crate::raft::group::{Group, ReadBatch, Suspended};
 use crate::read::lease::Leases;
-use crate::routing::in_flight::InFlightBytes;
 use crate::routing::requests::RequestError;
-
-/// The most inputs that one turn takes, so that a flood of them does not delay what must be persisted.
-const INPUTS_PER_TURN: usize = 4_096;
 
 /// All raft groups of a node, and the thread's state.
 pub(crate) struct Worker {
     pub(crate) deps: Dependencies,
-    pub(crate) apply_progress: Arc<ApplyProgress>,
-    pub(crate) apply_queue: Box<dyn ApplyQueue>,
+    pub(crate) progress: Arc<ExecutorProgress>,
+    pub(crate) executors: Executors,
+    /// One for each executor.
+    pub(crate) executor_watches: Vec<ExecutorWatch>,
     leases: Arc<Leases>,
     pub(crate) groups: BTreeMap<GroupId, Group>,
-    /// Groups that wait for the applier; they are not in `groups` meanwhile.
+    /// Groups that wait for the executor; they are not in `groups` meanwhile.
     pub(crate) suspended: BTreeMap<GroupId, Suspended>,
     deferred: DeferredAppends,
     pub(crate) catch_up_pace: CatchUpPace,
     /// Groups that may have requests or a raft `Ready` for the next round.
     pub(crate) dirty: BTreeSet<GroupId>,
-    /// The bytes of writes that were proposed here and are not applied yet.
-    pub(crate) unapplied_writes: InFlightBytes,
-    /// Groups that wait until there is room in `unapplied_writes`, or in the applier's backlog.
+    /// Groups that wait until there is room in the executors' backlog.
     pub(crate) throttled: BTreeSet<GroupId>,
     /// The meta group's state: members, placement, jobs. `None` until this node has heard of it.
     pub(crate) cluster: Option<Arc<ClusterState>>,
@@ -71,8 +64,6 @@ pub(crate) struct Worker {
     pub(crate) outgoing: BTreeMap<NodeId, Vec<Message>>,
     /// Raft ticks since the start.
     pub(crate) tick: u64,
-    /// Ticks in which the applier has applied nothing although its backlog is full.
-    pub(crate) stalled_ticks: u32,
     /// When the next tick is due, in milliseconds of the monotonic clock.
     next_tick_ms: u64,
     /// Whether to send a report to the peers at the next tick, and not only once a second.
@@ -80,64 +71,58 @@ pub(crate) struct Worker {
     /// Whether the last report said that this node's disk is nearly full.
     pub(crate) reported_short: bool,
     last_context: u64,
-    stopped: bool,
+    pub(crate) is_stopped: bool,
+}
+
+/// Whether an executor makes progress.
+#[derive(Clone, Default)]
+pub(crate) struct ExecutorWatch {
+    /// The turns that it had finished at the last tick.
+    pub(crate) turns: u64,
+    /// The ticks since it was needed and has finished none.
+    pub(crate) stalled_ticks: u32,
 }
 
 impl Worker {
     pub(crate) fn new(
         deps: Dependencies,
-        apply_progress: Arc<ApplyProgress>,
-        apply_queue: Box<dyn ApplyQueue>,
+        progress: Arc<ExecutorProgress>,
+        executors: Executors,
         leases: Arc<Leases>,
         groups: BTreeMap<GroupId, Group>,
     ) -> Self {
         let dirty = groups.keys().copied().collect();
         let next_tick_ms = deps.clock.monotonic_ms() + tick_ms(deps.timing);
-        let unapplied_writes = InFlightBytes::new(deps.write_bytes_max);
         Worker {
             deps,
-            apply_progress,
-            apply_queue,
+            progress,
+            executor_watches: vec![ExecutorWatch::default(); executors.queues().len()],
+            executors,
             leases,
             groups,
             suspended: BTreeMap::new(),
             deferred: DeferredAppends::default(),
             catch_up_pace: CatchUpPace::new(),
             dirty,
-            unapplied_writes,
             throttled: BTreeSet::new(),
             cluster: None,
             leaving_peers: BTreeSet::new(),
             stepping_down: false,
             outgoing: BTreeMap::new(),
             tick: 0,
-            stalled_ticks: 0,
             next_tick_ms,
             report_due: true,
             reported_short: false,
             last_context: 0,
-            stopped: false,
+            is_stopped: false,
         }
-    }
-
-    /// Runs the event loop until [`Input::Stop`], or until a failure that stops the node.
-    pub(crate) fn run(mut self, inputs: &Receiver<Input>) -> Result<(), Fatal> {
-        while !self.stopped {
-            let idle_ms = self.due_ms().saturating_sub(self.deps.clock.monotonic_ms());
-            match inputs.recv_timeout(Duration::from_millis(idle_ms)) {
-                Ok(input) => self.handle(input)?,
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return Ok(()),
-            }
-            self.turn(inputs.try_iter())?;
-        }
-        Ok(())
     }
 
     /// One turn of the event loop: inputs, what was applied, a tick if one is due, and a round.
-    pub(crate) fn turn(&mut self, inputs: impl Iterator<Item = Input>) -> Result<(), Fatal> {
-        inputs.take(INPUTS_PER_TURN).try_for_each(|input| self.handle(input))?;
-        self.take_apply_progress();
+    pub(crate) fn turn(&mut self, inputs: impl IntoIterator<Item = Input>) -> Result<(), Fatal> {
+        inputs.into_iter().try_for_each(|input| self.handle(input))?;
+        self.take_progress();
+        self.take_proposals();
         self.resume_groups()?;
         self.step_appends()?;
         let now_ms = self.deps.clock.monotonic_ms();
@@ -147,16 +132,22 @@ impl Worker {
             self.tick()?;
         }
         self.deferred.end_round();
-        self.round()
+        self.round()?;
+        self.wake_executors();
+        Ok(())
+    }
+
+    pub(crate) fn wake_executors(&self) {
+        self.executors.wake(self.deps.clock.monotonic_ms());
     }
 
     /// When the next turn is due if no input comes before, by the monotonic clock; 0 while there is work.
     pub(crate) fn due_ms(&self) -> u64 {
-        let takes_appends = !self.deferred.is_empty() && !self.apply_progress.backlog.is_full();
+        let takes_appends = !self.deferred.is_empty() && !self.progress.backlog.is_full();
         if self.dirty.is_empty() && !takes_appends { self.next_tick_ms } else { 0 }
     }
 
-    /// A new context for a read index request. Contexts ascend, so that an answer belongs to one request only.
+    /// A new context for a read index request, or id of a permit. Contexts ascend, so that an answer belongs to one request only.
     pub(crate) fn next_context(&mut self) -> u64 {
         self.last_context += 1;
         self.last_context
@@ -169,15 +160,6 @@ impl Worker {
             }
             Input::Batches(inputs) => {
                 inputs.into_iter().try_for_each(|input| self.handle(input))?
-            }
-            Input::Write { group, writes, answer } => {
-                match self.require_leader_with_space(group, &writes) {
-                    Ok(hosted) => {
-                        hosted.lease.traffic.count_writes(writes.len());
-                        hosted.writes.push((writes, answer));
-                    }
-                    Err(error) => drop(answer.send(Err(error))),
-                }
             }
             Input::Read { group, reads, answer } => {
                 let since = self.tick;
@@ -195,7 +177,7 @@ impl Worker {
                 Err(error) => drop(answer.send(Err(error))),
             },
             // Every turn takes over what was applied.
-            Input::Applied => self.dirty.append(&mut self.throttled),
+            Input::Progress => self.dirty.append(&mut self.throttled),
             Input::Staged { message, done } => self.step_snapshot(message, done)?,
             Input::SnapshotSent { group, to, delivered } => {
                 if delivered {
@@ -212,7 +194,7 @@ impl Worker {
             Input::Leaving { node, leaving: false } => drop(self.leaving_peers.remove(&node)),
             Input::Durable(durable) => self.compact(&durable)?,
             Input::StepDown { undo } => self.step_down(undo),
-            Input::Stop => self.stopped = true,
+            Input::Stop => self.is_stopped = true,
         }
         Ok(())
     }
@@ -227,9 +209,9 @@ impl Worker {
         self.step_appends()
     }
 
-    /// Gives raft the append messages that the next round and the applier have room for.
+    /// Gives raft the append messages that the next round and the executor have room for.
     fn step_appends(&mut self) -> Result<(), Fatal> {
-        while !self.apply_progress.backlog.is_full()
+        while !self.progress.backlog.is_full()
             && let Some(message) = self.deferred.pop()
         {
             self.step(message)?;
@@ -285,31 +267,21 @@ impl Worker {
         Ok(hosted)
     }
 
-    /// As [`Worker::require_leader`]; but refuses writes that add data while the disk of a member is nearly full.
-    fn require_leader_with_space(
-        &mut self,
-        group: GroupId,
-        writes: &[Write],
-    ) -> Result<&mut Group, RequestError> {
-        let Dependencies { cluster_view, clock, .. } = &self.deps;
-        if cluster_view.space_is_short()
-            && let Some(hosted) = self.groups.get(&group)
-            && hosted.is_leader()
-            && writes.iter().any(Write::grows)
-        {
-            let nodes = hosted.configuration.nodes.values().copied();
-            if let Some(node) = cluster_view.short_of_space(nodes, clock.monotonic_ms()) {
-                return Err(no_space(node, self.cluster.as_deref()));
+    fn take_proposals(&mut self) {
+        for proposal in self.progress.take_proposals() {
+            let group = proposal.group;
+            let Some(hosted) = self.groups.get_mut(&group) else { continue };
+            hosted.take_proposal(proposal);
+            if hosted.has_proposals() {
+                self.dirty.insert(group);
             }
         }
-        self.require_leader(group)
     }
 
-    /// Tells raft what the applier has applied since the last turn.
-    fn take_apply_progress(&mut self) {
-        let progress = self.apply_progress.take();
+    /// Tells raft what the executor has applied since the last turn.
+    fn take_progress(&mut self) {
+        let progress = self.progress.take();
         if !progress.is_empty() {
-            self.stalled_ticks = 0;
             self.dirty.append(&mut self.throttled);
         }
         for (group, GroupProgress { applied, configurations }) in progress {
@@ -360,7 +332,7 @@ impl Worker {
         if missing.is_empty() {
             return Ok(());
         }
-        let added = hosting::add_replicas(&self.deps, &self.leases, &*self.apply_queue, &missing)?;
+        let added = hosting::add_replicas(&self.deps, &self.leases, &self.executors, &missing)?;
         info!(groups = added.len(), "hosting the replicas placed on this node");
         for (group, mut hosted) in added {
             hosted.preferred_leader = hosting::preferred_leader(&state, group);
@@ -379,15 +351,8 @@ impl Worker {
 impl Drop for Worker {
     fn drop(&mut self) {
         self.leases.invalidate_all();
+        self.executors.close();
     }
-}
-
-fn no_space(node: NodeId, cluster: Option<&ClusterState>) -> RequestError {
-    let member = cluster.and_then(|cluster| cluster.members.get(&node));
-    let name = member.map_or_else(|| node.to_string(), |member| member.name.clone());
-    RequestError::NoSpace(format!(
-        "the disk of node {name} is nearly full; delete keys, or give the nodes larger disks"
-    ))
 }
 
 fn tick_ms(timing: Timing) -> u64 {

@@ -14,7 +14,7 @@
 use flin_data::operation::Read;
 use flin_storage::ids::{GroupId, LogIndex};
 
-use crate::apply::applier::ApplyTask;
+use crate::executor::task::Task;
 use crate::raft::group::{FreshnessCheck, Group, ReadBatch, ReadIndexRequest};
 use crate::raft::worker::Worker;
 use crate::read::freshness::oldest_allowed_us;
@@ -44,7 +44,7 @@ fn read_path(is_fresh: bool, check: FreshnessCheck, oldest_allowed_us: u64) -> R
         }
         // The machine was suspended since the check began.
         FreshnessCheck::Requested { .. } => ReadPath::Leader,
-        // The applier is behind, and nobody knows for how long.
+        // The executor is behind, and nobody knows for how long.
         FreshnessCheck::Confirmed { .. } => ReadPath::Leader,
     }
 }
@@ -63,8 +63,8 @@ impl Worker {
         let context = match read_path(is_fresh, check, oldest_allowed_us(now_us)) {
             ReadPath::Local => {
                 let (index, batches) = (LogIndex(0), vec![(reads, answer)]);
-                let read = ApplyTask::Read { group, index, batches, is_leader: false };
-                return self.apply_queue.try_push(read);
+                let read = Task::Read { group, index, batches, is_leader: false };
+                return self.executors.try_push(group, read);
             }
             ReadPath::AwaitCheck { context } => context,
             ReadPath::StartCheck => {
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn read_waits_for_one_freshness_check_at_most_and_never_for_a_late_applier() {
+    fn read_waits_for_one_freshness_check_at_most_and_never_for_a_late_executor() {
         let requested = |from_us| FreshnessCheck::Requested { context: 7, from_us };
         let confirmed = FreshnessCheck::Confirmed { index: LogIndex(9), from_us: 100 };
         for (is_fresh, check, expected) in [

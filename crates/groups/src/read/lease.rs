@@ -152,6 +152,13 @@ impl Leases {
         &self.leases[usize::from(group.0)]
     }
 
+    /// Whether this node has the lease of `group` now. Asking counts as a read, so the lease is renewed.
+    pub(crate) fn is_held(&self, group: GroupId) -> bool {
+        let lease = self.of(group);
+        lease.mark_used();
+        self.reader.get().is_some_and(|reader| lease.is_valid(reader.clock.boot_us()))
+    }
+
     /// The transactions in this node's replica of `group`; `None` if it has none.
     pub(crate) fn transactions(&self, group: GroupId) -> Option<TransactionTable> {
         let reader = self

@@ -2,7 +2,7 @@
 //!
 //! Whether this node *may* answer is for the caller to know ([`lease`](crate::read::lease),
 //! [`freshness`](crate::read::freshness)). Here is how: from memory if the engine has the records there, else from
-//! disk. Everything that is not a read of a few keys is left to the applier.
+//! disk. Everything that is not a read of a few keys is left to the executor.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::dependencies::Blocking;
 use crate::routing::in_flight::InFlightBytes;
 use crate::routing::requests::RequestError;
 
-/// Reads of more keys are left to the applier, since they would block the connection's thread for long.
+/// Reads of more keys are left to the executor, since they would block the connection's thread for long.
 const KEYS_MAX: usize = 256;
 
 /// What reads on any thread need.
@@ -36,7 +36,7 @@ pub(crate) struct LocalReader {
 }
 
 impl LocalReader {
-    /// Answers reads of keys, from disk if need be. `None` if they are for the applier. Without a `state` the group's record
+    /// Answers reads of keys, from disk if need be. `None` if they are for the executor. Without a `state` the group's record
     /// is read with them.
     pub(crate) fn read(
         &self,
@@ -67,7 +67,7 @@ impl LocalReader {
             permit = Some(self.disk_reads.try_acquire().ok()?);
             (self.blocking)(&mut || is_done = self.engine.with_snapshot(&mut read).is_ok());
         }
-        // The rest is for the applier: it waits for locks, removes expired keys with a command, and stops the node when the
+        // The rest is for the executor: it waits for locks, removes expired keys with a command, and stops the node when the
         // engine fails.
         let Some(ReadOutcome::Reply(replies)) = outcome.filter(|_| is_done) else { return None };
         let answer = self.unsent_replies.track_replies(replies);
@@ -95,7 +95,7 @@ impl LocalReader {
 
 /// The permits for reads that wait for a disk. A value may have the greatest size allowed, and is in memory
 /// twice before it counts as an unsent reply; so there are as many permits as `answer_bytes_max` has room for.
-/// Reads without a permit are left to the applier.
+/// Reads without a permit are left to the executor.
 pub(crate) fn disk_read_permits(answer_bytes_max: u64) -> Semaphore {
     let permits = answer_bytes_max / (2 * VALUE_BYTES_MAX as u64);
     Semaphore::new(permits.clamp(1, 64) as usize)

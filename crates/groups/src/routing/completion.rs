@@ -1,6 +1,6 @@
 //! The results of batches that were handed over together.
 //!
-//! A pipeline of requests becomes one batch for each partition. They reach the worker as one message, and their sender
+//! A pipeline of requests becomes one batch for each partition. They are handed over together, and their sender
 //! is woken once, when the last of them has its result, instead of once for each.
 
 use std::future::Future;
@@ -11,20 +11,20 @@ use std::task::{Context, Poll, Waker};
 use crate::routing::requests::BatchResult;
 
 /// Resolves when every batch has a result, or will never have one.
-pub struct Completion {
-    shared: Arc<Shared>,
+pub struct Completion<T = BatchResult> {
+    shared: Arc<Shared<T>>,
 }
 
 /// Where the result of one batch goes. Dropped without one, it counts as complete all the same.
-pub struct ReplySender {
-    shared: Arc<Shared>,
+pub struct ReplySender<T = BatchResult> {
+    shared: Arc<Shared<T>>,
     position: usize,
 }
 
-struct Shared(Mutex<State>);
+struct Shared<T>(Mutex<State<T>>);
 
-struct State {
-    results: Vec<Option<BatchResult>>,
+struct State<T> {
+    results: Vec<Option<T>>,
     /// Senders that are still there.
     outstanding: usize,
     /// Whether nobody waits any more.
@@ -32,14 +32,14 @@ struct State {
     waker: Option<Waker>,
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl<T> Shared<T> {
+    fn state(&self) -> MutexGuard<'_, State<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A completion of `count` batches, and the sender for each of them.
-pub fn completion(count: usize) -> (Vec<ReplySender>, Completion) {
+pub fn completion<T>(count: usize) -> (Vec<ReplySender<T>>, Completion<T>) {
     let results = (0..count).map(|_| None).collect();
     let state = State { results, outstanding: count, is_closed: false, waker: None };
     let shared = Arc::new(Shared(Mutex::new(state)));
@@ -47,7 +47,7 @@ pub fn completion(count: usize) -> (Vec<ReplySender>, Completion) {
     ((0..count).map(sender).collect(), Completion { shared })
 }
 
-impl ReplySender {
+impl<T> ReplySender<T> {
     /// A sender whose result nobody waits for.
     pub(crate) fn ignored() -> Self {
         let (mut senders, _completion) = completion(1);
@@ -58,7 +58,7 @@ impl ReplySender {
     ///
     /// # Errors
     /// The result.
-    pub fn send(self, result: BatchResult) -> Result<(), BatchResult> {
+    pub fn send(self, result: T) -> Result<(), T> {
         let mut state = self.shared.state();
         if state.is_closed {
             return Err(result);
@@ -73,13 +73,13 @@ impl ReplySender {
     }
 }
 
-impl std::fmt::Debug for ReplySender {
+impl<T> std::fmt::Debug for ReplySender<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ReplySender").field("position", &self.position).finish_non_exhaustive()
     }
 }
 
-impl Drop for ReplySender {
+impl<T> Drop for ReplySender<T> {
     fn drop(&mut self) {
         let mut state = self.shared.state();
         state.outstanding -= 1;
@@ -91,14 +91,14 @@ impl Drop for ReplySender {
     }
 }
 
-impl Completion {
+impl<T> Completion<T> {
     /// The results so far; `None` for a batch that has none.
-    pub fn take_results(&mut self) -> Vec<Option<BatchResult>> {
+    pub fn take_results(&mut self) -> Vec<Option<T>> {
         std::mem::take(&mut self.shared.state().results)
     }
 }
 
-impl Future for &mut Completion {
+impl<T> Future for &mut Completion<T> {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -114,7 +114,7 @@ impl Future for &mut Completion {
     }
 }
 
-impl Drop for Completion {
+impl<T> Drop for Completion<T> {
     fn drop(&mut self) {
         let mut state = self.shared.state();
         state.is_closed = true;
@@ -145,7 +145,7 @@ mod tests {
         let wakeups = Arc::new(Wakeups::default());
         let waker = Waker::from(wakeups.clone());
         let mut context = Context::from_waker(&waker);
-        let (senders, mut completion) = completion(3);
+        let (senders, mut completion) = completion::<BatchResult>(3);
         assert!(pin!(&mut completion).poll(&mut context).is_pending());
         for (position, sender) in senders.into_iter().enumerate() {
             assert_eq!(wakeups.0.load(Ordering::Relaxed), 0);
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn result_that_nobody_waits_for_comes_back() {
-        let (mut senders, completion) = completion(1);
+        let (mut senders, completion) = completion::<BatchResult>(1);
         let sender = senders.remove(0);
         assert!(!sender.is_closed());
         drop(completion);

@@ -102,13 +102,6 @@ pub(crate) struct InFlightGuard {
     in_flight: Arc<AtomicU64>,
 }
 
-impl InFlightGuard {
-    /// Whether the item is large, and so takes room from others.
-    pub(crate) fn is_large(&self) -> bool {
-        self.bytes > 0
-    }
-}
-
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.in_flight.fetch_sub(self.bytes, Relaxed);

@@ -3,7 +3,9 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
+use flin_data::transaction::{Abort, Transaction};
 use flin_meta::ClusterState;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{NodeId, PartitionId};
@@ -124,6 +126,30 @@ pub struct Batch {
 /// nothing was done.
 pub type BatchResult = Result<Vec<Reply>, RequestError>;
 
+/// A transaction that an executor may run. All other requests of its groups wait meanwhile, so it must not block.
+pub trait Job: Send + Sync {
+    /// The keys that it names.
+    fn keys(&self) -> &[Bytes];
+
+    /// Runs it. That may happen several times, so it must have no effect outside of `transaction`.
+    ///
+    /// # Errors
+    /// Those of `transaction`; [`Abort::Restart`] to be undone and run again, [`Abort::Declined`] if it takes too long.
+    fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort>;
+
+    /// Its last run is committed. The jobs of a partition hear of that in their order.
+    fn committed(&self);
+}
+
+/// What has become of some [jobs](Job).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JobsResult {
+    /// So many of the first ones are committed.
+    pub committed: usize,
+    /// How all others have ended. Without an error they are not done, and have to run in another way.
+    pub error: Option<RequestError>,
+}
+
 /// A cluster that executes requests: [`crate::routing::router::Router`] in production, memory in tests.
 pub trait Requests: Clone + Send + Sync + 'static {
     /// Executes operations on one partition. Reads are linearizable unless `route` allows stale ones.
@@ -139,6 +165,15 @@ pub trait Requests: Clone + Send + Sync + 'static {
     fn run_all(&self, batches: Vec<Batch>) -> impl Future<Output = Vec<BatchResult>> + Send {
         let run = |batch: Batch| self.run(batch.partition, batch.operations, batch.route);
         join_all(batches.into_iter().map(run))
+    }
+
+    /// Runs transactions in their order in the executor of `partition`, as far as this node leads it and they stay within it.
+    fn run_jobs(
+        &self,
+        _partition: PartitionId,
+        _jobs: &[Arc<dyn Job>],
+    ) -> impl Future<Output = JobsResult> + Send {
+        async { JobsResult::default() }
     }
 
     /// Executes a read of one key without waiting for anything, if this node leads its partition and has the record in

@@ -4,6 +4,8 @@
 //! connection was not there. Reads are retried whatever happened. A write that may have been proposed and
 //! whose outcome is lost ends in [`RequestError::Unknown`], once, and is never sent again.
 
+mod jobs;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,11 +21,10 @@ use tokio::sync::oneshot;
 
 use crate::clock::{Clock, within};
 use crate::mailbox::{Groups, stopped};
-use crate::raft::locked_writes::has_met_lock;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::forward::{Forward, Forwarded, Lost, Run};
 use crate::routing::requests::{
-    Batch, BatchResult, Operations, RequestError, Requests, Route, Topology,
+    Batch, BatchResult, Job, JobsResult, Operations, RequestError, Requests, Route, Topology,
 };
 
 /// How long a request looks for a leader that takes it.
@@ -134,14 +135,16 @@ impl Requests for Router {
                     && self.check_feature_level(&batch.operations).is_ok()
                     && self.leader_of(batch.partition.group()) == Some(self.cluster_view.node())
             });
-        let run = |(position, batch): (usize, Batch)| async move {
-            (position, self.run(batch.partition, batch.operations, batch.route).await)
-        };
+        let run = |numbered| self.run_numbered(numbered);
         let (mut results, others) =
             join(self.run_together(here), join_all(elsewhere.into_iter().map(run))).await;
         results.extend(others);
         results.sort_unstable_by_key(|(position, _)| *position);
         results.into_iter().map(|(_, result)| result).collect()
+    }
+
+    async fn run_jobs(&self, partition: PartitionId, jobs: &[Arc<dyn Job>]) -> JobsResult {
+        self.run_in_executor(partition, jobs).await
     }
 
     fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
@@ -206,23 +209,12 @@ impl Router {
         .collect()
     }
 
-    /// Completes a batch that this node has not executed, or that has met a lock and got `replies` so far.
-    async fn resume(&self, batch: Batch, replies: Option<Vec<Reply>>) -> BatchResult {
-        if let (Operations::Writes(writes), Some(replies)) = (&batch.operations, replies) {
-            let work = self.groups.retry_locked(batch.partition.group(), writes, replies);
-            match within(&*self.clock, OUTCOME_TIME, work).await {
-                Some(Err(RequestError::NotLeader { .. })) => {}
-                result => return result.unwrap_or_else(|| Err(lost(false, TOO_LATE))),
-            }
-        }
-        self.run(batch.partition, batch.operations, batch.route).await
+    async fn run_numbered(&self, (position, batch): (usize, Batch)) -> (usize, BatchResult) {
+        (position, self.run(batch.partition, batch.operations, batch.route).await)
     }
 
-    /// Executes batches of partitions that this node leads, which reach the worker as one message.
+    /// Executes batches of partitions that this node leads, which are handed over together.
     async fn run_together(&self, batches: Vec<(usize, Batch)>) -> Vec<(usize, BatchResult)> {
-        let resume = |(position, batch, replies)| async move {
-            (position, self.resume(batch, replies).await)
-        };
         if let Err(error) = self.check_serving() {
             let refused = |(position, _)| (position, Err(error.clone()));
             return batches.into_iter().map(refused).collect();
@@ -245,25 +237,13 @@ impl Router {
         }
         let operations =
             sent.iter().map(|(_, batch)| (batch.partition.group(), batch.operations.clone()));
-        let mut completion = match self.groups.submit(operations.collect()) {
-            Ok(completion) => completion,
-            Err(error) => {
-                results
-                    .extend(sent.into_iter().map(|(position, _)| (position, Err(error.clone()))));
-                return results;
-            }
-        };
+        let mut completion = self.groups.submit(operations.collect());
         let is_complete = within(&*self.clock, OUTCOME_TIME, &mut completion).await.is_some();
         let mut unfinished = Vec::new();
         for ((position, batch), result) in sent.into_iter().zip(completion.take_results()) {
             match result {
                 // The leadership has moved since: this batch looks for the leader like any other.
-                Some(Err(RequestError::NotLeader { .. })) => {
-                    unfinished.push((position, batch, None))
-                }
-                Some(Ok(replies)) if has_met_lock(&replies) => {
-                    unfinished.push((position, batch, Some(replies)))
-                }
+                Some(Err(RequestError::NotLeader { .. })) => unfinished.push((position, batch)),
                 Some(result) => results.push((position, result)),
                 None if is_complete => {
                     results.push((position, Err(stopped(batch.operations.are_writes()))));
@@ -273,7 +253,7 @@ impl Router {
                 }
             }
         }
-        results.extend(join_all(unfinished.into_iter().map(resume)).await);
+        results.extend(join_all(unfinished.into_iter().map(|it| self.run_numbered(it))).await);
         results
     }
 

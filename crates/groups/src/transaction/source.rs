@@ -33,19 +33,33 @@ impl<R: Requests> Replicas<'_, R> {
     }
 
     async fn read_leader(&self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
-        match self.participants.requests.read(partition, vec![read]).await {
-            Ok(mut replies) => replies.pop().ok_or(Abort::Unavailable),
-            Err(error) => {
-                let _ = self.error.set(error);
-                Err(Abort::Unavailable)
-            }
-        }
+        self.read_all(partition, vec![read]).await?.pop().ok_or(Abort::Unavailable)
+    }
+
+    async fn read_all(
+        &self,
+        partition: PartitionId,
+        reads: Vec<Read>,
+    ) -> Result<Vec<Reply>, Abort> {
+        self.participants.requests.read(partition, reads).await.map_err(|error| {
+            let _ = self.error.set(error);
+            Abort::Unavailable
+        })
     }
 }
 
 impl<R: Requests> Source for Replicas<'_, R> {
     fn fetch(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort> {
         pollster::block_on(self.rows(key, fetch))
+    }
+
+    fn fetch_records(&self, partition: PartitionId, keys: &[Bytes]) -> Result<Vec<Rows>, Abort> {
+        let read = |key: &Bytes| {
+            Read::Transaction(TransactionRead::Rows { key: key.clone(), fetch: Fetch::Record })
+        };
+        let replies =
+            pollster::block_on(self.read_all(partition, keys.iter().map(read).collect()))?;
+        Ok(replies.into_iter().map_while(Rows::from_reply).collect())
     }
 
     fn read(&self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {

@@ -10,7 +10,6 @@ use flin_storage::ids::GroupId;
 
 use crate::clock::within;
 use crate::mailbox::Groups;
-use crate::raft::locked_writes::has_met_lock;
 use crate::routing::requests::{BatchResult, Operations, RequestError};
 
 /// How long the node of a waiter has to use a turn, or to ask again.
@@ -35,7 +34,7 @@ impl Groups {
                 self.wait_for_turn(group, request, ms).await.inspect_err(|_| leave(false))
             }
             WaiterStep::Yield => {
-                // A read of the applier follows the transactions that have pushed, and the turns that they have given.
+                // A read of the executor follows the transactions that have pushed, and the turns that they have given.
                 let (queues, key) = (&self.key_notifier.queues, request.key.clone());
                 if queues.has_waiters(group, &key) {
                     self.run(group, Operations::Reads(vec![Read::Type { key: key.clone() }]))
@@ -94,7 +93,7 @@ impl Groups {
         for cuts in 0..=CUTS_MAX {
             let (part, keys) = self.first_part(group, &writes[replies.len()..], cuts < CUTS_MAX);
             let first_push = queues.next_push();
-            match self.replicate(group, part).await {
+            match self.run(group, Operations::Writes(part.to_vec())).await {
                 Ok(done) => replies.extend(done),
                 Err(error) if cuts == 0 || matches!(error, RequestError::Unknown(_)) => {
                     return Err(error);
@@ -103,7 +102,7 @@ impl Groups {
                 Err(_) => break,
             }
             self.hand_off(group, &keys, first_push..queues.next_push()).await;
-            if replies.len() >= writes.len() || has_met_lock(&replies) {
+            if replies.len() >= writes.len() {
                 break;
             }
         }

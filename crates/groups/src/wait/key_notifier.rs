@@ -18,7 +18,7 @@ use crate::wait::queue::WaitQueues;
 #[derive(Debug, Default)]
 pub(crate) struct KeyNotifier {
     keys: Mutex<HashMap<(GroupId, Bytes), KeyWaiters>>,
-    /// The number of waiters of all keys, so that the applier need not take the lock when there are none.
+    /// The number of waiters of all keys, so that the executor need not take the lock when there are none.
     waiters: AtomicUsize,
     /// The clients that take turns.
     pub(crate) queues: WaitQueues,
@@ -65,7 +65,7 @@ impl KeyNotifier {
             waiters.notify.clone()
         };
         self.waiters.fetch_add(1, Ordering::Relaxed);
-        // Pairs with the fence in `notify_added`: either the applier sees the waiter, or the waiter sees the item.
+        // Pairs with the fence in `notify_added`: either the executor sees the waiter, or the waiter sees the item.
         fence(Ordering::SeqCst);
         KeyWaiter { key_notifier: self.clone(), key, notify }
     }

@@ -87,7 +87,7 @@ impl WaitQueues {
             queues.remove(&key);
         }
         self.is_used.store(!queues.is_empty(), Ordering::Relaxed);
-        // Either the applier sees a new waiter, or the waiter sees what was applied.
+        // Either the executor sees a new waiter, or the waiter sees what was applied.
         fence(Ordering::SeqCst);
         output
     }

@@ -109,11 +109,11 @@ fn leader_sends_old_entries_one_window_at_a_time() {
 #[test]
 fn follower_takes_entries_no_faster_than_it_applies_them() {
     let (mut cluster, leader, follower) = cluster_with_lag(10 * FLOW_CONTROL_BYTES);
-    cluster.nodes[follower].is_applier_paused = true;
+    cluster.nodes[follower].is_executor_paused = true;
     (0..20).for_each(|_| cluster.run_tick());
     let taken = cluster.nodes[follower].log.size_bytes();
     assert!((FLOW_CONTROL_BYTES..4 * FLOW_CONTROL_BYTES).contains(&taken), "{taken}");
-    cluster.nodes[follower].is_applier_paused = false;
+    cluster.nodes[follower].is_executor_paused = false;
     assert_catches_up(&mut cluster, leader, follower);
 }
 
@@ -192,7 +192,7 @@ fn worker_goes_on_while_a_snapshot_is_installed_and_acknowledges_it_afterwards()
     let (done, mut decided) = oneshot::channel();
     let node = &mut cluster.nodes[follower];
     let (last, replicas) = (node.log.last_index(GROUP), node.replicas());
-    node.is_applier_paused = true;
+    node.is_executor_paused = true;
     node.tell(Input::Staged { message, done });
     node.run_seconds(3);
     let sent = node.take_messages().into_iter().flat_map(|(_, messages)| messages);
@@ -200,18 +200,19 @@ fn worker_goes_on_while_a_snapshot_is_installed_and_acknowledges_it_afterwards()
     assert_eq!((node.log.last_index(GROUP), node.replicas()), (last, replicas));
     assert_eq!(decided.try_recv(), Err(oneshot::error::TryRecvError::Empty));
 
-    node.is_applier_paused = false;
+    node.is_executor_paused = false;
     assert_catches_up(&mut cluster, leader, follower);
     assert_eq!(decided.try_recv(), Ok(()));
 }
 
 #[test]
-fn leader_whose_applier_is_stuck_hands_over_and_leads_again_once_it_has_caught_up() {
+fn leader_whose_executor_is_stuck_hands_over_and_leads_again_once_it_has_caught_up() {
     let (mut cluster, leader, _) = TestCluster::start();
     cluster.write(leader, "a", "1", Expiry::None);
-    cluster.nodes[leader].is_applier_paused = true;
     let large = Write::set("large", vec![b'x'; FLOW_CONTROL_BYTES as usize]);
     let committed = cluster.nodes[leader].write(GROUP, large);
+    cluster.nodes[leader].execute();
+    cluster.nodes[leader].is_executor_paused = true;
     cluster.settle();
     let waiting = cluster.nodes[leader].write(GROUP, Write::set("a", "2"));
     assert_eq!(cluster.wait(waiting), Err(RequestError::NotLeader { leader: None }));
@@ -220,7 +221,7 @@ fn leader_whose_applier_is_stuck_hands_over_and_leads_again_once_it_has_caught_u
     assert_ne!(next, leader);
     cluster.write(next, "a", "3", Expiry::None);
 
-    cluster.nodes[leader].is_applier_paused = false;
+    cluster.nodes[leader].is_executor_paused = false;
     assert_eq!(cluster.wait(committed), Ok(Reply::Ok));
     (0..30).for_each(|_| cluster.run_tick());
     assert!(cluster.nodes[leader].leads(GROUP));

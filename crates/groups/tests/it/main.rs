@@ -1,6 +1,7 @@
 //! The raft store of one node, run step by step.
 
 mod catch_up;
+mod executor;
 mod follower_reads;
 mod processes;
 mod routing;
@@ -103,6 +104,7 @@ fn leader_answers_reads_at_once_until_its_lease_ends() {
 fn writes_that_add_data_are_refused_while_the_disk_is_nearly_full() {
     let mut node = TestNode::member_of(NodeId(1), 1);
     node.tell(Input::Cluster(node.state().into()));
+    node.learn_state();
     node.run_seconds(3);
     let delete = || Write::Delete { keys: vec!["a".into()] };
     assert_eq!(ask(&mut node, Write::set("a", "1")), Ok(Reply::Ok));

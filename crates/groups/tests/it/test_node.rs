@@ -12,7 +12,7 @@ use flin_data::operation::{Read, Reply, Write};
 use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memory::MemoryEngine;
-use flin_engine::record_cache::CachedEngine;
+use flin_engine::table::{Table, TableOptions};
 use flin_groups::clock::{Clock, Sleep};
 use flin_groups::metrics::RaftMetrics;
 use flin_groups::raft::log_compaction::flush;
@@ -27,13 +27,14 @@ use flin_meta::{ClusterState, Genesis, GenesisMember};
 use flin_proto::peer::LeaderReport;
 use flin_replica::Message;
 use flin_storage::engine::Engine;
+use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, GroupId, NodeId, ReplicaId, Term, Timestamp};
 use flin_storage::log::Log;
 
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };
 
-/// The window for followers that catch up, and the backlog of the applier.
+/// The window for followers that catch up, and the backlog of the executor.
 pub const FLOW_CONTROL_BYTES: u64 = 1 << 20;
 pub const LOG_BUDGET_BYTES: u64 = 8 << 20;
 
@@ -109,7 +110,7 @@ pub struct TestNode {
     pub groups: Groups,
     pub log: Arc<dyn Log>,
     pub engine: Arc<dyn Engine>,
-    pub is_applier_paused: bool,
+    pub is_executor_paused: bool,
     log_budget_bytes: u64,
     outbox: MemoryOutbox,
     cluster_view: Arc<ClusterView>,
@@ -143,7 +144,7 @@ impl TestNode {
             replication_factor: if members < 3 { 1 } else { 3 },
             members: (1..=members).map(member).collect(),
         };
-        let (mailbox, cluster_view) = (Mailbox::new(), ClusterView::new(node));
+        let (mailbox, cluster_view) = (Mailbox::new(1), ClusterView::new(node));
         let clock = Arc::new(ManualClock::default());
         let (groups, outbox) = (mailbox.groups.clone(), MemoryOutbox::default());
         let options = LogOptions {
@@ -176,7 +177,7 @@ impl TestNode {
             (deps.log.clone(), deps.engine.clone(), deps.log_budget_bytes);
         let stepper = RaftStore::open(deps, mailbox).expect("log and engine fit").stepper();
         TestNode {
-            is_applier_paused: false,
+            is_executor_paused: false,
             groups,
             log,
             engine,
@@ -192,7 +193,8 @@ impl TestNode {
     /// A single node that evicts keys when it has more than `bytes`.
     pub fn cache_of(bytes: u64) -> Self {
         Self::configured(NodeId(1), 1, |deps| {
-            deps.engine = Arc::new(CachedEngine::new(MemoryEngine::new(), 1 << 20));
+            let options = TableOptions { dirty_bytes: 1 << 16, cache_bytes: 1 << 20 };
+            deps.engine = Arc::new(Table::new(MemoryEngine::new(), options));
             deps.evict_above_bytes = Some(bytes);
         })
     }
@@ -221,11 +223,23 @@ impl TestNode {
         state
     }
 
+    /// Learns of that state, also outside of the worker.
+    pub fn learn_state(&self) {
+        self.cluster_view.set_cluster(self.state().into());
+    }
+
     /// The router of the node. It reaches no other node.
     pub fn router(&self) -> Router {
-        self.cluster_view.set_cluster(self.state().into());
+        self.learn_state();
         let peers = Arc::new(self.outbox.clone());
         Router::new(self.groups.clone(), self.cluster_view.clone(), peers, self.clock.clone())
+    }
+
+    /// Learns that the cluster has reached a feature level.
+    pub fn set_feature_level(&self, feature_level: FeatureLevel) {
+        let state = self.state();
+        let raised = ClusterState { feature_level, revision: state.revision + 1, ..state };
+        assert!(self.cluster_view.set_cluster(raised.into()));
     }
 
     /// Sends an input to the worker.
@@ -243,11 +257,17 @@ impl TestNode {
         self.cluster_view.update_leader(group, term, None);
     }
 
-    /// One turn of the worker, and all tasks of the applier.
+    /// One turn of the worker. The executor runs its requests before it, and its tasks after it.
     pub fn turn(&mut self) {
+        self.execute();
         self.stepper.turn().expect("nothing fails in memory");
-        if !self.is_applier_paused {
-            self.stepper.apply(usize::MAX).expect("nothing fails in memory");
+        self.execute();
+    }
+
+    /// One turn of the executor.
+    pub fn execute(&mut self) {
+        if !self.is_executor_paused {
+            self.stepper.execute(0, usize::MAX).expect("nothing fails in memory");
         }
     }
 
@@ -255,7 +275,7 @@ impl TestNode {
     pub fn is_busy(&mut self) -> bool {
         self.stepper.has_inputs()
             || self.stepper.due_ms() == 0
-            || (self.stepper.to_apply() > 0 && !self.is_applier_paused)
+            || (!self.stepper.busy_executors().is_empty() && !self.is_executor_paused)
     }
 
     /// Takes the messages to other nodes.

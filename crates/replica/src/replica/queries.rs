@@ -35,6 +35,16 @@ impl Replica {
         self.raft.raft.state == StateRole::Leader
     }
 
+    /// Whether this replica leads, and does not transfer the leadership.
+    pub fn takes_proposals(&self) -> bool {
+        self.leading() && self.raft.raft.lead_transferee.is_none()
+    }
+
+    /// The index of the last entry of its log.
+    pub fn last_index(&self) -> LogIndex {
+        LogIndex(self.raft.raft.raft_log.last_index())
+    }
+
     /// The configuration as of the last applied entry.
     pub fn configuration(&self) -> &Configuration {
         &self.raft.store().configuration

@@ -71,7 +71,7 @@ impl<R: Requests> KeysService<R> {
             Ok(Some(replies.collect::<Result<Vec<_>, _>>()?))
         };
         let replies = self
-            .executor
+            .transactions
             .run(keys, body)
             .await
             .map_err(|error| OperationError::Failed { error, is_write: true })?;

@@ -25,7 +25,7 @@ use super::caller::{Caller, authorized};
 use super::memory_limit::{reservation_of, reserve};
 use crate::clock::SystemClock;
 use crate::keyspace::Keyspace;
-use crate::keyspace::executor::Executor;
+use crate::keyspace::transactions::Transactions;
 
 /// The most writes of a batch, the keys of its deletions counted one by one, and the most keys of a
 /// deletion.
@@ -37,7 +37,7 @@ const SCANS_MAX: usize = 8;
 /// `flin.v1.Keys` over [`Requests`].
 pub(super) struct KeysService<R> {
     requests: R,
-    executor: Executor,
+    transactions: Transactions,
     scans: Semaphore,
 }
 
@@ -55,8 +55,8 @@ pub(super) fn keyspace<R: Requests>(requests: &R) -> Result<Keyspace<'_, R>, Sta
 
 impl<R: Requests> KeysService<R> {
     pub(super) fn new(requests: R) -> Self {
-        let executor = Executor::start(requests.clone(), Arc::new(SystemClock::start()));
-        KeysService { requests, executor, scans: Semaphore::new(SCANS_MAX) }
+        let transactions = Transactions::start(requests.clone(), Arc::new(SystemClock::start()));
+        KeysService { requests, transactions, scans: Semaphore::new(SCANS_MAX) }
     }
 
     fn keyspace(&self) -> Result<Keyspace<'_, R>, Status> {

@@ -40,7 +40,7 @@ async fn replies<R: Requests>(
         reads.iter().map(|(_, read)| Ok(transaction.read(read.clone())?)).collect()
     };
     let replies: Vec<Reply> = services
-        .executor
+        .transactions
         .run(keys, body)
         .await
         .map_err(|error| OperationError::Failed { error, is_write: false })?;

@@ -10,7 +10,7 @@ use flin_resp::Value;
 use super::arguments::{Options, integer};
 use super::steps::{call, kind_of, rename_events, strings};
 use super::{Plan, atomic};
-use crate::keyspace::executor::{Interrupt, Scheduling};
+use crate::keyspace::transactions::{Interrupt, Scheduling};
 use crate::resp::atomic::{Atomic, Stop};
 use crate::resp::errors::{SYNTAX, constant};
 
@@ -61,7 +61,7 @@ pub(super) fn plan(arguments: &[Bytes], may_store: bool) -> Result<Plan, Value> 
 
 impl Sort {
     fn run(&self, atomic: &mut Atomic<'_, '_>) -> Result<Value, Stop> {
-        if atomic.scheduling == Scheduling::Batched {
+        if atomic.scheduling != Scheduling::Alone {
             return Err(Stop::Interrupted(Interrupt::Slow));
         }
         let mut elements = self.elements(atomic)?;

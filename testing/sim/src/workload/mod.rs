@@ -6,6 +6,7 @@ mod connection;
 pub(crate) mod coordinators;
 pub mod field_expiry;
 pub(crate) mod flushes;
+mod jobs;
 pub mod keys;
 pub mod queue;
 pub mod sorted_set;

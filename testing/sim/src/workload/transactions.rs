@@ -1,5 +1,5 @@
-//! The transaction workload: transactions over partitions, and plain reads and appends of the same keys. Their history has to
-//! be strictly serializable.
+//! The transaction workload: transactions over partitions, those that an executor runs, and plain reads and appends of the same
+//! keys. Their history has to be strictly serializable.
 //!
 //! Requests come in bursts on a few keys, so that few of them make many conflicts. Lists are kept in strings, because a
 //! coordinator that fetches elements of a collection blocks its thread.
@@ -17,6 +17,7 @@ use flin_groups::routing::requests::{Batch, BatchResult, Operations, Requests, R
 
 use super::client::Client;
 use super::coordinators::{Coordinators, coordinate, outcome_of};
+use super::jobs::SimulatedJob;
 use crate::runtime::Owner;
 
 /// The number of keys of a burst.
@@ -72,6 +73,9 @@ impl TransactionClient {
     }
 
     fn send_random(&mut self, first_key: u32) {
+        if self.client.prng.percent(40) {
+            self.send_jobs(first_key);
+        }
         if self.client.prng.percent(70) {
             let operation = self.random_operation(first_key, 30);
             return self.send_plain(operation);
@@ -101,6 +105,42 @@ impl TransactionClient {
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
             let batch = Batch { partition, operations, route: Route::LEADER };
             complete(endpoint.router.run_all(vec![batch]).await.remove(0));
+        });
+    }
+
+    /// Sends a pipeline of transactions to a node that takes itself for the leader of the first key, rightly or not.
+    fn send_jobs(&mut self, first_key: u32) {
+        let partitions = self.client.partitions;
+        let partition_of = |operation: &Operation| partition_of_key(&key_of(operation), partitions);
+        let partition = partition_of(&self.random_operation(first_key, 0));
+        let mut leaders = self.client.endpoints.all();
+        leaders.retain(|(_, it)| {
+            it.cluster_view.leadership(partition.group()).leader == Some(it.node)
+        });
+        let Some((machine_id, endpoint)) = self.client.prng.pick(&leaders).cloned() else { return };
+
+        let (mut jobs, mut completions) = (Vec::new(), Vec::new());
+        for _ in 0..self.client.prng.range(1, 2) {
+            let appends_percent = if self.client.prng.percent(50) { 0 } else { 60 };
+            let mut operations =
+                Vec::from([(); 3].map(|()| self.random_operation(first_key, appends_percent)));
+            if self.client.prng.percent(90) {
+                operations.retain(|operation| partition_of(operation) == partition);
+            }
+            if !operations.is_empty() {
+                let (names_keys, restarts) =
+                    (self.client.prng.percent(50), self.client.prng.percent(15));
+                jobs.push(SimulatedJob::new(
+                    operations.iter().map(write_of).collect(),
+                    names_keys,
+                    restarts.into(),
+                ));
+                completions.push(self.invoke(operations));
+            }
+        }
+        self.client.spawner.spawn(Owner::Process(machine_id), async move {
+            let results = SimulatedJob::run_all(&endpoint.router, partition, &jobs).await;
+            completions.into_iter().zip(results).for_each(|(complete, result)| complete(result));
         });
     }
 

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::memtable::MemtableEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
+use flin_engine::table::{Table, TableOptions};
 use flin_groups::Input;
 use flin_groups::routing::completion::{ReplySender, completion};
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
@@ -17,7 +17,7 @@ use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, NodeId};
 use flin_storage::log::Log;
 
-use crate::test_node::TestNode;
+use crate::test_node::{TestNode, poll};
 
 const GROUP: GroupId = GroupId(1);
 
@@ -47,7 +47,8 @@ impl Node {
         let options =
             RocksOptions { write_buffer_bytes: MEMTABLE_BYTES, ..RocksOptions::default() };
         let engine = RocksEngine::open(folder.join("state"), options).expect("open the engine");
-        let engine = MemtableEngine::new(engine, MEMTABLE_BYTES / 8);
+        let options = TableOptions { dirty_bytes: MEMTABLE_BYTES / 8, cache_bytes: 1 << 20 };
+        let engine = Table::new(engine, options);
         let (log, engine): (Arc<dyn Log>, Arc<dyn Engine>) = (Arc::new(log), Arc::new(engine));
         let mut node = TestNode::with(NodeId(1), 1, log, engine);
         node.tell(Input::Cluster(node.state().into()));
@@ -68,9 +69,10 @@ impl Node {
     /// Has write `number` acknowledged.
     fn write(&mut self, number: usize) {
         let pairs = vec![(key(number), Bytes::from(format!("{number:0>900}")))];
-        let writes = vec![Write::SetMany { pairs }];
-        let reply = self.ask(|answer| Input::Write { group: GROUP, writes, answer });
-        assert_eq!(reply, Reply::Ok);
+        let write = Write::SetMany { pairs };
+        let mut written = self.node.write(GROUP, write);
+        self.node.run_seconds(1);
+        assert_eq!(poll(&mut written), Some(Ok(Reply::Ok)));
     }
 
     /// After which write the keys are as they are.

@@ -25,7 +25,7 @@ pub(super) async fn run<R: Requests>(
     if !context.topology.allows(FeatureLevel::THIRD) {
         return partition_by_partition(context, database).await;
     }
-    let reply = context.services.executor.flush(database).await;
+    let reply = context.services.transactions.flush(database).await;
     reply.map_err(|error| OperationError::Failed { error, is_write: true })?.accepted()?;
     Ok(())
 }

@@ -17,7 +17,7 @@ use futures::future::try_join_all;
 use super::arguments::{Options, integer};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
 use crate::auth::Login;
-use crate::keyspace::executor::{Interrupt, Scheduling};
+use crate::keyspace::transactions::{Interrupt, Scheduling};
 use crate::resp::Mode;
 use crate::resp::atomic::{Atomic, Stop};
 use crate::resp::context::Context;
@@ -87,7 +87,7 @@ impl DatabaseCommand {
 
     /// Runs as a part of a transaction, which then holds up no others.
     pub(super) fn run_atomic(&self, atomic: &mut Atomic<'_, '_>) -> Result<Value, Stop> {
-        if atomic.scheduling == Scheduling::Batched {
+        if atomic.scheduling != Scheduling::Alone {
             return Err(Stop::Interrupted(Interrupt::Slow));
         }
         let (total, login) = (atomic.transaction.partitions(), atomic.login);

@@ -7,7 +7,6 @@ use flin_data::database::Database;
 use flin_data::keys::hash_of;
 use flin_data::operation::{DatabaseRead, DatabaseWrite, KeyPage, Kind, Read, Reply, Write};
 use flin_data::read::matches;
-use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::{Operations, Requests, Route};
 use flin_storage::ids::PartitionId;
 
@@ -130,26 +129,21 @@ impl<R: Requests> Partitions for Context<'_, R> {
 /// What is committed, with the transaction's own changes. Keys that others add or remove meanwhile are no conflict.
 pub(super) struct InTransaction<'r, 'a, 't> {
     atomic: RefCell<&'r mut Atomic<'a, 't>>,
-    /// The keys that it has used before this command, by partition.
-    used: Vec<Vec<Bytes>>,
 }
 
 impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
     pub(super) fn new(atomic: &'r mut Atomic<'a, 't>) -> Self {
-        let partitions = atomic.transaction.partitions();
-        let mut used = vec![Vec::new(); partitions.into()];
-        for key in atomic.transaction.keys() {
-            used[usize::from(partition_of_key(&key, partitions).0)].push(key);
-        }
-        InTransaction { atomic: atomic.into(), used }
+        InTransaction { atomic: atomic.into() }
     }
 
-    fn used(&self, partition: PartitionId, database: Database) -> impl Iterator<Item = &Bytes> {
-        self.used[usize::from(partition.0)].iter().filter(move |key| Database::of(key) == database)
+    fn used(&self, partition: PartitionId, database: Database) -> Vec<Bytes> {
+        let mut keys = self.atomic.borrow().transaction.used_keys(partition);
+        keys.retain(|key| Database::of(key) == database);
+        keys
     }
 
     fn committed(&self, partition: PartitionId, read: Read) -> Result<Reply, Stop> {
-        Ok(self.atomic.borrow().transaction.read_committed(partition, read)?.accepted()?)
+        Ok(self.atomic.borrow_mut().transaction.read_committed(partition, read)?.accepted()?)
     }
 }
 
@@ -167,7 +161,7 @@ impl Partitions for InTransaction<'_, '_, '_> {
     async fn count(&self, partition: PartitionId, database: Database) -> Result<i64, Stop> {
         let number = |reply: Reply| reply.to_integer().map_err(|_| unexpected_form());
         let mut count = number(self.committed(partition, count_read(database))?)?;
-        let keys: Vec<Bytes> = self.used(partition, database).cloned().collect();
+        let keys = self.used(partition, database);
         if !keys.is_empty() {
             count -= number(self.committed(partition, Read::Exists { keys: keys.clone() })?)?;
             count += number(self.atomic.borrow_mut().read(Read::Exists { keys })?)?;
@@ -185,12 +179,12 @@ impl Partitions for InTransaction<'_, '_, '_> {
         let Reply::Keys(mut page) = self.committed(partition, filter.read(position, count))? else {
             return Err(unexpected_form());
         };
+        let used = self.used(partition, filter.database);
         let mut atomic = self.atomic.borrow_mut();
         page.keys.retain(|name| !atomic.transaction.has_used(&filter.database.key(name)));
+        atomic.transaction.expect(page.keys.iter().map(|name| filter.database.key(name)).collect());
         let hashes = position..page.next.unwrap_or(u64::MAX);
-        for key in
-            self.used(partition, filter.database).filter(|key| hashes.contains(&hash_of(key)))
-        {
+        for key in used.iter().filter(|key| hashes.contains(&hash_of(key))) {
             let name = Database::split(key).1;
             if filter.pattern.as_ref().is_none_or(|pattern| matches(pattern, &name))
                 && let Reply::Type(Some(kind)) = atomic.read(Read::Type { key: key.clone() })?

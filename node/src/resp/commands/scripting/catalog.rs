@@ -13,6 +13,7 @@ use flin_script::{Function, Library};
 
 use super::lock;
 use super::system_key::SystemKey;
+use crate::keyspace::transactions::Scheduling;
 use crate::resp::atomic::{Atomic, Stop};
 
 /// A hash of the source of each library, by name.
@@ -97,7 +98,8 @@ pub(super) fn read(atomic: &mut Atomic<'_, '_>, received: Instant) -> Result<Arc
     if is_committed && read_at > Some(received) {
         return Ok(cached);
     }
-    let read_at = is_committed.then(Instant::now);
+    // An executor reads uncommitted rows, or a reply that it got some time ago.
+    let read_at = (is_committed && atomic.scheduling != Scheduling::Executor).then(Instant::now);
     let catalog = match LIBRARIES.read(atomic, "hget", &[VERSION])? {
         Value::Bulk(version) if version == cached.version => cached,
         Value::Bulk(_) => Arc::new(fetch(atomic, &cached)?),

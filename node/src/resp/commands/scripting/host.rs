@@ -1,5 +1,6 @@
 //! Runs a script in a transaction: which commands it may call, and when it is stopped.
 
+use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,13 +14,17 @@ use rustix::time::{ClockId, clock_gettime};
 use super::Request;
 use super::running::{Run, SLOW_TIME};
 use crate::auth::RequestContext;
-use crate::keyspace::executor::{Interrupt, Scheduling};
+use crate::keyspace::transactions::{Interrupt, Scheduling};
 use crate::resp::atomic::{Atomic, Stop};
 use crate::resp::commands::arguments::integer;
 use crate::resp::commands::server;
 use crate::resp::errors::{self, constant};
 
 const TIME_MAX: Duration = Duration::from_secs(5);
+/// The time slice of Lua in an executor: half a million instructions, a few milliseconds. The time limits instructions that copy
+/// much.
+const EXECUTOR_CHECKS_MAX: u32 = 2_500;
+const EXECUTOR_TIME_MAX: Duration = Duration::from_millis(10);
 /// About the memory of a message that waits for the commit, beside its arguments.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
@@ -93,17 +98,22 @@ impl Host for TransactionHost<'_, '_, '_> {
 
     fn stop_check(&self) -> StopCheck {
         let began = Instant::now();
-        match self.alone.clone() {
-            Some(run) => Box::new(move || run.is_killed() || began.elapsed() > TIME_MAX),
-            // Waiting for rows or for a processor does not count: scripts that leave their batch conflict with it, which would make a
-            // busy node busier.
-            None => {
-                let used = thread_time();
-                Box::new(move || {
-                    began.elapsed() > SLOW_TIME && thread_time().saturating_sub(used) > SLOW_TIME
-                })
-            }
+        if let Some(run) = self.alone.clone() {
+            return Box::new(move || run.is_killed() || began.elapsed() > TIME_MAX);
         }
+        let (checks_max, slice) = match self.atomic.scheduling {
+            Scheduling::Executor => (EXECUTOR_CHECKS_MAX, EXECUTOR_TIME_MAX),
+            _ => (u32::MAX, SLOW_TIME),
+        };
+        // Waiting for rows or for a processor does not count: scripts that leave their batch conflict with it, which would make a
+        // busy node busier. Reading the processor time is a system call, so it counts only from the middle of the slice.
+        let (checks, used) = (Cell::new(0_u32), OnceCell::new());
+        Box::new(move || {
+            checks.set(checks.get().saturating_add(1));
+            checks.get() > checks_max
+                || (began.elapsed() > slice / 2
+                    && thread_time().saturating_sub(*used.get_or_init(thread_time)) > slice / 2)
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Runs the transactions of a port's clients, many in one commit.
+//! Runs the optimistic transactions of a port's clients, many in one commit: those that no leader's executor takes.
 //!
 //! Job queues and rate limiters send one script after the other to the same few keys. One commit each would allow one script for
 //! each round trip. So all transactions that wait run one after the other in one workspace, and commit together (group commit).
@@ -29,9 +29,9 @@ const BATCH_TIME: Duration = Duration::from_secs(1);
 /// The most batches at a time, and the most transactions that run alone.
 const THREADS_MAX: usize = 16;
 
-/// The handle to the executor: cheap to clone.
+/// The handle to the runner: cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Executor {
+pub(crate) struct Transactions {
     jobs: mpsc::Sender<Box<dyn Job>>,
     flusher: Arc<dyn Flusher>,
     tasks: TaskTracker,
@@ -51,10 +51,14 @@ impl From<Abort> for Interrupt {
     }
 }
 
-/// Whether other transactions wait for the one that runs.
+/// Where a transaction runs, and so who waits for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scheduling {
+    /// In the executor of a leader, where all requests of its partitions wait.
+    Executor,
+    /// In a workspace with other transactions.
     Batched,
+    /// On a thread of its own.
     Alone,
 }
 
@@ -100,7 +104,7 @@ where
     }
 }
 
-/// The executor's coordinator, without the type of its requests.
+/// The runner's coordinator, without the type of its requests.
 trait Flusher: Send + Sync {
     fn flush(&self, database: Option<Database>) -> BoxFuture<'_, Result<Reply, RequestError>>;
 }
@@ -111,8 +115,8 @@ impl<R: Requests> Flusher for Runner<R> {
     }
 }
 
-impl Executor {
-    /// Starts an executor, which ends after its last handle.
+impl Transactions {
+    /// Starts a runner, which ends after its last handle.
     pub(crate) fn start(requests: impl Requests, clock: Arc<dyn Clock>) -> Self {
         let (jobs, waiting) = mpsc::channel(WAITING_MAX);
         let tasks = TaskTracker::new();
@@ -124,10 +128,10 @@ impl Executor {
         });
         tasks.spawn(runner.clone().dispatch(waiting));
         tasks.close();
-        Executor { jobs, flusher: runner, tasks }
+        Transactions { jobs, flusher: runner, tasks }
     }
 
-    /// Resolves when the executor has ended, and has released the locks of its transactions.
+    /// Resolves when the runner has ended, and has released the locks of its transactions.
     pub(crate) fn ended(&self) -> impl Future<Output = ()> + use<> {
         let tasks = self.tasks.clone();
         async move { tasks.wait().await }

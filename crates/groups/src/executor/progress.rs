@@ -1,4 +1,4 @@
-//! How far the applier has got, published to the worker without either of them waiting for the other.
+//! What the executors tell the worker, without either of them waiting for the other: how far they have applied, and new entries.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -6,18 +6,55 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
+use bytes::Bytes;
+use flin_data::operation::Write;
 use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::membership::Configuration;
 
 use crate::raft::flow_control::ApplyBacklog;
 
 /// The progress of every group that applied something since the worker last took it.
-pub(crate) struct ApplyProgress {
+pub(crate) struct ExecutorProgress {
     /// What is left to apply.
     pub(crate) backlog: ApplyBacklog,
     groups: Mutex<BTreeMap<GroupId, GroupProgress>>,
     /// Whether `groups` may hold something, so that the worker need not take the lock each time it looks.
     is_changed: AtomicBool,
+    /// Each group's [uncommitted entries](crate::executor) are limited, and so are these.
+    proposals: Mutex<Vec<Proposal>>,
+}
+
+/// An entry that an executor has made.
+pub(crate) struct Proposal {
+    pub(crate) group: GroupId,
+    /// The id of its [`Permit`](crate::executor::task::Permit).
+    pub(crate) permit: u64,
+    pub(crate) index: LogIndex,
+    pub(crate) data: Bytes,
+    pub(crate) step: TransactionStep,
+}
+
+/// The last step of an optimistic transaction among some writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TransactionStep {
+    None,
+    /// One of several partitions prepares, so `Finish` follows at once.
+    Prepare,
+    Other,
+}
+
+impl TransactionStep {
+    pub(crate) fn of(writes: &[Write]) -> Self {
+        let last = writes.iter().rev().find_map(|write| match write {
+            Write::Transaction { write, .. } => Some(write),
+            _ => None,
+        });
+        match last.map(|write| write.participants().is_some_and(|all| all.len() > 1)) {
+            None => TransactionStep::None,
+            Some(true) => TransactionStep::Prepare,
+            Some(false) => TransactionStep::Other,
+        }
+    }
 }
 
 /// What one group has applied since the worker last looked.
@@ -29,10 +66,23 @@ pub(crate) struct GroupProgress {
     pub(crate) configurations: Vec<(LogIndex, Configuration)>,
 }
 
-impl ApplyProgress {
+impl ExecutorProgress {
     pub(crate) fn new(backlog_bytes_max: u64) -> Self {
         let backlog = ApplyBacklog::new(backlog_bytes_max);
-        ApplyProgress { backlog, groups: Mutex::default(), is_changed: AtomicBool::new(false) }
+        let (groups, is_changed, proposals) = Default::default();
+        ExecutorProgress { backlog, groups, is_changed, proposals }
+    }
+
+    pub(crate) fn propose(&self, proposal: Proposal) {
+        self.proposals.lock().expect(POISON).push(proposal);
+    }
+
+    pub(crate) fn has_proposals(&self) -> bool {
+        !self.proposals.lock().expect(POISON).is_empty()
+    }
+
+    pub(crate) fn take_proposals(&self) -> Vec<Proposal> {
+        mem::take(&mut *self.proposals.lock().expect(POISON))
     }
 
     /// Takes what was recorded since the last call.
@@ -61,4 +111,4 @@ impl ApplyProgress {
     }
 }
 
-const POISON: &str = "no thread panics while it holds the apply progress";
+const POISON: &str = "no thread panics while it holds the progress";

@@ -1,18 +1,17 @@
 //! Expires keys that nobody reads, evicts keys of a full cache, and estimates how large groups are.
 //!
 //! State machines have no clock, so a key is not gone when its time to live has passed but when a command
-//! removes it, at the same index on all replicas. The leader's applier looks for such keys from time to time,
+//! removes it, at the same index on all replicas. The leader's executor looks for such keys from time to time,
 //! and proposes that command.
 
 use flin_data::operation::Write;
 use flin_data::read::first_due;
 use flin_storage::ids::GroupId;
-use tracing::debug;
 
-use crate::apply::applier::Applier;
-use crate::apply::estimate::estimate_bytes;
 use crate::error::Fatal;
-use crate::mailbox::Input;
+use crate::executor::Executor;
+use crate::executor::estimate::estimate_bytes;
+use crate::executor::task::Request;
 use crate::routing::completion::ReplySender;
 
 /// The most keys that one command removes.
@@ -20,7 +19,7 @@ const EXPIRED_PER_COMMAND: u32 = 1_000;
 /// The most groups whose size one sweep estimates.
 const ESTIMATES_PER_SWEEP: usize = 8;
 
-impl Applier {
+impl Executor {
     /// Looks after `groups`, which are led here.
     pub(crate) fn sweep(&mut self, groups: &[GroupId]) -> Result<(), Fatal> {
         for group in groups {
@@ -40,15 +39,10 @@ impl Applier {
         self.propose(group, vec![Write::ExpireDue { limit: EXPIRED_PER_COMMAND }]);
     }
 
-    /// Proposes writes whose outcome nobody waits for. Returns false if the worker's mailbox is full; nothing
-    /// is done then.
-    pub(crate) fn propose(&self, group: GroupId, writes: Vec<Write>) -> bool {
+    /// Submits writes whose outcome nobody waits for. If they are lost, a later sweep repeats them.
+    pub(crate) fn propose(&self, group: GroupId, writes: Vec<Write>) {
         let answer = ReplySender::ignored();
-        let is_sent = self.worker.tell(Input::Write { group, writes, answer });
-        if !is_sent {
-            debug!(%group, "the mailbox is full, keys are removed later");
-        }
-        is_sent
+        self.worker.executors.submit([(group, Request::Writes { writes, answer })]);
     }
 
     /// Estimates the live data of the next few groups, in turn.

@@ -1,6 +1,6 @@
 //! Applies a group's log while the node does not run raft, for a recovery after a lost quorum.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, NodeId, Timestamp};
 use flin_storage::log::Log;
 
-use crate::apply::applier::{Applier, StateMachine};
-use crate::apply::progress::ApplyProgress;
 use crate::clock::{Clock, Sleep};
 use crate::error::Fatal;
+use crate::executor::apply::Commits;
+use crate::executor::progress::ExecutorProgress;
+use crate::executor::{Executor, StateMachine};
 use crate::mailbox::Groups;
 use crate::metrics::RaftMetrics;
 use crate::routing::cluster_view::ClusterView;
@@ -35,32 +36,35 @@ pub fn replay(
 ) -> Result<GroupState, Fatal> {
     let configuration = state.configuration.clone();
     let (mut from, end) = (state.applied.next(), log.last_index(group).next());
-    let mut applier = offline_applier(engine, group, state)?;
+    let mut executor = offline_executor(engine, group, state)?;
     while from < end {
         let entries = log.entries(group, from, end, PAGE_BYTES)?;
         let Some(last) = entries.last() else { break };
         from = last.index.next();
-        applier.replay_entries(group, entries)?;
+        executor.apply(BTreeMap::from([(group, Commits { entries, waiters: Vec::new() })]))?;
     }
-    let applied = applier.groups.remove(&group).expect("the applier has this group");
+    let applied = executor.groups.remove(&group).expect("the executor has this group");
     Ok(GroupState { configuration, ..applied.state })
 }
 
-/// An applier of one group, without a worker.
-fn offline_applier(
+/// An executor of one group, without a worker.
+fn offline_executor(
     engine: &Arc<dyn Engine>,
     group: GroupId,
     state: GroupState,
-) -> Result<Applier, Fatal> {
-    Ok(Applier {
+) -> Result<Executor, Fatal> {
+    Ok(Executor {
         engine: engine.clone(),
         clock: Arc::new(StoppedClock),
         cluster_view: ClusterView::new(NodeId(0)),
-        apply_progress: Arc::new(ApplyProgress::new(u64::MAX)),
+        progress: Arc::new(ExecutorProgress::new(u64::MAX)),
         worker: Groups::disconnected(),
         metrics: RaftMetrics::unregistered(),
         cluster: ClusterState::load(&**engine)?,
         groups: BTreeMap::from([(group, StateMachine::new(state))]),
+        queue: Arc::default(),
+        busy: BTreeSet::new(),
+        uncommitted_writes: InFlightBytes::new(0),
         next_estimate: 0,
         evict_above_bytes: None,
         unsent_replies: InFlightBytes::new(0),

@@ -28,7 +28,7 @@ const IDLE_MS: u64 = 10_000;
 #[derive(Debug, Default)]
 pub(crate) struct ChangeFeeds {
     feeds: Mutex<BTreeMap<GroupId, Arc<ChangeFeed>>>,
-    /// Whether there is any feed, so that the applier need not take the lock otherwise.
+    /// Whether there is any feed, so that the executor need not take the lock otherwise.
     is_used: AtomicBool,
 }
 

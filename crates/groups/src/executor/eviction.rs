@@ -14,9 +14,9 @@ use flin_data::operation::{ExpireCondition, ExpireTime, Write};
 use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, Timestamp};
 
-use crate::apply::applier::Applier;
-use crate::apply::estimate::estimate_bytes;
 use crate::error::Fatal;
+use crate::executor::Executor;
+use crate::executor::estimate::estimate_bytes;
 
 /// The most keys that one command evicts, and the most bytes of their names.
 const EVICTED_MAX: u64 = 5_000;
@@ -25,7 +25,7 @@ const KEY_BYTES_MAX: usize = 256 << 10;
 /// soonest are evicted all the same.
 const CANDIDATES_PER_EVICTION: usize = 4;
 
-impl Applier {
+impl Executor {
     /// Evicts keys of a group that is led here if it holds more than its share of the cluster's limit. `keys`
     /// is how many it has, and none of them expires before `due_from`.
     pub(crate) fn evict(
@@ -53,9 +53,8 @@ impl Applier {
             at: ExpireTime::At(0),
             condition: ExpireCondition::XxLt,
         });
-        if self.propose(group, writes.collect()) {
-            self.metrics.keys_evicted.inc_by(evicted_count);
-        }
+        self.propose(group, writes.collect());
+        self.metrics.keys_evicted.inc_by(evicted_count);
         Ok(())
     }
 }

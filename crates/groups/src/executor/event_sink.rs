@@ -1,8 +1,8 @@
-//! Where the applier reports keyspace events.
+//! Where the executor reports keyspace events.
 
 use flin_data::event::KeyEvent;
 
-/// Receives the events of the entries that this node has proposed, so that only one node reports each.
+/// Receives the events of the requests that this node has executed, so that only one node reports each.
 pub trait EventSink: Send + Sync {
     /// Whether events are wanted now.
     fn is_enabled(&self) -> bool;

@@ -1,0 +1,135 @@
+//! What the body of a transaction works with, wherever it runs: in a leader's entry, or in a workspace.
+
+use bytes::Bytes;
+
+use crate::event::EventLog;
+use crate::operation::{Read, Write};
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::slot::partition_of_key;
+use crate::transaction::remote::{Abort, Source};
+use flin_storage::ids::{PartitionId, Timestamp};
+
+/// Executes operations on any keys. Each sees those before it.
+pub struct Transaction<'a> {
+    scope: &'a mut dyn Scope,
+    source: &'a dyn Source,
+    /// The keyspace events of its writes.
+    pub event_log: EventLog,
+}
+
+/// Where a transaction runs. The methods are those of [`Transaction`]; their operations are valid, and name keys of one partition.
+pub(super) trait Scope {
+    fn partitions(&self) -> u16;
+    fn now(&self) -> Timestamp;
+    fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort>;
+    fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort>;
+    fn read_committed(
+        &mut self,
+        partition: PartitionId,
+        read: Read,
+        call: Call<'_>,
+    ) -> Result<Reply, Abort>;
+    fn has_used(&self, key: &[u8]) -> bool;
+    fn used_keys(&self, partition: PartitionId) -> Vec<Bytes>;
+    fn expect(&mut self, keys: Vec<Bytes>);
+    fn has_expiring_fields(&mut self, key: &Bytes, call: Call<'_>) -> Result<bool, Abort>;
+    fn copy(&mut self, from: &Bytes, to: &Bytes, call: Call<'_>) -> Result<bool, Abort>;
+}
+
+/// What a [`Scope`] gets with each operation.
+pub(super) struct Call<'a> {
+    pub source: &'a dyn Source,
+    pub event_log: &'a mut EventLog,
+}
+
+impl<'a> Transaction<'a> {
+    pub(super) fn new(scope: &'a mut dyn Scope, source: &'a dyn Source) -> Self {
+        Transaction { scope, source, event_log: EventLog::default() }
+    }
+
+    /// The number of partitions of the cluster.
+    pub fn partitions(&self) -> u16 {
+        self.scope.partitions()
+    }
+
+    /// When this attempt began. Time stands still in a transaction.
+    pub fn now(&self) -> Timestamp {
+        self.scope.now()
+    }
+
+    /// Executes a write, which is refused unless it names keys of one partition.
+    pub fn write(&mut self, write: Write) -> Result<Reply, Abort> {
+        if let Write::Ask(read) = write {
+            return self.read(read);
+        }
+        let keys = write.keys();
+        if let Err(refusal) = write.check().and_then(|()| self.check_keys(&keys)) {
+            return Ok(refusal.into());
+        }
+        let (scope, call) = self.call();
+        scope.write(&keys, write, call)
+    }
+
+    /// Executes a read, which is refused unless it names keys of one partition.
+    pub fn read(&mut self, read: Read) -> Result<Reply, Abort> {
+        let keys = if read.names_its_keys() { read.keys() } else { &[] };
+        if let Err(refusal) = self.check_keys(keys).and_then(|()| read.check()) {
+            return Ok(refusal.into());
+        }
+        let (scope, call) = self.call();
+        scope.read(read, call)
+    }
+
+    /// Executes a read outside of the transaction, such as a scan. It is not validated, and need not see the transaction's changes.
+    pub fn read_committed(&mut self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
+        let (scope, call) = self.call();
+        scope.read_committed(partition, read, call)
+    }
+
+    /// Whether `key` was read or written so far.
+    pub fn has_used(&self, key: &[u8]) -> bool {
+        self.scope.has_used(key)
+    }
+
+    /// The keys of `partition` that were used so far.
+    pub fn used_keys(&self, partition: PartitionId) -> Vec<Bytes> {
+        self.scope.used_keys(partition)
+    }
+
+    /// Says that `keys` may be used soon, in this order. When one has to be fetched, the next ones come with it.
+    pub fn expect(&mut self, keys: Vec<Bytes>) {
+        self.scope.expect(keys);
+    }
+
+    /// Whether `key` is a hash with a field that expires.
+    pub fn has_expiring_fields(&mut self, key: &Bytes) -> Result<bool, Abort> {
+        let (scope, call) = self.call();
+        scope.has_expiring_fields(key, call)
+    }
+
+    /// Replaces whatever `to` holds by the value and expiry of `from`, and returns whether that exists. If not, nothing changes.
+    /// The caller has checked the length of both keys, and that neither is a queue or a topic, which may have shards.
+    pub fn copy(&mut self, from: &Bytes, to: &Bytes) -> Result<bool, Abort> {
+        let (scope, call) = self.call();
+        let exists = scope.copy(from, to, call)?;
+        if exists {
+            self.event_log.record(to, "copy_to");
+        }
+        Ok(exists)
+    }
+
+    fn check_keys(&self, keys: &[Bytes]) -> Result<(), Refusal> {
+        let partition = |key: &Bytes| partition_of_key(key, self.partitions());
+        match keys {
+            [first, others @ ..] if others.iter().all(|key| partition(key) == partition(first)) => {
+                Ok(())
+            }
+            _ => Err(Refusal::NotInBatch),
+        }
+    }
+
+    fn call(&mut self) -> (&mut dyn Scope, Call<'_>) {
+        (&mut *self.scope, Call { source: self.source, event_log: &mut self.event_log })
+    }
+}

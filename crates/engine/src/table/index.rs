@@ -1,0 +1,234 @@
+//! The hash index of the table: the newest version of every dirty row, and of the clean records that fit into the cache.
+
+use std::mem;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard};
+
+use bytes::Bytes;
+use flin_data::keys::is_user_record;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+
+use super::row::{POISONED, Row, Sequence, Version};
+
+/// Parts of the index, each with its own lock.
+pub(super) const SHARDS: usize = 64;
+
+/// How many buckets the clock hand moves at a time. It is odd, so the hand visits all. Evicting neighbours one after the other would
+/// leave the buckets ahead of the hand overfull.
+const HAND_STEP: usize = 0x9E37_79B1;
+
+/// The hash of an engine key. It is computed once for each edit, and kept with the row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct KeyHash(u64);
+
+/// Counts the events after which a key that is missing from the index may have another value in the engine than before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Epoch(u64);
+
+impl Epoch {
+    /// It is odd while the engine is being changed behind the table's back.
+    fn is_stable(self) -> bool {
+        self.0.is_multiple_of(2)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Index {
+    shards: Vec<Mutex<Shard>>,
+    /// The most memory of the clean rows of one shard.
+    shard_bytes_max: usize,
+    hasher: ahash::RandomState,
+    epoch: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Shard {
+    slots: HashTable<Slot>,
+    clean_bytes: usize,
+    /// The bucket that was last considered for eviction.
+    hand: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Slot {
+    hash: KeyHash,
+    pub(super) version: Version,
+    /// The row's position among the dirty rows that have this version; `None` if the engine has it.
+    pub(super) position: Option<u32>,
+    /// Whether it was read since it was last considered for eviction.
+    was_read: bool,
+}
+
+impl Slot {
+    fn is_of(&self, hash: KeyHash, key: &[u8]) -> bool {
+        self.hash == hash && self.version.row.key() == key
+    }
+
+    fn clean_bytes(&self) -> usize {
+        if self.position.is_none() { self.version.row.size_bytes() } else { 0 }
+    }
+}
+
+/// Whether a row may stay when the engine has it. Ranges of other rows are deleted often, and would empty the cache each time.
+fn is_cacheable(row: &Row) -> bool {
+    row.is_small() && is_user_record(row.key())
+}
+
+impl Index {
+    /// An index that caches up to about `clean_bytes_max` bytes.
+    pub(super) fn new(clean_bytes_max: usize) -> Self {
+        Index {
+            shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            shard_bytes_max: clean_bytes_max / SHARDS,
+            // Clients choose the keys, so the hash function has a secret.
+            hasher: ahash::RandomState::new(),
+            epoch: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
+        KeyHash(self.hasher.hash_one(key))
+    }
+
+    /// Buckets are chosen by the lowest bits of a hash, and told apart by the highest.
+    fn shard(&self, hash: KeyHash) -> MutexGuard<'_, Shard> {
+        self.shards[(hash.0 >> 32) as usize % SHARDS].lock().expect(POISONED)
+    }
+
+    fn all_shards(&self) -> impl Iterator<Item = MutexGuard<'_, Shard>> {
+        self.shards.iter().map(|shard| shard.lock().expect(POISONED))
+    }
+
+    pub(super) fn epoch(&self) -> Epoch {
+        Epoch(self.epoch.load(Ordering::SeqCst))
+    }
+
+    /// Keeps out what readers have found in the engine so far.
+    pub(super) fn begin_epoch(&self) {
+        self.epoch.fetch_add(2, Ordering::SeqCst);
+    }
+
+    /// The slot of `key`, which counts as read.
+    pub(super) fn read(&self, hash: KeyHash, key: &[u8]) -> Option<Slot> {
+        let mut shard = self.shard(hash);
+        let slot = shard.slots.find_mut(hash.0, |slot| slot.is_of(hash, key))?;
+        slot.was_read = true;
+        Some(slot.clone())
+    }
+
+    /// Whether `key` was read since the last call.
+    pub(super) fn take_was_read(&self, key: &[u8]) -> bool {
+        let hash = self.hash(key);
+        let mut shard = self.shard(hash);
+        let slot = shard.slots.find_mut(hash.0, |slot| slot.is_of(hash, key));
+        slot.is_some_and(|slot| mem::take(&mut slot.was_read))
+    }
+
+    /// Makes `version` the newest of its key. `place` adds it to the dirty rows and returns its position there; it gets the slot
+    /// that is replaced.
+    pub(super) fn write(
+        &self,
+        hash: KeyHash,
+        version: Version,
+        place: impl FnOnce(Option<&Slot>) -> u32,
+    ) {
+        let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
+        match slots.entry(hash.0, |slot| slot.is_of(hash, version.row.key()), |slot| slot.hash.0) {
+            Entry::Occupied(entry) => {
+                let slot = entry.into_mut();
+                *clean_bytes -= slot.clean_bytes();
+                (slot.position, slot.version) = (Some(place(Some(slot))), version);
+            }
+            Entry::Vacant(entry) => {
+                entry.insert(Slot { hash, version, position: Some(place(None)), was_read: false });
+            }
+        }
+    }
+
+    /// Caches the `value` that a reader as of `since` has found in the engine, unless the key may have changed since `epoch`.
+    pub(super) fn fill(
+        &self,
+        hash: KeyHash,
+        key: &[u8],
+        value: Option<&Bytes>,
+        since: Sequence,
+        epoch: Epoch,
+    ) {
+        if !is_user_record(key) {
+            return;
+        }
+        let version = Version { row: Row::new(key, value, &mut Vec::new()), since };
+        let (mut shard, bytes) = (self.shard(hash), version.row.size_bytes());
+        let fits = version.row.is_small() && bytes <= self.shard_bytes_max;
+        if !fits || self.epoch() != epoch || !epoch.is_stable() {
+            return;
+        }
+        if let Entry::Vacant(entry) =
+            shard.slots.entry(hash.0, |slot| slot.is_of(hash, key), |slot| slot.hash.0)
+        {
+            entry.insert(Slot { hash, version, position: None, was_read: false });
+            shard.clean_bytes += bytes;
+            shard.evict(self.shard_bytes_max);
+        }
+    }
+
+    /// The engine has got these versions. Those that are still the newest become clean, or leave the index.
+    pub(super) fn mark_clean(&self, drained: impl Iterator<Item = (KeyHash, Sequence)>) {
+        self.begin_epoch();
+        for (hash, since) in drained {
+            let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
+            // No two edits have the same sequence.
+            let is_drained = |slot: &Slot| slot.position.is_some() && slot.version.since == since;
+            match slots.find_entry(hash.0, is_drained) {
+                Ok(entry) if is_cacheable(&entry.get().version.row) => {
+                    let slot = entry.into_mut();
+                    slot.position = None;
+                    *clean_bytes += slot.clean_bytes();
+                }
+                Ok(entry) => drop(entry.remove()),
+                Err(_) => {}
+            }
+        }
+        self.all_shards().for_each(|mut shard| shard.evict(self.shard_bytes_max));
+    }
+
+    /// Drops all clean rows, because some of them are being deleted and a hash table cannot tell which.
+    pub(super) fn clear_cache(&self) {
+        self.begin_epoch();
+        for mut shard in self.all_shards().filter(|shard| shard.clean_bytes > 0) {
+            shard.slots.retain(|slot| slot.position.is_some());
+            shard.clean_bytes = 0;
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn evict_all(&self) {
+        self.all_shards().for_each(|mut shard| shard.evict(0));
+    }
+
+    /// Caches nothing while `change` writes to the engine directly. Calls must not overlap.
+    pub(super) fn bypass<T>(&self, change: impl FnOnce() -> T) -> T {
+        self.epoch.fetch_add(1, Ordering::SeqCst);
+        self.clear_cache();
+        let result = change();
+        self.epoch.fetch_add(1, Ordering::SeqCst);
+        result
+    }
+}
+
+impl Shard {
+    /// Evicts clean rows until the limit holds. One that was read since the hand last passed gets a second chance (CLOCK).
+    fn evict(&mut self, bytes_max: usize) {
+        while self.clean_bytes > bytes_max {
+            // The number of buckets is a power of two.
+            self.hand = self.hand.wrapping_add(HAND_STEP) & (self.slots.num_buckets() - 1);
+            if let Ok(mut entry) = self.slots.get_bucket_entry(self.hand)
+                && entry.get().position.is_none()
+                && !mem::take(&mut entry.get_mut().was_read)
+            {
+                self.clean_bytes -= entry.remove().0.clean_bytes();
+            }
+        }
+    }
+}

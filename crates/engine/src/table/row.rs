@@ -1,0 +1,90 @@
+//! A key with its value, as the index and the dirty rows share it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+/// Longer values are neither copied nor cached: the table saves the lookup, not the copying.
+pub(super) const SMALL_VALUE_BYTES_MAX: usize = 4 << 10;
+
+/// About what a row takes in the table besides its key and its value.
+pub(super) const ROW_OVERHEAD_BYTES: usize = 160;
+
+/// A key with its value, or with none if it is absent. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) enum Row {
+    /// Key and value are one allocation, so whoever has compared the key has the value in the processor's cache.
+    Small { bytes: Arc<[u8]>, key_len: u32, exists: bool },
+    /// The key, and a value that still shares the memory of its batch.
+    Large(Arc<(Bytes, Bytes)>),
+}
+
+impl Row {
+    /// A row of `key`. `scratch` is any buffer.
+    pub(super) fn new(key: &[u8], value: Option<&Bytes>, scratch: &mut Vec<u8>) -> Row {
+        if let Some(value) = value.filter(|value| value.len() > SMALL_VALUE_BYTES_MAX) {
+            return Row::Large(Arc::new((Bytes::copy_from_slice(key), value.clone())));
+        }
+        scratch.clear();
+        scratch.extend_from_slice(key);
+        scratch.extend_from_slice(value.map_or(&[], |value| value));
+        let key_len = u32::try_from(key.len()).expect("no request is as long as 4 GiB");
+        Row::Small { bytes: Arc::from(&scratch[..]), key_len, exists: value.is_some() }
+    }
+
+    pub(super) fn key(&self) -> &[u8] {
+        match self {
+            Row::Small { bytes, key_len, .. } => &bytes[..*key_len as usize],
+            Row::Large(pair) => &pair.0,
+        }
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        !matches!(self, Row::Small { exists: false, .. })
+    }
+
+    pub(super) fn is_small(&self) -> bool {
+        matches!(self, Row::Small { .. })
+    }
+
+    pub(super) fn into_value(self) -> Option<Bytes> {
+        if self.exists() { self.into_pair().1 } else { None }
+    }
+
+    pub(super) fn into_pair(self) -> (Bytes, Option<Bytes>) {
+        match self {
+            Row::Small { bytes, key_len, exists } => {
+                let mut key = Bytes::from_owner(bytes);
+                let value = exists.then(|| key.split_off(key_len as usize));
+                (key, value)
+            }
+            Row::Large(pair) => (pair.0.clone(), Some(pair.1.clone())),
+        }
+    }
+
+    /// About the memory that it takes in the table.
+    pub(super) fn size_bytes(&self) -> usize {
+        ROW_OVERHEAD_BYTES
+            + match self {
+                Row::Small { bytes, .. } => bytes.len(),
+                Row::Large(pair) => pair.0.len() + pair.1.len(),
+            }
+    }
+}
+
+/// The number of edits that a table had got at some moment. A reader as of that moment sees those and no later ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Sequence(pub(super) u64);
+
+impl Sequence {
+    pub(super) const LATEST: Sequence = Sequence(u64::MAX);
+}
+
+/// A row, and from when on the key has its value.
+#[derive(Clone, Debug)]
+pub(super) struct Version {
+    pub(super) row: Row,
+    pub(super) since: Sequence,
+}
+
+pub(super) const POISONED: &str = "nothing panics while it holds a lock of the table";

@@ -1,0 +1,65 @@
+//! Reads of the table as of one moment.
+
+use bytes::Bytes;
+use flin_storage::engine::{Reader, Result, Visit};
+
+use super::dirty::DirtyRows;
+use super::index::{Epoch, Index};
+use super::overlay::Overlay;
+use super::row::Sequence;
+
+/// The dirty rows on top of a snapshot of the engine.
+pub(super) struct Snapshot<'a> {
+    pub(super) index: &'a Index,
+    pub(super) active: &'a DirtyRows,
+    pub(super) sealed: Option<&'a DirtyRows>,
+    pub(super) engine: &'a dyn Reader,
+    pub(super) as_of: Sequence,
+    /// From before the snapshot of the engine was taken.
+    pub(super) epoch: Epoch,
+}
+
+impl Snapshot<'_> {
+    /// Calls `read` with a reader that does without the index.
+    fn merged<T>(&self, read: impl FnOnce(&dyn Reader) -> T) -> T {
+        let Snapshot { active, sealed, engine, as_of, .. } = *self;
+        let older = sealed.map(|rows| Overlay { rows, as_of, below: engine });
+        let below = older.as_ref().map_or(engine, |older| older);
+        if active.read().is_empty() {
+            read(below)
+        } else {
+            read(&Overlay { rows: active, as_of, below })
+        }
+    }
+
+    fn is_in_deleted_range(&self, key: &[u8]) -> bool {
+        self.sealed.into_iter().chain([self.active]).any(|rows| rows.read().hides(key, self.as_of))
+    }
+}
+
+impl Reader for Snapshot<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        let hash = self.index.hash(key);
+        let is_dirty = match self.index.read(hash, key) {
+            Some(slot) if slot.version.since <= self.as_of => {
+                return Ok(slot.version.row.into_value());
+            }
+            slot => slot.is_some_and(|slot| slot.position.is_some()),
+        };
+        // A row that was dirty at the moment of the snapshot stays so until the epoch ends.
+        if is_dirty || self.index.epoch() != self.epoch || self.is_in_deleted_range(key) {
+            return self.merged(|rows| rows.get(key));
+        }
+        let value = self.engine.get(key)?;
+        self.index.fill(hash, key, value.as_ref(), self.as_of, self.epoch);
+        Ok(value)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.merged(|rows| rows.scan(from, to, visit))
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.merged(|rows| rows.scan_back(from, to, visit))
+    }
+}

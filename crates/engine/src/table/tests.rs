@@ -1,0 +1,392 @@
+//! The table against an engine without one, and under concurrent readers.
+
+use std::ops::ControlFlow;
+
+use flin_data::keys::EngineKey;
+use flin_storage::ids::GroupId;
+use proptest::prelude::*;
+
+use super::index::SHARDS;
+use super::row::{ROW_OVERHEAD_BYTES, SMALL_VALUE_BYTES_MAX};
+use super::*;
+use crate::memory::MemoryEngine;
+
+/// Options with a cache for about two records in each shard, so that they are evicted all the time.
+fn sealing_at(dirty_bytes: usize) -> TableOptions {
+    TableOptions { dirty_bytes, cache_bytes: SHARDS * 2 * (ROW_OVERHEAD_BYTES + 20) }
+}
+
+type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
+
+fn scan(
+    reader: &dyn Reader,
+    (from, to): (&[u8], &[u8]),
+    direction: Direction,
+    count: usize,
+) -> Pairs {
+    let mut pairs = Vec::new();
+    let mut visit = |key: &[u8], value: &[u8]| {
+        pairs.push((key.to_vec(), value.to_vec()));
+        if pairs.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    };
+    direction.scan(reader, from, to, &mut visit).expect("an engine in memory answers");
+    pairs
+}
+
+fn content(reader: &dyn Reader) -> Pairs {
+    scan(reader, (b"", b"~"), Direction::Ascending, usize::MAX)
+}
+
+fn key_of(edit: &Edit) -> &[u8] {
+    match edit {
+        Edit::Put { key, .. } | Edit::Delete { key } | Edit::DeleteRange { from: key, .. } => key,
+    }
+}
+
+fn any_key() -> impl Strategy<Value = Bytes> {
+    // Those with a `D` in the third place are records, which are cached.
+    prop_oneof!["[ab]{1,5}", "a[ab]D[ab]{0,2}"].prop_map(Bytes::from)
+}
+
+fn any_edit() -> impl Strategy<Value = Edit> {
+    prop_oneof![
+        8 => (any_key(), ".{0,9}").prop_map(|(key, value)| Edit::Put { key, value: value.into() }),
+        4 => any_key().prop_map(|key| Edit::Delete { key }),
+        1 => (any_key(), any_key()).prop_map(|(from, to)| Edit::DeleteRange { from, to }),
+    ]
+}
+
+/// A step: a batch of writes, and how the engine is used after it.
+fn any_step() -> impl Strategy<Value = (Vec<Edit>, u8)> {
+    (prop::collection::vec(any_edit(), 0..6), 0..8_u8)
+}
+
+proptest! {
+    /// Everything reads as without the table, and a crash leaves the state after one of the batches.
+    #[test]
+    fn table_changes_nothing_but_the_time_at_which_the_engine_is_written(
+        steps in prop::collection::vec(any_step(), 1..40),
+        dirty_bytes in prop_oneof![Just(1_usize), 200..2_000_usize, Just(usize::MAX)],
+        has_flusher: bool,
+        lost: prop::sample::Index,
+    ) {
+        let (plain, below) = (MemoryEngine::new(), MemoryEngine::new());
+        let engine = if has_flusher {
+            Table::with_flusher(below.clone(), sealing_at(dirty_bytes)).expect("a thread")
+        } else {
+            Table::new(below.clone(), sealing_at(dirty_bytes))
+        };
+        let mut states = vec![content(&plain)];
+        let (mut flushed, mut touched) = (0, Vec::new());
+        for (edits, then) in steps {
+            for each in [&plain as &dyn Engine, &engine] {
+                each.write(WriteBatch { edits: edits.clone() }).expect("write");
+            }
+            states.push(content(&plain));
+            touched.extend(edits.iter().map(|edit| key_of(edit).to_vec()));
+            for key in &touched {
+                let expected = plain.get(key).unwrap();
+                prop_assert!(engine.peek(key).is_none_or(|value| value == expected));
+                prop_assert_eq!(engine.get(key).unwrap(), expected);
+            }
+            match then {
+                0 => prop_assert_eq!(&content(&engine), &states[states.len() - 1]),
+                1 => {
+                    let mut seen = Pairs::new();
+                    let read = &mut |view: &dyn Reader| { seen = content(view); Ok(()) };
+                    engine.with_snapshot(read).unwrap();
+                    prop_assert_eq!(&seen, &states[states.len() - 1]);
+                }
+                2 => {
+                    engine.flush().unwrap();
+                    flushed = states.len() - 1;
+                }
+                _ => {}
+            }
+        }
+        // The engine below is what a crash may leave, whatever the table still has.
+        let _stopped = engine.shared.begin_drain();
+        below.crash(lost.index(below.unflushed_batches() + 1));
+        let left = content(&below);
+        prop_assert!(states[flushed..].contains(&left), "{left:?} is no state after {flushed}");
+    }
+
+    #[test]
+    fn snapshot_scans_any_range_as_it_was_while_rows_are_written_and_drained(
+        before in prop::collection::vec(any_edit(), 0..200),
+        after in prop::collection::vec(any_edit(), 0..40),
+        dirty_bytes in 200..20_000_usize,
+        scans in prop::collection::vec((any_key(), any_key(), 1..60_usize), 8),
+    ) {
+        let plain = MemoryEngine::new();
+        let engine = Table::new(MemoryEngine::new(), sealing_at(dirty_bytes));
+        let write = |edit: &Edit| engine.write(WriteBatch { edits: vec![edit.clone()] });
+        before.iter().try_for_each(write).unwrap();
+        plain.write(WriteBatch { edits: before }).unwrap();
+        engine.with_snapshot(&mut |view| {
+            for edit in &after {
+                write(edit)?;
+                // Other readers fill the cache with what is newer than the snapshot.
+                engine.get(key_of(edit))?;
+                assert_eq!(view.get(key_of(edit))?, plain.get(key_of(edit))?);
+            }
+            assert_eq!(content(view), content(&plain));
+            for (from, to, count) in &scans {
+                assert_eq!(view.get(from)?, plain.get(from)?);
+                for direction in [Direction::Ascending, Direction::Descending] {
+                    let expected = scan(&plain, (from, to), direction, *count);
+                    assert_eq!(scan(view, (from, to), direction, *count), expected);
+                }
+            }
+            Ok(())
+        }).unwrap();
+    }
+}
+
+#[test]
+fn readers_see_whole_batches_in_order_while_rows_are_drained() {
+    const BATCHES: u32 = 20_000;
+    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(2 * ROW_OVERHEAD_BYTES))
+        .expect("a thread");
+    let number =
+        |value: &[u8]| -> u32 { String::from_utf8_lossy(value).parse().expect("a number") };
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for batch in 1..=BATCHES {
+                let value = Bytes::from(batch.to_string());
+                let put = |key| Edit::Put { key: Bytes::from_static(key), value: value.clone() };
+                let edits = vec![put(b"one"), put(b"two")];
+                engine.write(WriteBatch { edits }).expect("write");
+            }
+        });
+        for key in [b"one", b"two"] {
+            scope.spawn(|| {
+                let mut last = 0;
+                while last < BATCHES {
+                    let now = engine.get(key).expect("get").map_or(0, |value| number(&value));
+                    assert!(now >= last, "{now} after {last}");
+                    last = now;
+                }
+            });
+        }
+        scope.spawn(|| {
+            let mut last = 0;
+            while last < BATCHES {
+                let pairs = content(&engine);
+                let Some((_, first)) = pairs.first() else { continue };
+                assert!(pairs.iter().all(|(_, value)| value == first), "a part: {pairs:?}");
+                assert!(number(first) >= last);
+                last = number(first);
+            }
+        });
+    });
+}
+
+#[test]
+fn what_the_engine_does_not_take_stays_readable_and_stops_later_writes() {
+    let below = MemoryEngine::new();
+    let engine = Table::new(below.clone(), sealing_at(usize::MAX));
+    let put =
+        |key, value| Edit::Put { key: Bytes::from_static(key), value: Bytes::from_static(value) };
+    engine.write(WriteBatch { edits: vec![put(b"a", b"1")] }).unwrap();
+    below.set_failing(true);
+    assert!(engine.flush().is_err());
+    below.set_failing(false);
+    assert!(engine.write(WriteBatch { edits: vec![put(b"a", b"2")] }).is_err());
+    assert_eq!(engine.get(b"a").unwrap().as_deref(), Some(&b"1"[..]));
+}
+
+fn table_with_room() -> Table<MemoryEngine> {
+    Table::new(MemoryEngine::new(), TableOptions { dirty_bytes: 1 << 20, cache_bytes: 1 << 20 })
+}
+
+fn key(name: &str) -> Bytes {
+    EngineKey::Data(name.as_bytes()).to_bytes(GroupId(1))
+}
+
+fn put(name: &str, value: &str) -> Edit {
+    Edit::Put { key: key(name), value: Bytes::from(value.to_owned()) }
+}
+
+fn write(engine: &impl Engine, edits: Vec<Edit>) {
+    engine.write(WriteBatch { edits }).expect("an engine in memory takes it");
+}
+
+fn get(engine: &impl Engine, name: &str) -> Option<Bytes> {
+    engine.get(&key(name)).expect("an engine in memory answers")
+}
+
+fn text(value: &str) -> Option<Bytes> {
+    Some(Bytes::from(value.to_owned()))
+}
+
+#[test]
+fn cache_has_the_current_record_after_a_read_or_write() {
+    let engine = table_with_room();
+    assert_eq!(engine.peek(&key("a")), None, "it was not read yet");
+    assert_eq!(get(&engine, "a"), None);
+    assert_eq!(engine.peek(&key("a")), Some(None), "it is known to be absent");
+    write(&engine, vec![put("a", "1"), put("b", "1")]);
+    assert_eq!(engine.peek(&key("a")), Some(text("1")));
+    write(&engine, vec![put("a", "2"), Edit::Delete { key: key("b") }]);
+    assert_eq!((get(&engine, "a"), get(&engine, "b")), (text("2"), None));
+    let (from, to) = (key(""), key("b"));
+    write(&engine, vec![put("c", "3"), Edit::DeleteRange { from, to }]);
+    assert_eq!((get(&engine, "a"), get(&engine, "c")), (None, text("3")));
+    let long = "long".repeat(SMALL_VALUE_BYTES_MAX);
+    write(&engine, vec![put("c", &long)]);
+    assert_eq!(engine.peek(&key("c")), None);
+    assert_eq!(get(&engine, "c"), text(&long));
+}
+
+#[test]
+fn record_read_before_a_write_does_not_fill_the_cache_after_it() {
+    let engine = table_with_room();
+    write(&engine, vec![put("a", "1")]);
+    engine
+        .with_snapshot(&mut |view| {
+            write(&engine, vec![put("a", "2")]);
+            assert_eq!(view.get(&key("a"))?, text("1"));
+            Ok(())
+        })
+        .expect("an engine in memory answers");
+    assert_eq!(get(&engine, "a"), text("2"));
+}
+
+#[test]
+fn was_read_tells_of_reads_since_the_last_call() {
+    let engine = table_with_room();
+    write(&engine, vec![put("a", "1")]);
+    assert!(!engine.was_read(&key("a")));
+    get(&engine, "a");
+    assert!(engine.was_read(&key("a")));
+    assert!(!engine.was_read(&key("a")));
+    assert!(!engine.was_read(&key("b")));
+}
+
+#[test]
+fn readers_never_go_back_in_time_nor_see_a_part_of_a_batch() {
+    const WRITES: u32 = 20_000;
+    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(2 * ROW_OVERHEAD_BYTES))
+        .expect("a thread");
+    let number = |name| -> u32 {
+        let found = get(&engine, name).map(|value| String::from_utf8_lossy(&value).into_owned());
+        found.map_or(0, |digits| digits.parse().expect("a number"))
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for at in 1..=WRITES {
+                let at = at.to_string();
+                let emptied = Edit::DeleteRange { from: key(""), to: key("z") };
+                let emptied = at.ends_with('7').then_some(emptied);
+                write(&engine, emptied.into_iter().chain([put("a", &at), put("b", &at)]).collect());
+            }
+        });
+        scope.spawn(|| {
+            let mut last = None;
+            while last != text(&WRITES.to_string()) {
+                let mut read = |view: &dyn Reader| {
+                    last = view.get(&key("a"))?;
+                    assert_eq!(view.get(&key("b"))?, last);
+                    Ok(())
+                };
+                engine.with_snapshot(&mut read).expect("an engine in memory answers");
+            }
+        });
+        for names in [["a", "b"], ["b", "a"]] {
+            scope.spawn(move || {
+                let mut last = 0;
+                while last < WRITES {
+                    for name in names {
+                        let now = number(name);
+                        assert!(now >= last, "{name} is {now} after {last} was seen");
+                        last = now;
+                    }
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn snapshot_reads_from_the_cache_what_has_not_changed_since_it_was_taken() {
+    let engine = table_with_room();
+    write(&engine, vec![put("a", "cached")]);
+    engine.flush().unwrap();
+    write(&engine.shared.engine, vec![put("a", "stored")]);
+    let mut read = |view: &dyn Reader| {
+        assert_eq!(view.get(&key("a"))?, text("cached"));
+        assert!(engine.was_read(&key("a")));
+        write(&engine, vec![put("a", "later")]);
+        assert_eq!(view.get(&key("a"))?, text("stored"));
+        Ok(())
+    };
+    engine.with_snapshot(&mut read).unwrap();
+}
+
+#[test]
+fn record_that_is_loaded_while_it_changes_is_not_cached() {
+    let deleted = Edit::DeleteRange { from: key(""), to: key("z") };
+    for (edit, is_drained) in [(put("a", "new"), false), (put("a", "new"), true), (deleted, false)]
+    {
+        let engine = table_with_room();
+        let (index, old) = (&engine.shared.index, Bytes::from("old"));
+        let (as_of, epoch) = (engine.shared.published(), index.epoch());
+        write(&engine, vec![edit]);
+        if is_drained {
+            engine.flush().unwrap();
+            // As an eviction would, but that begins no epoch.
+            index.evict_all();
+        }
+        index.fill(index.hash(&key("a")), &key("a"), Some(&old), as_of, epoch);
+        assert_ne!(get(&engine, "a"), Some(old));
+    }
+}
+
+#[test]
+fn installed_range_replaces_cached_records_but_not_those_of_a_snapshot() {
+    let engine = table_with_room();
+    write(&engine, vec![put("a", "old")]);
+    engine.flush().unwrap();
+    let mut read = |view: &dyn Reader| {
+        let mut stage = engine.stage("group-1")?;
+        stage.put(&key("a"), b"new")?;
+        stage.finish()?;
+        engine.install("group-1", &key(""), &key("z"))?;
+        assert_eq!(get(&engine, "a"), text("new"));
+        assert_eq!(engine.peek(&key("a")), Some(text("new")));
+        assert_eq!(view.get(&key("a"))?, text("old"));
+        Ok(())
+    };
+    engine.with_snapshot(&mut read).unwrap();
+    assert_eq!(get(&engine, "a"), text("new"));
+}
+
+#[test]
+fn elements_cannot_be_read_without_a_snapshot_by_peeking() {
+    let engine = table_with_room();
+    let element = EngineKey::Element(b"a", b"field").to_bytes(GroupId(1));
+    write(&engine, vec![Edit::Put { key: element.clone(), value: "1".into() }]);
+    assert_eq!((engine.peek(&element), engine.get(&element).unwrap()), (None, text("1")));
+}
+
+#[test]
+fn row_that_is_overwritten_takes_its_memory_once() {
+    let below = MemoryEngine::new();
+    let engine = Table::new(below.clone(), sealing_at(3 * ROW_OVERHEAD_BYTES));
+    (0..1_000).for_each(|number| write(&engine, vec![put("a", &number.to_string())]));
+    assert_eq!(below.unflushed_batches(), 0);
+}
+
+#[test]
+fn records_that_are_read_survive_eviction() {
+    let cache_bytes = SHARDS * 10 * (ROW_OVERHEAD_BYTES + 20);
+    let engine = Table::new(MemoryEngine::new(), TableOptions { dirty_bytes: 0, cache_bytes });
+    write(&engine, vec![put("used", "1")]);
+    for number in 0..10_000 {
+        assert_eq!(engine.peek(&key("used")), Some(text("1")), "before {number}");
+        write(&engine, vec![put(&number.to_string(), "1")]);
+    }
+    let known = (0..10_000).filter(|number| engine.peek(&key(&number.to_string())).is_some());
+    assert!((100..=10 * SHARDS).contains(&known.count()));
+}

@@ -1,0 +1,282 @@
+//! A leader runs the requests that wait, and makes an entry of their writes.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::OnceLock;
+
+use flin_data::apply::{ExecutedEntry, MeteredReader, OpenEntry};
+use flin_data::keys::GroupState;
+use flin_data::operation::Write;
+use flin_data::transaction::{Abort, Transaction};
+use flin_mutant::{Bug, is_active};
+use flin_storage::ids::GroupId;
+
+use super::job::{JobContext, JobOutcome, OtherPartitions, SubmittedJob};
+use super::leader::{ExecutedRequest, HeldReply, Leader, WaitingRequest};
+use super::progress::{Proposal, TransactionStep};
+use super::task::{Permit, Request};
+use super::uncommitted::UncommittedEntry;
+use super::{Executor, StateMachine};
+use crate::error::Fatal;
+use crate::mailbox::Input;
+use crate::routing::completion::ReplySender;
+use crate::routing::requests::RequestError;
+
+/// An entry while requests run in it.
+struct Execution<'a> {
+    executor: &'a Executor,
+    group: GroupId,
+    /// The group's record before the entry.
+    before: &'a GroupState,
+    entry: OpenEntry<'a>,
+    waiting: &'a mut VecDeque<WaitingRequest>,
+    parked: &'a mut Vec<WaitingRequest>,
+    executed: Vec<ExecutedRequest>,
+    step: TransactionStep,
+}
+
+impl Executor {
+    /// Queues new requests at their groups, and refuses those that this node cannot take.
+    pub(super) fn admit(&mut self, requests: Vec<(GroupId, Request)>) {
+        let since_ms = self.clock.monotonic_ms();
+        for (group, request) in requests {
+            match self.groups.get_mut(&group).filter(|machine| machine.leader.permit.is_some()) {
+                Some(machine) => {
+                    machine.leader.waiting.push_back(WaitingRequest { request, since_ms });
+                    self.busy.insert(group);
+                }
+                None => {
+                    let leader = self.cluster_view.leadership(group).leader;
+                    let leader = leader.filter(|leader| *leader != self.cluster_view.node());
+                    request.fail(&RequestError::NotLeader { leader });
+                }
+            }
+        }
+    }
+
+    /// Executes one entry in each group with requests. Returns whether a group could go on at once.
+    pub(super) fn execute(&mut self) -> Result<bool, Fatal> {
+        let (mut has_more, mut wakes_worker) = (false, false);
+        let now_ms = self.clock.monotonic_ms();
+        for group in mem::take(&mut self.busy) {
+            let Some(machine) = self.groups.get_mut(&group) else { continue };
+            let mut leader = mem::take(&mut machine.leader);
+            leader.expire(now_ms);
+            let earlier = leader.uncommitted.len();
+            let applied = machine.state.applied;
+            if let Some(permit) = leader.permit.filter(|permit| applied >= permit.after)
+                && !leader.waiting.is_empty()
+                && !leader.uncommitted.is_full()
+            {
+                has_more |= self.execute_entry(group, &mut leader, permit)?;
+            }
+            // Behind an earlier entry the worker only gathers this one, and comes for it with that commit.
+            wakes_worker |= earlier == 0 && leader.uncommitted.len() > 0;
+            if !leader.waiting.is_empty() || !leader.parked.is_empty() {
+                self.busy.insert(group);
+            }
+            self.groups.get_mut(&group).expect("it was there above").leader = leader;
+        }
+        if wakes_worker {
+            self.worker.tell(Input::Progress);
+        }
+        Ok(has_more)
+    }
+
+    /// Runs requests until an entry is full. Returns whether more of them could run.
+    fn execute_entry(
+        &self,
+        group: GroupId,
+        leader: &mut Leader,
+        permit: Permit,
+    ) -> Result<bool, Fatal> {
+        let StateMachine { state: committed, .. } = &self.groups[&group];
+        let Leader { waiting, parked, uncommitted, .. } = leader;
+        uncommitted.index();
+        let overlay = uncommitted.over(&*self.engine);
+        let reader = MeteredReader::new(&overlay);
+        let before = uncommitted.state().unwrap_or(committed);
+        let mut state = before.clone();
+        let mut entry = OpenEntry::new(&reader, group, before, &mut state, self.clock.now());
+        let has_feed = self.worker.change_feeds.get(group, &*self.clock).is_some();
+        entry.event_log().is_enabled = has_feed || self.worker.event_sink().is_some();
+
+        let (executed, step) = (Vec::new(), TransactionStep::None);
+        let mut execution =
+            Execution { executor: self, group, before, entry, waiting, parked, executed, step };
+        let has_more = self.queue.while_executing(|| execution.fill())?;
+        let Execution { entry, executed, step, .. } = execution;
+
+        if let Some(entry) = entry.finish(permit.term)? {
+            let ExecutedEntry { data, batch, filled, installed, has_flushed } = entry;
+            if is_active(Bug::PublishBeforeCommit) {
+                self.engine.write(batch.clone())?;
+            }
+            let (index, data_bytes) = (state.applied, data.len());
+            self.progress.propose(Proposal { group, permit: permit.id, index, data, step });
+            let events = executed.iter().flat_map(|request| &request.events).cloned();
+            let events = has_feed.then(|| events.collect());
+            let entry = UncommittedEntry {
+                state,
+                batch,
+                data_bytes,
+                filled,
+                installed,
+                has_flushed,
+                events,
+            };
+            leader.uncommitted.push(entry);
+        } else if is_active(Bug::ReplyBeforeCommit) {
+            executed.into_iter().for_each(|request| request.complete(None));
+            return Ok(has_more);
+        }
+        match leader.uncommitted.state() {
+            Some(last) => leader.executed.insert(last.applied, permit.term, executed),
+            // They have written nothing, and have seen only what is committed.
+            None => executed.into_iter().for_each(|request| request.complete(None)),
+        }
+        Ok(has_more)
+    }
+}
+
+impl Execution<'_> {
+    /// Returns whether requests are left only because the entry is full.
+    fn fill(&mut self) -> Result<bool, Fatal> {
+        while !self.entry.is_full() {
+            let Some(WaitingRequest { request, since_ms }) = self.waiting.pop_front() else {
+                break;
+            };
+            match request {
+                Request::Writes { writes, answer } => {
+                    if !self.run_writes(writes, answer, since_ms)? {
+                        return Ok(false);
+                    }
+                }
+                Request::Jobs { jobs, context } => self.run_jobs(jobs, context, since_ms)?,
+            }
+        }
+        Ok(!self.waiting.is_empty())
+    }
+
+    /// Returns false if the writes are large, and have to wait until other large ones are committed.
+    fn run_writes(
+        &mut self,
+        writes: Vec<Write>,
+        answer: ReplySender,
+        since_ms: u64,
+    ) -> Result<bool, Fatal> {
+        if self.entry.has_locked_write(&writes) {
+            self.park(Request::Writes { writes, answer }, since_ms);
+            return Ok(true);
+        }
+        if let Err(error) = self.check_space(&writes) {
+            drop(answer.send(Err(error)));
+            return Ok(true);
+        }
+        let bytes = writes.iter().map(Write::size_bytes).sum();
+        let Some(bytes) = self.executor.uncommitted_writes.reserve(bytes) else {
+            let request = Request::Writes { writes, answer };
+            self.waiting.push_front(WaitingRequest { request, since_ms });
+            return Ok(false);
+        };
+        let step = TransactionStep::of(&writes);
+        let count = writes.len();
+        let replies = self.entry.write_all(writes)?;
+        self.hold(HeldReply::Writes { answer, replies, _bytes: bytes }, count);
+        if step != TransactionStep::None {
+            self.step = step;
+            // It may have released their locks.
+            self.parked.drain(..).rev().for_each(|parked| self.waiting.push_front(parked));
+        }
+        Ok(true)
+    }
+
+    /// Runs the jobs of one client, until one of them cannot run now or the entry is full.
+    fn run_jobs(
+        &mut self,
+        mut jobs: VecDeque<SubmittedJob>,
+        context: JobContext,
+        since_ms: u64,
+    ) -> Result<(), Fatal> {
+        while let Some(submitted) = jobs.front() {
+            if self.entry.is_full() {
+                let request = Request::Jobs { jobs, context };
+                self.waiting.push_front(WaitingRequest { request, since_ms });
+                break;
+            }
+            let leases = &self.executor.worker.leases;
+            let others = OtherPartitions { context: &context, leases, needed: OnceLock::new() };
+            // A job that panics does so again on a thread of its own, where it fails alone.
+            let run = |transaction: &mut Transaction<'_>| {
+                catch_unwind(AssertUnwindSafe(|| submitted.job.run(transaction)))
+                    .unwrap_or(Err(Abort::Declined))
+            };
+            let result = match self.entry.has_locked_key(submitted.job.keys()) {
+                true => Err(Abort::Locked),
+                false => self.entry.run(context.cluster, &others, run)?,
+            };
+            let needed = others.needed.into_inner();
+            if result.is_err() {
+                self.entry.event_log().events.clear();
+            }
+            match result {
+                Ok(()) => self.hold_job(jobs.pop_front().expect("it has just run")),
+                Err(Abort::Restart) => {}
+                Err(Abort::Locked) => {
+                    self.park(Request::Jobs { jobs, context }, since_ms);
+                    break;
+                }
+                Err(_) => {
+                    let mut needed =
+                        needed.map(|(partition, read)| JobOutcome::Needs(partition, read));
+                    jobs.drain(..)
+                        .for_each(|job| job.end(needed.take().unwrap_or(JobOutcome::Declined)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn hold_job(&mut self, submitted: SubmittedJob) {
+        // If it has only read, the lease proves that no other leader has written. Otherwise the commit of an entry has to.
+        if !self.entry.is_required()
+            && !self.executor.worker.leases.is_held(self.group)
+            && !is_active(Bug::ExecuteWithoutLease)
+        {
+            self.entry.require();
+        }
+        if is_active(Bug::NotifyBeforeCommit) {
+            submitted.job.committed();
+        }
+        self.hold(HeldReply::Job(submitted), 1);
+    }
+
+    fn hold(&mut self, reply: HeldReply, writes: usize) {
+        self.executor.worker.leases.of(self.group).traffic.count_writes(writes);
+        self.executor.metrics.proposals.inc();
+        let events = mem::take(&mut self.entry.event_log().events);
+        self.executed.push(ExecutedRequest { events, reply });
+    }
+
+    fn park(&mut self, request: Request, since_ms: u64) {
+        if !request.is_abandoned() {
+            self.parked.push(WaitingRequest { request, since_ms });
+        }
+    }
+
+    /// Refuses writes that add data while the disk of a member is nearly full.
+    fn check_space(&self, writes: &[Write]) -> Result<(), RequestError> {
+        let Executor { cluster_view, clock, .. } = self.executor;
+        if !cluster_view.space_is_short() || !writes.iter().any(Write::grows) {
+            return Ok(());
+        }
+        let nodes = self.before.configuration.nodes.values().copied();
+        cluster_view.short_of_space(nodes, clock.monotonic_ms()).map_or(Ok(()), |node| {
+            Err(RequestError::NoSpace(format!(
+                "the disk of node {} is nearly full; delete keys, or give the nodes larger disks",
+                cluster_view.name_of(node)
+            )))
+        })
+    }
+}

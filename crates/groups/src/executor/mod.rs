@@ -1,0 +1,245 @@
+//! The executor: a thread that owns the state machines of some groups. A leader *executes first and replies after the commit*.
+//!
+//! Raft agrees on the order of entries; what they do happens here. A leader could propose a request and run it once it is
+//! committed. But a script decides what to write by what it reads, so the next script would have to wait for that commit. Instead
+//! the leader runs each request at once, on the committed rows and the [uncommitted] ones above them, and logs the writes:
+//!
+//! ```text
+//!            requests                   entries 8, 9                 messages
+//!  router ------------> executor ---------------------> raft worker <----------> followers apply the writes
+//!     ^                  |    ^                              |
+//!     |   reply of 7     |    +------- 7 is committed -------+
+//!     +------------------+
+//!                        rows of 8, 9    uncommitted: only the executor sees them
+//!                        rows up to 7    the engine: lease reads, snapshots and backups see these
+//! ```
+//!
+//! Each turn it takes the [tasks](task) of the worker, [applies](apply) what is committed, answers [reads], and then
+//! [executes](execute) waiting requests into one more entry for each group that it leads.
+//!
+//! Versions and ids are made of an entry's index, so the executor has to know it in advance. The worker gives it a
+//! [`Permit`](task::Permit) for the entries after the last one of the log, and revokes it when the leadership ends or another entry
+//! takes that place. Requests whose entries were not proposed by then are not done, and are sent again.
+//!
+//! Invariants:
+//! - **Nothing uncommitted leaves.** Replies, events and published messages wait for the commit of every entry that their request
+//!   has seen, also if it wrote nothing. The engine gets the rows of an entry at its commit.
+//! - **Uncommitted rows end with their permit.** Their replies stay until the log has decided their index.
+//! - **The effects of an entry and its index are in the same engine batch.** The engine has no write-ahead log, since the raft log
+//!   is one. If the two could part in a crash, an `INCR` would be counted twice or never.
+//! - **A client gets its reply after that batch is written**, so whoever has the reply may read at once.
+
+mod apply;
+pub(crate) mod change_feed;
+mod decoding;
+mod estimate;
+pub(crate) mod event_sink;
+mod eviction;
+mod execute;
+pub(crate) mod job;
+mod leader;
+pub(crate) mod progress;
+pub(crate) mod queue;
+mod reads;
+pub mod replay;
+mod sweep;
+pub(crate) mod task;
+mod uncommitted;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use flin_data::keys::{GroupState, group_deletion, group_range};
+use flin_meta::ClusterState;
+use flin_storage::engine::Engine;
+use flin_storage::ids::{GroupId, LogIndex};
+
+use self::apply::Commits;
+use self::leader::Leader;
+use self::progress::ExecutorProgress;
+use self::queue::ExecutorQueue;
+use self::reads::WaitingReads;
+use self::task::Task;
+use crate::clock::Clock;
+use crate::error::Fatal;
+use crate::mailbox::{Groups, Input};
+use crate::metrics::RaftMetrics;
+use crate::raft::pending::{UNKNOWN_AFTER_REMOVAL, UNKNOWN_AFTER_SNAPSHOT};
+use crate::routing::cluster_view::ClusterView;
+use crate::routing::in_flight::InFlightBytes;
+use crate::snapshot::stage_name;
+
+/// The most tasks whose entries are written in one batch.
+const TASKS_PER_TURN: usize = 256;
+/// How often an idle executor looks for requests that have waited too long.
+const IDLE_TIME: Duration = Duration::from_secs(1);
+
+/// The state machines of some groups of a node.
+pub(crate) struct Executor {
+    pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) cluster_view: Arc<ClusterView>,
+    pub(crate) queue: Arc<ExecutorQueue>,
+    /// What the worker learns of this executor.
+    pub(crate) progress: Arc<ExecutorProgress>,
+    pub(crate) worker: Groups,
+    pub(crate) metrics: RaftMetrics,
+    /// The state of the meta group, if this executor has that group.
+    pub(crate) cluster: Option<ClusterState>,
+    pub(crate) groups: BTreeMap<GroupId, StateMachine>,
+    /// The groups with requests that wait.
+    pub(crate) busy: BTreeSet<GroupId>,
+    /// Where among the groups the next estimates of sizes begin.
+    pub(crate) next_estimate: usize,
+    /// The live data of all partitions together, in bytes, above which keys are evicted.
+    pub(crate) evict_above_bytes: Option<u64>,
+    /// The bytes of values that were read and not sent to clients yet.
+    pub(crate) unsent_replies: InFlightBytes,
+    /// The bytes of large writes that are executed and not committed yet.
+    pub(crate) uncommitted_writes: InFlightBytes,
+}
+
+/// The state machine of one group, and what waits for it.
+pub(crate) struct StateMachine {
+    /// The group's record as of the last committed entry that the engine has.
+    state: GroupState,
+    waiting_reads: Vec<WaitingReads>,
+    leader: Leader,
+}
+
+impl StateMachine {
+    pub(crate) fn new(state: GroupState) -> Self {
+        StateMachine { state, waiting_reads: Vec::new(), leader: Leader::default() }
+    }
+}
+
+impl Executor {
+    /// Runs until the worker has ended, or until a failure that stops the node.
+    pub(crate) fn run(mut self) -> Result<(), Fatal> {
+        self.queue.attach(thread::current());
+        while !self.queue.is_finished() {
+            if !self.turn(TASKS_PER_TURN)? {
+                thread::park_timeout(IDLE_TIME);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs up to `tasks_max` tasks, and executes one entry in each group that can. Returns whether there may be more to do.
+    pub(crate) fn turn(&mut self, tasks_max: usize) -> Result<bool, Fatal> {
+        let (tasks, requests) = self.queue.take(tasks_max);
+        let has_more_tasks = tasks.len() == tasks_max;
+        self.run_tasks(tasks)?;
+        self.admit(requests);
+        let has_more_requests = self.execute()?;
+        self.queue.end_turn();
+        Ok(has_more_tasks || has_more_requests)
+    }
+
+    /// Runs some tasks: first everything that was committed, then the reads.
+    fn run_tasks(&mut self, tasks: Vec<Task>) -> Result<(), Fatal> {
+        let mut commits: BTreeMap<GroupId, Commits> = BTreeMap::new();
+        let (mut reads, mut bytes) = (Vec::new(), 0);
+        for task in tasks {
+            match task {
+                Task::Commit { group, entries, waiters } => {
+                    bytes += self.progress.backlog.bytes_of(&entries);
+                    let commits = commits.entry(group).or_default();
+                    commits.entries.extend(entries);
+                    commits.waiters.extend(waiters);
+                }
+                Task::Read { group, index, batches, is_leader } => {
+                    reads.push((group, WaitingReads { index, batches, is_leader }));
+                }
+                Task::Permit { group, permit } => {
+                    if let Some(machine) = self.groups.get_mut(&group) {
+                        machine.leader.permit = Some(permit);
+                    }
+                }
+                Task::Revoke { group, proposed, error } => {
+                    if let Some(machine) = self.groups.get_mut(&group) {
+                        machine.leader.revoke(proposed, &error);
+                    }
+                }
+                Task::InstallSnapshot { group, done } => {
+                    self.apply_and_read(mem::take(&mut commits))?;
+                    let state = self.install_snapshot(group)?;
+                    let _ = done.send(state);
+                    self.worker.tell(Input::Progress);
+                }
+                Task::AddGroup { group, state } => {
+                    self.groups.insert(group, StateMachine::new(*state));
+                }
+                Task::RemoveGroup { group, done } => {
+                    self.apply_and_read(mem::take(&mut commits))?;
+                    self.remove_group(group)?;
+                    let _ = done.send(());
+                    self.worker.tell(Input::Progress);
+                }
+                Task::Sweep { groups } => self.sweep(&groups)?,
+            }
+        }
+        self.apply_and_read(commits)?;
+        if bytes > 0 && self.progress.backlog.remove(bytes) {
+            self.worker.tell(Input::Progress);
+        }
+        reads.into_iter().try_for_each(|(group, reads)| self.read(group, reads))
+    }
+
+    /// Applies committed entries, and answers the reads that waited for them.
+    fn apply_and_read(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<(), Fatal> {
+        let groups: Vec<GroupId> = commits.keys().copied().collect();
+        self.apply(commits)?;
+        groups.into_iter().try_for_each(|group| self.answer_waiting_reads(group))
+    }
+
+    fn remove_group(&mut self, group: GroupId) -> Result<(), Fatal> {
+        if let Some(mut machine) = self.groups.remove(&group) {
+            machine.leader.give_up(LogIndex(u64::MAX - 1), UNKNOWN_AFTER_REMOVAL);
+        }
+        self.progress.clear(group);
+        self.engine.write(group_deletion(group))?;
+        if group == GroupId::META {
+            // From now on this node gets the meta state from members of the meta group.
+            self.cluster = None;
+        }
+        Ok(())
+    }
+
+    fn install_snapshot(&mut self, group: GroupId) -> Result<GroupState, Fatal> {
+        self.progress.clear(group);
+        let (from, to) = group_range(group);
+        self.engine.install(&stage_name(group), &from, &to)?;
+        let state = GroupState::load(&*self.engine, group)?.ok_or_else(|| {
+            let what = "the snapshot carries no state of the group".to_owned();
+            Fatal::Entry { group, index: LogIndex(0), what }
+        })?;
+        if group == GroupId::META {
+            self.cluster = ClusterState::load(&*self.engine)?;
+            self.publish_cluster();
+        }
+        self.worker.leases.of(group).publish(&state);
+        let mut leader = self.groups.remove(&group).map(|old| old.leader).unwrap_or_default();
+        leader.give_up(state.applied, UNKNOWN_AFTER_SNAPSHOT);
+        self.groups.insert(group, StateMachine { leader, ..StateMachine::new(state.clone()) });
+        Ok(state)
+    }
+
+    fn publish_cluster(&self) {
+        let Some(cluster) = &self.cluster else { return };
+        let known = self.cluster_view.topology().cluster.as_ref().map(|known| known.revision);
+        if known.is_none_or(|revision| revision < cluster.revision) {
+            self.cluster_view.set_cluster(Arc::new(cluster.clone()));
+        }
+    }
+}
+
+/// However an executor ends, nobody waits for it from then on.
+impl Drop for Executor {
+    fn drop(&mut self) {
+        self.queue.abandon();
+    }
+}

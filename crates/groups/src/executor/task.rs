@@ -1,0 +1,81 @@
+//! What an executor is told: tasks by the raft worker, and requests by clients.
+
+use std::collections::VecDeque;
+use std::sync::mpsc::SyncSender;
+
+use flin_data::keys::GroupState;
+use flin_data::operation::{Read, Write};
+use flin_storage::ids::{GroupId, LogIndex, Term};
+use flin_storage::log::Entry;
+use tokio::sync::oneshot;
+
+use crate::executor::job::{JobContext, JobOutcome, SubmittedJob};
+use crate::routing::completion::ReplySender;
+use crate::routing::requests::RequestError;
+
+/// Who waits for a change of the meta state.
+pub(crate) type ChangeSender = oneshot::Sender<Result<(), RequestError>>;
+
+/// A task from the raft worker. Those of a group are run in their order.
+pub(crate) enum Task {
+    /// Apply committed entries, the next ones of their group. Only the meta group has `waiters`.
+    Commit { group: GroupId, entries: Vec<Entry>, waiters: Vec<(LogIndex, Vec<ChangeSender>)> },
+    /// Answer reads once the group has applied `index`.
+    Read {
+        group: GroupId,
+        index: LogIndex,
+        batches: Vec<(Vec<Read>, ReplySender)>,
+        is_leader: bool,
+    },
+    /// Begin to execute requests.
+    Permit { group: GroupId, permit: Permit },
+    /// Stop that. No entry after `proposed` is in the log, and their requests end in `error`. This comes before the commit of
+    /// any entry that has taken the place of one of the executor's.
+    Revoke { group: GroupId, proposed: LogIndex, error: RequestError },
+    /// Replace the group's state by the staged snapshot, and return the new state.
+    InstallSnapshot { group: GroupId, done: SyncSender<GroupState> },
+    /// Begin to apply entries of a group whose replica was just created here.
+    AddGroup { group: GroupId, state: Box<GroupState> },
+    /// Delete the state of a group whose replica was removed from this node.
+    RemoveGroup { group: GroupId, done: SyncSender<()> },
+    /// Look for expired keys in groups that are led here, evict, and estimate sizes.
+    Sweep { groups: Vec<GroupId> },
+}
+
+/// Allows an executor to make the next entries of a partition that this node leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Permit {
+    /// No two permits of a process have the same.
+    pub(crate) id: u64,
+    pub(crate) term: Term,
+    /// The last entry of the log. The executor begins once it has applied that.
+    pub(crate) after: LogIndex,
+}
+
+/// A request to the leader of a partition.
+pub(crate) enum Request {
+    /// Writes that go into one entry.
+    Writes { writes: Vec<Write>, answer: ReplySender },
+    /// The transactions of one client, which run in their order.
+    Jobs { jobs: VecDeque<SubmittedJob>, context: JobContext },
+}
+
+impl Request {
+    /// Ends a request that was not executed.
+    pub(crate) fn fail(self, error: &RequestError) {
+        match self {
+            Request::Writes { answer, .. } => drop(answer.send(Err(error.clone()))),
+            Request::Jobs { jobs, .. } => {
+                jobs.into_iter().for_each(|job| job.end(JobOutcome::Failed(error.clone())));
+            }
+        }
+    }
+
+    /// Whether nobody waits for it any more.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        match self {
+            Request::Writes { answer, .. } => answer.is_closed(),
+            Request::Jobs { jobs, .. } => jobs.front().is_none_or(|job| job.answer.is_closed()),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The entries that a leader has executed and that are not committed yet, with their rows.
+//!
+//! The rows lie above the engine, where only the executor sees them. At the commit they move into the engine as they are.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::{Bound, Range};
+
+use bytes::Bytes;
+use flin_data::event::KeyEvent;
+use flin_data::keys::GroupState;
+use flin_mutant::{Bug, is_active};
+use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
+use flin_storage::ids::LogIndex;
+use flin_storage::merge::{Direction, merge, scan_around};
+
+/// With so many bytes of uncommitted writes and rows, a group executes nothing more.
+const BYTES_MAX: usize = 8 << 20;
+/// About the memory of an entry besides these.
+const ENTRY_OVERHEAD_BYTES: usize = 1 << 10;
+
+#[derive(Default)]
+pub(super) struct Uncommitted {
+    entries: VecDeque<UncommittedEntry>,
+    /// How many of them are in `rows`. An entry is added only when a later one is executed above it.
+    indexed: usize,
+    /// The newest value of each row, with the index of its entry.
+    rows: BTreeMap<Bytes, (LogIndex, Option<Bytes>)>,
+    /// The ranges of the engine that entries have deleted.
+    deleted: Vec<(LogIndex, Range<Bytes>)>,
+    bytes: usize,
+}
+
+/// An entry, and what its commit makes visible.
+pub(super) struct UncommittedEntry {
+    /// The group's record after the entry, which has its index and term.
+    pub(super) state: GroupState,
+    pub(super) batch: WriteBatch,
+    pub(super) data_bytes: usize,
+    pub(super) filled: Vec<(Bytes, usize)>,
+    pub(super) installed: Vec<Bytes>,
+    pub(super) has_flushed: bool,
+    /// Its keyspace events, if a change feed wanted them.
+    pub(super) events: Option<Vec<KeyEvent>>,
+}
+
+/// The uncommitted rows on top of the engine.
+pub(super) struct Overlay<'a> {
+    uncommitted: &'a Uncommitted,
+    engine: &'a dyn Reader,
+}
+
+impl UncommittedEntry {
+    fn size_bytes(&self) -> usize {
+        let rows: usize = self.batch.edits.iter().map(Edit::size_bytes).sum();
+        ENTRY_OVERHEAD_BYTES + self.data_bytes + rows
+    }
+}
+
+impl Uncommitted {
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= BYTES_MAX
+    }
+
+    /// The group's record after the last entry.
+    pub(super) fn state(&self) -> Option<&GroupState> {
+        self.entries.back().map(|entry| &entry.state)
+    }
+
+    pub(super) fn push(&mut self, entry: UncommittedEntry) {
+        self.bytes += entry.size_bytes();
+        self.entries.push_back(entry);
+    }
+
+    /// Takes the oldest entry. Its rows have to be in the engine before the next read.
+    pub(super) fn pop(&mut self) -> Option<UncommittedEntry> {
+        let entry = self.entries.pop_front()?;
+        self.bytes -= entry.size_bytes();
+        self.indexed = self.indexed.saturating_sub(1);
+        Some(entry)
+    }
+
+    /// Drops the rows of the entries up to `committed`.
+    pub(super) fn release(&mut self, committed: LogIndex) {
+        self.rows.retain(|_, (index, _)| *index > committed);
+        self.deleted.retain(|(index, _)| *index > committed);
+    }
+
+    /// Drops everything.
+    pub(super) fn clear(&mut self) {
+        let kept = is_active(Bug::KeepUncommittedRows).then(|| {
+            self.index();
+            std::mem::take(&mut self.rows)
+        });
+        *self = Uncommitted { rows: kept.unwrap_or_default(), ..Uncommitted::default() };
+    }
+
+    /// Makes the rows of all entries readable.
+    pub(super) fn index(&mut self) {
+        for entry in self.entries.range(self.indexed..) {
+            let index = entry.state.applied;
+            for edit in &entry.batch.edits {
+                match edit {
+                    Edit::Put { key, value } => {
+                        _ = self.rows.insert(key.clone(), (index, Some(value.clone())))
+                    }
+                    Edit::Delete { key } => _ = self.rows.insert(key.clone(), (index, None)),
+                    Edit::DeleteRange { from, to } => {
+                        let range = from.clone()..to.clone();
+                        self.rows.retain(|key, _| !range.contains(key));
+                        self.deleted.push((index, range));
+                    }
+                }
+            }
+        }
+        self.indexed = self.entries.len();
+    }
+
+    /// What `engine` holds after the entries that are [indexed](Uncommitted::index).
+    pub(super) fn over<'a>(&'a self, engine: &'a dyn Reader) -> Overlay<'a> {
+        Overlay { uncommitted: self, engine }
+    }
+
+    /// The value of `key`, which may be none; the outer `None` if no entry has changed it.
+    fn find(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        let covers =
+            |(_, range): &(_, Range<Bytes>)| range.start[..] <= *key && *key < range.end[..];
+        match self.rows.get(key) {
+            Some((_, value)) => Some(value.clone()),
+            None => self.deleted.iter().any(covers).then_some(None),
+        }
+    }
+}
+
+impl Overlay<'_> {
+    fn visit(&self, direction: Direction, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        if from >= to {
+            return Ok(());
+        }
+        let Uncommitted { rows, deleted, .. } = self.uncommitted;
+        let changes = rows.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+        let changes = direction.order(changes).map(|(key, (_, value))| (key, value.as_ref()));
+        let mut deleted = Vec::from_iter(deleted.iter().map(|(_, range)| range.clone()));
+        let scan_engine =
+            |visit: Visit<'_>| scan_around(direction, self.engine, (from, to), &mut deleted, visit);
+        merge(direction, changes, scan_engine, visit)
+    }
+}
+
+impl Reader for Overlay<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.uncommitted.find(key).map_or_else(|| self.engine.get(key), Ok)
+    }
+
+    fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.uncommitted.find(key).or_else(|| self.engine.peek(key))
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.visit(Direction::Ascending, from, to, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.visit(Direction::Descending, from, to, visit)
+    }
+}

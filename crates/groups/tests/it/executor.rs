@@ -1,0 +1,123 @@
+//! A leader executes first, and replies after the commit.
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use flin_data::operation::{Read, Reply, Write};
+use flin_data::transaction::{Abort, Transaction};
+use flin_groups::Job;
+use flin_groups::routing::requests::{JobsResult, RequestError, Requests};
+use flin_groups::routing::router::Router;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::PartitionId;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use crate::GROUP;
+use crate::test_cluster::TestCluster;
+use crate::test_node::poll;
+
+/// A job that does some writes, and keeps their replies.
+struct Script {
+    writes: Vec<Write>,
+    replies: Mutex<Vec<Reply>>,
+}
+
+impl Job for Script {
+    fn keys(&self) -> &[Bytes] {
+        &[]
+    }
+
+    fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort> {
+        let replies = self.writes.iter().map(|write| transaction.write(write.clone()));
+        *self.replies.lock().unwrap() = replies.collect::<Result<_, _>>()?;
+        Ok(())
+    }
+
+    fn committed(&self) {}
+}
+
+fn increment() -> Write {
+    Write::Increment { key: "n".into(), by: 1 }
+}
+
+fn get() -> Read {
+    Read::Get { key: "n".into() }
+}
+
+fn value(text: &'static str) -> Vec<Reply> {
+    vec![Reply::Bytes(text.into())]
+}
+
+/// Three nodes at the newest feature level, their leader and its router.
+fn start() -> (TestCluster, usize, Router) {
+    let (mut cluster, leader, _) = TestCluster::start();
+    let router = cluster.nodes[leader].router();
+    cluster.nodes[leader].set_feature_level(FeatureLevel::NEWEST);
+    (0..20).for_each(|_| cluster.run_tick());
+    let written = cluster.nodes[leader].write(GROUP, increment());
+    assert_eq!(cluster.wait(written), Ok(Reply::Int(1)));
+    (cluster, leader, router)
+}
+
+fn submit(router: &Router, writes: Vec<Write>) -> (Arc<Script>, BoxFuture<'static, JobsResult>) {
+    let script = Arc::new(Script { writes, replies: Mutex::default() });
+    let (router, jobs) = (router.clone(), [script.clone() as Arc<dyn Job>]);
+    let mut result = async move { router.run_jobs(PartitionId(0), &jobs).await }.boxed();
+    assert_eq!((&mut result).now_or_never(), None);
+    (script, result)
+}
+
+#[test]
+fn script_runs_on_uncommitted_writes_and_replies_after_their_commit() {
+    let (mut cluster, leader, router) = start();
+    let groups = cluster.nodes[leader].groups.clone();
+    assert_eq!(cluster.wait(groups.read(GROUP, vec![get()])), Ok(value("1")));
+    let mut written = cluster.nodes[leader].write(GROUP, increment());
+    cluster.nodes[leader].turn();
+    let (script, mut result) = submit(&router, vec![Write::Ask(get())]);
+    cluster.nodes[leader].turn();
+
+    assert_eq!(*script.replies.lock().unwrap(), value("2"));
+    assert_eq!((poll(&mut written), (&mut result).now_or_never()), (None, None));
+    assert_eq!(cluster.nodes[leader].read_now(GROUP, "n"), Some(value("1")));
+
+    let last = cluster.nodes[leader].log.last_index(GROUP);
+    assert_eq!(cluster.wait(result), JobsResult { committed: 1, error: None });
+    assert_eq!(poll(&mut written), Some(Ok(Reply::Int(2))));
+    assert_eq!(cluster.nodes[leader].log.last_index(GROUP), last, "it needs no entry");
+}
+
+#[test]
+fn script_that_takes_too_long_is_undone_and_its_neighbours_are_not() {
+    let (mut cluster, leader, router) = start();
+    let before = cluster.nodes[leader].write(GROUP, increment());
+    let (_, result) = submit(&router, vec![increment(); 10_000]);
+    let after = cluster.nodes[leader].write(GROUP, increment());
+
+    assert_eq!(cluster.wait(result), JobsResult { committed: 0, error: None });
+    assert_eq!((cluster.wait(before), cluster.wait(after)), (Ok(Reply::Int(2)), Ok(Reply::Int(3))));
+    (0..5).for_each(|_| cluster.run_tick());
+    assert_eq!(cluster.read((leader + 1) % 3, "n"), value("3").pop());
+}
+
+#[test]
+fn writes_of_a_leader_that_was_cut_off_are_not_done_and_leave_no_rows() {
+    let (mut cluster, leader, _) = start();
+    cluster.isolated = Some(leader);
+    let lost = [(); 2].map(|()| {
+        let written = cluster.nodes[leader].write(GROUP, increment());
+        cluster.settle();
+        written
+    });
+    (0..40).for_each(|_| cluster.run_tick());
+    cluster.isolated = None;
+    for written in lost {
+        assert!(matches!(cluster.wait(written), Err(RequestError::NotLeader { .. })));
+    }
+
+    (0..60).for_each(|_| cluster.run_tick());
+    let leader = cluster.nodes.iter().find(|node| node.leads(GROUP)).expect("a leader");
+    let written = leader.write(GROUP, increment());
+    assert_eq!(cluster.wait(written), Ok(Reply::Int(2)));
+}

@@ -1,0 +1,64 @@
+//! The threads of the replicas: one for raft, and the executors.
+
+use std::io;
+use std::thread::{self, JoinHandle};
+
+use flin_groups::{Fatal, RaftLoop, RaftStore};
+use tokio::runtime::Builder;
+use tokio::sync::mpsc;
+use tokio::task::yield_now;
+
+use crate::transport::peers::Peers;
+
+/// An executor needs about three more processors for raft, sockets and the engine.
+const PROCESSORS_PER_EXECUTOR: usize = 4;
+/// All executors write to one table in memory, one at a time.
+const EXECUTORS_MAX: usize = 4;
+
+/// The threads, and the error that ended one of them.
+type Threads = (Vec<JoinHandle<()>>, mpsc::Receiver<Fatal>);
+
+/// How many executors this machine has use for.
+pub(super) fn executor_count() -> usize {
+    let processors = thread::available_parallelism().map_or(1, usize::from);
+    (processors / PROCESSORS_PER_EXECUTOR).clamp(1, EXECUTORS_MAX)
+}
+
+/// Starts the threads. That of raft has a runtime of its own, which serves the links to `peers` between two turns.
+pub(super) fn spawn(store: RaftStore, peers: &Peers) -> io::Result<Threads> {
+    let (failed, fatal) = mpsc::channel(1 + EXECUTORS_MAX);
+    let (raft, executors) = store.threads();
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    peers.links.set_runtime(runtime.handle().clone());
+    let run_raft = move || {
+        // As a task it is woken by other tasks without a system call.
+        let ended = runtime.block_on(runtime.spawn(run(raft)));
+        ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+    };
+    let mut threads = vec![start("raft", run_raft, failed.clone())?];
+    for executor in executors {
+        threads.push(start("executor", executor, failed.clone())?);
+    }
+    Ok((threads, fatal))
+}
+
+async fn run(mut raft: RaftLoop) -> Result<(), Fatal> {
+    while raft.turn()? {
+        raft.idle().await;
+        // Also a worker that is never idle reads its sockets.
+        yield_now().await;
+    }
+    Ok(())
+}
+
+fn start(
+    name: &str,
+    work: impl FnOnce() -> Result<(), Fatal> + Send + 'static,
+    failed: mpsc::Sender<Fatal>,
+) -> io::Result<JoinHandle<()>> {
+    thread::Builder::new().name(name.to_owned()).spawn(move || {
+        if let Err(error) = work() {
+            let _ = failed.try_send(error);
+        }
+    })
+}

@@ -1,0 +1,243 @@
+//! Links: connections for raft messages that the raft thread itself reads and writes.
+//!
+//! Through gRPC a message changes its thread twice, which costs more than the write that it carries. So beside each gRPC stream of
+//! raft messages the sender opens a link. A follower then reads, syncs and acknowledges on one thread.
+//!
+//! ```text
+//! sender:   LINK_BYTE  (TLS handshake)           token        length, RaftBatch, length, RaftBatch ...
+//! receiver:                             LINK_BYTE       LINK_BYTE
+//! ```
+//!
+//! The token is a random number in the metadata of the gRPC call, which has proved who the sender is. The link has TLS if the call
+//! has, and ends with it, so the call's keep-alive pings guard both. Reports stay in the call: they have to arrive also while the
+//! raft thread waits for its disk. Without a link, as to a node of 0.2.0, the call carries the messages too.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use flin_proto::peer::RaftBatch;
+use flin_replica::Message;
+use flin_tls::Stream;
+use prost::Message as _;
+use rustix::net::sockopt;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::dialer::Destination;
+use super::inbox::{Inbox, batches};
+use super::{KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX};
+use crate::listener::Incoming;
+
+/// The first byte of a link. Neither HTTP/2 nor TLS begins with it.
+pub(crate) const LINK_BYTE: u8 = b'L';
+/// The metadata of a gRPC call that has the token of its link.
+pub(super) const TOKEN: &str = "flin-link-token";
+
+const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+/// The buffer of each end. It grows only for a moment.
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// The links of a node.
+#[derive(Default)]
+pub(crate) struct Links {
+    /// That of the raft thread.
+    runtime: OnceLock<Handle>,
+    /// The tokens of the calls that this node receives, each with the end of its call.
+    expected: Mutex<BTreeMap<u128, CancellationToken>>,
+}
+
+/// Admits the links of one call, until it is dropped.
+pub(super) struct Expectation<'a> {
+    links: &'a Links,
+    token: u128,
+}
+
+/// The sending end of the link to one peer.
+#[derive(Default)]
+pub(super) struct LinkSender(Mutex<Option<Connection>>);
+
+struct Connection {
+    stream: Stream,
+    /// What the socket has not taken yet.
+    unsent: BytesMut,
+    /// That of the task which writes it later.
+    waker: Waker,
+}
+
+impl Links {
+    pub(crate) fn set_runtime(&self, runtime: Handle) {
+        let _ = self.runtime.set(runtime);
+    }
+
+    pub(super) fn runtime(&self) -> Option<&Handle> {
+        self.runtime.get()
+    }
+
+    pub(super) fn expect(&self, token: u128) -> Expectation<'_> {
+        lock(&self.expected).insert(token, CancellationToken::new());
+        Expectation { links: self, token }
+    }
+
+    /// Serves a connection that has begun with [`LINK_BYTE`].
+    pub(crate) fn accept(self: &Arc<Self>, incoming: Incoming, inbox: Inbox) {
+        let links = self.clone();
+        if let Some(runtime) = self.runtime() {
+            // It ends with its call, or with the raft thread.
+            runtime.spawn(async move { links.receive(incoming, &inbox).await });
+        }
+    }
+
+    async fn receive(&self, incoming: Incoming, inbox: &Inbox) -> Option<()> {
+        let handshake = async {
+            let mut socket = incoming.into_current_runtime().ok()?.establish().await?;
+            socket.origin().check_call().ok()?;
+            greet(&mut socket).await.ok()?;
+            let token = socket.read_u128().await.ok()?;
+            let call = lock(&self.expected).get(&token)?.clone();
+            greet(&mut socket).await.ok()?;
+            Some((socket, call))
+        };
+        let (socket, call) = timeout(HANDSHAKE_TIME, handshake).await.ok()??;
+        let mut socket = BufReader::with_capacity(BUFFER_BYTES, socket);
+        let messages = async {
+            while let Ok(batch) = read_batch(&mut socket).await {
+                inbox.take(batch.messages);
+            }
+        };
+        call.run_until_cancelled(messages).await
+    }
+}
+
+impl Drop for Expectation<'_> {
+    fn drop(&mut self) {
+        lock(&self.links.expected).remove(&self.token).iter().for_each(CancellationToken::cancel);
+    }
+}
+
+impl LinkSender {
+    /// Sends `messages` without blocking. Returns false if they are dropped, because so many `bytes_max` are waiting.
+    ///
+    /// # Errors
+    /// The messages, if there is no link.
+    pub(super) fn post(
+        &self,
+        messages: Vec<Message>,
+        bytes_max: usize,
+    ) -> Result<bool, Vec<Message>> {
+        let mut connection = lock(&self.0);
+        let Some(connection) = &mut *connection else { return Err(messages) };
+        if connection.unsent.len() > bytes_max {
+            return Ok(false);
+        }
+        for batch in batches(messages) {
+            let length = batch.encoded_len();
+            connection.unsent.reserve(4 + length);
+            connection.unsent.put_u32(u32::try_from(length).expect("a message is less than 4 GiB"));
+            batch.encode(&mut connection.unsent).expect("the buffer grows");
+        }
+        let waker = connection.waker.clone();
+        if let Poll::Ready(Err(_)) = connection.poll_flush(&mut Context::from_waker(&waker)) {
+            waker.wake();
+        }
+        Ok(true)
+    }
+
+    /// Opens the link, on the runtime of the raft thread.
+    pub(super) async fn open(destination: &Destination, token: u128) -> io::Result<Stream> {
+        let handshake = async {
+            let mut tcp = TcpStream::connect(destination.address).await?;
+            tcp.set_nodelay(true)?;
+            // The call cannot tell if only this connection loses its packets.
+            let silence_ms = (KEEP_ALIVE_INTERVAL + KEEP_ALIVE_TIMEOUT).as_millis() as u32;
+            sockopt::set_tcp_user_timeout(&tcp, silence_ms)?;
+            greet(&mut tcp).await?;
+            let mut stream =
+                destination.connector.upgrade(tcp, &destination.address.to_string()).await?;
+            expect_greeting(&mut stream).await?;
+            stream.write_u128(token).await?;
+            stream.flush().await?;
+            expect_greeting(&mut stream).await.map(|()| stream)
+        };
+        timeout(HANDSHAKE_TIME, handshake).await?
+    }
+
+    /// Takes messages for `stream` until it breaks, or the future is dropped.
+    pub(super) async fn run(&self, stream: Stream) -> io::Error {
+        struct Close<'a>(&'a LinkSender);
+        impl Drop for Close<'_> {
+            fn drop(&mut self) {
+                lock(&self.0.0).take();
+            }
+        }
+        let (_close, mut stream) = (Close(self), Some(stream));
+        poll_fn(|context| {
+            let mut connection = lock(&self.0);
+            if let Some(stream) = stream.take() {
+                *connection = Some(Connection {
+                    stream,
+                    unsent: BytesMut::new(),
+                    waker: context.waker().clone(),
+                });
+            }
+            let Some(connection) = &mut *connection else {
+                return Poll::Ready(ErrorKind::NotConnected.into());
+            };
+            if let Poll::Ready(Err(error)) = connection.poll_flush(context) {
+                return Poll::Ready(error);
+            }
+            // The receiver sends nothing more.
+            let read =
+                Pin::new(&mut connection.stream).poll_read(context, &mut ReadBuf::new(&mut [0]));
+            read.map(|end| end.err().unwrap_or(ErrorKind::UnexpectedEof.into()))
+        })
+        .await
+    }
+}
+
+impl Connection {
+    fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.unsent.is_empty() {
+            let written = ready!(Pin::new(&mut self.stream).poll_write(context, &self.unsent))?;
+            if written == 0 {
+                return Poll::Ready(Err(ErrorKind::WriteZero.into()));
+            }
+            self.unsent.advance(written);
+        }
+        if self.unsent.try_reclaim(16 * BUFFER_BYTES) {
+            self.unsent = BytesMut::new();
+        }
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+}
+
+async fn greet(stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    stream.write_u8(LINK_BYTE).await?;
+    stream.flush().await
+}
+
+async fn expect_greeting(stream: &mut Stream) -> io::Result<()> {
+    if stream.read_u8().await? == LINK_BYTE { Ok(()) } else { Err(ErrorKind::InvalidData.into()) }
+}
+
+async fn read_batch(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<RaftBatch> {
+    let length = socket.read_u32().await? as usize;
+    if length > MESSAGE_BYTES_MAX {
+        return Err(ErrorKind::InvalidData.into());
+    }
+    let mut frame = vec![0; length];
+    socket.read_exact(&mut frame).await?;
+    Ok(RaftBatch::decode(Bytes::from(frame))?)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
