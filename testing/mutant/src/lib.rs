@@ -81,8 +81,6 @@ pub enum Bug {
     ReadExpiredFields,
     /// A transaction that only reads replies although it has seen uncommitted writes.
     ReplyBeforeCommit,
-    /// A transaction that only reads replies although its leader has no lease.
-    ExecuteWithoutLease,
     /// A leader keeps its uncommitted rows for its next term.
     KeepUncommittedRows,
     /// The rows of an entry are in the engine before it is committed.

@@ -240,10 +240,7 @@ impl Execution<'_> {
 
     fn hold_job(&mut self, submitted: SubmittedJob) {
         // If it has only read, the lease proves that no other leader has written. Otherwise the commit of an entry has to.
-        if !self.entry.is_required()
-            && !self.executor.worker.leases.is_held(self.group)
-            && !is_active(Bug::ExecuteWithoutLease)
-        {
+        if !self.entry.is_required() && !self.executor.worker.leases.is_held(self.group) {
             self.entry.require();
         }
         if is_active(Bug::NotifyBeforeCommit) {

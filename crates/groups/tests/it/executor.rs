@@ -14,7 +14,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::GROUP;
-use crate::test_cluster::TestCluster;
+use crate::test_cluster::{TICK, TestCluster};
 use crate::test_node::poll;
 
 /// A job that does some writes, and keeps their replies.
@@ -120,4 +120,21 @@ fn writes_of_a_leader_that_was_cut_off_are_not_done_and_leave_no_rows() {
     let leader = cluster.nodes.iter().find(|node| node.leads(GROUP)).expect("a leader");
     let written = leader.write(GROUP, increment());
     assert_eq!(cluster.wait(written), Ok(Reply::Int(2)));
+}
+
+#[test]
+fn script_that_only_reads_does_not_reply_on_a_leader_whose_lease_has_ended() {
+    let (mut cluster, leader, router) = start();
+    let groups = cluster.nodes[leader].groups.clone();
+    assert_eq!(cluster.wait(groups.read(GROUP, vec![get()])), Ok(value("1")));
+    cluster.isolated = Some(leader);
+    let (_, mut under_lease) = submit(&router, vec![Write::Ask(get())]);
+    cluster.nodes[leader].execute();
+    assert_eq!((&mut under_lease).now_or_never(), Some(JobsResult { committed: 1, error: None }));
+
+    cluster.nodes[leader].advance_clock(10 * TICK);
+    let (script, mut result) = submit(&router, vec![Write::Ask(get())]);
+    cluster.nodes[leader].execute();
+    assert_eq!(*script.replies.lock().unwrap(), value("1"), "it has run");
+    assert_eq!((&mut result).now_or_never(), None);
 }

@@ -8,6 +8,7 @@ use flin_groups::routing::router::Router;
 use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;
 
+use super::jobs::SimulatedJob;
 use crate::endpoints::Endpoint;
 use crate::ids::MachineId;
 use crate::prng::Prng;
@@ -26,13 +27,24 @@ pub(crate) enum Request {
 
 impl Request {
     /// Sends the request through the router of a node, to the leader of the partition or, if `locally`, only to the node
-    /// itself.
+    /// itself. A read `as_script` is first offered to the executor of that node.
     async fn send(
         self,
         router: &Router,
         partition: PartitionId,
         locally: bool,
+        as_script: bool,
     ) -> Result<Vec<Reply>, RequestError> {
+        if let Request::Read(read) = &self
+            && as_script
+            && read.names_its_keys()
+        {
+            let job = SimulatedJob::new(vec![Write::Ask(read.clone())], true, 0);
+            if let Some(Ok(replies)) = SimulatedJob::run_all(router, partition, &[job]).await.pop()
+            {
+                return Ok(replies);
+            }
+        }
         let operations = match self {
             Request::Write(write) => Operations::Writes(vec![write]),
             Request::Read(read) => Operations::Reads(vec![read]),
@@ -61,9 +73,9 @@ impl Connection<'_> {
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         self.time.sleep(1 + prng.below(LATENCY_US)).await;
         let (reply, result) = oneshot::channel();
-        let (locally, endpoint) = (prng.percent(20), self.endpoint);
+        let (locally, as_script, endpoint) = (prng.percent(20), prng.percent(50), self.endpoint);
         self.spawner.spawn(Owner::Process(self.machine_id), async move {
-            let _ = reply.send(request.send(&endpoint.router, partition, locally).await);
+            let _ = reply.send(request.send(&endpoint.router, partition, locally, as_script).await);
         });
         let result = tokio::select! {
             biased;

@@ -83,7 +83,6 @@ detected! {
     outcome_forgotten_too_early: ForgetOutcomeEarly,
     read_of_an_expired_field: ReadExpiredFields,
     reply_that_has_seen_uncommitted_writes: ReplyBeforeCommit,
-    transaction_that_reads_without_a_lease: ExecuteWithoutLease,
     uncommitted_rows_that_survive_their_term: KeepUncommittedRows,
     uncommitted_rows_in_the_engine: PublishBeforeCommit,
     transaction_in_the_executor_that_ignores_locks: ExecuteThroughLocks,
