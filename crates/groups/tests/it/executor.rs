@@ -30,7 +30,8 @@ impl Job for Script {
 
     fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort> {
         let replies = self.writes.iter().map(|write| transaction.write(write.clone()));
-        *self.replies.lock().unwrap() = replies.collect::<Result<_, _>>()?;
+        *self.replies.lock().expect("no test panics with it") =
+            replies.collect::<Result<_, _>>()?;
         Ok(())
     }
 
