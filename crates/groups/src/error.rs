@@ -36,6 +36,9 @@ pub enum Fatal {
     /// The executor stopped first; its own result has the cause.
     #[error("the executor ended")]
     ExecutorGone,
+    /// A thread has met a bug.
+    #[error("the {0} thread panicked")]
+    Panicked(&'static str),
     /// A committed entry cannot be read: a newer version wrote it, or it is damaged.
     #[error("entry {index} of group {group} cannot be applied: {what}")]
     Entry {

@@ -19,7 +19,7 @@ pub trait Host {
 }
 
 /// Returns whether a script should stop. It is called every few microseconds.
-pub type StopCheck = Box<dyn Fn() -> bool + Send>;
+pub type StopCheck = Box<dyn Fn() -> bool>;
 
 /// The host ends the script, and remembers why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -133,7 +133,7 @@ impl Interpreter {
     ) -> Result<Reply, Stopped> {
         let lua = &self.lua;
         let reply = limits::watch(lua, host.stop_check(), || {
-            calls::with_host(lua, host, || convert::to_reply(lua, &body()?, calls::protocol(lua)?))
+            calls::with_host(host, || convert::to_reply(lua, &body()?, calls::protocol()?))
         })?;
         Ok(reply.unwrap_or_else(|error| Reply::error(format!("ERR {}", errors::describe(&error)))))
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_acl::{CommandInfo, Denial, PasswordHash, User};
+use flin_commands::Caller;
 use flin_resp::commands::{Command, Flag, Scope};
 use tokio::sync::watch;
 
@@ -175,6 +176,17 @@ impl Login {
 
     pub(super) fn record(&self, kind: Kind, action: &str, detail: &str) {
         self.auth.audit.record(Event::new(kind, self.name(), self.client, action, detail));
+    }
+}
+
+impl Caller for Login {
+    fn user(&self) -> &User {
+        Login::user(self)
+    }
+
+    fn authorize_call(&self, command: &Command, request: &[Bytes]) -> Result<(), String> {
+        self.authorize(command, request, RequestContext::Script)
+            .map_err(|denied| denied.to_string())
     }
 }
 

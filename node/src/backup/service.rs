@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use flin_commands::keyspace::OperationError;
 use flin_data::operation::{Reply, Write};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_data::slot::partition_of_key;
@@ -24,7 +25,6 @@ use tonic::{Code, Request, Response, Status};
 use super::relay::{Answer, Relay};
 use super::replica::{LocalReplicas, partition_id, unavailable};
 use crate::auth::Auth;
-use crate::keyspace::OperationError;
 use crate::transport::peers::Peers;
 
 /// How many positions are asked for at a time.

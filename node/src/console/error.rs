@@ -4,13 +4,13 @@ use std::fmt::Display;
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use flin_commands::keyspace::OperationError;
 use flin_data::operation::Refusal;
 use flin_groups::routing::requests::RequestError;
 use serde_json::json;
 
 use crate::auth::{Denied, HeaderError, LoginError};
 use crate::grpc::admin::AdminError;
-use crate::keyspace::OperationError;
 
 pub(super) type ApiResult<T = serde_json::Value> = Result<T, ApiError>;
 

@@ -1,11 +1,11 @@
 //! The consumer groups of a topic or stream, and how far behind they are.
 
 use bytes::Bytes;
+use flin_commands::keyspace::reply::{array, number, numbers, parts, unexpected};
+use flin_commands::keyspace::topics::Topics;
 use flin_data::operation::{EntryId, GROUPS_MAX, Read, Reply, StreamRead, shard_key};
 
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
-use crate::keyspace::reply::{array, number, numbers, parts, unexpected};
-use crate::keyspace::topics::Topics;
 
 /// A group of a topic, or of a stream.
 #[derive(Clone)]

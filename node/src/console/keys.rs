@@ -2,6 +2,8 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use flin_commands::SingleKeyRequest;
+use flin_commands::keyspace::reply::{array, number, parts, unexpected};
 use flin_data::database::Database;
 use flin_data::keys::prefix_end;
 use flin_data::operation::{Browse, DatabaseRead, Kind, Read, Reply};
@@ -17,8 +19,6 @@ use super::merge::{Page, merge};
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 use super::text::{Text, excerpt, text};
 use crate::auth::RequestContext;
-use crate::keyspace::reply::{array, number, parts, unexpected};
-use crate::resp::SingleKeyRequest;
 
 /// The most keys and folders of a page.
 const PAGE_ROWS: usize = 200;

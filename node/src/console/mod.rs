@@ -33,6 +33,7 @@ use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
+use flin_commands::client_memory::MemoryReservation;
 use flin_proto::admin::catalog_server::CatalogServer;
 use flin_storage::ids::ClusterId;
 use serde::de::DeserializeOwned;
@@ -43,7 +44,6 @@ use tokio_util::task::TaskTracker;
 
 use crate::administration::AdminHandler;
 use crate::auth::Auth;
-use crate::client_memory::MemoryReservation;
 use crate::listener::Origin;
 use crate::metrics::Metrics;
 use crate::settings::Secret;

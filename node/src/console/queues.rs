@@ -4,6 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use flin_commands::keyspace::queues::{Queues, key_of};
+use flin_commands::keyspace::reply::{array, number, numbers, parts, unexpected};
+use flin_commands::keyspace::shard_counts::ShardCounts;
 use flin_data::operation::{
     Inspection, Kind, MessagePosition, MessageState, QUEUE_SHARDS_MAX, QueueRead, QueueSetting,
     QueueWrite, Read, Reply, Write,
@@ -15,9 +18,6 @@ use super::call::{Call, Listing, Target};
 use super::error::{ApiError, ApiResult};
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 use super::text::{Text, excerpt, text};
-use crate::keyspace::queues::{Queues, key_of};
-use crate::keyspace::reply::{array, number, numbers, parts, unexpected};
-use crate::keyspace::shard_counts::ShardCounts;
 
 /// The most messages of a page, the most reads for it, and the most reasons that are listed.
 const PAGE_MESSAGES: usize = 50;

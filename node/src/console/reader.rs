@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::keyspace::reply::unexpected;
+use flin_commands::keyspace::{Keyspace, OperationError, checked};
 use flin_data::operation::{Read, Reply};
 use flin_data::slot::partition_of_key;
 use flin_groups::clock::Clock;
@@ -16,8 +18,6 @@ use tokio::time::timeout;
 
 use crate::administration::AdminHandler;
 use crate::cluster::has_leader;
-use crate::keyspace::reply::unexpected;
-use crate::keyspace::{Keyspace, OperationError, checked};
 
 /// How long a partition with a leader may take. An election takes less.
 const READ_TIME: Duration = Duration::from_secs(3);

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use flin_commands::keyspace::queues::{DeadMessageCursor, Queues};
+use flin_commands::keyspace::reply::parts;
+use flin_commands::keyspace::shard_counts::ShardCounts;
 use flin_data::database::Database;
 use flin_data::operation::{
     ExpireCondition, ExpireTime, MESSAGES_MAX, NAME_BYTES_MAX, Read, Reply, Write,
@@ -20,9 +23,6 @@ use super::call::{Call, Target};
 use super::error::{ApiError, ApiResult};
 use super::reader::{ReadResult, Reader};
 use super::text::{Text, text};
-use crate::keyspace::queues::{DeadMessageCursor, Queues};
-use crate::keyspace::reply::parts;
-use crate::keyspace::shard_counts::ShardCounts;
 
 /// The most jobs of a node at a time.
 pub(super) const JOBS_MAX: usize = 16;

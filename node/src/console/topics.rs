@@ -1,6 +1,9 @@
 //! Calls about topics and streams. A stream is shown as a topic with one shard.
 
 use bytes::Bytes;
+use flin_commands::keyspace::OperationError;
+use flin_commands::keyspace::reply::{array, parts, unexpected};
+use flin_commands::keyspace::topics::{Summary, Topics};
 use flin_data::operation::{EntryId, Kind, Read, Refusal, Reply, STREAM_LIMITS, StreamRead};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -11,9 +14,6 @@ use super::groups::{self, Group};
 use super::merge::{Page, merge};
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 use super::text::{excerpt, text};
-use crate::keyspace::OperationError;
-use crate::keyspace::reply::{array, parts, unexpected};
-use crate::keyspace::topics::{Summary, Topics};
 
 /// The most entries of a page, and about how many are read for it from all shards together.
 const PAGE_ENTRIES: usize = 50;

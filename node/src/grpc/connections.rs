@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use flin_commands::client_memory::ClientMemory;
 use futures::{Stream, TryStreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Interval, MissedTickBehavior, interval};
@@ -14,7 +15,6 @@ use tonic::{Request, Status};
 use tracing::info;
 
 use super::unsent_bytes::UnsentBytes;
-use crate::client_memory::ClientMemory;
 use crate::listener::{Listener, Origin, Socket};
 
 /// How many times per `stall` the unsent bytes of a connection are checked.

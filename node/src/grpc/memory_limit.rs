@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::client_memory::{ClientMemory, Exhausted, MemoryReservation, progress_timeout};
 use flin_groups::snapshot::ProgressTimeout;
 use http_body::Frame;
 use tokio::time::{Instant, Sleep, sleep};
@@ -20,7 +21,6 @@ use tower::{Layer, Service};
 
 use super::connections::ConnectionInfo;
 use super::unsent_bytes::UnsentBytes;
-use crate::client_memory::{ClientMemory, Exhausted, MemoryReservation, progress_timeout};
 
 /// Replies are handed to HTTP/2 in frames of this size, so that it shows when a client takes a part.
 const FRAME_BYTES: usize = 64 << 10;

@@ -17,6 +17,8 @@ mod users;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_commands::client_memory::ClientMemory;
+use flin_commands::transaction::Transactions;
 use flin_groups::routing::requests::Requests;
 use flin_proto::admin::admin_server::AdminServer;
 use flin_proto::admin::users_server::UsersServer;
@@ -30,7 +32,6 @@ use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
 
 use crate::auth::Auth;
-use crate::client_memory::ClientMemory;
 use crate::http::Health;
 use crate::listener::Listener;
 use admin::{AdminService, Administration};
@@ -56,7 +57,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
 /// What the gRPC port is told.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct GrpcOptions {
     /// The users.
     pub auth: Arc<Auth>,
@@ -64,12 +65,14 @@ pub struct GrpcOptions {
     pub request_bytes_max: usize,
     /// How many clients may be connected; the next ones wait to be accepted.
     pub connections_max: usize,
-    /// How long a client may let the node wait while it holds memory; see [`crate::client_memory::progress_timeout`].
+    /// How long a client may let the node wait while it holds memory; see [`flin_commands::client_memory::progress_timeout`].
     pub stall: Duration,
     /// What requests and replies are counted against.
     pub memory: Arc<ClientMemory>,
     /// Further services for administrators.
     pub routes: Routes,
+    /// The runner of transactions; the ports of a node share it.
+    pub transactions: Transactions,
 }
 
 /// Serves gRPC on `listener` until `stop`; calls in flight may finish then, for a while.
@@ -84,9 +87,17 @@ pub async fn serve<R: Requests, A: Administration>(
     options: GrpcOptions,
     stop: CancellationToken,
 ) -> Result<(), GrpcError> {
-    let GrpcOptions { auth, request_bytes_max, connections_max, stall, memory, routes } = options;
+    let GrpcOptions {
+        auth,
+        request_bytes_max,
+        connections_max,
+        stall,
+        memory,
+        routes,
+        transactions,
+    } = options;
     auth.started().await;
-    let keys = KeysServer::new(KeysService::new(requests.clone()))
+    let keys = KeysServer::new(KeysService::new(requests.clone(), transactions))
         .max_decoding_message_size(request_bytes_max)
         .max_encoding_message_size(REPLY_BYTES_MAX);
     let queues = QueuesServer::new(QueuesService::new(requests.clone()))

@@ -4,6 +4,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::keyspace::queues::{DeadMessageCursor, receipts_by_shard};
+use flin_commands::keyspace::reply::{number, numbers};
+use flin_commands::keyspace::shard_counts::ShardCounts;
 use flin_data::operation::{Message, QueueRead, QueueSetting, QueueWrite, Receipt, Reply};
 use flin_groups::routing::requests::Requests;
 use flin_proto::keys::messages_response::Message as Told;
@@ -19,9 +22,6 @@ use tonic::{Request, Response, Status};
 use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve};
-use crate::keyspace::queues::{DeadMessageCursor, receipts_by_shard};
-use crate::keyspace::reply::{number, numbers};
-use crate::keyspace::shard_counts::ShardCounts;
 
 /// `flin.v1.Queues` over [`Requests`].
 pub(super) struct QueuesService<R> {
@@ -35,9 +35,9 @@ impl<R: Requests> QueuesService<R> {
         QueuesService { requests, shard_counts: ShardCounts::default() }
     }
 
-    fn queues(&self) -> Result<crate::keyspace::queues::Queues<'_, R>, Status> {
+    fn queues(&self) -> Result<flin_commands::keyspace::queues::Queues<'_, R>, Status> {
         let keyspace = keyspace(&self.requests)?;
-        Ok(crate::keyspace::queues::Queues { keyspace, shard_counts: &self.shard_counts })
+        Ok(flin_commands::keyspace::queues::Queues { keyspace, shard_counts: &self.shard_counts })
     }
 
     async fn write(&self, queue: &Bytes, write: QueueWrite) -> Result<Reply, Status> {

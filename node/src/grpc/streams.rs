@@ -4,6 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_batch::Batch;
+use flin_commands::keyspace::reply::{array, number};
+use flin_commands::keyspace::topics::{
+    self, Entry, Group, GroupMember, Limits, SESSION_MS, Topics,
+};
+use flin_commands::keyspace::{Deadline, OperationError};
 use flin_data::operation::{
     EntryId, Position, Producer, Read, Reply, StartPosition, StreamRead, TopicGroupWrite, WaitFor,
 };
@@ -25,9 +30,6 @@ use tonic::{Request, Response, Status};
 use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve};
-use crate::keyspace::reply::{array, number};
-use crate::keyspace::topics::{self, Entry, Group, GroupMember, Limits, SESSION_MS, Topics};
-use crate::keyspace::{Deadline, OperationError};
 
 /// The most entries of one call.
 const ENTRIES_MAX: usize = 10_000;

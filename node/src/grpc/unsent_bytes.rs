@@ -3,10 +3,9 @@
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use flin_commands::client_memory::progress_timeout;
 use flin_groups::snapshot::ProgressTimeout;
 use tokio::time::Instant;
-
-use crate::client_memory::progress_timeout;
 
 /// The reply bytes of one connection that are queued but not sent.
 #[derive(Debug)]

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use flin_commands::client_memory::ClientMemory;
 use flin_tls::{Acceptor, Mode, NodeTls, Protocol, Refusal};
 use prometheus_client::metrics::gauge::Gauge;
 use tonic::Status;
 use tracing::warn;
 
 use super::metrics::PortMetrics;
-use crate::client_memory::ClientMemory;
 
 /// How often a port logs refusals for the same reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

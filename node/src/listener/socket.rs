@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use flin_commands::client_memory::ConnectionMemory;
 use flin_tls::{Refusal, Stream, is_handshake};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 use tonic::transport::server::Connected;
 
 use super::port::{Origin, PortKind, resp_error};
-use crate::client_memory::ConnectionMemory;
 
 /// How long calls in progress on a plain gRPC connection may go on once TLS is required.
 const PLAIN_DRAIN_TIME: Duration = Duration::from_secs(10);

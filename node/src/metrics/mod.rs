@@ -10,6 +10,7 @@ mod running;
 
 use std::sync::Arc;
 
+use flin_commands::client_memory::ClientMemory;
 use flin_groups::membership::rebalance::RebalanceMetrics;
 use flin_groups::metrics::RaftMetrics;
 use prometheus_client::metrics::gauge::Gauge;
@@ -17,7 +18,6 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
 use crate::auth::AuthMetrics;
-use crate::client_memory::ClientMemory;
 use crate::listener::TlsMetrics;
 use crate::resp::Stats;
 

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use flin_commands::client_memory::ClientMemory;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use crate::client_memory::ClientMemory;
 use crate::resp::{LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
 /// Encodes the counters of the RESP ports, and the memory that clients use.

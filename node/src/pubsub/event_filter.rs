@@ -5,11 +5,10 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::keyspace::Keyspace;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply};
 use flin_groups::routing::requests::Requests;
-
-use crate::keyspace::Keyspace;
 
 pub(crate) const NAME: &str = "notify-keyspace-events";
 

@@ -5,11 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
+use flin_commands::client_memory::{ClientMemory, MemoryReservation};
 use flin_resp::Protocol;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
-
-use crate::client_memory::{ClientMemory, MemoryReservation};
 
 /// A subscriber that is so far behind is disconnected, as in Redis.
 const BYTES_MAX: usize = 32 << 20;

@@ -8,6 +8,7 @@ pub(crate) mod event_filter;
 pub(crate) mod events;
 pub(crate) mod inbox;
 mod link;
+mod messages;
 pub(crate) mod monitors;
 pub(crate) mod sender;
 #[cfg(test)]

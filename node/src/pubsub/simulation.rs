@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_commands::client_memory::ClientMemory;
 use flin_proto::peer::{
     BrokerBatch, BrokerRequest, BrokerResponses, Publication, SubscriptionKind,
 };
@@ -18,7 +19,6 @@ use super::Broker;
 use super::inbox::Inbox;
 use super::link::RESPONSE_TIME;
 use super::sender::Sender;
-use crate::client_memory::ClientMemory;
 use crate::transport::{KEEP_ALIVE_INTERVAL, RECONNECT_DELAY};
 
 const SEEDS: u64 = 50;

@@ -5,13 +5,13 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_commands::errors::NOAUTH;
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 use flin_resp::commands::{Command, Flag};
 use futures::StreamExt as _;
 
 use super::Port;
-use super::errors::NOAUTH;
 use super::monitor::Monitor;
 use super::session::Session;
 use super::transaction::QueuedRequests;

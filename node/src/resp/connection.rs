@@ -3,7 +3,7 @@
 //! What a connection can make the node hold is bounded: one request by [`flin_resp::Limits`], one pipeline
 //! by the constants below. Nothing more is executed until its replies are taken, and requests are
 //! read ahead only while there is memory for them. All connections together are
-//! bounded by [`ClientMemory`](crate::client_memory::ClientMemory): a request that does not fit is answered at once,
+//! bounded by [`ClientMemory`](flin_commands::client_memory::ClientMemory): a request that does not fit is answered at once,
 //! and skipped as it comes.
 
 mod dispatch;
@@ -21,6 +21,9 @@ use std::time::Duration;
 use std::{io, mem};
 
 use bytes::{Bytes, BytesMut};
+use flin_commands::client_memory::{MemoryReservation, progress_timeout};
+use flin_commands::errors;
+use flin_commands::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
 use flin_groups::snapshot::ProgressTimeout;
 use flin_proto::peer::Publication;
@@ -31,15 +34,12 @@ use tokio::task::coop;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::client::ConnectedClient;
 use super::clients::{Blocking, ConnectionInfo, connection_id};
-use super::context::Client;
 use super::diagnostics::sampler::Sampler;
-use super::errors;
-use super::pipeline::Pipeline;
 use super::session::Session;
 use super::stats::Latency;
 use super::{INPUT_BYTES_MIN, Port};
-use crate::client_memory::{MemoryReservation, progress_timeout};
 use crate::listener::Socket;
 
 /// The most requests answered together.
@@ -269,9 +269,7 @@ impl<R: Requests> Connection<'_, R> {
         let reads = pipeline.reads();
         // Until the last reply is sent.
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
-        let Session { info, login, blocking_request, .. } = &self.session;
-        let client =
-            Client { stream: self.stream.tcp(), info, login: login.as_ref(), blocking_request };
+        let client = &ConnectedClient { stream: self.stream.tcp(), session: &self.session };
         let replies = pipeline.run(&self.port.requests, &reservation, client).await;
         let may_block = mem::take(&mut self.may_block);
         let is_unblocked =
@@ -297,12 +295,12 @@ impl<R: Requests> Connection<'_, R> {
             if is_unblocked && place == 0 && matches!(reply.value, Value::Null | Value::NullArray) {
                 reply.value = errors::constant("UNBLOCKED client unblocked via CLIENT UNBLOCK");
             }
-            has_failed |= reply.value.is_error();
+            has_failed |= reply.is_error();
             if let Some(position) = reply.command {
-                stats.called(position, reply.value.is_error(), latency);
+                stats.called(position, reply.is_error(), latency);
             }
             if muted.binary_search(&place).is_err() || matches!(reply.value, Value::Push(_)) {
-                reply.value.encode(reply.protocol, &mut self.output);
+                reply.encode(&mut self.output);
             }
             self.session.transaction.watch(reply.watched);
             if self.output.len() >= OUTPUT_BYTES {

@@ -1,43 +1,29 @@
 //! The RESP server: Redis clients on port 6380, topology-aware ones on 6384.
 //!
-//! One task for each connection ([`connection`]) decodes everything that has arrived into one [`pipeline`]. [`commands`] turns
-//! each request into operations. Those of one partition are executed together, all partitions at the same time, and the replies
-//! are sent in the order of the requests with as few writes to the socket as possible.
-//!
-//! Nothing here repeats a write or guesses its outcome; [`errors`] maps what the cluster reports to error codes.
+//! One task for each connection ([`connection`]) decodes everything that has arrived into one
+//! [pipeline](flin_commands::pipeline), and sends the replies in the order of the requests with as few writes to the socket as
+//! possible. Only the [`commands`] on the connection and the node are defined here.
 
 mod access;
-mod atomic;
-mod blocking;
+mod client;
 mod clients;
 mod commands;
 mod connection;
-mod context;
 mod diagnostics;
-mod errors;
-mod exec;
-mod execution;
-mod jobs;
-mod list_move;
-mod monitor;
-mod operation;
-mod pending;
-mod pipeline;
-mod reply;
+pub(crate) mod monitor;
 mod session;
-mod single_key;
 mod stale_reads;
 mod stats;
 mod subscriber;
 mod tracking;
 mod transaction;
-mod transaction_metrics;
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_commands::{Mode, Services};
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::Requests;
 use flin_resp::Limits;
@@ -51,29 +37,14 @@ use tracing::debug;
 
 pub(crate) use diagnostics::redaction::{redacted_words, sees_recorded_key};
 pub(crate) use diagnostics::report::diagnose;
-pub(crate) use single_key::SingleKeyRequest;
 pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
 use crate::auth::Auth;
-use crate::client_memory::ClientMemory;
-use crate::keyspace::atomic_reads::CommitCounts;
-use crate::keyspace::shard_counts::ShardCounts;
-use crate::keyspace::transactions::Transactions;
 use crate::listener::{Incoming, Listener};
 use crate::pubsub::Broker;
 use clients::Connections;
-use commands::scripting::Scripting;
+use flin_commands::client_memory::ClientMemory;
 use tracking::tracker::Tracker;
-
-/// What a port does with keys that another node leads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
-    /// Port 6380: the command is forwarded to that node.
-    Proxy,
-    /// Port 6384: the client is redirected with MOVED, as in Redis Cluster. After READONLY a replica on this node serves
-    /// reads.
-    Redirect,
-}
 
 /// The options of a RESP port.
 #[derive(Clone)]
@@ -88,13 +59,13 @@ pub struct RespOptions {
     pub limits: Limits,
     /// The most clients of this port; one more gets an error and is disconnected.
     pub connections_max: usize,
-    /// How long a client that holds memory may make no progress; see [`crate::client_memory::progress_timeout`].
+    /// How long a client that holds memory may make no progress; see [`flin_commands::client_memory::progress_timeout`].
     pub stall: Duration,
     /// The memory for requests and replies; the ports of a node share it.
     pub memory: Arc<ClientMemory>,
     /// The reply of CONFIG GET: names and values, none of them secret.
     pub settings: Arc<Vec<(String, String)>>,
-    /// The clock of TIME.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The counters; the ports of a node share them.
     pub stats: Arc<Stats>,
@@ -113,17 +84,6 @@ struct Port<R> {
     started: Instant,
     services: Arc<Services>,
     tracker: Arc<Tracker>,
-}
-
-/// What running commands use of a port.
-struct Services {
-    options: RespOptions,
-    transactions: Transactions,
-    declined: jobs::Declined,
-    scripting: Scripting,
-    /// How many shards queues have.
-    shard_counts: ShardCounts,
-    commit_counts: CommitCounts,
 }
 
 /// The least room made for a read. Every connection has so much for requests, and for replies, without borrowing it.
@@ -148,21 +108,13 @@ const REFUSALS_MAX: usize = 64;
 pub async fn serve<R: Requests>(
     listener: impl Into<Listener>,
     requests: R,
+    services: Arc<Services>,
     options: RespOptions,
     shutdown: CancellationToken,
 ) -> io::Result<()> {
     let listener = listener.into();
     let address = listener.local_addr()?;
     let connections = options.stats.add_port();
-    let services = Arc::new(Services {
-        options: options.clone(),
-        transactions: Transactions::start(requests.clone(), options.clock.clone()),
-        declined: jobs::Declined::default(),
-        scripting: Scripting::default(),
-        shard_counts: ShardCounts::default(),
-        commit_counts: CommitCounts::default(),
-    });
-    let transactions_ended = services.transactions.ended();
     let port = Arc::new(Port {
         requests,
         options,
@@ -170,7 +122,7 @@ pub async fn serve<R: Requests>(
         address,
         shutdown: shutdown.clone(),
         started: Instant::now(),
-        services,
+        services: services.clone(),
         tracker: Arc::default(),
     });
     let (mut background, tracker, requests) =
@@ -180,7 +132,7 @@ pub async fn serve<R: Requests>(
     port.options.auth.started().await;
     accept(listener, port).await;
     background.shutdown().await;
-    transactions_ended.await;
+    services.transactions().idle().await;
     Ok(())
 }
 

@@ -62,7 +62,7 @@ pub(super) fn renewal() -> BrokerRequest {
 
 /// The line for a request from `source`. `None` if there are no monitors, and as in Redis for administrative
 /// commands, whose arguments may be secrets.
-pub(super) fn report(
+pub(crate) fn report(
     broker: &Broker,
     (database, source): (Database, impl Display),
     command: &Command,

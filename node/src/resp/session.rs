@@ -4,18 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use flin_commands::Mode;
+use flin_commands::errors::{self, WRONGPASS};
 use flin_data::database::Database;
 use flin_resp::commands::Flag;
 use flin_resp::{Limits, Protocol, Value};
 
 use super::clients::{ConnectionInfo, Labels};
-use super::errors::{self, WRONGPASS};
 use super::monitor::Monitor;
 use super::stale_reads::StaleReads;
 use super::subscriber::Subscriber;
 use super::tracking::registration::Registration;
 use super::transaction::Transaction;
-use super::{INPUT_BYTES_MIN, Mode, RespOptions};
+use super::{INPUT_BYTES_MIN, RespOptions};
 use crate::auth::{Client, DEFAULT_USER, Login, LoginError};
 use crate::pubsub::inbox::{Inbox, RightsCheck, Subject};
 

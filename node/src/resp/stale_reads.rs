@@ -4,11 +4,10 @@
 //! so because a node writes only as the leader, and has then applied it. What another node wrote for the connection may
 //! not be here yet: until it surely is, its reads are answered by leaders.
 
+use flin_commands::Mode;
 use flin_groups::STALENESS_MAX;
 use flin_resp::commands::{Command, Flag, Scope};
 use tokio::time::Instant;
-
-use super::Mode;
 
 /// What a connection has said and done so far.
 #[derive(Debug, Default)]

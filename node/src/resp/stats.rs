@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use flin_commands::transaction::TransactionMetrics;
 use flin_resp::commands;
 
 use super::clients::{ConnectionInfo, Connections};
 use super::diagnostics::hot_keys::HotKeys;
 use super::diagnostics::slow_log::SlowLog;
-use super::transaction_metrics::TransactionMetrics;
 
 /// The upper bounds of the latency buckets, in microseconds; the last bucket has none.
 pub const LATENCY_BOUNDS_US: [u64; 14] = [

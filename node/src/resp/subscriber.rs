@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_data::operation::{KEY_BYTES_MAX, PATTERN_BYTES_MAX};
+use flin_commands::client_memory::MemoryReservation;
+use flin_commands::errors;
+use flin_commands::redis::pubsub::check_name;
 use flin_proto::peer::SubscriptionKind;
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
-use super::{INPUT_BYTES_MIN, RespOptions, errors};
-use crate::client_memory::MemoryReservation;
+use super::{INPUT_BYTES_MIN, RespOptions};
 use crate::pubsub::Broker;
 use crate::pubsub::inbox::Inbox;
 
@@ -116,18 +117,6 @@ impl Drop for Subscriber {
             names.iter().for_each(|name| self.broker.subscriptions().remove(kind, name, self.id));
         }
     }
-}
-
-/// Limits names, because matching may take the product of the lengths of pattern and channel.
-pub(super) fn check_name(kind: SubscriptionKind, name: &[u8]) -> Result<(), Value> {
-    let (what, bytes_max) = match kind {
-        SubscriptionKind::Pattern => ("pattern", PATTERN_BYTES_MAX),
-        _ => ("channel name", KEY_BYTES_MAX),
-    };
-    if name.len() > bytes_max {
-        return Err(Value::error(format!("ERR {what} is longer than {bytes_max} bytes")));
-    }
-    Ok(())
 }
 
 /// The reply to a subscriber that speaks RESP2, where it differs from that to other clients.

@@ -1,10 +1,9 @@
 //! MULTI, DISCARD and WATCH: what a connection has queued for EXEC.
 
 use bytes::Bytes;
+use flin_commands::client_memory::MemoryReservation;
+use flin_commands::errors::{self, exhausted};
 use flin_resp::Value;
-
-use super::errors::{self, exhausted};
-use crate::client_memory::MemoryReservation;
 
 const QUEUED: Value = Value::Simple(std::borrow::Cow::Borrowed("QUEUED"));
 

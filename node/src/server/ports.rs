@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_commands::transaction::Transactions;
+use flin_commands::{Dependencies, Mode, Services};
 use flin_data::operation::VALUE_BYTES_MAX;
 use flin_groups::routing::in_flight::InFlightBytes;
 use flin_proto::peer::peer_server::PeerServer;
@@ -24,7 +26,7 @@ use crate::grpc::{self, GrpcOptions};
 use crate::http;
 use crate::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind};
 use crate::metrics::{self, Metrics};
-use crate::resp::{self, Mode, RespOptions};
+use crate::resp::{self, RespOptions};
 use crate::settings::Settings;
 use crate::transport::inbox::Inbox;
 use crate::transport::link::LINK_BYTE;
@@ -87,7 +89,14 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
     let (engine, log) = (node.data.engine.clone(), node.data.log.clone());
     let replicas =
         LocalReplicas::new(node.router.clone(), engine, log, node.tasks.clone(), node.stop.clone());
-    node.tasks.spawn(serve_peers(node, peer, replicas.clone()));
+    let services = Services::new(Dependencies {
+        clock: node.clock.clone(),
+        messages: node.peers.broker.clone(),
+        memory: node.metrics.client_memory.clone(),
+        metrics: node.metrics.resp.transactions.clone(),
+        transactions: Transactions::start(node.router.clone(), node.clock.clone()),
+    });
+    node.tasks.spawn(serve_peers(node, peer, replicas.clone(), services.clone()));
     follow_users(node);
 
     let mut servers = JoinSet::new();
@@ -96,7 +105,13 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
         [("RESP", Mode::Proxy, resp), ("cluster RESP", Mode::Redirect, cluster)]
     {
         let options = front_options(node, mode);
-        let serving = resp::serve(listener, node.router.clone(), options, stop_clients.clone());
+        let serving = resp::serve(
+            listener,
+            node.router.clone(),
+            services.clone(),
+            options,
+            stop_clients.clone(),
+        );
         servers.spawn(run(name, serving));
     }
     let admin_handler = Arc::new(AdminHandler {
@@ -117,6 +132,7 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
         BackupService::routes(replicas, node.peers.clone(), node.auth.clone(), node.clock.clone());
     let options = GrpcOptions {
         routes: routes.add_service(console.catalog_service()),
+        transactions: services.transactions().clone(),
         auth: node.auth.clone(),
         request_bytes_max: settings.max_request_bytes,
         connections_max: settings.max_connections,
@@ -225,6 +241,7 @@ fn serve_peers(
     node: &Node,
     listener: Listener,
     replicas: Arc<LocalReplicas>,
+    services: Arc<Services>,
 ) -> impl Future<Output = ()> + use<> {
     let (view, reserve) = (node.cluster_view.clone(), node.settings.disk_reserve_bytes);
     let has_room =
@@ -236,6 +253,7 @@ fn serve_peers(
         groups: node.groups.clone(),
         broker: node.peers.broker.clone(),
         stats: node.metrics.resp.clone(),
+        services,
         inbox: inbox.clone(),
         links: links.clone(),
         cluster_view: node.cluster_view.clone(),

@@ -1,6 +1,7 @@
 //! The threads of the replicas: one for raft, and the executors.
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::{self, JoinHandle};
 
 use flin_groups::{Fatal, RaftLoop, RaftStore};
@@ -52,13 +53,26 @@ async fn run(mut raft: RaftLoop) -> Result<(), Fatal> {
 }
 
 fn start(
-    name: &str,
+    name: &'static str,
     work: impl FnOnce() -> Result<(), Fatal> + Send + 'static,
     failed: mpsc::Sender<Fatal>,
 ) -> io::Result<JoinHandle<()>> {
     thread::Builder::new().name(name.to_owned()).spawn(move || {
-        if let Err(error) = work() {
+        let ended = catch_unwind(AssertUnwindSafe(work)).unwrap_or(Err(Fatal::Panicked(name)));
+        if let Err(error) = ended {
             let _ = failed.try_send(error);
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thread_that_panics_stops_the_node() {
+        let (failed, mut fatal) = mpsc::channel(1);
+        start("raft", || panic!("a bug"), failed).unwrap().join().unwrap();
+        assert_eq!(fatal.try_recv().unwrap().to_string(), "the raft thread panicked");
+    }
 }

@@ -29,6 +29,7 @@ use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -43,16 +44,18 @@ pub(crate) const LINK_BYTE: u8 = b'L';
 pub(super) const TOKEN: &str = "flin-link-token";
 
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+/// The most handshakes at a time. They come before any proof of who connects, and take time of the raft thread.
+const HANDSHAKES_MAX: usize = 32;
 /// The buffer of each end. It grows only for a moment.
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// The links of a node.
-#[derive(Default)]
 pub(crate) struct Links {
     /// That of the raft thread.
     runtime: OnceLock<Handle>,
     /// The tokens of the calls that this node receives, each with the end of its call.
     expected: Mutex<BTreeMap<u128, CancellationToken>>,
+    handshakes: Arc<Semaphore>,
 }
 
 /// Admits the links of one call, until it is dropped.
@@ -73,6 +76,13 @@ struct Connection {
     waker: Waker,
 }
 
+impl Default for Links {
+    fn default() -> Self {
+        let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+        Links { runtime: OnceLock::new(), expected: Mutex::default(), handshakes }
+    }
+}
+
 impl Links {
     pub(crate) fn set_runtime(&self, runtime: Handle) {
         let _ = self.runtime.set(runtime);
@@ -90,14 +100,22 @@ impl Links {
     /// Serves a connection that has begun with [`LINK_BYTE`].
     pub(crate) fn accept(self: &Arc<Self>, incoming: Incoming, inbox: Inbox) {
         let links = self.clone();
-        if let Some(runtime) = self.runtime() {
+        if let Some(runtime) = self.runtime()
+            && let Ok(permit) = self.handshakes.clone().try_acquire_owned()
+        {
             // It ends with its call, or with the raft thread.
-            runtime.spawn(async move { links.receive(incoming, &inbox).await });
+            runtime.spawn(async move { links.receive(incoming, permit, &inbox).await });
         }
     }
 
-    async fn receive(&self, incoming: Incoming, inbox: &Inbox) -> Option<()> {
+    async fn receive(
+        &self,
+        incoming: Incoming,
+        permit: OwnedSemaphorePermit,
+        inbox: &Inbox,
+    ) -> Option<()> {
         let handshake = async {
+            let _permit = permit;
             let mut socket = incoming.into_current_runtime().ok()?.establish().await?;
             socket.origin().check_call().ok()?;
             greet(&mut socket).await.ok()?;

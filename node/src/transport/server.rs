@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use flin_commands::{Services, transaction};
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
@@ -49,6 +50,7 @@ const ANSWERS_MAX: usize = 8;
 pub(crate) struct PeerService {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) groups: Groups,
+    pub(crate) services: Arc<Services>,
     pub(crate) inbox: Inbox,
     pub(crate) links: Arc<Links>,
     pub(crate) cluster_view: Arc<ClusterView>,
@@ -99,7 +101,12 @@ impl Peer for PeerService {
     ) -> Result<Response<Self::ForwardStream>, Status> {
         self.credentials.check(request.metadata())?;
         let (answers, stream) = mpsc::channel(ANSWERS_MAX);
-        let work = serve_forwarded(self.groups.clone(), request.into_inner(), answers);
+        let leader = Leader {
+            groups: self.groups.clone(),
+            router: self.router.clone(),
+            services: self.services.clone(),
+        };
+        let work = serve_forwarded(leader, request.into_inner(), answers);
         let stop = self.stop.clone();
         // The task ends with either stream: the peer ends one of them, a stop of this node the other.
         self.tasks.spawn(async move { stop.run_until_cancelled_owned(work).await });
@@ -192,8 +199,15 @@ impl PeerService {
     }
 }
 
-async fn serve_forwarded(
+/// What forwarded requests use of this node.
+struct Leader {
     groups: Groups,
+    router: Router,
+    services: Arc<Services>,
+}
+
+async fn serve_forwarded(
+    leader: Leader,
     mut requests: Streaming<ForwardBatch>,
     answers: mpsc::Sender<Result<ForwardResults, Status>>,
 ) {
@@ -212,14 +226,19 @@ async fn serve_forwarded(
                 bytes = 0;
             }
             batch = requests.message(), if working.len() < FORWARDED_MAX => match batch {
-                Ok(Some(batch)) => working.extend(batch.requests.into_iter().map(|r| serve(&groups, r))),
+                Ok(Some(batch)) => working.extend(batch.requests.into_iter().map(|r| serve(&leader, r))),
                 Ok(None) | Err(_) => return,
             },
         }
     }
 }
 
-async fn serve(groups: &Groups, request: ForwardRequest) -> ForwardResult {
-    let outcome = forward::serve(groups, request.group, request.request).await;
+async fn serve(leader: &Leader, request: ForwardRequest) -> ForwardResult {
+    let Leader { groups, router, services } = leader;
+    // Boxed, so that the futures of plain operations stay small.
+    let run_transactions = |partition, message| {
+        Box::pin(transaction::serve_forwarded(router, services, partition, message))
+    };
+    let outcome = forward::serve(groups, request.group, request.request, run_transactions).await;
     ForwardResult { id: request.id, result: Some(outcome) }
 }

@@ -11,10 +11,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::client_memory::ClientMemory;
+use flin_commands::transaction::Transactions;
 use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::RequestError;
 use flin_node::auth::Auth;
-use flin_node::client_memory::ClientMemory;
+use flin_node::clock::SystemClock;
 use flin_node::grpc::admin::ConfigUpdate;
 use flin_node::grpc::{GrpcOptions, serve};
 use flin_node::settings::Secret;
@@ -86,6 +88,7 @@ impl TestServer {
             request_bytes_max: 1 << 20,
             connections_max: 2,
             routes: Default::default(),
+            transactions: Transactions::start(cluster.clone(), Arc::new(SystemClock::start())),
             stall,
             memory: memory.clone(),
         };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use flin_commands::Services;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_storage::feature_level::FeatureLevel;
@@ -12,6 +13,7 @@ use flin_storage::ids::NodeId;
 
 use crate::clock::MachineClock;
 use crate::ids::MachineId;
+use crate::services::Published;
 
 /// A running node.
 #[derive(Clone)]
@@ -20,6 +22,10 @@ pub struct Endpoint {
     pub node: NodeId,
     /// Its router, which forwards requests to the leaders of partitions.
     pub router: Router,
+    /// What its commands share.
+    pub services: Arc<Services>,
+    /// What its transactions have published.
+    pub published: Arc<Published>,
     /// What it knows of the cluster.
     pub cluster_view: Arc<ClusterView>,
     /// The clock of its machine.
@@ -41,6 +47,11 @@ impl Endpoints {
     /// Removes the node that ran on a machine.
     pub(crate) fn remove(&self, machine_id: MachineId) {
         self.0.borrow_mut().remove(&machine_id);
+    }
+
+    /// The node that runs on a machine.
+    pub(crate) fn get(&self, machine_id: MachineId) -> Option<Endpoint> {
+        self.0.borrow().get(&machine_id).cloned()
     }
 
     /// The running nodes, by machine.

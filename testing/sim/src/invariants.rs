@@ -44,6 +44,10 @@ pub struct Counts {
     pub messages: u64,
     /// Acknowledged transactions of several operations.
     pub transactions: u64,
+    /// Acknowledged Lua scripts.
+    pub scripts: u64,
+    /// Pipelines of transactions that a node has got from another one.
+    pub forwarded: u64,
     /// Acknowledged flushes.
     pub flushes: u64,
     /// Objects whose history the checker could not decide within its steps.
@@ -63,6 +67,8 @@ impl Counts {
             ("disks refused", self.refused_disks),
             ("raft messages", self.messages),
             ("transactions", self.transactions),
+            ("scripts", self.scripts),
+            ("forwarded pipelines", self.forwarded),
             ("flushes", self.flushes),
             ("undecided histories", self.undecided),
         ]
@@ -80,6 +86,8 @@ impl Counts {
         self.refused_disks += other.refused_disks;
         self.messages += other.messages;
         self.transactions += other.transactions;
+        self.scripts += other.scripts;
+        self.forwarded += other.forwarded;
         self.flushes += other.flushes;
         self.undecided += other.undecided;
     }

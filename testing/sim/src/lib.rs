@@ -37,6 +37,7 @@ pub mod run;
 pub mod runtime;
 mod scheduling;
 pub mod seeds;
+mod services;
 pub mod shrink;
 pub mod simulator;
 mod snapshots;

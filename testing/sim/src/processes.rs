@@ -18,6 +18,7 @@ use crate::ids::{MachineId, ProcessId};
 use crate::machine::StartError;
 use crate::runtime::Owner;
 use crate::scheduling::{COMPACT_LOG_US, PULL_STATE_US};
+use crate::services::{self, Published};
 use crate::simulator::Simulator;
 
 /// Each process has one to so many executors.
@@ -125,7 +126,12 @@ impl Simulator {
         let machine = &self.machines[&machine_id];
         let process = machine.process.as_ref().expect("it has just started");
         let id = process.id;
+        let published = Arc::<Published>::default();
+        let (services, transactions) =
+            services::start(id, process.router.clone(), machine.clock.clone(), published.clone());
         let endpoint = Endpoint {
+            services,
+            published,
             node,
             router: process.router.clone(),
             cluster_view: process.cluster_view.clone(),
@@ -133,6 +139,7 @@ impl Simulator {
             feature_level: machine.feature_level,
         };
         self.endpoints.add(machine_id, endpoint);
+        self.spawner().spawn(Owner::Process(machine_id), transactions);
         self.invariants.counts.starts += 1;
         self.log(format!("machine {} runs node {node}", machine_id.0));
         self.spawn_background_tasks(machine_id);

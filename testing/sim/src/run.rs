@@ -433,7 +433,8 @@ impl<'a> Run<'a> {
     }
 
     fn check_serializability(&mut self) {
-        let history = self.transaction_history.take();
+        let history = self.transaction_history.transactions.take();
+        self.simulator.invariants.counts.scripts = self.transaction_history.scripts.get();
         let acknowledged = history.iter().filter(|transaction| {
             transaction.outcome == flin_check::Outcome::Acknowledged
                 && transaction.operations.len() > 1

@@ -1,13 +1,16 @@
 //! Delivers packets to processes, and publishes their state to each other, as the transport of the product does.
 
+use flin_commands::transaction::serve_forwarded;
 use flin_engine::disk::Crash;
 use flin_groups::Input;
 use flin_groups::clock::Clock;
 use flin_groups::routing::forward::{self, Lost};
 use flin_meta::{ClusterState, MemberState, RemovalReason};
 use flin_proto::peer::LeaderReport;
+use flin_proto::peer::forward_request::Request;
 use flin_storage::ids::NodeId;
 
+use crate::endpoints::Endpoint;
 use crate::ids::{MachineId, ProcessId};
 use crate::network::{Packet, Payload};
 use crate::outgoing::ONE_THREAD;
@@ -38,9 +41,17 @@ impl Simulator {
                 process.groups.tell(Input::Leaving { node: from, leaving });
             }
             Payload::Request { id, group, operations } => {
+                self.invariants.counts.forwarded +=
+                    u64::from(matches!(operations, Request::Transactions(_)));
                 let (groups, outgoing) = (process.groups.clone(), process.outgoing.clone());
+                let Endpoint { router, services, .. } =
+                    self.endpoints.get(machine_id).expect("its process runs");
                 spawner.spawn(Owner::Process(machine_id), async move {
-                    let outcome = forward::serve(&groups, group, Some(operations)).await;
+                    let run_transactions = |partition, message| {
+                        serve_forwarded(&router, &services, partition, message)
+                    };
+                    let outcome =
+                        forward::serve(&groups, group, Some(operations), run_transactions).await;
                     let payload = Payload::Response { id, outcome };
                     let packet = Packet { from: to, to: from, payload };
                     outgoing.lock().expect(ONE_THREAD).packets.push((packet, false));

@@ -37,6 +37,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("replica", &["storage", "meta", "mutant"]),
     ("engine", &["storage", "data", "mutant", "powercut"]),
     ("groups", &["storage", "data", "meta", "replica", "proto", "engine", "mutant", "powercut"]),
+    ("commands", &["storage", "data", "groups", "proto", "resp", "acl", "script", "rdb", "batch"]),
     ("backup", &["storage", "data", "engine", "proto", "tls"]),
     ("flin", &["storage", "data", "engine", "backup"]),
     (
@@ -44,14 +45,14 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "storage", "data", "meta", "replica", "groups", "engine", "proto", "resp", "check",
             "client", "batch", "settings", "load", "rdb", "migrate", "script", "backup", "acl",
-            "tls",
+            "tls", "commands",
         ],
     ),
     (
         "sim",
         &[
             "storage", "data", "meta", "replica", "groups", "engine", "proto", "check", "mutant",
-            "batch",
+            "batch", "commands", "resp", "acl", "script",
         ],
     ),
     ("operator", &["crds", "proto", "settings", "tls"]),

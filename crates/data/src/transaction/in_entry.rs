@@ -3,6 +3,8 @@
 use std::mem;
 
 use bytes::Bytes;
+use flin_storage::engine::{self, EngineError};
+use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
 use crate::apply::OpenEntry;
 use crate::apply::meter::STEP_BYTES;
@@ -13,8 +15,6 @@ use crate::reply::Reply;
 use crate::slot::partition_of_key;
 use crate::transaction::remote::{Abort, Source};
 use crate::transaction::scope::{Call, Scope, Transaction};
-use flin_storage::engine::{self, EngineError};
-use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
 /// The time slice of a transaction in [steps](crate::apply::MeteredReader): a few milliseconds, in which all others wait.
 const STEPS_MAX: usize = 8_000;
@@ -154,6 +154,11 @@ impl Scope for InEntry<'_, '_> {
             (true, true) => self.read_here(&read),
             (true, false) => Err(Abort::Declined),
         }
+    }
+
+    fn spend(&mut self, steps: usize) -> Result<(), Abort> {
+        self.entry.reader.count(steps);
+        if self.entry.reader.is_exceeded() { Err(Abort::Declined) } else { Ok(()) }
     }
 
     fn has_used(&self, key: &[u8]) -> bool {

@@ -1,6 +1,7 @@
 //! What the body of a transaction works with, wherever it runs: in a leader's entry, or in a workspace.
 
 use bytes::Bytes;
+use flin_storage::ids::{PartitionId, Timestamp};
 
 use crate::event::EventLog;
 use crate::operation::{Read, Write};
@@ -8,7 +9,6 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::slot::partition_of_key;
 use crate::transaction::remote::{Abort, Source};
-use flin_storage::ids::{PartitionId, Timestamp};
 
 /// Executes operations on any keys. Each sees those before it.
 pub struct Transaction<'a> {
@@ -30,6 +30,9 @@ pub(super) trait Scope {
         read: Read,
         call: Call<'_>,
     ) -> Result<Reply, Abort>;
+    fn spend(&mut self, _steps: usize) -> Result<(), Abort> {
+        Ok(())
+    }
     fn has_used(&self, key: &[u8]) -> bool;
     fn used_keys(&self, partition: PartitionId) -> Vec<Bytes>;
     fn expect(&mut self, keys: Vec<Bytes>);
@@ -85,6 +88,11 @@ impl<'a> Transaction<'a> {
     pub fn read_committed(&mut self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
         let (scope, call) = self.call();
         scope.read_committed(partition, read, call)
+    }
+
+    /// Counts computing that is no operation against the time slice, in steps of about half a microsecond.
+    pub fn spend(&mut self, steps: usize) -> Result<(), Abort> {
+        self.scope.spend(steps)
     }
 
     /// Whether `key` was read or written so far.

@@ -52,7 +52,7 @@ impl Executor {
         if commits.is_empty() {
             return Ok(());
         }
-        let mut effects = Effects::default();
+        let (mut effects, mut has_published) = (Effects::default(), false);
         let mut progress = Vec::with_capacity(commits.len());
         for (group, commits) in commits {
             let Some(machine) = self.groups.get_mut(&group) else { continue };
@@ -67,6 +67,7 @@ impl Executor {
                     .applied
             } else {
                 machine.publish(group, commits.entries, feed, &mut effects)?;
+                has_published = true;
                 Vec::new()
             };
             self.worker.leases.of(group).announce(&machine.state);
@@ -86,7 +87,7 @@ impl Executor {
         // The worker looks at the progress in its next turn. It is woken when somebody waits for that: the next
         // configuration change, or entries that it has not seen when it saw this commit.
         let wakes_worker = progress.iter().any(|(_, group)| !group.configurations.is_empty())
-            || (!requests.is_empty() && self.progress.has_proposals());
+            || (has_published && self.progress.has_proposals());
         self.progress.record(progress);
         if wakes_worker {
             self.worker.tell(Input::Progress);

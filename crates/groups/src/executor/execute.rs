@@ -1,5 +1,6 @@
 //! A leader runs the requests that wait, and makes an entry of their writes.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,6 +22,7 @@ use super::{Executor, StateMachine};
 use crate::error::Fatal;
 use crate::mailbox::Input;
 use crate::routing::completion::ReplySender;
+use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::RequestError;
 
 /// An entry while requests run in it.
@@ -34,6 +36,8 @@ struct Execution<'a> {
     parked: &'a mut Vec<WaitingRequest>,
     executed: Vec<ExecutedRequest>,
     step: TransactionStep,
+    /// Whether an older large write of this executor waits for room.
+    is_out_of_room: &'a Cell<bool>,
 }
 
 impl Executor {
@@ -59,7 +63,13 @@ impl Executor {
     pub(super) fn execute(&mut self) -> Result<bool, Fatal> {
         let (mut has_more, mut wakes_worker) = (false, false);
         let now_ms = self.clock.monotonic_ms();
-        for group in mem::take(&mut self.busy) {
+        // The oldest request comes first, and once a large write has no room, later ones leave the room to it.
+        let (mut busy, is_out_of_room) =
+            (Vec::from_iter(mem::take(&mut self.busy)), Cell::new(false));
+        busy.sort_by_cached_key(|group| {
+            Some(self.groups.get(group)?.leader.waiting.front()?.since_ms)
+        });
+        for group in busy {
             let Some(machine) = self.groups.get_mut(&group) else { continue };
             let mut leader = mem::take(&mut machine.leader);
             leader.expire(now_ms);
@@ -69,7 +79,7 @@ impl Executor {
                 && !leader.waiting.is_empty()
                 && !leader.uncommitted.is_full()
             {
-                has_more |= self.execute_entry(group, &mut leader, permit)?;
+                has_more |= self.execute_entry(group, &mut leader, permit, &is_out_of_room)?;
             }
             // Behind an earlier entry the worker only gathers this one, and comes for it with that commit.
             wakes_worker |= earlier == 0 && leader.uncommitted.len() > 0;
@@ -90,6 +100,7 @@ impl Executor {
         group: GroupId,
         leader: &mut Leader,
         permit: Permit,
+        is_out_of_room: &Cell<bool>,
     ) -> Result<bool, Fatal> {
         let StateMachine { state: committed, .. } = &self.groups[&group];
         let Leader { waiting, parked, uncommitted, .. } = leader;
@@ -103,8 +114,17 @@ impl Executor {
         entry.event_log().is_enabled = has_feed || self.worker.event_sink().is_some();
 
         let (executed, step) = (Vec::new(), TransactionStep::None);
-        let mut execution =
-            Execution { executor: self, group, before, entry, waiting, parked, executed, step };
+        let mut execution = Execution {
+            executor: self,
+            group,
+            before,
+            entry,
+            waiting,
+            parked,
+            executed,
+            step,
+            is_out_of_room,
+        };
         let has_more = self.queue.while_executing(|| execution.fill())?;
         let Execution { entry, executed, step, .. } = execution;
 
@@ -121,6 +141,7 @@ impl Executor {
                 state,
                 batch,
                 data_bytes,
+                held_bytes: 0,
                 filled,
                 installed,
                 has_flushed,
@@ -131,6 +152,7 @@ impl Executor {
             executed.into_iter().for_each(|request| request.complete(None));
             return Ok(has_more);
         }
+        leader.uncommitted.hold(executed.iter().map(ExecutedRequest::size_bytes).sum());
         match leader.uncommitted.state() {
             Some(last) => leader.executed.insert(last.applied, permit.term, executed),
             // They have written nothing, and have seen only what is committed.
@@ -175,7 +197,11 @@ impl Execution<'_> {
             return Ok(true);
         }
         let bytes = writes.iter().map(Write::size_bytes).sum();
-        let Some(bytes) = self.executor.uncommitted_writes.reserve(bytes) else {
+        let may_reserve = bytes < LARGE_BYTES || !self.is_out_of_room.get();
+        let Some(bytes) =
+            may_reserve.then(|| self.executor.uncommitted_writes.reserve(bytes)).flatten()
+        else {
+            self.is_out_of_room.set(true);
             let request = Request::Writes { writes, answer };
             self.waiting.push_front(WaitingRequest { request, since_ms });
             return Ok(false);

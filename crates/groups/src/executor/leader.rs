@@ -97,6 +97,14 @@ impl Leader {
 }
 
 impl ExecutedRequest {
+    /// About the memory that it holds beside its writes.
+    pub(super) fn size_bytes(&self) -> usize {
+        match &self.reply {
+            HeldReply::Writes { replies, .. } => replies.iter().map(Reply::value_bytes).sum(),
+            HeldReply::Job(submitted) => submitted.job.size_bytes(),
+        }
+    }
+
     /// Everything that it has seen is committed, and can be read.
     pub(super) fn complete(self, sink: Option<&dyn EventSink>) {
         if let Some(sink) = sink.filter(|_| !self.events.is_empty()) {

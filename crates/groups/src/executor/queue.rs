@@ -22,7 +22,7 @@ const TASKS_MAX: usize = 4 * BACKLOG_TASKS_MAX as usize;
 /// Requests beyond this are refused.
 const REQUESTS_MAX: usize = 16_384;
 /// For so long entries gather that nobody waits for.
-const GATHER_MS: u64 = 5;
+const GATHER_MS: u64 = 20;
 
 /// The queues of all executors. Clones share them.
 #[derive(Clone)]

@@ -13,7 +13,7 @@ use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::LogIndex;
 use flin_storage::merge::{Direction, merge, scan_around};
 
-/// With so many bytes of uncommitted writes and rows, a group executes nothing more.
+/// With so many bytes of uncommitted writes, rows and replies, a group executes nothing more.
 const BYTES_MAX: usize = 8 << 20;
 /// About the memory of an entry besides these.
 const ENTRY_OVERHEAD_BYTES: usize = 1 << 10;
@@ -36,6 +36,8 @@ pub(super) struct UncommittedEntry {
     pub(super) state: GroupState,
     pub(super) batch: WriteBatch,
     pub(super) data_bytes: usize,
+    /// The memory of the requests that wait for its commit.
+    pub(super) held_bytes: usize,
     pub(super) filled: Vec<(Bytes, usize)>,
     pub(super) installed: Vec<Bytes>,
     pub(super) has_flushed: bool,
@@ -52,7 +54,7 @@ pub(super) struct Overlay<'a> {
 impl UncommittedEntry {
     fn size_bytes(&self) -> usize {
         let rows: usize = self.batch.edits.iter().map(Edit::size_bytes).sum();
-        ENTRY_OVERHEAD_BYTES + self.data_bytes + rows
+        ENTRY_OVERHEAD_BYTES + self.data_bytes + self.held_bytes + rows
     }
 }
 
@@ -73,6 +75,14 @@ impl Uncommitted {
     pub(super) fn push(&mut self, entry: UncommittedEntry) {
         self.bytes += entry.size_bytes();
         self.entries.push_back(entry);
+    }
+
+    /// Counts the memory of requests that wait for the last entry.
+    pub(super) fn hold(&mut self, bytes: usize) {
+        if let Some(last) = self.entries.back_mut() {
+            last.held_bytes += bytes;
+            self.bytes += bytes;
+        }
     }
 
     /// Takes the oldest entry. Its rows have to be in the engine before the next read.

@@ -1,7 +1,8 @@
 //! The writes a leader has proposed and whose fate it does not know yet.
 //!
 //! An entry is named by index *and* term. Whatever commits at an index decides every proposal at or below
-//! it: the same term means this very entry, any other that it was replaced and never happens.
+//! it: the same term means this very entry, any other that it was replaced and never happens. It also decides the later proposals
+//! of earlier terms, since the terms in a log never fall.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,7 @@ impl<W> Pending<W> {
     pub(crate) fn decide(&mut self, index: LogIndex, term: Term) -> Decided<W> {
         let mut decided = Decided { committed: Vec::new(), replaced: Vec::new() };
         while let Some(entry) = self.waiting.first_entry() {
-            if entry.key().0 > index {
+            if entry.key().0 > index && entry.key().1 >= term {
                 break;
             }
             let (key, waiters) = entry.remove_entry();
@@ -108,9 +109,8 @@ mod tests {
     fn an_entry_of_another_term_replaces_what_was_proposed_there() {
         let mut pending = pending(&[(10, 3, 'a'), (10, 5, 'c'), (11, 3, 'b')]);
         let decided = pending.decide(LogIndex(10), Term(5));
-        assert_eq!(decided, Decided { committed: vec!['c'], replaced: vec!['a'] });
-        let decided = pending.decide(LogIndex(11), Term(5));
-        assert_eq!(decided, Decided { committed: vec![], replaced: vec!['b'] });
+        assert_eq!(decided, Decided { committed: vec!['c'], replaced: vec!['a', 'b'] });
+        assert!(pending.is_empty(), "no entry of term 3 can follow one of term 5");
     }
 
     #[test]

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
 use flin_proto::peer::forward_request::Request as Body;
 use flin_proto::peer::forward_result::Result as Outcome;
-use flin_storage::ids::{GroupId, NodeId};
+use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use tokio::sync::oneshot;
 
 use crate::mailbox::Groups;
 use crate::routing::in_flight::LARGE_BYTES;
-use crate::routing::requests::RequestError;
+use crate::routing::requests::{BatchResult, RequestError};
 
 /// A run of operations on its way to a peer.
 pub struct Forwarded {
@@ -30,13 +30,18 @@ pub enum Run {
     Reads(Bytes),
     /// A change of the meta state.
     Change(Bytes),
+    /// Commands that run as transactions.
+    Transactions(Bytes),
 }
 
 impl Run {
     /// Its length on the wire.
     pub fn size_bytes(&self) -> usize {
         match self {
-            Run::Writes(bytes) | Run::Reads(bytes) | Run::Change(bytes) => bytes.len(),
+            Run::Writes(bytes)
+            | Run::Reads(bytes)
+            | Run::Change(bytes)
+            | Run::Transactions(bytes) => bytes.len(),
         }
     }
 
@@ -46,6 +51,7 @@ impl Run {
             Run::Writes(bytes) => Body::Write(bytes),
             Run::Reads(bytes) => Body::Read(bytes),
             Run::Change(bytes) => Body::Change(bytes),
+            Run::Transactions(bytes) => Body::Transactions(bytes),
         }
     }
 }
@@ -65,8 +71,14 @@ pub trait Forward: Send + Sync + 'static {
     fn forward(&self, node: NodeId, request: Forwarded) -> Result<(), Forwarded>;
 }
 
-/// Does what another node has forwarded, if the group is led here; tells honestly how that ended.
-pub async fn serve(groups: &Groups, group: u32, body: Option<Body>) -> Outcome {
+/// Does what another node has forwarded, if the group is led here; tells honestly how that ended. Commands are not known in this
+/// crate, so the caller has to `run_transactions`.
+pub async fn serve<F: Future<Output = BatchResult>>(
+    groups: &Groups,
+    group: u32,
+    body: Option<Body>,
+    run_transactions: impl FnOnce(PartitionId, Bytes) -> F,
+) -> Outcome {
     let malformed = |what: String| Outcome::Refused(format!("malformed forwarded request: {what}"));
     match (u16::try_from(group).map(GroupId), body) {
         (Ok(group), Some(Body::Write(bytes))) => match Write::decode_all(bytes) {
@@ -80,6 +92,10 @@ pub async fn serve(groups: &Groups, group: u32, body: Option<Body>) -> Outcome {
         (Ok(GroupId::META), Some(Body::Change(json))) => match serde_json::from_slice(&json) {
             Ok(change) => outcome(groups.change(change).await.map(|()| vec![Reply::Ok])),
             Err(error) => malformed(error.to_string()),
+        },
+        (Ok(group), Some(Body::Transactions(bytes))) => match group.partition() {
+            Some(partition) => outcome(run_transactions(partition, bytes).await),
+            None => malformed("the meta group runs no transactions".into()),
         },
         _ => malformed("no operation of a known kind".into()),
     }

@@ -138,7 +138,12 @@ pub trait Job: Send + Sync {
     fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort>;
 
     /// Its last run is committed. The jobs of a partition hear of that in their order.
-    fn committed(&self);
+    fn committed(&self) {}
+
+    /// About the memory of its arguments and of the reply of its last run.
+    fn size_bytes(&self) -> usize {
+        0
+    }
 }
 
 /// What has become of some [jobs](Job).
@@ -174,6 +179,15 @@ pub trait Requests: Clone + Send + Sync + 'static {
         _jobs: &[Arc<dyn Job>],
     ) -> impl Future<Output = JobsResult> + Send {
         async { JobsResult::default() }
+    }
+
+    /// Sends encoded transactions to the leader of `partition`, and returns its replies; none if that is this node.
+    fn forward_transactions(
+        &self,
+        _partition: PartitionId,
+        _transactions: Bytes,
+    ) -> impl Future<Output = BatchResult> + Send {
+        async { Ok(Vec::new()) }
     }
 
     /// Executes a read of one key without waiting for anything, if this node leads its partition and has the record in

@@ -9,6 +9,7 @@ mod jobs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::transaction::TransactionTable;
 use flin_meta::Change;
@@ -104,6 +105,21 @@ impl Execute for Change {
     }
 }
 
+/// Encoded transactions. If this node turns out to lead, their sender runs them.
+impl Execute for Bytes {
+    fn is_idempotent(&self) -> bool {
+        false
+    }
+
+    fn encode(&self) -> Run {
+        Run::Transactions(self.clone())
+    }
+
+    async fn execute(self, _: &Groups, _: GroupId) -> BatchResult {
+        Ok(Vec::new())
+    }
+}
+
 impl Requests for Router {
     async fn run(
         &self,
@@ -145,6 +161,15 @@ impl Requests for Router {
 
     async fn run_jobs(&self, partition: PartitionId, jobs: &[Arc<dyn Job>]) -> JobsResult {
         self.run_in_executor(partition, jobs).await
+    }
+
+    async fn forward_transactions(
+        &self,
+        partition: PartitionId,
+        transactions: Bytes,
+    ) -> BatchResult {
+        self.check_serving()?;
+        self.execute(partition.group(), transactions, Route::LEADER).await
     }
 
     fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {

@@ -33,6 +33,7 @@ const PREFETCH_KEYS: usize = 28;
 pub struct Coordinator<R> {
     participants: Participants<R>,
     next_nonce: AtomicU64,
+    may_block: bool,
 }
 
 /// A transaction that is durable, and visible to everybody who reads from now on.
@@ -62,7 +63,17 @@ enum Failure {
 impl<R: Requests> Coordinator<R> {
     /// A coordinator whose ids begin at `seed`, a random number.
     pub fn new(requests: R, clock: Arc<dyn Clock>, seed: u64) -> Self {
-        Coordinator { participants: Participants::new(requests, clock), next_nonce: seed.into() }
+        Coordinator {
+            participants: Participants::new(requests, clock),
+            next_nonce: seed.into(),
+            may_block: true,
+        }
+    }
+
+    /// For a simulation, which has one thread: a transaction fails where its body would block.
+    #[must_use]
+    pub fn without_blocking(self) -> Self {
+        Coordinator { may_block: false, ..self }
     }
 
     /// Runs `body` as a strictly serializable transaction, as often as it takes, and returns the result of the run that committed.
@@ -172,7 +183,12 @@ impl<R: Requests> Coordinator<R> {
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
     ) -> Result<(T, BTreeMap<PartitionId, Prepare>), Failure> {
         let (participants, partitions) = (&self.participants, attempt.partitions);
-        let replicas = Replicas { participants, partitions, error: OnceLock::new() };
+        let replicas = Replicas {
+            participants,
+            partitions,
+            may_block: self.may_block,
+            error: OnceLock::new(),
+        };
         let failure =
             |abort| replicas.error.get().cloned().map_or(Failure::Aborted(abort), not_done);
         let mut workspace = Workspace::new(partitions, participants.clock.now());

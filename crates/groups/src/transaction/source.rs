@@ -7,6 +7,7 @@ use flin_data::operation::{Read, Reply};
 use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Fetch, Rows, Source, TransactionRead};
 use flin_storage::ids::PartitionId;
+use futures::FutureExt as _;
 
 use super::participants::Participants;
 use crate::routing::requests::{RequestError, Requests};
@@ -15,6 +16,8 @@ use crate::routing::requests::{RequestError, Requests};
 pub(super) struct Replicas<'a, R> {
     pub participants: &'a Participants<R>,
     pub partitions: u16,
+    /// Whether the body of a transaction may block its thread.
+    pub may_block: bool,
     /// Why a read ended in [`Abort::Unavailable`].
     pub error: OnceLock<RequestError>,
 }
@@ -30,6 +33,13 @@ impl<R: Requests> Replicas<'_, R> {
             return Ok(rows);
         }
         Rows::from_reply(self.read_leader(partition, read).await?).ok_or(Abort::Unavailable)
+    }
+
+    fn wait_for<T>(&self, read: impl Future<Output = Result<T, Abort>>) -> Result<T, Abort> {
+        match self.may_block {
+            true => pollster::block_on(read),
+            false => read.now_or_never().unwrap_or(Err(Abort::Unavailable)),
+        }
     }
 
     async fn read_leader(&self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
@@ -50,19 +60,18 @@ impl<R: Requests> Replicas<'_, R> {
 
 impl<R: Requests> Source for Replicas<'_, R> {
     fn fetch(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort> {
-        pollster::block_on(self.rows(key, fetch))
+        self.wait_for(self.rows(key, fetch))
     }
 
     fn fetch_records(&self, partition: PartitionId, keys: &[Bytes]) -> Result<Vec<Rows>, Abort> {
         let read = |key: &Bytes| {
             Read::Transaction(TransactionRead::Rows { key: key.clone(), fetch: Fetch::Record })
         };
-        let replies =
-            pollster::block_on(self.read_all(partition, keys.iter().map(read).collect()))?;
+        let replies = self.wait_for(self.read_all(partition, keys.iter().map(read).collect()))?;
         Ok(replies.into_iter().map_while(Rows::from_reply).collect())
     }
 
     fn read(&self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
-        pollster::block_on(self.read_leader(partition, read))
+        self.wait_for(self.read_leader(partition, read))
     }
 }

@@ -35,7 +35,9 @@ impl Job for Script {
         Ok(())
     }
 
-    fn committed(&self) {}
+    fn size_bytes(&self) -> usize {
+        self.replies.lock().expect("no test panics with it").iter().map(Reply::value_bytes).sum()
+    }
 }
 
 fn increment() -> Write {
@@ -87,6 +89,22 @@ fn script_runs_on_uncommitted_writes_and_replies_after_their_commit() {
     assert_eq!(cluster.wait(result), JobsResult { committed: 1, error: None });
     assert_eq!(poll(&mut written), Some(Ok(Reply::Int(2))));
     assert_eq!(cluster.nodes[leader].log.last_index(GROUP), last, "it needs no entry");
+}
+
+#[test]
+fn leader_executes_nothing_more_while_large_replies_wait_for_a_commit() {
+    let (mut cluster, leader, router) = start();
+    let written = cluster.nodes[leader].write(GROUP, Write::set("large", vec![0; 1 << 20]));
+    assert_eq!(cluster.wait(written), Ok(Reply::Ok));
+    let _uncommitted = cluster.nodes[leader].write(GROUP, increment());
+    let read = || submit(&router, vec![Write::Ask(Read::Get { key: "large".into() })]);
+    let (scripts, results): (Vec<_>, Vec<_>) = (0..20).map(|_| read()).unzip();
+    (0..40).for_each(|_| cluster.nodes[leader].turn());
+
+    assert_eq!(scripts.iter().filter(|script| script.size_bytes() > 0).count(), 8);
+    for result in results {
+        assert_eq!(cluster.wait(result), JobsResult { committed: 1, error: None });
+    }
 }
 
 #[test]

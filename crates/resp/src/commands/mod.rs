@@ -7,6 +7,8 @@ mod table;
 pub use docs::markdown;
 pub use syntax::{Argument, ArgumentKind};
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 
 /// One command.
@@ -197,12 +199,21 @@ pub fn find(name: &[u8]) -> Option<&'static Command> {
 
 /// Where [`all`] has the command called `name`, for counters kept in an array.
 pub fn position(name: &[u8]) -> Option<usize> {
-    const NAME_BYTES_MAX: usize = 24;
-    let mut lower = [0_u8; NAME_BYTES_MAX];
-    let lower = lower.get_mut(..name.len())?;
-    lower.copy_from_slice(name);
+    static NAMES: LazyLock<Vec<Name>> =
+        LazyLock::new(|| all().iter().filter_map(|it| comparable(it.name.as_bytes())).collect());
+    NAMES.binary_search(&comparable(name)?).ok()
+}
+
+/// A name in lower case, filled up with zeros, as two numbers, and its length. It is ordered as the name is, without a call.
+type Name = (u128, u64, usize);
+
+/// `None` if it is longer than the name of any command.
+fn comparable(name: &[u8]) -> Option<Name> {
+    let mut lower = [0_u8; 24];
+    lower.get_mut(..name.len())?.copy_from_slice(name);
     lower.make_ascii_lowercase();
-    table::COMMANDS.binary_search_by(|command| command.name.as_bytes().cmp(lower)).ok()
+    let (head, tail) = (lower.first_chunk()?, lower.last_chunk()?);
+    Some((u128::from_be_bytes(*head), u64::from_be_bytes(*tail), name.len()))
 }
 
 impl Command {

@@ -12,7 +12,7 @@ pub(super) fn define<R: IntoLuaMulti>(
     lua: &Lua,
     library: &Table,
     name: &'static str,
-    body: impl Fn(&Lua, &Arguments<'_>) -> Result<R> + Send + 'static,
+    body: impl Fn(&Lua, &Arguments<'_>) -> Result<R> + 'static,
 ) -> Result<()> {
     let function = lua.create_function(move |lua, values| {
         body(lua, &Arguments { lua, function: name, values })

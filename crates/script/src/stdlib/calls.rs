@@ -1,11 +1,10 @@
 //! `redis.call` and `redis.pcall`: the way from a script to its host.
 //!
-//! The host is borrowed for one run, while libraries may keep these functions for longer. So they leave their request in the
-//! [`Connection`], and call a function that exists for this run only.
+//! The host is borrowed for one run, while libraries may keep these functions for longer. So they find it in a variable of the thread.
 
-use bytes::Bytes;
 use flin_resp::{Protocol, Value as Reply};
-use mlua::{AppDataRefMut, Function, Lua, Result};
+use mlua::{Lua, Result};
+use scoped_tls_hkt::{ReborrowMut, scoped_thread_local};
 
 use super::arguments::Arguments;
 use crate::convert::{self, Received};
@@ -13,57 +12,41 @@ use crate::errors;
 use crate::host::{Aborted, Host};
 use crate::limits::{self, Meter, Stopped};
 
-struct Connection {
-    /// Takes `request` to the host, and sets `reply`.
-    exchange: Function,
-    request: Vec<Bytes>,
-    reply: Reply,
-    protocol: Protocol,
+/// What the running script is connected to.
+struct Connection<'a> {
+    host: &'a mut dyn Host,
+    /// The protocol that it has chosen.
+    protocol: &'a mut Protocol,
 }
 
+impl<'short, 'long: 'short> ReborrowMut<'short> for Connection<'long> {
+    type Result = Connection<'short>;
+
+    fn reborrow_mut(&'short mut self) -> Connection<'short> {
+        Connection { host: self.host, protocol: self.protocol }
+    }
+}
+
+scoped_thread_local!(static mut CONNECTION: for<'a> Connection<'a>);
+
 /// Sends the commands of scripts to `host` during `run`.
-pub(crate) fn with_host<T>(
-    lua: &Lua,
-    host: &mut dyn Host,
-    run: impl FnOnce() -> Result<T>,
-) -> Result<T> {
-    lua.scope(|scope| {
-        let exchange = scope.create_function_mut(|lua, only_checks: bool| {
-            let mut connection = connection(lua)?;
-            let request = std::mem::take(&mut connection.request);
-            connection.reply = match only_checks {
-                true => Reply::Boolean(host.allows(&request)),
-                false => {
-                    host.call(&request).map_err(|Aborted| limits::stop(lua, Stopped::ByHost))?
-                }
-            };
-            Ok(())
-        })?;
-        lua.set_app_data(Connection {
-            exchange,
-            request: Vec::new(),
-            reply: Reply::Null,
-            protocol: Protocol::Resp2,
-        });
-        let result = run();
-        lua.remove_app_data::<Connection>();
-        result
-    })
+pub(crate) fn with_host<T>(host: &mut dyn Host, run: impl FnOnce() -> T) -> T {
+    CONNECTION.set(Connection { host, protocol: &mut Protocol::Resp2 }, run)
 }
 
 /// The protocol that the running script has chosen.
-pub(crate) fn protocol(lua: &Lua) -> Result<Protocol> {
-    Ok(connection(lua)?.protocol)
+pub(crate) fn protocol() -> Result<Protocol> {
+    connected(|connection| *connection.protocol)
 }
 
-pub(super) fn setresp(lua: &Lua, arguments: &Arguments<'_>) -> Result<()> {
-    connection(lua)?.protocol = match (arguments.len(), arguments.integer(1)) {
+pub(super) fn setresp(_: &Lua, arguments: &Arguments<'_>) -> Result<()> {
+    let protocol = match (arguments.len(), arguments.integer(1)) {
         (1, Ok(2)) => Protocol::Resp2,
         (1, Ok(3)) => Protocol::Resp3,
         (1, _) => return Err(errors::reply("ERR RESP version must be 2 or 3.")),
         _ => return Err(errors::reply("ERR redis.setresp() requires one argument.")),
     };
-    Ok(())
+    connected(|connection| *connection.protocol = protocol)
 }
 
 pub(super) fn call(lua: &Lua, arguments: &Arguments<'_>) -> Result<Received> {
@@ -95,16 +78,16 @@ fn send(lua: &Lua, arguments: &Arguments<'_>, only_checks: bool) -> Result<Recei
     if request.is_empty() {
         return refused("ERR Please specify at least one argument for this redis lib call");
     }
-    let exchange = {
-        let mut connection = connection(lua)?;
-        connection.request = request;
-        connection.exchange.clone()
-    };
-    exchange.call::<()>(only_checks)?;
-    let mut connection = connection(lua)?;
-    Ok(Received(std::mem::replace(&mut connection.reply, Reply::Null), connection.protocol))
+    let (reply, protocol) = connected(|Connection { host, protocol }| match only_checks {
+        true => (Ok(Reply::Boolean(host.allows(&request))), *protocol),
+        false => (host.call(&request), *protocol),
+    })?;
+    Ok(Received(reply.map_err(|Aborted| limits::stop(lua, Stopped::ByHost))?, protocol))
 }
 
-fn connection(lua: &Lua) -> Result<AppDataRefMut<'_, Connection>> {
-    lua.app_data_mut().ok_or_else(|| errors::reply("ERR no script is running"))
+fn connected<T>(work: impl FnOnce(Connection<'_>) -> T) -> Result<T> {
+    CONNECTION
+        .is_set()
+        .then(|| CONNECTION.with(work))
+        .ok_or_else(|| errors::reply("ERR no script is running"))
 }

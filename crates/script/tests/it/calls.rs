@@ -1,14 +1,14 @@
 //! What goes to the host, and what comes back.
 
 use flin_resp::Value;
-use flin_script::{Aborted, Pool, Stopped};
+use flin_script::{Aborted, Stopped};
 
 use crate::host::FakeHost;
 
 #[test]
 fn numbers_become_arguments_without_loss() {
     let mut host = FakeHost::default();
-    host.run(&Pool::default(), "redis.call(0.1, 1e17, 2^53 - 1, 1/3, -1/0, -#ARGV)").unwrap();
+    host.run("redis.call(0.1, 1e17, 2^53 - 1, 1/3, -1/0, -#ARGV)").unwrap();
     assert_eq!(
         host.requests,
         [["0.1", "100000000000000000", "9007199254740991", "0.3333333333333333", "-inf", "0"]]
@@ -20,13 +20,13 @@ fn a_command_takes_thousands_of_arguments() {
     let mut host = FakeHost::default();
     let script =
         "local t = {} for i = 1, 7900 do t[i] = 'k' .. i end return redis.call('del', unpack(t))";
-    assert_eq!(host.run(&Pool::default(), script), Ok(Value::OK));
+    assert_eq!(host.run(script), Ok(Value::OK));
     assert_eq!(host.requests[0].len(), 7_901);
 }
 
 #[test]
 fn replies_have_the_form_of_the_chosen_protocol() {
-    let (pool, pairs) = (Pool::default(), vec![(Value::text("a"), Value::Double(1.5))]);
+    let pairs = vec![(Value::text("a"), Value::Double(1.5))];
     for (reply, resp2, resp3) in [
         (Value::Map(pairs.clone()), r#"["a","1.5"]"#, r#"{"map":{"a":{"double":1.5}}}"#),
         (Value::Named(pairs.clone()), r#"[["a","1.5"]]"#, r#"{"map":{"a":{"double":1.5}}}"#),
@@ -36,30 +36,29 @@ fn replies_have_the_form_of_the_chosen_protocol() {
     ] {
         let mut host = FakeHost { reply: Ok(reply), ..FakeHost::default() };
         assert_eq!(
-            host.run(&pool, "redis.setresp(3) return cjson.encode(redis.call('x'))"),
+            host.run("redis.setresp(3) return cjson.encode(redis.call('x'))"),
             Ok(Value::text(resp3))
         );
-        assert_eq!(host.run(&pool, "return cjson.encode(redis.call('x'))"), Ok(Value::text(resp2)));
+        assert_eq!(host.run("return cjson.encode(redis.call('x'))"), Ok(Value::text(resp2)));
     }
 }
 
 #[test]
 fn an_abort_cannot_be_caught() {
     let mut host = FakeHost { reply: Err(Aborted), ..FakeHost::default() };
-    assert_eq!(
-        host.run(&Pool::default(), "pcall(redis.pcall, 'a') redis.call('b')"),
-        Err(Stopped::ByHost)
-    );
+    assert_eq!(host.run("pcall(redis.pcall, 'a') redis.call('b')"), Err(Stopped::ByHost));
     assert_eq!(host.requests, [["a"]]);
 }
 
 #[test]
-fn a_library_runs_in_any_pool_with_the_host_of_each_call() {
+fn a_library_runs_on_any_thread_with_the_host_of_each_call() {
     let source = b"#!lua name=l\nlocal call redis.register_function('f', function(keys) call = call or redis.call call(keys[1]) end)";
-    let (library, pool) = (Pool::default().compile_library(source).unwrap(), Pool::default());
+    let library =
+        std::thread::spawn(|| flin_script::compile_library(source).unwrap()).join().unwrap();
     for key in ["a", "b"] {
         let mut host = FakeHost::default();
-        pool.run_function(&library, &library.functions[0], &[key.into()], &[], &mut host).unwrap();
+        flin_script::run_function(&library, &library.functions[0], &[key.into()], &[], &mut host)
+            .unwrap();
         assert_eq!(host.requests, [[key]]);
     }
 }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use flin_resp::Value;
-use flin_script::{Aborted, Host, Pool, StopCheck, Stopped};
+use flin_script::{Aborted, Host, StopCheck, Stopped};
 
 pub struct FakeHost {
     pub requests: Vec<Vec<Bytes>>,
@@ -36,17 +36,22 @@ impl Host for FakeHost {
 }
 
 impl FakeHost {
-    pub fn run(&mut self, pool: &Pool, source: &str) -> Result<Value, Stopped> {
-        pool.run_script(&pool.compile_script(source.as_bytes()).expect(source), &[], &[], self)
+    pub fn run(&mut self, source: &str) -> Result<Value, Stopped> {
+        flin_script::run_script(
+            &flin_script::compile_script(source.as_bytes()).expect(source),
+            &[],
+            &[],
+            self,
+        )
     }
 }
 
-pub fn run(pool: &Pool, source: &str) -> Result<Value, Stopped> {
-    FakeHost::default().run(pool, source)
+pub fn run(source: &str) -> Result<Value, Stopped> {
+    FakeHost::default().run(source)
 }
 
-pub fn assert_fails(pool: &Pool, source: &str, words: &str) {
-    let reply = run(pool, source);
+pub fn assert_fails(source: &str, words: &str) {
+    let reply = run(source);
     assert!(
         matches!(&reply, Ok(Value::Error(text)) if text.contains(words)),
         "{source}: {reply:?}"

@@ -1,13 +1,12 @@
 //! Scripts that would take too much time, memory or stack.
 
 use flin_resp::Value;
-use flin_script::{Pool, Stopped};
+use flin_script::Stopped;
 
 use crate::host::{FakeHost, assert_fails, run};
 
 #[test]
 fn endless_scripts_are_stopped() {
-    let pool = Pool::default();
     for script in [
         "spin()",
         "while true do pcall(spin) end",
@@ -25,14 +24,13 @@ fn endless_scripts_are_stopped() {
     ] {
         let mut host = FakeHost { stops_at_check: 100, ..FakeHost::default() };
         let source = format!("local function spin() while true do end end {script}");
-        assert_eq!(host.run(&pool, &source), Err(Stopped::ByHost), "{script}");
-        assert_eq!(run(&pool, "return 1"), Ok(Value::Integer(1)));
+        assert_eq!(host.run(&source), Err(Stopped::ByHost), "{script}");
+        assert_eq!(run("return 1"), Ok(Value::Integer(1)));
     }
 }
 
 #[test]
 fn scripts_that_need_too_much_memory_are_stopped() {
-    let pool = Pool::default();
     for script in [
         "while true do s = s .. s end",
         "pcall(function() while true do s = s .. s end end)",
@@ -48,8 +46,8 @@ fn scripts_that_need_too_much_memory_are_stopped() {
         let source = format!(
             "local s, many = ('x'):rep(2^20), {{}} for i = 1, 999 do many[i] = s end {script}"
         );
-        assert_eq!(run(&pool, &source), Err(Stopped::OutOfMemory), "{script}");
-        assert_eq!(run(&pool, "return #('x'):rep(2^24)"), Ok(Value::Integer(1 << 24)));
+        assert_eq!(run(&source), Err(Stopped::OutOfMemory), "{script}");
+        assert_eq!(run("return #('x'):rep(2^24)"), Ok(Value::Integer(1 << 24)));
     }
 }
 
@@ -62,31 +60,26 @@ fn stack_overflow_cannot_be_caught() {
         "local function f() return 1 + f() end coroutine.resume(coroutine.create(f))",
         "local t = setmetatable({}, {__index = function(t, key) return t[key] end}) pcall(function() return t.x end)",
     ] {
-        assert_fails(&Pool::default(), script, "stack overflow");
+        assert_fails(script, "stack overflow");
     }
 }
 
 /// Caught errors have finalizers. One of them is due while `cjson.decode` holds its lock and the stack is full.
 #[test]
 fn finalizer_on_a_full_stack_leaves_no_lock_behind() {
-    let pool = Pool::default();
     for (depth, tables) in (194..200).flat_map(|depth| (0..20).map(move |tables| (depth, tables))) {
         let script = format!(
             "local json = '[' .. ('[],'):rep({tables}) .. '1]'
              local function f(n) if n > 0 then pcall(f, n - 1) else for i = 1, 1000 do pcall(cjson.decode, json) end end end
              f({depth})"
         );
-        assert!(run(&pool, &script).is_ok());
-        let next = std::thread::scope(|scope| {
-            scope.spawn(|| run(&pool, "return cjson.decode('7')")).join()
-        });
-        assert_eq!(next.unwrap(), Ok(Value::Integer(7)));
+        assert!(run(&script).is_ok());
+        assert_eq!(run("return cjson.decode('7')"), Ok(Value::Integer(7)));
     }
 }
 
 #[test]
 fn deep_recursion_and_extreme_arguments_are_errors() {
-    let pool = Pool::default();
     for (script, words) in [
         ("local function f() string.gsub('a', 'a', f) end f()", "stack overflow"),
         ("string.find(('a'):rep(1e5), ('a?'):rep(1e5))", "pattern too complex"),
@@ -103,12 +96,12 @@ fn deep_recursion_and_extreme_arguments_are_errors() {
         ("unpack({}, -2^31, 2^31 - 1)", "too many results"),
         ("table.insert({}, -2^31, 1)", "out of bounds"),
     ] {
-        assert_fails(&pool, script, words);
+        assert_fails(script, words);
     }
 }
 
 #[test]
 fn an_endless_library_is_refused() {
-    let error = Pool::default().compile_library(b"#!lua name=l\nwhile true do end").unwrap_err();
+    let error = flin_script::compile_library(b"#!lua name=l\nwhile true do end").unwrap_err();
     assert_eq!(error, Value::error("ERR Error registering functions: ERR FUNCTION LOAD timeout"));
 }

@@ -1,28 +1,21 @@
 //! A script reaches neither the machine nor the next script.
 
 use flin_resp::Value;
-use flin_script::Pool;
 
 use crate::host::{assert_fails, run};
 
 #[test]
 fn the_machine_is_out_of_reach() {
-    let pool = Pool::default();
     for name in
         "os io debug package require dofile loadfile print getfenv setfenv newproxy".split(' ')
     {
-        assert_fails(&pool, &format!("return {name}"), "nonexistent global variable");
-        assert_fails(
-            &pool,
-            &format!("loadstring('return {name}')()"),
-            "nonexistent global variable",
-        );
+        assert_fails(&format!("return {name}"), "nonexistent global variable");
+        assert_fails(&format!("loadstring('return {name}')()"), "nonexistent global variable");
     }
 }
 
 #[test]
 fn shared_tables_are_read_only() {
-    let pool = Pool::default();
     for table in [
         "_G",
         "redis",
@@ -36,28 +29,26 @@ fn shared_tables_are_read_only() {
     ] {
         for change in ["t.x = 1", "rawset(t, 'x', 1)", "setmetatable(t, {})", "table.insert(t, 1)"]
         {
-            assert_fails(&pool, &format!("local t = {table} {change}"), "readonly table");
+            assert_fails(&format!("local t = {table} {change}"), "readonly table");
         }
     }
 }
 
 #[test]
 fn settings_end_with_the_script() {
-    let pool = Pool::default();
     assert_eq!(
-        run(&pool, "KEYS[1] = 'k' cjson.encode_number_precision(1) return cjson.encode(0.123)"),
+        run("KEYS[1] = 'k' cjson.encode_number_precision(1) return cjson.encode(0.123)"),
         Ok(Value::text("0.1"))
     );
-    assert_eq!(run(&pool, "return cjson.encode{0.123, #KEYS}"), Ok(Value::text("[0.123,0]")));
+    assert_eq!(run("return cjson.encode{0.123, #KEYS}"), Ok(Value::text("[0.123,0]")));
 }
 
 #[test]
 fn bytecode_is_refused() {
-    let pool = Pool::default();
-    let Ok(Value::Bulk(bytecode)) = run(&pool, "return string.dump(function() end)") else {
+    let Ok(Value::Bulk(bytecode)) = run("return string.dump(function() end)") else {
         panic!("a dump is a string")
     };
-    assert!(pool.compile_script(&bytecode).is_err());
-    assert_fails(&pool, "assert(loadstring(string.dump(function() end)))", "binary chunk");
-    assert_fails(&pool, "assert(load(string.dump(function() end):gmatch('.+')))", "binary chunk");
+    assert!(flin_script::compile_script(&bytecode).is_err());
+    assert_fails("assert(loadstring(string.dump(function() end)))", "binary chunk");
+    assert_fails("assert(load(string.dump(function() end):gmatch('.+')))", "binary chunk");
 }

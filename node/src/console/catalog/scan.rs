@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::keyspace::reply::{array, number, numbers, parts, unexpected};
 use flin_data::operation::{DatabaseRead, Kind, QueueRead, Read, Reply};
 use flin_storage::ids::PartitionId;
 use tokio::time::sleep;
 
 use crate::console::reader::{Gaps, ReadResult, Reader, few_at_a_time};
-use crate::keyspace::reply::{array, number, numbers, parts, unexpected};
 
 /// About the most keys that are kept, and the most bytes of them. Each partition has an equal share.
 const KEYS_MAX: usize = 16_384;

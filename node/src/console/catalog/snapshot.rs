@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use flin_commands::keyspace::topics::split_shard;
 use flin_data::database::Database;
 use flin_data::operation::Kind;
 use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
@@ -13,7 +14,6 @@ use crate::auth::Login;
 use crate::console::groups::{self, Group};
 use crate::console::reader::Reader;
 use crate::console::text::text;
-use crate::keyspace::topics::split_shard;
 
 /// The most shards whose lags are read for one snapshot.
 const LAG_READS_MAX: u32 = 256;

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use flin_commands::keyspace::OperationError;
+use flin_commands::keyspace::reply::number;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::slot::partition_of_key;
@@ -21,8 +23,6 @@ use tonic::Status;
 
 use super::{KeysService, WRITES_MAX, convert};
 use crate::grpc::caller::Caller;
-use crate::keyspace::OperationError;
-use crate::keyspace::reply::number;
 
 impl<R: Requests> KeysService<R> {
     /// Removes `keys` and returns how many existed.

@@ -1,13 +1,11 @@
 //! Between the messages of `keys.proto` and the operations of a partition.
 
+pub(in crate::grpc) use flin_commands::keyspace::status::refusal;
 use flin_data::UnexpectedReply;
-use flin_data::operation::{Condition, Expiry, Refusal, Reply, Write};
-use flin_groups::routing::requests::RequestError;
+use flin_data::operation::{Condition, Expiry, Reply, Write};
 use flin_proto::keys::set_request::Condition as WireCondition;
 use flin_proto::keys::{GetResponse, SetRequest};
-use tonic::{Code, Status};
-
-use crate::keyspace::OperationError;
+use tonic::Status;
 
 /// The write that sets a key.
 pub(super) fn set(request: SetRequest) -> Result<Write, Status> {
@@ -59,44 +57,6 @@ pub(super) fn applied(reply: &Reply) -> Result<bool, Status> {
 /// A number of any sign.
 pub(super) fn integer(reply: &Reply) -> Result<i64, Status> {
     reply.to_integer().map_err(status)
-}
-
-/// What a refused operation is told: a broken limit or shape, or a value that is not what it needs.
-pub(in crate::grpc) fn refusal(refusal: Refusal) -> Status {
-    let code = match refusal {
-        Refusal::NotAnInteger | Refusal::Overflow | Refusal::WrongType | Refusal::QueueFull => {
-            Code::FailedPrecondition
-        }
-        Refusal::ShardsAreFixed
-        | Refusal::GroupInUse
-        | Refusal::GroupFull
-        | Refusal::TooManyGroups
-        | Refusal::SequenceTooSmall => Code::FailedPrecondition,
-        Refusal::Locked | Refusal::Restoring => Code::Unavailable,
-        Refusal::NoTopic | Refusal::NoGroup | Refusal::NoStream => Code::NotFound,
-        _ => Code::InvalidArgument,
-    };
-    Status::new(code, refusal.to_string())
-}
-
-/// What a failed request is told; only [`Code::Unknown`] leaves open whether it was done.
-pub(in crate::grpc) fn failure(error: RequestError) -> Status {
-    let words = error.to_string();
-    match error {
-        RequestError::NotLeader { .. } | RequestError::TryLater(_) => Status::unavailable(words),
-        RequestError::NoSpace(_) => Status::resource_exhausted(words),
-        RequestError::Unknown(_) => Status::unknown(words),
-        RequestError::Refused(_) => Status::invalid_argument(words),
-    }
-}
-
-impl From<OperationError> for Status {
-    fn from(error: OperationError) -> Self {
-        match error {
-            OperationError::Refused(why) => refusal(why),
-            OperationError::Failed { error, .. } => failure(error),
-        }
-    }
 }
 
 /// A reply that the operation cannot have.

@@ -5,9 +5,9 @@ mod consistency;
 pub(super) mod convert;
 mod scan;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
+use flin_commands::keyspace::Keyspace;
+use flin_commands::transaction::Transactions;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply, Write};
 use flin_groups::routing::requests::Requests;
@@ -23,9 +23,6 @@ use tonic::{Request, Response, Status};
 
 use super::caller::{Caller, authorized};
 use super::memory_limit::{reservation_of, reserve};
-use crate::clock::SystemClock;
-use crate::keyspace::Keyspace;
-use crate::keyspace::transactions::Transactions;
 
 /// The most writes of a batch, the keys of its deletions counted one by one, and the most keys of a
 /// deletion.
@@ -54,8 +51,7 @@ pub(super) fn keyspace<R: Requests>(requests: &R) -> Result<Keyspace<'_, R>, Sta
 }
 
 impl<R: Requests> KeysService<R> {
-    pub(super) fn new(requests: R) -> Self {
-        let transactions = Transactions::start(requests.clone(), Arc::new(SystemClock::start()));
+    pub(super) fn new(requests: R, transactions: Transactions) -> Self {
         KeysService { requests, transactions, scans: Semaphore::new(SCANS_MAX) }
     }
 

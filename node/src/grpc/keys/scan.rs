@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use flin_commands::keyspace::{Keyspace, checked};
 use flin_data::operation::{PairPage, Read, Reply};
 use flin_groups::routing::requests::{Operations, Requests};
 use flin_proto::keys::scan_response::Pair;
@@ -18,7 +19,6 @@ use tonic::Status;
 
 use super::{consistency, convert};
 use crate::auth::Login;
-use crate::keyspace::{Keyspace, checked};
 
 /// Pairs of a page when nobody says.
 const LIMIT_DEFAULT: u32 = 1_000;

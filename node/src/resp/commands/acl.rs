@@ -1,17 +1,20 @@
 //! ACL: users and their rights.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use flin_acl::{CATEGORIES, CommandInfo, Selector, User, shown};
+use flin_commands::Mode;
+use flin_commands::errors::{self, NOAUTH, SYNTAX, constant};
+use flin_commands::redis::arguments::integer;
+use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
-use super::arguments::integer;
+use super::local::LaterReply;
 use super::table::map;
-use super::{Plan, Procedure};
 use crate::auth::{
     Auth, DEFAULT_USER, Denied, Edit, EditError, LoggedRefusal, Login, RequestContext,
 };
-use crate::resp::context::Context;
-use crate::resp::errors::{self, NOAUTH, SYNTAX, constant};
 
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4_096;
@@ -53,14 +56,13 @@ pub(super) fn answer(
     })
 }
 
-/// `ACL SETUSER` or `ACL DELUSER`.
-pub(in crate::resp) struct UserCommand {
-    names: Vec<Bytes>,
-    edit: Edit,
-}
-
-/// `arguments` begin with the name of the subcommand.
-pub(super) fn plan(arguments: &[Bytes]) -> Result<Plan, Value> {
+/// `ACL SETUSER` or `ACL DELUSER`; `arguments` begin with the name of the subcommand.
+pub(super) fn edit(
+    login: Login,
+    mode: Mode,
+    topology: Arc<Topology>,
+    arguments: &[Bytes],
+) -> Result<LaterReply, Value> {
     let (names, edit) = match arguments {
         [subcommand, name, rules @ ..] if subcommand.eq_ignore_ascii_case(b"setuser") => {
             (vec![name.clone()], Edit::Set(rules.to_vec()))
@@ -73,15 +75,10 @@ pub(super) fn plan(arguments: &[Bytes]) -> Result<Plan, Value> {
         }
         _ => return Err(SYNTAX),
     };
-    Ok(Plan::Procedure(Procedure::User(UserCommand { names, edit })))
-}
-
-impl UserCommand {
-    pub(super) async fn run<R>(self, context: &Context<'_, R>) -> Value {
-        let Some(login) = context.client.login else { return NOAUTH };
+    Ok(Box::pin(async move {
         let mut changed = 0;
-        for name in &self.names {
-            match login.edit_user(name, "", &self.edit).await {
+        for name in &names {
+            match login.edit_user(name, "", &edit).await {
                 Ok(edited) => changed += i64::from(edited.has_changed),
                 Err(error) if changed > 0 => {
                     return Value::error(format!(
@@ -89,13 +86,13 @@ impl UserCommand {
                     ));
                 }
                 Err(EditError::Request(error)) => {
-                    return errors::failed(&error, true, None, context.mode, context.topology);
+                    return errors::failed(&error, true, None, mode, &topology);
                 }
                 Err(error) => return Value::error(format!("ERR {error}")),
             }
         }
-        if matches!(self.edit, Edit::Delete) { Value::Integer(changed) } else { Value::OK }
-    }
+        if matches!(edit, Edit::Delete) { Value::Integer(changed) } else { Value::OK }
+    }))
 }
 
 fn commands_of(category: &[u8]) -> Result<Value, Value> {

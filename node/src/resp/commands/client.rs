@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_commands::errors::{self, SYNTAX};
 use flin_resp::Value;
 
 use crate::resp::Port;
 use crate::resp::clients::{Blocking, ConnectionInfo};
-use crate::resp::errors::{self, SYNTAX};
 use crate::resp::session::{ReplyMode, Session, label};
 
 /// Answers `CLIENT name`; `arguments` begin with the subcommand's name, their number is right.
@@ -167,7 +167,7 @@ fn unblock<R>(port: &Port<R>, id: &Bytes, reason: &[Bytes]) -> Result<Value, Val
         [reason] if reason.eq_ignore_ascii_case(b"error") => Blocking::Failed,
         _ => return Err(errors::constant("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
-    let id = super::arguments::integer(id)?.cast_unsigned();
+    let id = flin_commands::redis::arguments::integer(id)?.cast_unsigned();
     let end_wait = |blocking: &mut Blocking| {
         let is_waiting = *blocking == Blocking::Waiting;
         if is_waiting {

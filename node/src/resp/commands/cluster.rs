@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use bytes::Bytes;
+use flin_commands::Mode;
+use flin_commands::errors::{self, SYNTAX};
 use flin_data::slot::{SLOTS, slot_of, slots_of};
 use flin_groups::routing::requests::Topology;
 use flin_meta::{ClusterState, Member};
 use flin_resp::Value;
 use flin_storage::ids::{NodeId, PartitionId};
 
-use crate::resp::Mode;
-use crate::resp::errors::{self, SYNTAX};
 use crate::resp::session::Session;
 
 /// Answers `CLUSTER name`; `arguments` begin with the subcommand's name, their number is right.

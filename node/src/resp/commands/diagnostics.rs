@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use flin_acl::User;
+use flin_commands::errors::{self, SYNTAX};
+use flin_commands::redis::arguments::{integer, named_natural};
 use flin_resp::Value;
 
-use super::arguments::{integer, named_natural};
 use crate::resp::RespOptions;
 use crate::resp::diagnostics::redaction::{redacted_words, sees_recorded_key};
 use crate::resp::diagnostics::slow_log::Entry;
-use crate::resp::errors::{self, SYNTAX};
 use crate::resp::stats::{CommandCounts, LATENCY_BOUNDS_US};
 
 /// How many entries are returned unless the request says otherwise.

@@ -1,15 +1,19 @@
 //! Commands that need no partition: on the connection, the node and the topology.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use flin_acl::User;
-use flin_groups::routing::requests::Topology;
+use flin_commands::errors;
+use flin_commands::redis::databases;
+use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::Value;
 use flin_resp::commands::Command;
+use futures::future::BoxFuture;
 
-use super::{acl, client, cluster, databases, diagnostics, server, table, tracking};
+use super::{acl, client, cluster, diagnostics, pubsub, server, table, tracking};
 use crate::auth::Login;
 use crate::resp::Port;
-use crate::resp::errors;
 use crate::resp::session::Session;
 
 /// The reply to a command that needs no partition; `None` for the others. The number of arguments has been
@@ -42,7 +46,7 @@ pub(in crate::resp) fn reply<R>(
         }),
         "command" if rest.is_empty() => table::all(),
         "command" => sub(command, rest, |name| table::answer(name, rest)),
-        "config" if super::pubsub::sets_event_filter(rest) => return None,
+        "config" if pubsub::sets_event_filter(rest) => return None,
         "config" => sub(command, rest, |name| server::config(&port.options, name, rest)),
         "discard" => session.transaction.discard(),
         "echo" => Value::Bulk(rest[0].clone()),
@@ -50,7 +54,7 @@ pub(in crate::resp) fn reply<R>(
             .and_then(|user| diagnostics::hot_keys(&port.options, user, rest))
             .unwrap_or_else(|error| error),
         "function" | "script" => match subcommand(command, rest) {
-            Ok(Command { name: "kill", .. }) => port.services.scripting.kill(command),
+            Ok(Command { name: "kill", .. }) => port.services.kill_script(command),
             other => return other.err(),
         },
         "hello" => session.hello(rest, &port.options),
@@ -77,7 +81,7 @@ pub(in crate::resp) fn reply<R>(
             Ok(user) => diagnostics::slow_log(&port.options, user, name, &rest[1..]),
             Err(error) => error,
         }),
-        "time" => server::time(&port.options),
+        "time" => port.services.time(),
         "unwatch" => session.transaction.unwatch(),
         "wait" | "waitaof" => server::wait(topology, rest),
         "watch" if session.transaction.is_open() => {
@@ -86,6 +90,28 @@ pub(in crate::resp) fn reply<R>(
         "pubsub" | "memory" | "object" | "xgroup" | "xinfo" => {
             return subcommand(command, rest).err();
         }
+        _ => return None,
+    })
+}
+
+/// A reply that needs other nodes. Nothing happens until it is polled.
+pub(in crate::resp) type LaterReply = BoxFuture<'static, Value>;
+
+/// For a command without a [`reply`]: that of one that needs other nodes, or why it is invalid; `None` if it is about keys.
+pub(in crate::resp) fn reply_later<R: Requests>(
+    port: &Port<R>,
+    session: &Session,
+    topology: &Arc<Topology>,
+    command: &'static Command,
+    rest: &[Bytes],
+) -> Option<Result<LaterReply, Value>> {
+    let login = || session.login.clone().ok_or(errors::NOAUTH);
+    Some(match command.name {
+        "acl" => {
+            login().and_then(|login| acl::edit(login, port.options.mode, topology.clone(), rest))
+        }
+        "config" => pubsub::set_event_filter(port, topology.clone(), command, &rest[2]),
+        "pubsub" => login().and_then(|login| pubsub::query(&port.options, login, command, rest)),
         _ => return None,
     })
 }

@@ -1,77 +1,46 @@
-//! PUBSUB, the setting for keyspace events, and PUBLISH in transactions. The connection executes the rest of the family.
+//! PUBSUB, and the setting for keyspace events. Both concern the brokers of all nodes.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_commands::keyspace::Keyspace;
+use flin_commands::redis::pubsub::check_name;
+use flin_commands::{Mode, errors};
 use flin_data::operation::Write;
-use flin_groups::routing::requests::Requests;
-use flin_proto::peer::{BrokerRequest, Publication, SubscriptionKind, SubscriptionQuery};
+use flin_groups::routing::requests::{Requests, Topology};
+use flin_proto::peer::{BrokerRequest, SubscriptionKind, SubscriptionQuery};
 use flin_resp::Value;
 use flin_resp::commands::Command;
 use flin_storage::ids::FeatureLevel;
 
-use super::{Plan, Procedure, atomic};
+use super::local::LaterReply;
+use crate::auth::Login;
+use crate::pubsub::Broker;
 use crate::pubsub::event_channel::key_in_channel;
 use crate::pubsub::event_filter::{self, EventFilter, EventSetting};
-use crate::resp::context::Context;
-use crate::resp::subscriber::check_name;
-use crate::resp::{Mode, errors, monitor};
+use crate::resp::{Port, RespOptions};
 
 const INVALID_FILTER: Value = errors::constant(
     "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
 );
-
-/// A command for the brokers of all nodes.
-pub(in crate::resp) enum BrokerCommand {
-    Query(SubscriptionQuery),
-    SetEventFilter(EventFilter),
-    Monitor,
-}
 
 /// Whether these arguments of CONFIG choose keyspace events.
 pub(super) fn sets_event_filter(rest: &[Bytes]) -> bool {
     matches!(rest, [set, name, _] if set.eq_ignore_ascii_case(b"set") && name.eq_ignore_ascii_case(event_filter::NAME.as_bytes()))
 }
 
-pub(super) fn plan(command: &'static Command, rest: &[Bytes]) -> Result<Plan, Value> {
-    let procedure = match (command.name, rest) {
-        ("publish" | "spublish", _) => return publication(command, rest).map(publish_after_commit),
-        ("pubsub", _) => BrokerCommand::Query(query(command, rest)?),
-        ("config", [_, _, letters]) => {
-            BrokerCommand::SetEventFilter(EventFilter::parse(letters).ok_or(INVALID_FILTER)?)
-        }
-        _ => {
-            return Ok(atomic(|_| {
-                Ok(errors::constant("ERR Command not allowed inside a transaction"))
-            }));
-        }
-    };
-    Ok(Plan::Procedure(Procedure::Broker(procedure)))
-}
-
-/// The message of PUBLISH or SPUBLISH.
-pub(in crate::resp) fn publication(
+/// `PUBSUB`
+pub(super) fn query(
+    options: &RespOptions,
+    login: Login,
     command: &Command,
     rest: &[Bytes],
-) -> Result<Publication, Value> {
-    check_name(SubscriptionKind::Channel, &rest[0])?;
-    Ok(Publication {
-        channel: rest[0].clone(),
-        payload: rest[1].clone(),
-        is_sharded: command.name == "spublish",
-    })
+) -> Result<LaterReply, Value> {
+    let (query, broker, mode) = (parse_query(command, rest)?, options.broker.clone(), options.mode);
+    Ok(Box::pin(async move { run_query(query, &broker, mode, &login).await }))
 }
 
-/// The reply is needed before the message leaves, so it counts the subscribers of this node only.
-fn publish_after_commit(publication: Publication) -> Plan {
-    atomic(move |atomic| {
-        let broker = atomic.services.options.broker.clone();
-        let count = broker.subscriptions().count(&publication);
-        let publications = vec![publication.clone()];
-        atomic.after_commit(move || broker.publish(publications));
-        Ok(Value::Integer(count.cast_signed()))
-    })
-}
-
-fn query(command: &Command, rest: &[Bytes]) -> Result<SubscriptionQuery, Value> {
+fn parse_query(command: &Command, rest: &[Bytes]) -> Result<SubscriptionQuery, Value> {
     let name = command.subcommand(&rest[0]).ok_or(errors::SYNTAX)?.name;
     let kind = match name {
         "numpat" => SubscriptionKind::Pattern,
@@ -90,23 +59,9 @@ fn query(command: &Command, rest: &[Bytes]) -> Result<SubscriptionQuery, Value> 
     Ok(SubscriptionQuery { kind: kind.into(), pattern, names })
 }
 
-impl BrokerCommand {
-    pub(super) async fn run<R: Requests>(self, context: &Context<'_, R>) -> Value {
-        match self {
-            BrokerCommand::Query(query) => run_query(query, context).await,
-            BrokerCommand::SetEventFilter(filter) => set_event_filter(filter, context).await,
-            BrokerCommand::Monitor => {
-                context.services.options.broker.broadcast(monitor::renewal()).await;
-                Value::OK
-            }
-        }
-    }
-}
-
-async fn run_query<R: Requests>(query: SubscriptionQuery, context: &Context<'_, R>) -> Value {
-    let broker = &context.services.options.broker;
+async fn run_query(query: SubscriptionQuery, broker: &Broker, mode: Mode, login: &Login) -> Value {
     let request = BrokerRequest { query: Some(query.clone()), ..BrokerRequest::default() };
-    let response = match context.mode {
+    let response = match mode {
         Mode::Proxy => broker.broadcast(request).await,
         // Cluster clients ask every node and add up the replies.
         Mode::Redirect => broker.execute(&request),
@@ -115,10 +70,8 @@ async fn run_query<R: Requests>(query: SubscriptionQuery, context: &Context<'_, 
         return Value::Integer(response.names.len() as i64);
     }
     let is_visible = |channel: &Bytes| {
-        context.client.login.is_some_and(|login| {
-            let user = login.user();
-            user.sees_channel(channel) && key_in_channel(channel).is_none_or(|it| user.sees_key(it))
-        })
+        let user = login.user();
+        user.sees_channel(channel) && key_in_channel(channel).is_none_or(|it| user.sees_key(it))
     };
     if query.pattern.is_some() {
         let names = response.names.into_iter().filter(is_visible);
@@ -131,19 +84,29 @@ async fn run_query<R: Requests>(query: SubscriptionQuery, context: &Context<'_, 
     Value::Array(query.names.into_iter().zip(response.counts).flat_map(pair).collect())
 }
 
-async fn set_event_filter<R: Requests>(filter: EventFilter, context: &Context<'_, R>) -> Value {
-    if !context.topology.allows(FeatureLevel::SECOND) {
-        return errors::constant(
+/// `CONFIG SET notify-keyspace-events letters`
+pub(super) fn set_event_filter<R: Requests>(
+    port: &Port<R>,
+    topology: Arc<Topology>,
+    command: &'static Command,
+    letters: &[u8],
+) -> Result<LaterReply, Value> {
+    let filter = EventFilter::parse(letters).ok_or(INVALID_FILTER)?;
+    let partitions = topology.cluster.as_ref().ok_or(errors::LOADING)?.partitions;
+    if !topology.allows(FeatureLevel::SECOND) {
+        return Err(errors::constant(
             "ERR keyspace events need feature level 2: finalize the upgrade first",
-        );
+        ));
     }
-    let key = EventSetting::key();
-    if let Err(error) =
-        context.keyspace.write(&key, Write::set(key.clone(), filter.to_string())).await
-    {
-        return errors::operation(&error, context.command, None, Mode::Proxy, context.topology);
-    }
-    let request = BrokerRequest { event_filter: Some(filter.0), ..BrokerRequest::default() };
-    context.services.options.broker.broadcast(request).await;
-    Value::OK
+    let (requests, broker) = (port.requests.clone(), port.options.broker.clone());
+    Ok(Box::pin(async move {
+        let key = EventSetting::key();
+        let write = Write::set(key.clone(), filter.to_string());
+        if let Err(error) = Keyspace::new(&requests, partitions).write(&key, write).await {
+            return errors::operation(&error, command, None, Mode::Proxy, &topology);
+        }
+        let request = BrokerRequest { event_filter: Some(filter.0), ..BrokerRequest::default() };
+        broker.broadcast(request).await;
+        Value::OK
+    }))
 }

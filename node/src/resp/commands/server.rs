@@ -3,18 +3,19 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use flin_groups::routing::requests::Topology;
-use flin_resp::Value;
-
-use super::arguments::integer;
-use crate::pubsub::event_filter;
-use crate::resp::clients::Blocking;
-use crate::resp::errors;
-use crate::resp::session::REDIS_VERSION;
-use crate::resp::{Mode, Port, RespOptions};
+use flin_commands::Mode;
+use flin_commands::errors;
+use flin_commands::redis::arguments::integer;
 use flin_data::database::Database;
 use flin_data::read::matches;
+use flin_groups::routing::requests::Topology;
+use flin_resp::Value;
 use flin_storage::ids::PartitionId;
+
+use crate::pubsub::event_filter;
+use crate::resp::clients::Blocking;
+use crate::resp::session::REDIS_VERSION;
+use crate::resp::{Port, RespOptions};
 
 /// Answers `CONFIG name`; `arguments` begin with the subcommand's name, their number is right.
 pub(super) fn config(options: &RespOptions, name: &str, arguments: &[Bytes]) -> Value {
@@ -47,14 +48,6 @@ fn get(options: &RespOptions, patterns: &[Bytes]) -> Value {
 
 fn text(text: &str) -> Value {
     Value::bulk(text.to_owned())
-}
-
-pub(super) fn time(options: &RespOptions) -> Value {
-    let now_ms = options.clock.now().0;
-    Value::Array(vec![
-        Value::bulk((now_ms / 1_000).to_string()),
-        Value::bulk((now_ms % 1_000 * 1_000).to_string()),
-    ])
 }
 
 /// `WAIT replicas timeout` and `WAITAOF local replicas timeout`. A majority has synced every write that was acknowledged.

@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 use flin_acl::{CommandInfo, KeyUse, categories_of};
+use flin_commands::errors::{self, SYNTAX};
+use flin_data::read::matches;
 use flin_resp::Value;
 use flin_resp::commands::{self, Argument, ArgumentKind, Command, Flag, Keys};
-
-use crate::resp::errors::{self, SYNTAX};
-use flin_data::read::matches;
 
 /// Answers `COMMAND` by itself.
 pub(super) fn all() -> Value {

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use flin_commands::errors::{self, SYNTAX};
+use flin_commands::redis::arguments::{Options, integer};
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 use flin_storage::ids::FeatureLevel;
 
-use super::arguments::{Options, integer};
 use crate::resp::Port;
 use crate::resp::clients::ConnectionInfo;
-use crate::resp::errors::{self, SYNTAX};
 use crate::resp::session::Session;
 use crate::resp::tracking::options::{TrackingMode, TrackingOptions};
 use crate::resp::tracking::registration::Registration;

@@ -1,17 +1,16 @@
 //! Decides what becomes of a request: it is refused, queued for EXEC, answered at once, or added to the pipeline.
 
 use bytes::Bytes;
+use flin_commands::errors::{self, NOAUTH};
+use flin_commands::pipeline::{Pipeline, Request};
+use flin_commands::transaction::{Call, Exec, Step};
 use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_resp::commands::{self, Command};
 
 use super::{Connection, Flow};
 use crate::resp::clients::Blocking;
-use crate::resp::commands::databases::DatabaseCommand;
-use crate::resp::commands::{Procedure, local, server};
-use crate::resp::errors::{self, NOAUTH};
-use crate::resp::exec::{Exec, Step};
-use crate::resp::pipeline::{Pipeline, Request};
+use crate::resp::commands::{local, server};
 use crate::resp::transaction::QueuedRequests;
 
 impl<R: Requests> Connection<'_, R> {
@@ -94,7 +93,7 @@ impl<R: Requests> Connection<'_, R> {
             return flow;
         }
         if command.name == "monitor" {
-            self.start_monitor(pipeline, position, command);
+            self.start_monitor(pipeline, position);
             return Flow::Go;
         }
         if command.name == "exec" {
@@ -109,21 +108,34 @@ impl<R: Requests> Connection<'_, R> {
             Some(Value::Verbatim(sections))
                 if command.name == "info" && server::is_wanted("Keyspace", &arguments[1..]) =>
             {
-                let info = Procedure::Database(DatabaseCommand::Info(sections));
-                pipeline.push_procedure(position, command, protocol, info);
+                pipeline.push_info(position, command, protocol, sections);
             }
             Some(value) => {
                 self.session.update_labels();
                 pipeline.push_reply(position, self.session.protocol, value);
             }
-            None => {
-                let stale_reads = self.note_request(command, arguments);
-                let request =
-                    Request { command, arguments, database: self.session.database, stale_reads };
-                if !pipeline.push_request(&self.port.requests, position, protocol, request) {
-                    return Flow::Alone;
+            None => match local::reply_later(
+                self.port,
+                &self.session,
+                pipeline.topology(),
+                command,
+                &arguments[1..],
+            ) {
+                Some(Ok(reply)) => pipeline.push_future(position, protocol, reply),
+                Some(Err(error)) => pipeline.push_reply(position, protocol, error),
+                None => {
+                    let stale_reads = self.note_request(command, arguments);
+                    let request = Request {
+                        command,
+                        arguments,
+                        database: self.session.database,
+                        stale_reads,
+                    };
+                    if !pipeline.push_request(&self.port.requests, position, protocol, request) {
+                        return Flow::Alone;
+                    }
                 }
-            }
+            },
         }
         if command.name == "quit" { Flow::Close } else { Flow::Go }
     }
@@ -146,7 +158,7 @@ impl<R: Requests> Connection<'_, R> {
             let (session, topology) = (&mut self.session, pipeline.topology());
             steps.push(match local::reply(self.port, session, topology, command, &arguments) {
                 Some(reply) => Step::Known(reply),
-                None => Step::Request { command, database: session.database, arguments },
+                None => Step::Call(Call { command, database: session.database, arguments }),
             });
         }
         pipeline.push_exec(position, exec, self.session.protocol, Exec { steps, watched });

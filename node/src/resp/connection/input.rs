@@ -3,6 +3,8 @@
 use std::io;
 
 use bytes::BytesMut;
+use flin_commands::client_memory::progress_timeout;
+use flin_commands::errors;
 use flin_groups::routing::requests::Requests;
 use flin_resp::RequestDecoder;
 use futures::FutureExt as _;
@@ -10,9 +12,8 @@ use rustix::io::ioctl_fionread;
 use tokio::io::AsyncReadExt;
 
 use super::Connection;
-use crate::client_memory::progress_timeout;
 use crate::listener::Socket;
-use crate::resp::{INPUT_BYTES_MIN, errors};
+use crate::resp::INPUT_BYTES_MIN;
 
 /// The most input that is taken from the socket for the same pipelines.
 const BACKLOG_BYTES_MAX: u64 = 1 << 20;

@@ -1,24 +1,18 @@
 //! A connection as a monitor, and as a source of what monitors see.
 
 use bytes::Bytes;
+use flin_commands::errors;
+use flin_commands::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
+use flin_resp::Value;
 use flin_resp::commands::Command;
 
 use super::Connection;
-use crate::resp::commands::Procedure;
-use crate::resp::commands::pubsub::BrokerCommand;
-use crate::resp::errors;
-use crate::resp::monitor::{Monitor, report};
-use crate::resp::pipeline::Pipeline;
+use crate::resp::monitor::{Monitor, renewal, report};
 
 impl<R: Requests> Connection<'_, R> {
     /// Takes MONITOR. Its reply waits until the nodes report their requests.
-    pub(super) fn start_monitor(
-        &mut self,
-        pipeline: &mut Pipeline,
-        position: Option<usize>,
-        command: &'static Command,
-    ) {
+    pub(super) fn start_monitor(&mut self, pipeline: &mut Pipeline, position: Option<usize>) {
         let session = &mut self.session;
         if !session.login.as_ref().is_some_and(Monitor::is_allowed) {
             let refusal = errors::constant("NOPERM MONITOR needs the right to read all keys");
@@ -27,8 +21,12 @@ impl<R: Requests> Connection<'_, R> {
         session.monitor.get_or_insert_with(|| Monitor::new(session.info.id, &self.port.options));
         session.guard_inboxes();
         session.info.labels().is_monitor = true;
-        let procedure = Procedure::Broker(BrokerCommand::Monitor);
-        pipeline.push_procedure(position, command, session.protocol, procedure);
+        let broker = self.port.options.broker.clone();
+        let reply = async move {
+            broker.broadcast(renewal()).await;
+            Value::OK
+        };
+        pipeline.push_future(position, session.protocol, Box::pin(reply));
     }
 
     /// Shows a request of this connection to the monitors.

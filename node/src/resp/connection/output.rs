@@ -3,12 +3,12 @@
 use std::io;
 
 use bytes::{Buf, BytesMut};
+use flin_commands::client_memory::progress_timeout;
 use flin_groups::routing::requests::Requests;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
 use super::{Connection, OUTPUT_BYTES};
-use crate::client_memory::progress_timeout;
 
 impl<R: Requests> Connection<'_, R> {
     /// Sends what is encoded. Nearly always the system takes all of it at once.

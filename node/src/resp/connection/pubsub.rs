@@ -3,6 +3,8 @@
 use std::{io, mem};
 
 use bytes::Bytes;
+use flin_commands::pipeline::Pipeline;
+use flin_commands::redis::pubsub::publication;
 use flin_groups::routing::requests::Requests;
 use flin_proto::peer::BrokerRequest;
 use flin_resp::commands::{Command, Group};
@@ -12,8 +14,6 @@ use futures::future::OptionFuture;
 use super::{Connection, Flow};
 use crate::pubsub::inbox::Inbox;
 use crate::resp::INPUT_BYTES_MIN;
-use crate::resp::commands::pubsub::publication;
-use crate::resp::pipeline::Pipeline;
 use crate::resp::session::Session;
 use crate::resp::subscriber::{Subscriber, restricted_reply};
 

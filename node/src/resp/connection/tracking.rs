@@ -1,12 +1,12 @@
 //! A connection whose client caches values.
 
 use bytes::Bytes;
+use flin_commands::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
 use flin_resp::Protocol;
 use flin_resp::commands::Command;
 
 use super::Connection;
-use crate::resp::pipeline::Pipeline;
 
 impl<R: Requests> Connection<'_, R> {
     /// Notes a request before it is executed, and returns whether a follower may do that. Not for a client that caches: it

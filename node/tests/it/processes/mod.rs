@@ -6,6 +6,7 @@ pub mod cluster;
 mod console;
 mod differential;
 mod followers;
+mod forwarded_transactions;
 mod forwarding;
 mod groups;
 mod monitor;

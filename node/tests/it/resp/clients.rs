@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use flin_node::resp::Mode;
+use flin_commands::Mode;
 use redis::AsyncCommands;
 use redis::aio::MultiplexedConnection;
 

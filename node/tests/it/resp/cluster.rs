@@ -1,8 +1,8 @@
+use flin_commands::Mode;
 use flin_data::slot::{partition_of, slot_of};
 
 use super::fake::{PARTITIONS, Store, cluster_ports, open, options};
 use super::wire::{Wire, converse};
-use flin_node::resp::Mode;
 
 #[tokio::test]
 async fn keys_led_elsewhere_are_answered_with_moved() {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use flin_commands::Mode;
 use flin_groups::routing::requests::RequestError;
-use flin_node::resp::Mode;
 use flin_resp::Value;
 
 use super::fake::{Port, open, options, proxy};

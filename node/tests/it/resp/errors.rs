@@ -1,8 +1,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_commands::Mode;
 use flin_groups::routing::requests::RequestError;
-use flin_node::resp::Mode;
 use flin_storage::ids::FeatureLevel;
 use tokio::net::TcpStream;
 

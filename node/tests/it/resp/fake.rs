@@ -6,6 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use flin_commands::Mode;
+use flin_commands::client_memory::ClientMemory;
+use flin_commands::transaction::{TransactionMetrics, Transactions};
+use flin_commands::{Dependencies, Services};
 use flin_data::apply::apply_partition;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::keys::GroupState;
@@ -19,8 +23,7 @@ use flin_groups::routing::requests::{
 };
 use flin_meta::{ClusterState, Genesis, GenesisMember};
 use flin_node::auth::Auth;
-use flin_node::client_memory::ClientMemory;
-use flin_node::resp::{Mode, RespOptions, Stats, serve};
+use flin_node::resp::{RespOptions, Stats, serve};
 use flin_node::settings::Secret;
 use flin_resp::Limits;
 use flin_storage::engine::{Engine, WriteBatch};
@@ -297,7 +300,14 @@ pub async fn open(node: Node, options: RespOptions) -> Port {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (stats, shutdown) = (options.stats.clone(), CancellationToken::new());
-    let serving = tokio::spawn(serve(listener, node, options, shutdown.clone()));
+    let services = Services::new(Dependencies {
+        clock: options.clock.clone(),
+        messages: options.broker.clone(),
+        memory: options.memory.clone(),
+        metrics: TransactionMetrics::default(),
+        transactions: Transactions::start(node.clone(), options.clock.clone()),
+    });
+    let serving = tokio::spawn(serve(listener, node, services, options, shutdown.clone()));
     Port { address, stats, serving, _stop: shutdown.clone().drop_guard(), shutdown }
 }
 

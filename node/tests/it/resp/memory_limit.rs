@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use flin_node::client_memory::ClientMemory;
-use flin_node::resp::{Mode, RespOptions};
+use flin_commands::Mode;
+use flin_commands::client_memory::ClientMemory;
+use flin_node::resp::RespOptions;
 
 use super::fake::{Store, open, options, proxy_with_stall_timeout};
 use super::wire::{Wire, shown};

@@ -1,11 +1,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use flin_commands::Mode;
+use flin_commands::client_memory::ClientMemory;
 use flin_data::operation::{Read, Write};
 use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::RequestError;
-use flin_node::client_memory::ClientMemory;
-use flin_node::resp::{Mode, RespOptions};
+use flin_node::resp::RespOptions;
 use flin_storage::ids::PartitionId;
 
 use super::fake::{Call, PARTITIONS, Store, open, options, proxy};

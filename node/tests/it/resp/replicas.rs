@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use flin_commands::Mode;
 use flin_data::slot::{partition_of_key, slot_of};
-use flin_node::resp::Mode;
 use flin_storage::ids::PartitionId;
 use redis::AsyncCommands;
 

@@ -1,7 +1,7 @@
 //! Scripts and functions, where a cluster differs from one Redis.
 
+use flin_commands::Mode;
 use flin_data::slot::partition_of_key;
-use flin_node::resp::Mode;
 use flin_resp::Value;
 use flin_script::Digest;
 

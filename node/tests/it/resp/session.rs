@@ -1,4 +1,4 @@
-use flin_node::resp::Mode;
+use flin_commands::Mode;
 
 use super::fake::{Store, open, options, password, proxy};
 use super::wire::{Wire, converse};

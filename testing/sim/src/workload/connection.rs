@@ -2,15 +2,20 @@
 //!
 //! As for a Redis client, a task on the node that it is connected to handles the request, and ends with that node.
 
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
+use flin_data::transaction::{Abort, Transaction};
+use flin_groups::Job;
 use flin_groups::routing::requests::{Batch, Operations, RequestError, Requests, Route};
 use flin_groups::routing::router::Router;
 use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;
 
-use super::jobs::SimulatedJob;
 use crate::endpoints::Endpoint;
 use crate::ids::MachineId;
+use crate::outgoing::ONE_THREAD;
 use crate::prng::Prng;
 use crate::runtime::{Owner, Spawner, Time};
 
@@ -39,10 +44,9 @@ impl Request {
             && as_script
             && read.names_its_keys()
         {
-            let job = SimulatedJob::new(vec![Write::Ask(read.clone())], true, 0);
-            if let Some(Ok(replies)) = SimulatedJob::run_all(router, partition, &[job]).await.pop()
-            {
-                return Ok(replies);
+            let job = Arc::new(ReadJob { read: read.clone(), reply: Mutex::new(Reply::Nil) });
+            if router.run_jobs(partition, &[job.clone() as _]).await.committed == 1 {
+                return Ok(vec![job.reply.lock().expect(ONE_THREAD).clone()]);
             }
         }
         let operations = match self {
@@ -52,6 +56,23 @@ impl Request {
         let route = if locally { Route::LOCAL } else { Route::LEADER };
         // As a pipeline does it.
         router.run_all(vec![Batch { partition, operations, route }]).await.remove(0)
+    }
+}
+
+/// A read of any data type as a transaction in an executor.
+struct ReadJob {
+    read: Read,
+    reply: Mutex<Reply>,
+}
+
+impl Job for ReadJob {
+    fn keys(&self) -> &[Bytes] {
+        self.read.keys()
+    }
+
+    fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort> {
+        *self.reply.lock().expect(ONE_THREAD) = transaction.read(self.read.clone())?;
+        Ok(())
     }
 }
 

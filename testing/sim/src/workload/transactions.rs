@@ -1,10 +1,10 @@
-//! The transaction workload: transactions over partitions, those that an executor runs, and plain reads and appends of the same
-//! keys. Their history has to be strictly serializable.
+//! The transaction workload: Lua scripts, `MULTI`, transactions whose coordinators fail, and plain reads and appends of the
+//! same keys. Their history has to be strictly serializable.
 //!
 //! Requests come in bursts on a few keys, so that few of them make many conflicts. Lists are kept in strings, because a
 //! coordinator that fetches elements of a collection blocks its thread.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -14,10 +14,12 @@ use flin_check::list_append::{Operation, Transaction};
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::{Batch, BatchResult, Operations, Requests, Route};
+use flin_resp::Value;
+use flin_script::Digest;
 
 use super::client::Client;
 use super::coordinators::{Coordinators, coordinate, outcome_of};
-use super::jobs::SimulatedJob;
+use super::redis::{self, RedisRequest};
 use crate::runtime::Owner;
 
 /// The number of keys of a burst.
@@ -26,8 +28,22 @@ const BURST_KEYS: u32 = 3;
 const BURST_PAUSE_US: u64 = 3_600_000;
 const REQUEST_PAUSE_US: u64 = 15_000;
 
+/// Its arguments: a message to publish or nothing, then keys, each with a value to append or with nothing to read it.
+const SCRIPT: &str = "
+local replies = {}
+for i = 2, #ARGV, 2 do
+  replies[i / 2] = ARGV[i + 1] ~= '' and redis.call('APPEND', ARGV[i], ARGV[i + 1]) or redis.call('GET', ARGV[i])
+end
+if ARGV[1] ~= '' then redis.call('PUBLISH', 'channel', ARGV[1]) end
+return replies";
+
 /// What the workload has done. Clones share it.
-pub(crate) type TransactionHistory = Rc<RefCell<Vec<Transaction>>>;
+#[derive(Clone, Default)]
+pub(crate) struct TransactionHistory {
+    pub transactions: Rc<RefCell<Vec<Transaction>>>,
+    /// How many of them are scripts that were acknowledged.
+    pub scripts: Rc<Cell<u64>>,
+}
 
 /// Sends requests through random nodes without waiting for their replies.
 pub(crate) struct TransactionClient {
@@ -35,17 +51,25 @@ pub(crate) struct TransactionClient {
     history: TransactionHistory,
     coordinators: Coordinators,
     last_value: u64,
+    is_script_loaded: Rc<Cell<bool>>,
 }
 
 impl TransactionClient {
     pub fn new(client: Client, history: TransactionHistory, coordinators: Coordinators) -> Self {
-        TransactionClient { client, history, coordinators, last_value: 0 }
+        TransactionClient {
+            client,
+            history,
+            coordinators,
+            last_value: 0,
+            is_script_loaded: Rc::default(),
+        }
     }
 
     /// Sends bursts until it is stopped.
     pub async fn run(mut self) {
         let mut first_key = 0;
         while !self.client.activity.is_stopped() {
+            self.load_script();
             for _ in 0..self.client.prng.range(2, 16) {
                 self.send_random(first_key);
                 self.client.pause(REQUEST_PAUSE_US).await;
@@ -57,7 +81,7 @@ impl TransactionClient {
 
     /// Reads every key, and repeats each read until it succeeds.
     pub async fn read_all(mut self) {
-        let history = self.history.clone();
+        let history = self.history.transactions.clone();
         let mut unread: BTreeSet<u32> =
             history.borrow().iter().flat_map(|sent| &sent.operations).map(Operation::key).collect();
         let start = history.borrow().len();
@@ -74,7 +98,7 @@ impl TransactionClient {
 
     fn send_random(&mut self, first_key: u32) {
         if self.client.prng.percent(40) {
-            self.send_jobs(first_key);
+            self.send_pipeline(first_key);
         }
         if self.client.prng.percent(70) {
             let operation = self.random_operation(first_key, 30);
@@ -108,40 +132,82 @@ impl TransactionClient {
         });
     }
 
-    /// Sends a pipeline of transactions to a node that takes itself for the leader of the first key, rightly or not.
-    fn send_jobs(&mut self, first_key: u32) {
+    /// Tries all nodes, since only the leader of the scripts has their rows without blocking.
+    fn load_script(&mut self) {
+        for (machine_id, endpoint) in self.client.endpoints.all() {
+            let is_loaded = self.is_script_loaded.clone();
+            self.client.spawner.spawn(Owner::Process(machine_id), async move {
+                let load =
+                    RedisRequest::Command(["script", "load", SCRIPT].map(Bytes::from).into());
+                if !is_loaded.get() && redis::run(&endpoint, vec![load]).await[0].is_ok() {
+                    is_loaded.set(true);
+                }
+            });
+        }
+    }
+
+    /// Sends a pipeline of scripts and `MULTI`, most of which stay in one partition. Half of them go to a node that takes itself
+    /// for its leader, rightly or not.
+    fn send_pipeline(&mut self, first_key: u32) {
         let partitions = self.client.partitions;
         let partition_of = |operation: &Operation| partition_of_key(&key_of(operation), partitions);
         let partition = partition_of(&self.random_operation(first_key, 0));
-        let mut leaders = self.client.endpoints.all();
-        leaders.retain(|(_, it)| {
-            it.cluster_view.leadership(partition.group()).leader == Some(it.node)
-        });
-        let Some((machine_id, endpoint)) = self.client.prng.pick(&leaders).cloned() else { return };
+        let mut nodes = self.client.endpoints.all();
+        if self.client.prng.percent(50) {
+            nodes.retain(|(_, it)| {
+                it.cluster_view.leadership(partition.group()).leader == Some(it.node)
+            });
+        }
+        let Some((machine_id, endpoint)) = self.client.prng.pick(&nodes).cloned() else { return };
 
-        let (mut jobs, mut completions) = (Vec::new(), Vec::new());
+        let (mut requests, mut completions) = (Vec::new(), Vec::new());
         for _ in 0..self.client.prng.range(1, 2) {
             let appends_percent = if self.client.prng.percent(50) { 0 } else { 60 };
             let mut operations =
                 Vec::from([(); 3].map(|()| self.random_operation(first_key, appends_percent)));
-            if self.client.prng.percent(90) {
+            if self.client.prng.percent(80) {
                 operations.retain(|operation| partition_of(operation) == partition);
             }
             if !operations.is_empty() {
-                let (names_keys, restarts) =
-                    (self.client.prng.percent(50), self.client.prng.percent(15));
-                jobs.push(SimulatedJob::new(
-                    operations.iter().map(write_of).collect(),
-                    names_keys,
-                    restarts.into(),
-                ));
-                completions.push(self.invoke(operations));
+                let (request, message) = self.random_request(&operations);
+                let is_script = matches!(request, RedisRequest::Command(_));
+                requests.push(request);
+                completions.push((self.invoke(operations), is_script, message));
             }
         }
+        let scripts = self.history.scripts.clone();
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
-            let results = SimulatedJob::run_all(&endpoint.router, partition, &jobs).await;
-            completions.into_iter().zip(results).for_each(|(complete, result)| complete(result));
+            let results = redis::run(&endpoint, requests).await;
+            for ((complete, is_script, message), result) in completions.into_iter().zip(results) {
+                scripts.set(scripts.get() + u64::from(is_script && result.is_ok()));
+                if let Some(message) = message {
+                    check_message(endpoint.published.count(&message), outcome_of(&result));
+                }
+                complete(result.map(replies_of));
+            }
         });
+    }
+
+    /// A request for `operations`, and the message that it publishes.
+    fn random_request(&mut self, operations: &[Operation]) -> (RedisRequest, Option<Bytes>) {
+        let prng = &mut self.client.prng;
+        if prng.percent(25) {
+            let command = |operation| match value_of(operation) {
+                Some(value) => vec!["append".into(), key_of(operation), value],
+                None => vec!["get".into(), key_of(operation)],
+            };
+            return (RedisRequest::Multi(operations.iter().map(command).collect()), None);
+        }
+        let message = prng.percent(40).then(|| Bytes::from(self.last_value.to_string()));
+        // The executor meets the partitions and locks of the other keys only while the script runs.
+        let named = &operations[..if prng.percent(50) { 1 } else { operations.len() }];
+        let digest = Digest::of(SCRIPT.as_bytes()).to_string();
+        let mut arguments = vec!["evalsha".into(), digest.into(), named.len().to_string().into()];
+        arguments.extend(named.iter().map(key_of).chain([message.clone().unwrap_or_default()]));
+        arguments.extend(
+            operations.iter().flat_map(|it| [key_of(it), value_of(it).unwrap_or_default()]),
+        );
+        (RedisRequest::Command(arguments), message)
     }
 
     fn send_transaction(&mut self, operations: Vec<Operation>) {
@@ -154,7 +220,7 @@ impl TransactionClient {
 
     /// Records a transaction, whose outcome is unknown until the returned function is called.
     fn invoke(&self, operations: Vec<Operation>) -> impl FnOnce(BatchResult) + use<> {
-        let (history, time) = (self.history.clone(), self.client.time.clone());
+        let (history, time) = (self.history.transactions.clone(), self.client.time.clone());
         let (position, from_us) = (history.borrow().len(), time.now_us());
         let invoked =
             Transaction { from_us, to_us: from_us, outcome: Outcome::Unknown, operations };
@@ -174,14 +240,44 @@ fn key_of(operation: &Operation) -> Bytes {
     format!("list{:x}", crc32fast::hash(&operation.key().to_be_bytes())).into()
 }
 
+fn value_of(operation: &Operation) -> Option<Bytes> {
+    match operation {
+        Operation::Append(_, value) => Some(value.to_be_bytes().to_vec().into()),
+        Operation::Read(..) => None,
+    }
+}
+
 fn write_of(operation: &Operation) -> Write {
     let key = key_of(operation);
-    match operation {
-        Operation::Append(_, value) => {
-            Write::Append { key, value: value.to_be_bytes().to_vec().into() }
-        }
-        Operation::Read(..) => Write::Ask(Read::Get { key }),
+    match value_of(operation) {
+        Some(value) => Write::Append { key, value },
+        None => Write::Ask(Read::Get { key }),
     }
+}
+
+/// The replies to the operations of a script or `MULTI`.
+fn replies_of(reply: Value) -> Vec<Reply> {
+    let Value::Array(values) = reply else { panic!("a transaction has the reply {reply:?}") };
+    let reply = |value| match value {
+        Value::Bulk(bytes) => Reply::Bytes(bytes),
+        Value::Integer(length) => Reply::Int(length),
+        Value::Null => Reply::Nil,
+        other => panic!("a command has the reply {other:?}"),
+    };
+    values.into_iter().map(reply).collect()
+}
+
+/// A transaction publishes its message once if it commits, on the node of its client.
+fn check_message(count: usize, outcome: Outcome) {
+    let expected = match outcome {
+        Outcome::Acknowledged => 1..=1,
+        Outcome::Failed => 0..=0,
+        Outcome::Unknown => 0..=1,
+    };
+    assert!(
+        expected.contains(&count),
+        "a transaction has sent its messages {count} times: {outcome:?}"
+    );
 }
 
 fn record_reply(pair: (&mut Operation, Reply)) {

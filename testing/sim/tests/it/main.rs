@@ -1,6 +1,7 @@
 //! Tests of the simulation itself.
 
 use flin_sim::fault::{Fault, Role};
+use flin_sim::invariants::Counts;
 use flin_sim::plan::{Plan, PlanSize};
 use flin_sim::run::run;
 use flin_sim::workload::commit_faults::{CommitCoverage, CommitFault};
@@ -61,6 +62,17 @@ fn transactions_stay_serializable_with_every_fault_at_every_step() {
         coverage.len() == STEPS * CommitFault::KINDS
     });
     assert!(is_covered, "{:?}", coverage.keys());
+}
+
+#[test]
+fn scripts_stay_serializable_under_faults_on_whichever_node_they_arrive() {
+    let mut counts = Counts::default();
+    for seed in 1..=20 {
+        let outcome = run(&Plan { mixes_versions: false, ..Plan::from_seed(seed, SMALL) }, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {seed}");
+        counts.add(&outcome.counts);
+    }
+    assert!(counts.scripts > 100 && counts.forwarded > 20, "{counts:?}");
 }
 
 #[test]

@@ -3,7 +3,8 @@
 mod decode;
 mod encode;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::cell::RefCell;
+use std::rc::Rc;
 
 use mlua::{IntoLuaMulti, Lua, Result, Table, Value};
 
@@ -48,15 +49,11 @@ impl Default for Settings {
 
 /// The settings of one instance of the library.
 #[derive(Clone, Default)]
-pub(super) struct SharedSettings(Arc<Mutex<Settings>>);
+pub(super) struct SharedSettings(Rc<RefCell<Settings>>);
 
 impl SharedSettings {
     pub(super) fn reset(&self) {
-        *self.lock() = Settings::default();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Settings> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.take();
     }
 
     /// Adds a function to `library` that works with these settings.
@@ -68,7 +65,9 @@ impl SharedSettings {
         body: fn(&Lua, &Arguments<'_>, &mut Settings) -> Result<R>,
     ) -> Result<()> {
         let settings = self.clone();
-        define(lua, library, name, move |lua, arguments| body(lua, arguments, &mut settings.lock()))
+        define(lua, library, name, move |lua, arguments| {
+            body(lua, arguments, &mut settings.0.borrow_mut())
+        })
     }
 }
 

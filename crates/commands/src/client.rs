@@ -1,0 +1,39 @@
+//! What commands need to know of the client that has sent them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_acl::User;
+use flin_resp::commands::Command;
+use futures::future::BoxFuture;
+
+/// What a port does with keys that another node leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// Port 6380: the command is forwarded to that node.
+    Proxy,
+    /// Port 6384: the client is redirected with MOVED, as in Redis Cluster. After READONLY a replica on this node serves
+    /// reads.
+    Redirect,
+}
+
+/// The connection whose pipeline runs.
+pub trait Client: Sync {
+    /// Its user; `None` before it has logged in.
+    fn caller(&self) -> Option<Arc<dyn Caller>>;
+
+    /// Resolves when a blocking command has to stop waiting, because what it takes would not reach the client.
+    fn gone(&self) -> BoxFuture<'_, ()>;
+}
+
+/// The user of a client. The node has checked the requests themselves; this is for what they go on to do.
+pub trait Caller: Send + Sync {
+    /// Its rights.
+    fn user(&self) -> &User;
+
+    /// Checks a `request` that a script makes, and records a refusal.
+    ///
+    /// # Errors
+    /// The right that is missing, in words.
+    fn authorize_call(&self, command: &Command, request: &[Bytes]) -> Result<(), String>;
+}

@@ -1,0 +1,93 @@
+//! Waiting until a key has something to take or to read.
+//!
+//! Looking costs a read, taking costs an entry in a log. So a waiting command first asks the leaders of its keys to reply once
+//! there is something, and tries to take it then; if another client was faster it waits again.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_data::operation::{Read, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep};
+use flin_groups::routing::requests::Requests;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::time::Instant;
+
+use super::{Keyspace, OperationError};
+
+/// How long a leader is asked to wait at a time. A change that it does not notice is seen after this time at the latest.
+const SLICE: Duration = Duration::from_secs(2);
+
+/// Until when a command waits.
+#[derive(Clone, Copy, Debug)]
+pub struct Deadline(Option<Instant>);
+
+impl Deadline {
+    /// After `limit` from now; `None`: never.
+    pub fn after(limit: Option<Duration>) -> Self {
+        // Nobody waits for longer than 49 days, and an instant has an end.
+        let limit = limit.map(|limit| limit.min(Duration::from_millis(u32::MAX.into())));
+        Deadline(limit.map(|limit| Instant::now() + limit))
+    }
+
+    /// How long leaders are asked to wait next; zero once the time is over.
+    pub fn next_slice(&self) -> Duration {
+        self.left().min(SLICE)
+    }
+
+    /// Whether the time is over.
+    pub fn has_passed(&self) -> bool {
+        self.left().is_zero()
+    }
+
+    fn left(&self) -> Duration {
+        self.0.map_or(SLICE, |deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+}
+
+impl<R: Requests> Keyspace<'_, R> {
+    /// Waits until one of `sources` has what is awaited there, and returns its position; `None` if none had within `time`.
+    ///
+    /// # Errors
+    /// If no source had something and one could not be asked.
+    pub async fn wait_for_any(
+        &self,
+        sources: impl IntoIterator<Item = (Bytes, WaitFor)>,
+        time: Duration,
+    ) -> Result<Option<usize>, OperationError> {
+        self.wait_as(None, sources, time).await
+    }
+
+    /// The same; a `waiter` joins the wait queues of the keys, and has to leave them when it is done.
+    pub async fn wait_as(
+        &self,
+        waiter: Option<WaiterId>,
+        sources: impl IntoIterator<Item = (Bytes, WaitFor)>,
+        time: Duration,
+    ) -> Result<Option<usize>, OperationError> {
+        let ms = u32::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
+        let look = |(position, (key, what)): (usize, (Bytes, WaitFor))| async move {
+            let read = match waiter {
+                Some(id) => Read::Waiter(Box::new(WaiterRequest {
+                    key: key.clone(),
+                    id,
+                    what,
+                    step: WaiterStep::Wait { ms },
+                })),
+                None => Read::Await { key: key.clone(), what, ms },
+            };
+            (position, self.read(&key, read).await)
+        };
+        let mut looks: FuturesUnordered<_> = sources.into_iter().enumerate().map(look).collect();
+        let mut outcome = Ok(None);
+        while let Some((position, found)) = looks.next().await {
+            match found {
+                Ok(Reply::Int(0)) => return Ok(Some(position)),
+                // It may have been removed from that queue.
+                Ok(_) if waiter.is_some() => break,
+                Ok(_) => {}
+                Err(error) if waiter.is_some() => return Err(error),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
+    }
+}

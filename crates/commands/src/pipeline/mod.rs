@@ -1,0 +1,548 @@
+//! The requests that arrived together: their operations as batches for each partition, and their replies in order.
+//!
+//! Writes of one partition that follow each other are one batch, and so are reads. The batches of a partition are executed
+//! one after the other, so that a read sees the writes before it and none after it; partitions do not wait for each other.
+
+mod batches;
+mod keys;
+mod pending;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Read, Reply};
+use flin_data::slot::{partition_of, partition_of_key, slot_of};
+use flin_groups::routing::requests::{Operations, RequestError, Requests, Route, Topology};
+use flin_resp::commands::{Command, Scope};
+use flin_resp::{Protocol, Value};
+use flin_storage::ids::PartitionId;
+use futures::future::BoxFuture;
+
+pub use self::pending::FinishedReply;
+
+use self::batches::{PendingBatch, execute};
+use self::pending::{PendingReply, ReplySource, Results};
+use crate::client_memory::MemoryReservation;
+use crate::context::Context;
+use crate::errors::{self, CROSSSLOT};
+use crate::keyspace::Keyspace;
+use crate::mixed_versions::has_transactions;
+use crate::operation::Operation;
+use crate::redis::databases::DatabaseCommand;
+use crate::redis::multi_read::MultiRead;
+use crate::redis::{Plan, Procedure, in_database};
+use crate::reply::value;
+use crate::transaction::exec::StepReply;
+use crate::transaction::request::{Content, Origin, Submission, TransactionRequest};
+use crate::transaction::{self, Call, Exec, Outcome};
+use crate::{Client, Mode, Services};
+
+/// So many bytes of replies are read from memory at once, for which nothing is reserved.
+const READ_NOW_BYTES_MAX: usize = 16 << 10;
+
+/// A batch of writes becomes one log entry; it takes no more writes once it has this many bytes.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+
+/// The most transactions of a pipeline: those of other clients wait for them.
+const TRANSACTIONS_MAX: usize = 256;
+
+/// The requests of one client that are executed together.
+pub struct Pipeline {
+    mode: Mode,
+    /// The cluster when the pipeline began.
+    topology: Arc<Topology>,
+    /// The batches of each partition in their order.
+    batches: BTreeMap<PartitionId, Vec<PendingBatch>>,
+    /// How many operations the batches have.
+    operations: usize,
+    replies: Vec<PendingReply>,
+    reads: usize,
+    /// The size of the replies that were in memory.
+    read_bytes: usize,
+    /// How many requests are transactions. Only others of these can follow them.
+    transactions: usize,
+    services: Arc<Services>,
+}
+
+/// A request on keys.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    /// The command.
+    pub command: &'static Command,
+    /// As the client has sent them, the name first.
+    pub arguments: &'a [Bytes],
+    /// The selected database.
+    pub database: Database,
+    /// Whether a follower may execute it.
+    pub stale_reads: bool,
+}
+
+impl Pipeline {
+    /// An empty pipeline.
+    pub fn new(mode: Mode, topology: Arc<Topology>, services: Arc<Services>) -> Self {
+        Pipeline {
+            mode,
+            topology,
+            batches: BTreeMap::new(),
+            operations: 0,
+            replies: Vec::new(),
+            reads: 0,
+            read_bytes: 0,
+            transactions: 0,
+            services,
+        }
+    }
+
+    /// The cluster as it was when the pipeline began.
+    pub fn topology(&self) -> &Arc<Topology> {
+        &self.topology
+    }
+
+    /// The number of requests.
+    pub fn len(&self) -> usize {
+        self.replies.len()
+    }
+
+    /// Whether it has no request.
+    pub fn is_empty(&self) -> bool {
+        self.replies.is_empty()
+    }
+
+    /// How many values are read.
+    pub fn reads(&self) -> usize {
+        self.reads
+    }
+
+    /// Whether no other request may follow.
+    pub fn is_closed(&self) -> bool {
+        self.transactions >= TRANSACTIONS_MAX
+            || matches!(
+                self.replies.last().map(|reply| &reply.source),
+                Some(
+                    ReplySource::Procedure { .. }
+                        | ReplySource::Future(_)
+                        | ReplySource::Watch { .. }
+                )
+            )
+    }
+
+    /// Appends a reply that is known already.
+    pub fn push_reply(&mut self, command: Option<usize>, protocol: Protocol, value: Value) {
+        self.replies.push(PendingReply { command, protocol, source: ReplySource::Ready(value) });
+    }
+
+    /// Appends a request on keys; returns false if it has to wait for the next pipeline. `position` is that of the command in the
+    /// command table. What `requests` has in memory is read at once.
+    pub fn push_request(
+        &mut self,
+        requests: &impl Requests,
+        position: Option<usize>,
+        protocol: Protocol,
+        request: Request<'_>,
+    ) -> bool {
+        let source = match self.plan(request) {
+            Ok(plan)
+                if self.transactions > 0 && !matches!(plan, Plan::Atomic(_) | Plan::Script) =>
+            {
+                return false;
+            }
+            Ok(plan) => self.push_plan(requests, protocol, request, plan),
+            Err(error) => Err(error),
+        };
+        self.replies.push(PendingReply {
+            command: position,
+            protocol,
+            source: source.unwrap_or_else(ReplySource::Ready),
+        });
+        true
+    }
+
+    /// Appends a command of the node, which begins after everything before it.
+    pub fn push_future(
+        &mut self,
+        position: Option<usize>,
+        protocol: Protocol,
+        reply: BoxFuture<'static, Value>,
+    ) {
+        self.replies.push(PendingReply {
+            command: position,
+            protocol,
+            source: ReplySource::Future(reply),
+        });
+    }
+
+    /// Appends INFO: the `sections` of the node, then that of the keyspace.
+    pub fn push_info(
+        &mut self,
+        position: Option<usize>,
+        command: &'static Command,
+        protocol: Protocol,
+        sections: Bytes,
+    ) {
+        let procedure = Procedure::Database(DatabaseCommand::Info(sections));
+        let source = ReplySource::Procedure { command, stale_reads: false, procedure };
+        self.replies.push(PendingReply { command: position, protocol, source });
+    }
+
+    /// Appends EXEC.
+    pub fn push_exec(
+        &mut self,
+        position: Option<usize>,
+        command: &'static Command,
+        protocol: Protocol,
+        exec: Exec,
+    ) {
+        let source = self.plan_exec(command, protocol, exec).unwrap_or_else(ReplySource::Ready);
+        self.replies.push(PendingReply { command: position, protocol, source });
+    }
+
+    fn plan_exec(
+        &mut self,
+        command: &'static Command,
+        protocol: Protocol,
+        exec: Exec,
+    ) -> Result<ReplySource, Value> {
+        let (keys, partitions) = (exec.keys(), self.partitions().unwrap_or(1));
+        let slot = self.slot(keys.iter())?;
+        let partition = partition_of(slot.unwrap_or(0), partitions);
+        let is_one_partition =
+            keys.iter().all(|key| partition_of_key(key, partitions) == partition);
+        if !is_one_partition && !has_transactions(&self.topology) {
+            return Err(CROSSSLOT);
+        }
+        let operations =
+            if is_one_partition && self.transactions == 0 { exec.operations() } else { None };
+        let Some((operations, replies)) = operations else {
+            return self.push_transaction(Content::Exec(exec), protocol);
+        };
+        let Some(slot) = slot else { return Err(StepReply::collect(replies, Vec::new())) };
+        let (route, first) = (self.route(false), self.operations);
+        let only_reads = operations.iter().all(|operation| matches!(operation, Operation::Read(_)));
+        let is_atomic = !(only_reads && exec.watched.is_empty());
+        if is_atomic {
+            self.push(partition, route, Operation::Write(exec.into_write(operations)));
+        } else {
+            // Reads that follow each other are executed on the state of one moment.
+            self.reads += operations.len();
+            for operation in operations {
+                self.push(partition, route, operation);
+            }
+        }
+        let operations = first..self.operations;
+        Ok(ReplySource::Transaction { command, slot, operations, is_atomic, replies })
+    }
+
+    fn push_transaction(
+        &mut self,
+        content: Content,
+        protocol: Protocol,
+    ) -> Result<ReplySource, Value> {
+        let request = TransactionRequest::new(content, protocol);
+        let keys = &request.keys;
+        let partition = |key: &Bytes| partition_of_key(key, self.partitions().unwrap_or(1));
+        if !has_transactions(&self.topology)
+            && keys.iter().any(|key| partition(key) != partition(&keys[0]))
+        {
+            return Err(CROSSSLOT);
+        }
+        // Any node could do it. But a client that knows the cluster is told where the keys are.
+        if let (Mode::Redirect, Some(slot), Some(partitions)) =
+            (self.mode, self.slot(keys.iter())?, self.partitions())
+            && let Some(leader @ Some(_)) =
+                self.topology.leaders.get(usize::from(partition_of(slot, partitions).0)).copied()
+            && leader != Some(self.topology.node)
+        {
+            return Err(errors::failed(
+                &RequestError::NotLeader { leader },
+                true,
+                Some(slot),
+                self.mode,
+                &self.topology,
+            ));
+        }
+        self.transactions += 1;
+        Ok(ReplySource::Atomic(request))
+    }
+
+    fn plan(&self, request: Request<'_>) -> Result<Plan, Value> {
+        let Request { command, arguments, database, stale_reads } = request;
+        let Some(partitions) = self.partitions() else {
+            return Err(errors::LOADING);
+        };
+        Ok(
+            match crate::redis::plan(
+                command,
+                &in_database(command, arguments, database),
+                partitions,
+                database,
+            )? {
+                // A queue that surely has one shard is like any other key.
+                Plan::Procedure(Procedure::Queue(queue))
+                    if queue.may_be_single()
+                        && self.services.shard_counts.shards(queue.queue()) == Some(1) =>
+                {
+                    match queue.single() {
+                        Ok((operation, format)) => {
+                            operation
+                                .check()
+                                .map_err(|refusal| errors::refused(refusal, command))?;
+                            Plan::One(operation, format)
+                        }
+                        Err(queue) => Plan::Procedure(Procedure::Queue(*queue)),
+                    }
+                }
+                Plan::ByPartition(operations, merge)
+                    if operations.len() > 1
+                        && command.scope == Scope::Partition
+                        && !stale_reads
+                        && has_transactions(&self.topology) =>
+                {
+                    let read = |(partition, operation)| match operation {
+                        Operation::Read(read) => Some((partition, read)),
+                        Operation::Write(_) => None,
+                    };
+                    match operations.into_iter().map(read).collect() {
+                        Some(reads) => {
+                            Plan::Procedure(Procedure::MultiRead(MultiRead { reads, merge }))
+                        }
+                        None => {
+                            let arguments = arguments.to_vec();
+                            Plan::Atomic(Box::new(move |atomic| atomic.call(command, &arguments)))
+                        }
+                    }
+                }
+                plan => plan,
+            },
+        )
+    }
+
+    fn push_plan(
+        &mut self,
+        requests: &impl Requests,
+        protocol: Protocol,
+        request: Request<'_>,
+        plan: Plan,
+    ) -> Result<ReplySource, Value> {
+        let Request { command, arguments, database, stale_reads } = request;
+        let partitions = self.partitions().unwrap_or(1);
+        let slot = self.slot(command.keys(&in_database(command, arguments, database)))?;
+        let (route, first) = (self.route(stale_reads), self.operations);
+        let (operations, merge) = match plan {
+            Plan::One(operation, format) => {
+                let slot = slot.expect("a command with one operation has a key");
+                let partition = partition_of(slot, partitions);
+                if let Operation::Read(read) = &operation {
+                    if let Some(reply) = self.read_now(requests, partition, read) {
+                        return Err(value(reply, format, command));
+                    }
+                    self.reads += 1;
+                }
+                let operation = self.push(partition, route, operation);
+                return Ok(ReplySource::One { command, slot, operation, format });
+            }
+            // It is planned again each time that it runs, which may be on another node.
+            Plan::Atomic(_) | Plan::Script => {
+                let call = Call { command, database, arguments: arguments.to_vec() };
+                return self.push_transaction(Content::Call(call), protocol);
+            }
+            Plan::Procedure(procedure) => {
+                return Ok(ReplySource::Procedure { command, stale_reads, procedure });
+            }
+            Plan::Watch(keys) => {
+                let slot = slot.expect("WATCH has a key");
+                let route = self.route(false);
+                for key in &keys {
+                    let read = Operation::Read(Read::Mark { key: key.clone() });
+                    self.push(partition_of_key(key, partitions), route, read);
+                }
+                let operations = first..self.operations;
+                return Ok(ReplySource::Watch { command, slot, keys, operations });
+            }
+            Plan::ByPartition(operations, merge) => (operations, merge),
+        };
+        for (partition, operation) in operations {
+            if let Operation::Read(Read::GetMany { keys }) = &operation {
+                self.reads += keys.len();
+            }
+            self.push(partition, route, operation);
+        }
+        Ok(ReplySource::Merged { command, slot, operations: first..self.operations, merge })
+    }
+
+    fn partitions(&self) -> Option<u16> {
+        self.topology.cluster.as_ref().map(|cluster| cluster.partitions)
+    }
+
+    fn route(&self, stale_reads: bool) -> Route {
+        Route { forward: self.mode == Mode::Proxy, stale_reads }
+    }
+
+    /// The slot of the first key; on port 6384 all keys must share it.
+    fn slot(&self, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<Option<u16>, Value> {
+        let mut slots = keys.map(|key| slot_of(key.as_ref()));
+        let Some(first) = slots.next() else { return Ok(None) };
+        if self.mode == Mode::Redirect && slots.any(|slot| slot != first) {
+            return Err(CROSSSLOT);
+        }
+        Ok(Some(first))
+    }
+
+    /// The reply to a read, if the record is in memory and no earlier operation concerns the same partition.
+    fn read_now(
+        &mut self,
+        requests: &impl Requests,
+        partition: PartitionId,
+        read: &Read,
+    ) -> Option<Reply> {
+        if self.read_bytes > READ_NOW_BYTES_MAX || self.batches.contains_key(&partition) {
+            return None;
+        }
+        let reply = requests.read_now(partition, read)?;
+        self.read_bytes += reply.value_bytes();
+        Some(reply)
+    }
+
+    /// Appends an operation to the batches of its partition; returns its number.
+    fn push(&mut self, partition: PartitionId, route: Route, operation: Operation) -> usize {
+        let number = self.operations;
+        self.operations += 1;
+        let batches = self.batches.entry(partition).or_default();
+        let last = batches.last_mut().filter(|batch| batch.route == route);
+        match operation {
+            Operation::Write(write) => {
+                let (bytes, grows) = (write.size_bytes(), write.grows());
+                // Where space is short a write that needs it may be refused; what frees space must not be refused with it.
+                let is_apart = self.topology.space_is_short;
+                if let Some(batch) = last
+                    && let Operations::Writes(writes) = &mut batch.operations
+                    && batch.bytes + bytes <= BATCH_BYTES_MAX
+                    && (!is_apart || batch.grows == grows)
+                {
+                    writes.push(write);
+                    batch.bytes += bytes;
+                    batch.numbers.push(number);
+                } else {
+                    let operations = Operations::Writes(vec![write]);
+                    batches.push(PendingBatch {
+                        route,
+                        operations,
+                        numbers: vec![number],
+                        bytes,
+                        grows,
+                    });
+                }
+            }
+            Operation::Read(read) => {
+                if let Some(batch) = last
+                    && let Operations::Reads(reads) = &mut batch.operations
+                {
+                    reads.push(read);
+                    batch.numbers.push(number);
+                } else {
+                    let (operations, numbers) = (Operations::Reads(vec![read]), vec![number]);
+                    batches.push(PendingBatch {
+                        route,
+                        operations,
+                        numbers,
+                        bytes: 0,
+                        grows: false,
+                    });
+                }
+            }
+        }
+        number
+    }
+
+    /// Replaces the transactions among the replies by their results.
+    async fn run_transactions(
+        &mut self,
+        cluster: &impl Requests,
+        reservation: &MemoryReservation,
+        client: &dyn Client,
+    ) {
+        let (mut requests, mut sources) = (Vec::new(), Vec::new());
+        for PendingReply { source, .. } in &mut self.replies {
+            match std::mem::replace(source, ReplySource::Ready(Value::Null)) {
+                ReplySource::Atomic(request) => {
+                    requests.push(request);
+                    sources.push(source);
+                }
+                other => *source = other,
+            }
+        }
+        let submission =
+            Submission::new(self.services.clone(), Origin::Client(client.caller()), self.mode);
+        // Boxed, since most pipelines have no transaction.
+        let Outcome { forwarded, mut replies, error } =
+            Box::pin(transaction::run_all(cluster, &self.topology, submission, requests)).await;
+        if let Some(error) = error {
+            let reply = errors::failed(&error, true, None, self.mode, &self.topology);
+            replies.resize(sources.len() - forwarded.len(), reply);
+        }
+        let bytes =
+            forwarded.iter().map(Bytes::len).chain(replies.iter().map(Value::approximate_bytes));
+        reservation.resize(reservation.bytes() + bytes.sum::<usize>() as u64);
+        let results = forwarded
+            .into_iter()
+            .map(ReplySource::Encoded)
+            .chain(replies.into_iter().map(ReplySource::Ready));
+        sources.into_iter().zip(results).for_each(|(source, result)| *source = result);
+    }
+
+    /// Executes everything and returns the replies in the order of the requests. `reservation` grows with them.
+    pub async fn run<R: Requests>(
+        mut self,
+        requests: &R,
+        reservation: &MemoryReservation,
+        client: &dyn Client,
+    ) -> impl Iterator<Item = FinishedReply> + use<R> {
+        let batches = std::mem::take(&mut self.batches);
+        let mut results = Results((0..self.operations).map(|_| None).collect());
+        if !batches.is_empty() {
+            for (number, result) in execute(requests, reservation, batches).await {
+                results.0[number] = Some(result);
+            }
+        }
+        if self.transactions > 0 {
+            self.run_transactions(requests, reservation, client).await;
+        }
+        let Pipeline { mode, topology, mut replies, services, .. } = self;
+        if let Some(last) = replies.last_mut()
+            && matches!(last.source, ReplySource::Procedure { .. } | ReplySource::Future(_))
+        {
+            let value = match std::mem::replace(&mut last.source, ReplySource::Ready(Value::Null)) {
+                ReplySource::Procedure { command, stale_reads, procedure } => {
+                    let partitions =
+                        topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
+                    let (keyspace, topology, services) =
+                        (Keyspace::new(requests, partitions), &topology, &services);
+                    procedure
+                        .run(Context {
+                            command,
+                            keyspace,
+                            client,
+                            mode,
+                            stale_reads,
+                            topology,
+                            services,
+                        })
+                        .await
+                }
+                ReplySource::Future(reply) => reply.await,
+                _ => unreachable!("it was one of these above"),
+            };
+            // Its effects are there, so the reply is sent whatever the memory.
+            reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
+            last.source = ReplySource::Ready(value);
+        }
+        replies.into_iter().map(move |PendingReply { command, protocol, source }| {
+            let mut watched = Vec::new();
+            let encoded =
+                if let ReplySource::Encoded(bytes) = &source { Some(bytes.clone()) } else { None };
+            let value = source.finish(&mut results, &mut watched, mode, &topology);
+            FinishedReply { command, protocol, value, encoded, watched }
+        })
+    }
+}

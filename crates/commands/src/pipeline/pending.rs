@@ -1,0 +1,177 @@
+//! Where the replies of a pipeline come from, and how they are made of the results of operations.
+
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use flin_data::operation::Reply;
+use flin_groups::routing::requests::Topology;
+use flin_resp::commands::{self, Command};
+use flin_resp::{Protocol, Value};
+use futures::future::BoxFuture;
+
+use crate::Mode;
+use crate::errors;
+use crate::keyspace::{OperationError, all_writes};
+use crate::redis::{Merge, Procedure};
+use crate::reply::{Format, value};
+use crate::transaction::exec::StepReply;
+use crate::transaction::request::TransactionRequest;
+
+/// A reply that waits for its operations.
+pub(crate) struct PendingReply {
+    /// The command's position in the command table, for the counters.
+    pub(crate) command: Option<usize>,
+    pub(crate) protocol: Protocol,
+    pub(crate) source: ReplySource,
+}
+
+/// Where a reply comes from; operations are given by their numbers.
+pub(crate) enum ReplySource {
+    Ready(Value),
+    One {
+        command: &'static Command,
+        slot: u16,
+        operation: usize,
+        format: Format,
+    },
+    Merged {
+        command: &'static Command,
+        slot: Option<u16>,
+        operations: Range<usize>,
+        merge: Merge,
+    },
+    /// The versions of watched keys.
+    Watch {
+        command: &'static Command,
+        slot: u16,
+        keys: Vec<Bytes>,
+        operations: Range<usize>,
+    },
+    /// Reads that are executed one by one, or one atomic write.
+    Transaction {
+        command: &'static Command,
+        slot: u16,
+        operations: Range<usize>,
+        is_atomic: bool,
+        replies: Vec<StepReply>,
+    },
+    /// A transaction. Those of a pipeline run together, after its operations.
+    Atomic(TransactionRequest),
+    /// The reply to a transaction, as the node that has run it has encoded it.
+    Encoded(Bytes),
+    /// A command of the node. It is the last of its pipeline, like a procedure.
+    Future(BoxFuture<'static, Value>),
+    /// The last of its pipeline, because it begins after everything before it.
+    Procedure {
+        command: &'static Command,
+        stale_reads: bool,
+        procedure: Procedure,
+    },
+}
+
+/// A reply that can be sent.
+pub struct FinishedReply {
+    /// The position that its request was appended with.
+    pub command: Option<usize>,
+    /// The reply; null if another node has encoded it.
+    pub value: Value,
+    /// The versions of keys that the connection watches from now on.
+    pub watched: Vec<(Bytes, u64)>,
+    pub(super) protocol: Protocol,
+    pub(super) encoded: Option<Bytes>,
+}
+
+impl FinishedReply {
+    /// Whether it is an error.
+    pub fn is_error(&self) -> bool {
+        self.encoded.as_ref().map_or(self.value.is_error(), |bytes| bytes.starts_with(b"-"))
+    }
+
+    /// Appends it to `out`, in the protocol of its request.
+    pub fn encode(&self, out: &mut BytesMut) {
+        match &self.encoded {
+            Some(bytes) => out.extend_from_slice(bytes),
+            None => self.value.encode(self.protocol, out),
+        }
+    }
+}
+
+/// The result of each operation, by its number.
+pub(crate) struct Results(pub(crate) Vec<Option<Result<Reply, OperationError>>>);
+
+impl Results {
+    fn take(&mut self, operation: usize) -> Result<Reply, OperationError> {
+        self.0[operation].take().expect("every operation has one result, and one reply takes it")
+    }
+
+    fn take_all(&mut self, operations: Range<usize>) -> Vec<Result<Reply, OperationError>> {
+        operations.map(|operation| self.take(operation)).collect()
+    }
+}
+
+impl ReplySource {
+    /// The reply, once all operations have results; `watched` gets the versions of watched keys.
+    pub(crate) fn finish(
+        self,
+        results: &mut Results,
+        watched: &mut Vec<(Bytes, u64)>,
+        mode: Mode,
+        topology: &Topology,
+    ) -> Value {
+        match self {
+            ReplySource::Ready(value) => value,
+            ReplySource::Encoded(_) => Value::Null,
+            ReplySource::One { command, slot, operation, format } => {
+                match results.take(operation) {
+                    Ok(reply) => value(reply, format, command),
+                    Err(error) => errors::operation(&error, command, Some(slot), mode, topology),
+                }
+            }
+            ReplySource::Merged { command, slot, operations, merge } => {
+                let results = results.take_all(operations).into_iter().map(|result| match result {
+                    Ok(Reply::Refused(refusal)) => Err(refusal.into()),
+                    result => result,
+                });
+                let replies = match command.has(commands::Flag::Write) {
+                    true => all_writes(results.collect()),
+                    false => results.collect(),
+                };
+                match replies {
+                    Ok(replies) => merge(replies, command),
+                    Err(error) => errors::operation(&error, command, slot, mode, topology),
+                }
+            }
+            ReplySource::Watch { command, slot, keys, operations } => {
+                for (key, result) in keys.into_iter().zip(results.take_all(operations)) {
+                    match result {
+                        Ok(Reply::Int(version)) => watched.push((key, version as u64)),
+                        Ok(_) => return errors::constant("ERR a key has no version"),
+                        Err(error) => {
+                            return errors::operation(&error, command, Some(slot), mode, topology);
+                        }
+                    }
+                }
+                Value::OK
+            }
+            ReplySource::Transaction { command, slot, operations, is_atomic, replies } => {
+                let results =
+                    results.take_all(operations).into_iter().collect::<Result<Vec<_>, _>>();
+                match (results, is_atomic) {
+                    (Err(error), _) => {
+                        errors::operation(&error, command, Some(slot), mode, topology)
+                    }
+                    (Ok(found), false) => StepReply::collect(replies, found),
+                    (Ok(mut found), true) => match found.pop() {
+                        Some(Reply::Array(found)) => StepReply::collect(replies, found),
+                        Some(Reply::Refused(refusal)) => errors::refused(refusal, command),
+                        // A watched key has changed.
+                        _ => Value::NullArray,
+                    },
+                }
+            }
+            ReplySource::Procedure { .. } | ReplySource::Future(_) | ReplySource::Atomic(_) => {
+                errors::constant("ERR this command must be the last of its pipeline")
+            }
+        }
+    }
+}

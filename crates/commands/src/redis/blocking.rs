@@ -1,0 +1,399 @@
+//! Commands that wait until there is something to take or to read: BLPOP and its kin, XREAD, XREADGROUP, T.READ.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{
+    EntryId, Read, Refusal, Reply, StreamRead, WaitFor, WaiterId, WaiterRequest, WaiterStep,
+};
+use flin_groups::routing::requests::{RequestError, Requests, Route};
+use flin_resp::Value;
+use flin_resp::commands::Command;
+use futures::future::{FutureExt as _, join_all, try_join_all};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::time::{sleep, timeout};
+
+use crate::Mode;
+use crate::context::Context;
+use crate::errors;
+use crate::keyspace::{Deadline, Keyspace, OperationError};
+use crate::mixed_versions::has_transactions;
+use crate::operation::Operation;
+use crate::redis::list_move::ListMove;
+use crate::reply::{Format, value};
+use crate::transaction::atomic::{Atomic, Stop};
+
+/// How long other keys are waited for once one has something to read.
+const GRACE: Duration = Duration::from_millis(100);
+
+/// The pause before a leader is asked again that could not wait.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Stands for the last entry that a stream has when the command begins. No entry has a greater id.
+pub(crate) const LAST_ENTRY: EntryId = EntryId::MAX;
+
+/// A command that may wait.
+#[derive(Clone)]
+pub(crate) struct BlockingCommand {
+    /// Where it looks, in this order.
+    pub(crate) sources: Vec<Source>,
+    /// How long it waits; `None`: without a limit.
+    pub(crate) timeout: Option<Duration>,
+    /// How the reply of a source is written.
+    pub(crate) format: Format,
+    pub(crate) reply: BlockingReply,
+}
+
+/// A key that may have something.
+#[derive(Clone)]
+pub(crate) struct Source {
+    pub(crate) key: Bytes,
+    /// What has to be there.
+    pub(crate) awaited: WaitFor,
+    /// Takes or reads it.
+    pub(crate) operation: Operation,
+    /// Whether the operation has a reply although nothing new is there.
+    pub(crate) replies_always: bool,
+}
+
+/// What a blocking command returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BlockingReply {
+    /// What the first key had that had something.
+    First,
+    /// The name of that key, and what it had.
+    FirstWithKey,
+    /// The name of that key and the parts of what it had, in one array.
+    FirstFlat,
+    /// Every key that had something, each with what it had.
+    AllWithKeys,
+}
+
+/// A running command.
+struct Run<'a, R> {
+    keyspace: Keyspace<'a, R>,
+    context: &'a Context<'a, R>,
+    /// Whether it has found nothing at first, and waits.
+    is_blocked: bool,
+    /// Its place in the wait queues of its keys.
+    waiter: Option<WaiterId>,
+    /// The key that the reply is from.
+    served_by: Option<Bytes>,
+}
+
+impl Source {
+    /// The key as the client has named it.
+    fn name(&self) -> Value {
+        Value::Bulk(Database::split(&self.key).1)
+    }
+
+    fn is_something(&self, reply: &Reply) -> bool {
+        let is_nothing = match reply {
+            Reply::Nil => true,
+            Reply::Array(found) => found.is_empty(),
+            _ => false,
+        };
+        self.replies_always || !is_nothing
+    }
+}
+
+impl BlockingCommand {
+    pub(crate) fn check(&self) -> Result<(), Refusal> {
+        self.sources.iter().try_for_each(|source| source.operation.check())
+    }
+
+    /// The operation that does it without waiting, if it has a single key.
+    pub(crate) fn without_waiting(&self) -> Option<Operation> {
+        if let [source] = &self.sources[..] { Some(source.operation.clone()) } else { None }
+    }
+
+    /// The reply of a command with one key if `reply` is that of its operation, and nothing is waited for.
+    pub(crate) fn reply_at_once(&self, reply: Reply, command: &'static Command) -> Value {
+        match self.sources.first() {
+            Some(source) if source.is_something(&reply) => self.found(source, reply, command),
+            _ => self.nothing(),
+        }
+    }
+
+    /// Does it in a transaction, where nothing is waited for.
+    pub(crate) fn run_atomic(
+        &self,
+        atomic: &mut Atomic<'_, '_>,
+        command: &'static Command,
+    ) -> Result<Value, Stop> {
+        let mut found = Vec::new();
+        for source in &self.sources {
+            let reply = match ListMove::across_partitions(
+                &source.operation,
+                atomic.transaction.partitions(),
+            ) {
+                Some(list_move) => list_move.run(atomic.transaction)?,
+                None => atomic.execute(source.operation.clone())?,
+            };
+            if source.is_something(&reply) {
+                if self.reply != BlockingReply::AllWithKeys {
+                    return Ok(self.found(source, reply, command));
+                }
+                found.push((source.name(), value(reply, self.format, command)));
+            }
+        }
+        Ok(if found.is_empty() { self.nothing() } else { Value::Named(found) })
+    }
+
+    /// The reply if only `source` has something.
+    fn found(&self, source: &Source, reply: Reply, command: &'static Command) -> Value {
+        match (self.reply, value(reply, self.format, command)) {
+            (BlockingReply::First, value) | (_, value @ Value::Error(_)) => value,
+            (BlockingReply::AllWithKeys, value) => Value::Named(vec![(source.name(), value)]),
+            (BlockingReply::FirstFlat, Value::Array(mut parts)) => {
+                parts.insert(0, source.name());
+                Value::Array(parts)
+            }
+            (_, value) => Value::Array(vec![source.name(), value]),
+        }
+    }
+
+    /// The reply in a transaction if no source has something.
+    fn nothing(&self) -> Value {
+        if self.reply == BlockingReply::First { Value::Null } else { Value::NullArray }
+    }
+
+    pub(crate) async fn run<R: Requests>(mut self, context: &Context<'_, R>) -> Value {
+        let route = if context.mode == Mode::Redirect { Route::LOCAL } else { Route::LEADER };
+        let partitions = context.keyspace.partitions;
+        let needs_transaction =
+            |source: &Source| ListMove::across_partitions(&source.operation, partitions).is_some();
+        if self.sources.iter().any(needs_transaction) && !has_transactions(context.topology) {
+            return errors::CROSSSLOT;
+        }
+        let mut run = Run {
+            keyspace: Keyspace { route, ..context.keyspace },
+            context,
+            is_blocked: false,
+            waiter: None,
+            served_by: None,
+        };
+        let result = run.run(&mut self).await;
+        run.leave(&self.sources).await;
+        result.unwrap_or_else(|(key, error)| run.error(&key, &error))
+    }
+}
+
+/// An error with the key of the operation that failed.
+type KeyError = (Bytes, OperationError);
+
+impl<R: Requests> Run<'_, R> {
+    async fn run(&mut self, command: &mut BlockingCommand) -> Result<Value, KeyError> {
+        let deadline = Deadline::after(command.timeout);
+        self.resolve_last_entries(&mut command.sources).await?;
+        loop {
+            if let Some(reply) = self.try_all(command).await? {
+                return Ok(reply);
+            }
+            if deadline.has_passed() {
+                return Ok(Value::NullArray);
+            }
+            self.is_blocked = true;
+            self.waiter = self.waiter.or_else(|| self.new_waiter(&command.sources));
+            tokio::select! {
+                biased;
+                () = self.context.client.gone() => return Ok(Value::NullArray),
+                () = self.wait(&command.sources, deadline) => {}
+            }
+        }
+    }
+
+    /// A place behind all that wait already. Clients that only read need none.
+    fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
+        static SEQUENCE: AtomicU64 = AtomicU64::new(0);
+        let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
+        (takes && has_transactions(self.context.topology)).then(|| WaiterId {
+            since: self.context.services.clock.now(),
+            node: self.context.topology.node,
+            sequence: SEQUENCE.fetch_add(1, Ordering::Relaxed),
+        })
+    }
+
+    /// Leaves the wait queues. A leader that does not hear of it removes the waiter later.
+    async fn leave(&self, sources: &[Source]) {
+        let Some(id) = self.waiter else { return };
+        let mut requests = Vec::new();
+        for Source { key, awaited, .. } in sources {
+            let step = WaiterStep::Leave { has_taken: self.served_by.as_ref() == Some(key) };
+            let request = WaiterRequest { key: key.clone(), id, what: awaited.clone(), step };
+            requests.push(self.keyspace.read(key, Read::Waiter(Box::new(request))));
+        }
+        let _ = timeout(GRACE, join_all(requests)).await;
+    }
+
+    /// Returns when the sources are worth another try.
+    async fn wait(&self, sources: &[Source], deadline: Deadline) {
+        let awaited: Vec<_> =
+            sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
+        if self.keyspace.wait_as(self.waiter, awaited, deadline.next_slice()).await.is_err() {
+            sleep(RETRY_PAUSE.min(deadline.next_slice())).await;
+        }
+    }
+
+    /// Tries every source once.
+    async fn try_all(&mut self, command: &BlockingCommand) -> Result<Option<Value>, KeyError> {
+        if command.reply == BlockingReply::AllWithKeys {
+            return self.collect(command).await;
+        }
+        for source in &command.sources {
+            if let Some(reply) = self.try_source(source).await? {
+                self.served_by = Some(source.key.clone());
+                return Ok(Some(command.found(source, reply, self.context.command)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// What all sources have. One whose partition cannot be reached does not hold up the others.
+    async fn collect(&self, command: &BlockingCommand) -> Result<Option<Value>, KeyError> {
+        let sources = &command.sources;
+        let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
+        if takes && sources.len() > 1 {
+            // The reply has no room for an error beside what was taken, so nothing is taken before all can be reached.
+            try_join_all(sources.iter().map(|source| self.has_something(source))).await?;
+        }
+        let try_source =
+            |(position, source)| async move { (position, self.try_source(source).await) };
+        let mut replies: FuturesUnordered<_> = sources.iter().enumerate().map(try_source).collect();
+        let (mut found, mut unreachable) = (BTreeMap::new(), None);
+        loop {
+            // What was taken has to be delivered, however long that takes.
+            let next = match takes || found.is_empty() {
+                true => replies.next().await,
+                false => timeout(GRACE, replies.next()).await.unwrap_or_default(),
+            };
+            let Some((position, reply)) = next else { break };
+            match reply {
+                Ok(Some(reply)) => {
+                    let value = value(reply, command.format, self.context.command);
+                    let key = sources[position].name();
+                    found.insert(position, (key, value));
+                }
+                Ok(None) => {}
+                Err(error) if self.is_unreachable(&error.1) => unreachable = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        match unreachable {
+            Some(error) if found.is_empty() => Err(error),
+            _ if found.is_empty() => Ok(None),
+            _ => Ok(Some(Value::Named(found.into_values().collect()))),
+        }
+    }
+
+    /// Takes or reads what a source has now; `None` if it has nothing.
+    async fn try_source(&self, source: &Source) -> Result<Option<Reply>, KeyError> {
+        // An operation that finds nothing to take would be an entry in the log for nothing.
+        if matches!(source.operation, Operation::Write(_))
+            && !self.has_something(source).await?
+            && !source.replies_always
+        {
+            return Ok(None);
+        }
+        // Looking takes seconds during a failover. What is taken for a client that has left meanwhile would be lost.
+        if self.is_blocked && self.context.client.gone().now_or_never().is_some() {
+            return Ok(None);
+        }
+        let error = match self.execute(source).await {
+            // It has nothing if another client was faster.
+            Ok(reply) => return Ok(Some(reply).filter(|reply| source.is_something(reply))),
+            Err(error) => error,
+        };
+        // If the source of a move has a value, the refusal is about the destination.
+        let is_refused_move = matches!(error, OperationError::Refused(_))
+            && matches!(&source.operation, Operation::Write(write) if write.keys().len() > 1);
+        if !self.outlasts(source, &error) || (is_refused_move && self.has_something(source).await?)
+        {
+            return Err((source.key.clone(), error));
+        }
+        if matches!(error, OperationError::Failed { .. }) {
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok(None)
+    }
+
+    async fn execute(&self, source: &Source) -> Result<Reply, OperationError> {
+        if let Some(list_move) =
+            ListMove::across_partitions(&source.operation, self.keyspace.partitions)
+        {
+            let transactions = &self.context.services.transactions;
+            let moved = transactions
+                .run(list_move.keys(), move |transaction, _| Ok(list_move.run(transaction)?));
+            let reply =
+                moved.await.map_err(|error| OperationError::Failed { error, is_write: true })?;
+            return Ok(reply.accepted()?);
+        }
+        match source.operation.clone() {
+            Operation::Write(write) => self.keyspace.write(&source.key, write).await,
+            Operation::Read(read) => self.keyspace.read(&source.key, read).await,
+        }
+    }
+
+    async fn has_something(&self, source: &Source) -> Result<bool, KeyError> {
+        let (key, what) = (source.key.clone(), source.awaited.clone());
+        match self.keyspace.read(&source.key, Read::Await { key, what, ms: 0 }).await {
+            Ok(reply) => Ok(reply == Reply::Int(0)),
+            Err(error) if self.outlasts(source, &error) => Ok(false),
+            Err(error) => Err((source.key.clone(), error)),
+        }
+    }
+
+    /// Whether the client goes on waiting after an error: nothing was taken, and the cause may pass.
+    fn outlasts(&self, source: &Source, error: &OperationError) -> bool {
+        self.is_blocked
+            && match error {
+                OperationError::Refused(Refusal::WrongType) => {
+                    source.awaited.outlasts_other_types()
+                }
+                OperationError::Failed {
+                    error: RequestError::TryLater(_) | RequestError::NotLeader { leader: None },
+                    ..
+                } => self.context.mode == Mode::Proxy,
+                _ => false,
+            }
+    }
+
+    /// Replaces [`LAST_ENTRY`] by the id of the last entry now.
+    async fn resolve_last_entries(&self, sources: &mut [Source]) -> Result<(), KeyError> {
+        for source in sources {
+            if let WaitFor::Entry { after } = &mut source.awaited
+                && *after == LAST_ENTRY
+                && let Operation::Read(Read::Stream {
+                    read: StreamRead::After { id, .. } | StreamRead::Batches { id, .. },
+                    ..
+                }) = &mut source.operation
+            {
+                let read = Read::Stream { key: source.key.clone(), read: StreamRead::Last };
+                let last = self.keyspace.read(&source.key, read).await;
+                if let Reply::Bytes(last) = last.map_err(|error| (source.key.clone(), error))? {
+                    *id = EntryId::parse(&last, 0).unwrap_or_default();
+                    *after = *id;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the partition could not be reached, so that other keys may still have something.
+    fn is_unreachable(&self, error: &OperationError) -> bool {
+        let is_request_wrong = matches!(
+            error,
+            OperationError::Refused(_)
+                | OperationError::Failed { error: RequestError::Refused(_), .. }
+        );
+        self.context.mode == Mode::Proxy && !is_request_wrong
+    }
+
+    fn error(&self, key: &[u8], error: &OperationError) -> Value {
+        let Context { command, mode, topology, .. } = self.context;
+        errors::operation(error, command, Some(flin_data::slot::slot_of(key)), *mode, topology)
+    }
+}

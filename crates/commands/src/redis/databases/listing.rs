@@ -1,0 +1,164 @@
+//! SCAN, KEYS and RANDOMKEY: walks over the keys of all partitions in the order of their hashes.
+//!
+//! A cursor needs no memory on any node and survives concurrent writes and changes of leadership. Keys that the user does not
+//! see are left out.
+
+use flin_acl::User;
+use flin_data::keys::HASH_BITS;
+use flin_data::operation::{KeyPage, REPLY_BYTES_MAX, Refusal, SCAN_COUNT_MAX};
+use flin_data::slot::PARTITIONS_MAX;
+use flin_resp::Value;
+use flin_storage::ids::PartitionId;
+use futures::future::try_join_all;
+use rand::seq::{IndexedRandom, SliceRandom};
+
+use super::partitions::{Filter, Partitions};
+use crate::reply::scan_page;
+
+/// A cursor is a partition and so many upper bits of a hash. It fits into a double, in which some clients keep it.
+const POSITION_BITS: u32 = f64::MANTISSA_DIGITS - PARTITIONS_MAX.ilog2();
+const DROPPED_BITS: u32 = HASH_BITS - POSITION_BITS;
+
+/// The most partitions that are read at once; their number doubles while few keys are found.
+const WIDTH_MAX: usize = 8;
+/// A call of SCAN returns after so many partitions, even without keys.
+const VISITS_MAX: usize = 64;
+/// Among how many neighbours a random key is chosen.
+const CANDIDATES: u32 = 32;
+
+/// The keys that a filter selects and a user sees.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) filter: &'a Filter,
+    pub(super) user: Option<&'a User>,
+}
+
+impl Wanted<'_> {
+    async fn page<P: Partitions>(
+        self,
+        partitions: &P,
+        partition: PartitionId,
+        position: u64,
+        count: u32,
+    ) -> Result<KeyPage, P::Error> {
+        let mut page = partitions.page(partition, self.filter, position, count).await?;
+        page.keys.retain(|key| self.user.is_some_and(|user| user.sees_key(key)));
+        Ok(page)
+    }
+}
+
+fn encode_cursor(partition: PartitionId, position: u64) -> u64 {
+    u64::from(partition.0) << POSITION_BITS | position >> DROPPED_BITS
+}
+
+/// One page and the cursor of the next, in a cluster of `total` partitions.
+pub(super) async fn scan<P: Partitions>(
+    partitions: &P,
+    total: u16,
+    wanted: Wanted<'_>,
+    cursor: u64,
+    count: u32,
+) -> Result<Value, P::Error> {
+    let first = match u16::try_from(cursor >> POSITION_BITS) {
+        Ok(first) if first < total => PartitionId(first),
+        _ => return Ok(scan_page(0, Vec::new())),
+    };
+    let mut ahead = partitions.included();
+    if cursor > 0 {
+        // A partition that a walk has begun is finished even if its leadership has moved since.
+        ahead.retain(|partition| *partition > first);
+        ahead.insert(0, first);
+    }
+    let mut position = (cursor % (1 << POSITION_BITS)) << DROPPED_BITS;
+    let (mut keys, mut visited) = (Vec::new(), 0);
+    while visited < ahead.len().min(VISITS_MAX) && keys.len() < count as usize {
+        let (missing, width) = (count - keys.len() as u32, (visited + 1).min(WIDTH_MAX));
+        let batch = ahead[visited..].iter().take(width);
+        let pages: Vec<_> = batch
+            .map(|partition| advance(partitions, *partition, wanted, position, missing))
+            .collect();
+        for page in try_join_all(pages).await? {
+            keys.extend(page.keys);
+            if let Some(next) = page.next {
+                return Ok(scan_page(encode_cursor(ahead[visited], next), keys));
+            }
+            visited += 1;
+            if keys.len() >= count as usize {
+                break;
+            }
+        }
+        position = 0;
+    }
+    Ok(scan_page(ahead.get(visited).map_or(0, |next| encode_cursor(*next, 0)), keys))
+}
+
+/// A page that is long enough for the next one to have another cursor.
+async fn advance<P: Partitions>(
+    partitions: &P,
+    partition: PartitionId,
+    wanted: Wanted<'_>,
+    position: u64,
+    count: u32,
+) -> Result<KeyPage, P::Error> {
+    let (mut keys, mut next) = (Vec::new(), Some(position));
+    while let Some(from) = next.filter(|next| next >> DROPPED_BITS == position >> DROPPED_BITS) {
+        let page = wanted.page(partitions, partition, from, count).await?;
+        keys.extend(page.keys);
+        next = page.next;
+    }
+    Ok(KeyPage { keys, next })
+}
+
+/// All wanted keys.
+pub(super) async fn keys<P: Partitions>(
+    partitions: &P,
+    wanted: Wanted<'_>,
+) -> Result<Value, P::Error> {
+    let (mut keys, mut bytes) = (Vec::new(), 0);
+    for partition in partitions.included() {
+        let mut next = Some(0);
+        while let Some(position) = next {
+            let page = wanted.page(partitions, partition, position, SCAN_COUNT_MAX).await?;
+            bytes += page.keys.iter().map(|key| size_of::<Value>() + key.len()).sum::<usize>();
+            if bytes > REPLY_BYTES_MAX {
+                return Ok(Value::error(Refusal::ReplyTooLarge.error_for("keys")));
+            }
+            keys.extend(page.keys.into_iter().map(Value::Bulk));
+            next = page.next;
+        }
+    }
+    Ok(Value::Array(keys))
+}
+
+/// A key behind a random position of a random partition that has some.
+pub(super) async fn random_key<P: Partitions>(
+    partitions: &P,
+    wanted: Wanted<'_>,
+) -> Result<Value, P::Error> {
+    let mut included = partitions.included();
+    included.shuffle(&mut rand::rng());
+    for partition in included {
+        for start in [rand::random_range(0..1 << HASH_BITS), 0] {
+            let (mut next, mut count) = (Some(start), CANDIDATES);
+            while let Some(position) = next {
+                let page = wanted.page(partitions, partition, position, count).await?;
+                if let Some(key) = page.keys.choose(&mut rand::rng()) {
+                    return Ok(Value::Bulk(key.clone()));
+                }
+                // A user who sees few of the keys would need very many small pages.
+                (next, count) = (page.next, (2 * count).min(SCAN_COUNT_MAX));
+            }
+        }
+    }
+    Ok(Value::Null)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_greatest_cursor_is_exact_as_a_double() {
+        assert!(encode_cursor(PartitionId(PARTITIONS_MAX - 1), (1 << HASH_BITS) - 1) < 1 << 53);
+    }
+}

@@ -1,0 +1,55 @@
+//! HEXPIRE and its kin: the expiries of the fields of a hash.
+
+use bytes::Bytes;
+use flin_data::operation::{ExpireCondition, ExpireTime, MembersWrite, Reply};
+use flin_resp::Value;
+use flin_resp::commands::Command;
+
+use super::arguments::{integer, milliseconds};
+use crate::errors;
+use crate::reply::plain;
+
+/// `time [NX|XX|GT|LT] FIELDS count field ...`
+pub(super) fn expire(name: &str, arguments: &[Bytes]) -> Result<MembersWrite, Value> {
+    let ms = milliseconds(&arguments[0], !name.starts_with("hp"), name)?;
+    if ms < 0 {
+        return Err(errors::constant("ERR invalid expire time, must be >= 0"));
+    }
+    let at = if name.ends_with("at") { ExpireTime::At(ms) } else { ExpireTime::In(ms) };
+    let condition = match arguments[1].to_ascii_lowercase().as_slice() {
+        b"nx" => ExpireCondition::Nx,
+        b"xx" => ExpireCondition::Xx,
+        b"gt" => ExpireCondition::Gt,
+        b"lt" => ExpireCondition::Lt,
+        _ => ExpireCondition::Always,
+    };
+    let used = if condition == ExpireCondition::Always { 1 } else { 2 };
+    Ok(MembersWrite::Expire { members: fields(&arguments[used..])?, at, condition })
+}
+
+/// `FIELDS count field ...`
+pub(super) fn fields(arguments: &[Bytes]) -> Result<Vec<Bytes>, Value> {
+    Err(errors::constant(match arguments {
+        [word, count, fields @ ..] if word.eq_ignore_ascii_case(b"fields") => {
+            match integer(count) {
+                Ok(count @ 1..) if usize::try_from(count) == Ok(fields.len()) => {
+                    return Ok(fields.to_vec());
+                }
+                Ok(1..) => "ERR The `numfields` parameter must match the number of arguments",
+                _ => "ERR Parameter `numFields` should be greater than 0",
+            }
+        }
+        _ => "ERR Mandatory argument FIELDS is missing or not at the right position",
+    }))
+}
+
+/// Milliseconds as seconds. Unlike TTL, Redis rounds these up.
+pub(super) fn seconds(reply: Reply, command: &'static Command) -> Value {
+    match reply {
+        Reply::Array(times) => {
+            Value::Array(times.into_iter().map(|ms| seconds(ms, command)).collect())
+        }
+        Reply::Int(ms @ 0..) => Value::Integer(ms.saturating_add(999) / 1_000),
+        reply => plain(reply, command),
+    }
+}

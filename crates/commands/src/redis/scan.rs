@@ -1,0 +1,42 @@
+//! The arguments that SCAN shares with the scans of collections.
+
+use bytes::Bytes;
+use flin_resp::Value;
+
+use super::arguments::{Options, integer};
+use crate::errors::{self, SYNTAX};
+
+/// The default of COUNT, as in Redis.
+pub(super) const SCAN_COUNT: u32 = 10;
+
+/// The options that SCAN, HSCAN and SSCAN share.
+pub(super) struct ScanOptions {
+    pub(super) count: u32,
+    pub(super) pattern: Option<Bytes>,
+}
+
+impl ScanOptions {
+    /// `MATCH pattern` or `COUNT count`
+    pub(super) fn option(&mut self, name: &str, options: &mut Options<'_>) -> Result<(), Value> {
+        match name {
+            // `MATCH *` matches everything: without a pattern nothing is compared.
+            "MATCH" => {
+                self.pattern = Some(options.value()?.clone()).filter(|pattern| pattern != "*")
+            }
+            "COUNT" => {
+                let count = integer(options.value()?)?;
+                if count < 1 {
+                    return Err(SYNTAX);
+                }
+                self.count = u32::try_from(count).unwrap_or(u32::MAX);
+            }
+            _ => return Err(SYNTAX),
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn parse_cursor(digits: &Bytes) -> Result<u64, Value> {
+    let cursor = std::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
+    cursor.ok_or(errors::constant("ERR invalid cursor"))
+}

@@ -1,0 +1,145 @@
+//! The scripts of the cluster, and a node's cache of them.
+//!
+//! A digest always means the same script, so a cache can only be wrong about whether it still exists. That is harmless for a
+//! moment, and saves a read for each call.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+
+use flin_groups::clock::Clock;
+use flin_resp::Value;
+use flin_script::{Digest, Script};
+
+use super::lock;
+use super::system_key::SystemKey;
+use crate::transaction::atomic::{Atomic, Stop};
+
+/// A hash of all scripts, by digest.
+const SOURCES: SystemKey = SystemKey("{scripts}sources");
+/// A list of the digests of [`Retention::Evictable`] scripts, the oldest first.
+const EVICTABLE: SystemKey = SystemKey("{scripts}evictable");
+/// The sum of their lengths.
+const EVICTABLE_BYTES: SystemKey = SystemKey("{scripts}evictable-bytes");
+
+/// As many as Redis 7.4 keeps.
+const EVICTABLE_MAX: i64 = 500;
+const EVICTABLE_BYTES_MAX: i64 = 32 << 20;
+
+const CACHE_MS: u64 = 1_000;
+const CACHE_BYTES_MAX: usize = 16 << 20;
+
+/// How long a script is stored.
+#[derive(Clone, Copy)]
+pub(super) enum Retention {
+    UntilFlush,
+    /// Until newer ones need its room: some programs make a new script for each `EVAL`.
+    Evictable,
+}
+
+/// The stored script with `digest`.
+pub(super) fn find(atomic: &mut Atomic<'_, '_>, digest: Digest) -> Result<Option<Script>, Stop> {
+    let (scripting, now_ms) = (&atomic.services.scripting, atomic.services.clock.monotonic_ms());
+    let cache = (!SOURCES.is_used(atomic)).then_some(&scripting.scripts);
+    if let Some(script) = cache.and_then(|cache| cache.get(digest, now_ms)) {
+        return Ok(Some(script));
+    }
+    let Value::Bulk(source) = SOURCES.read(atomic, "hget", &[digest.as_str().as_bytes()])? else {
+        return Ok(None);
+    };
+    let script = flin_script::compile_script(&source)?;
+    if let Some(cache) = cache {
+        // An executor may have got the reply some time ago, but not before the request came.
+        cache.insert(script.clone(), atomic.submission.received_us / 1_000);
+    }
+    Ok(Some(script))
+}
+
+/// Whether the script with `digest` is stored, whatever the cache says.
+pub(super) fn contains(atomic: &mut Atomic<'_, '_>, digest: Digest) -> Result<bool, Stop> {
+    Ok(integer(&SOURCES.call(atomic, "hexists", &[digest.as_str().as_bytes()])?) == 1)
+}
+
+pub(super) fn insert(
+    atomic: &mut Atomic<'_, '_>,
+    script: &Script,
+    retention: Retention,
+) -> Result<(), Stop> {
+    let (digest, len) = (script.digest.as_str().as_bytes(), script.source.len() as i64);
+    let is_new = integer(&SOURCES.call(atomic, "hsetnx", &[digest, &script.source])?) == 1;
+    match (retention, is_new) {
+        (Retention::Evictable, true) => {
+            let mut count = integer(&EVICTABLE.call(atomic, "rpush", &[digest])?);
+            let mut bytes = add_evictable_bytes(atomic, len)?;
+            while (count > EVICTABLE_MAX || bytes > EVICTABLE_BYTES_MAX)
+                && let Value::Bulk(oldest) = EVICTABLE.call(atomic, "lpop", &[])?
+            {
+                let freed = integer(&SOURCES.call(atomic, "hstrlen", &[&oldest])?);
+                SOURCES.call(atomic, "hdel", &[&oldest])?;
+                (count, bytes) = (count - 1, add_evictable_bytes(atomic, -freed)?);
+            }
+        }
+        (Retention::UntilFlush, false)
+            if integer(&EVICTABLE.call(atomic, "lrem", &[b"1", digest])?) == 1 =>
+        {
+            add_evictable_bytes(atomic, -len)?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+pub(super) fn flush(atomic: &mut Atomic<'_, '_>) -> Result<(), Stop> {
+    for key in [SOURCES, EVICTABLE, EVICTABLE_BYTES] {
+        key.call(atomic, "del", &[])?;
+    }
+    let services = atomic.services.clone();
+    atomic.after_commit(move || {
+        let flushed_ms = Some(services.clock.monotonic_ms());
+        *lock(&services.scripting.scripts.0) = Entries { flushed_ms, ..Entries::default() };
+    });
+    Ok(())
+}
+
+fn add_evictable_bytes(atomic: &mut Atomic<'_, '_>, bytes: i64) -> Result<i64, Stop> {
+    Ok(integer(&EVICTABLE_BYTES.call(atomic, "incrby", &[bytes.to_string().as_bytes()])?))
+}
+
+fn integer(reply: &Value) -> i64 {
+    if let Value::Integer(number) = reply { *number } else { 0 }
+}
+
+/// Scripts that were stored at most [`CACHE_MS`] ago.
+#[derive(Default)]
+pub(super) struct Cache(Mutex<Entries>);
+
+#[derive(Default)]
+struct Entries {
+    /// Each with the time at which it was read.
+    scripts: HashMap<Digest, (Script, u64)>,
+    bytes: usize,
+    /// When a client of this node last flushed the scripts.
+    flushed_ms: Option<u64>,
+}
+
+impl Cache {
+    pub(super) fn was_just_flushed(&self, clock: &dyn Clock) -> bool {
+        lock(&self.0).flushed_ms.is_some_and(|at_ms| clock.monotonic_ms() <= at_ms + CACHE_MS)
+    }
+
+    fn get(&self, digest: Digest, now_ms: u64) -> Option<Script> {
+        let entries = lock(&self.0);
+        let (script, read_ms) = entries.scripts.get(&digest)?;
+        (now_ms < read_ms + CACHE_MS).then(|| script.clone())
+    }
+
+    fn insert(&self, script: Script, read_ms: u64) {
+        let mut entries = lock(&self.0);
+        let bytes = size_of::<(Digest, Script, u64)>() + script.source.len();
+        if entries.bytes > CACHE_BYTES_MAX {
+            *entries = Entries { flushed_ms: entries.flushed_ms, ..Entries::default() };
+        }
+        if entries.scripts.insert(script.digest, (script, read_ms)).is_none() {
+            entries.bytes += bytes;
+        }
+    }
+}

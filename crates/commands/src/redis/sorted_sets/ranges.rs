@@ -1,0 +1,140 @@
+//! ZRANGE, its older forms, and ranges as arguments.
+
+use bytes::Bytes;
+use flin_data::operation::Boundary::{self, After, Before};
+use flin_data::operation::{Score, SortedRange, SortedSetRead, scored_members};
+use flin_resp::Value;
+use flin_storage::merge::Direction;
+
+use super::access::read;
+use super::formats;
+use super::scores::lenient_score;
+use crate::errors::{self, SYNTAX};
+use crate::redis::arguments::{Options, integer};
+use crate::redis::{Plan, atomic};
+
+const LIMIT_BY_RANK: Value = errors::constant(
+    "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
+);
+const SCORES_BY_LEX: Value =
+    errors::constant("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
+
+/// What the ends of a range are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum By {
+    Rank,
+    Score,
+    Lex,
+}
+
+/// The options that the name of an older command implies.
+type Implied = Option<(By, Direction)>;
+
+/// [`Before`] or [`After`].
+type Side<T> = fn(T) -> Boundary<T>;
+
+impl By {
+    pub(super) fn range(self, min: &Bytes, max: &Bytes) -> Result<SortedRange, Value> {
+        Ok(match self {
+            By::Rank => SortedRange::Rank(integer(min)?, integer(max)?),
+            By::Score => SortedRange::Score(
+                score_boundary(min, Before, After)?,
+                score_boundary(max, After, Before)?,
+            ),
+            By::Lex => SortedRange::Lex(
+                lex_boundary(min, Before, After)?,
+                lex_boundary(max, After, Before)?,
+            ),
+        })
+    }
+
+    fn directed_range(
+        self,
+        start: &Bytes,
+        stop: &Bytes,
+        direction: Direction,
+    ) -> Result<SortedRange, Value> {
+        if direction == Direction::Ascending {
+            return self.range(start, stop);
+        }
+        Ok(match self.range(stop, start)? {
+            SortedRange::Rank(stop, start) => SortedRange::Rank(-1 - stop, -1 - start),
+            range => range,
+        })
+    }
+}
+
+pub(super) fn reply(key: &Bytes, arguments: &[Bytes], implied: Implied) -> Result<Plan, Value> {
+    let (range, with_scores) = parse(arguments, implied, true)?;
+    Ok(read(key, range, if with_scores { formats::with_scores } else { formats::members }))
+}
+
+pub(super) fn store(
+    destination: &Bytes,
+    source: &Bytes,
+    arguments: &[Bytes],
+) -> Result<Plan, Value> {
+    let (range, _) = parse(arguments, None, false)?;
+    let (destination, source) = (destination.clone(), source.clone());
+    Ok(atomic(move |atomic| {
+        let members = scored_members(atomic.read_sorted_set(&source, range.clone())?);
+        atomic.store_sorted_set(&destination, members)
+    }))
+}
+
+/// `start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`: the read, and whether scores are wanted.
+fn parse(
+    arguments: &[Bytes],
+    implied: Implied,
+    allows_scores: bool,
+) -> Result<(SortedSetRead, bool), Value> {
+    let (mut by, mut direction) = implied.unzip();
+    let (mut offset, mut limit, mut with_scores) = (0, -1, false);
+    let mut options = Options::new(&arguments[2..]);
+    while let Some(name) = options.name() {
+        match name.as_str() {
+            "BYSCORE" if by.is_none() => by = Some(By::Score),
+            "BYLEX" if by.is_none() => by = Some(By::Lex),
+            "REV" if direction.is_none() => direction = Some(Direction::Descending),
+            "WITHSCORES" if allows_scores => with_scores = true,
+            "LIMIT" => {
+                let values = (options.value()?, options.value()?);
+                (offset, limit) = (integer(values.0)?, integer(values.1)?);
+            }
+            _ => return Err(SYNTAX),
+        }
+    }
+    let (by, direction) = (by.unwrap_or(By::Rank), direction.unwrap_or(Direction::Ascending));
+    match by {
+        By::Rank if limit != -1 => return Err(LIMIT_BY_RANK),
+        By::Rank => offset = 0,
+        By::Lex if with_scores => return Err(SCORES_BY_LEX),
+        By::Lex | By::Score => {}
+    }
+    let range = by.directed_range(&arguments[0], &arguments[1], direction)?;
+    let [offset, limit] = [offset, limit].map(|number| u64::try_from(number).unwrap_or(u64::MAX));
+    Ok((SortedSetRead::Range { range, direction, offset, limit }, with_scores))
+}
+
+fn score_boundary(
+    text: &[u8],
+    included: Side<Score>,
+    excluded: Side<Score>,
+) -> Result<Boundary<Score>, Value> {
+    let (side, number) = text.strip_prefix(b"(").map_or((included, text), |rest| (excluded, rest));
+    lenient_score(number).map(side).ok_or(errors::constant("ERR min or max is not a float"))
+}
+
+fn lex_boundary(
+    text: &Bytes,
+    included: Side<Bytes>,
+    excluded: Side<Bytes>,
+) -> Result<Boundary<Bytes>, Value> {
+    match text[..] {
+        [b'-'] => Ok(Boundary::Start),
+        [b'+'] => Ok(Boundary::End),
+        [b'[', ..] => Ok(included(text.slice(1..))),
+        [b'(', ..] => Ok(excluded(text.slice(1..))),
+        _ => Err(errors::constant("ERR min or max not valid string range item")),
+    }
+}

@@ -1,0 +1,153 @@
+//! How the reply to an operation is written in RESP.
+
+use bytes::Bytes;
+use flin_data::operation::{Kind, Reply};
+use flin_resp::Value;
+use flin_resp::commands::Command;
+
+use crate::errors;
+
+/// Turns the reply to an operation, which was not refused, into the reply of the command.
+pub(crate) type Format = fn(Reply, &'static Command) -> Value;
+
+/// The reply to an operation as `format` writes it, or the error if it was refused.
+pub(crate) fn value(reply: Reply, format: Format, command: &'static Command) -> Value {
+    match reply {
+        Reply::Refused(refusal) => errors::refused(refusal, command),
+        reply => format(reply, command),
+    }
+}
+
+/// As it is.
+pub(crate) fn plain(reply: Reply, command: &'static Command) -> Value {
+    match reply {
+        Reply::Ok => Value::OK,
+        Reply::Nil => Value::Null,
+        Reply::Int(number) => Value::Integer(number),
+        Reply::Bytes(bytes) => Value::Bulk(bytes),
+        Reply::Array(replies) => Value::Array(values(replies, command)),
+        Reply::Type(kind) => Value::Simple(kind.map_or("none", Kind::as_str).into()),
+        Reply::Keys(page) => Value::Array(page.keys.into_iter().map(Value::Bulk).collect()),
+        Reply::Pairs(page) => {
+            let pair = |(key, value)| [Value::Bulk(key), Value::Bulk(value)];
+            Value::Array(page.pairs.into_iter().flat_map(pair).collect())
+        }
+        Reply::Refused(refusal) => errors::refused(refusal, command),
+    }
+}
+
+/// 1 if it was done, else 0.
+pub(crate) fn one_or_zero(reply: Reply, _: &'static Command) -> Value {
+    Value::Integer(i64::from(reply == Reply::Ok))
+}
+
+/// OK if it was done, else null, whatever value prevented it.
+pub(crate) fn ok_or_null(reply: Reply, _: &'static Command) -> Value {
+    if reply == Reply::Ok { Value::OK } else { Value::Null }
+}
+
+/// OK in place of a number.
+pub(crate) fn ok(reply: Reply, command: &'static Command) -> Value {
+    match reply {
+        Reply::Int(_) => Value::OK,
+        reply => plain(reply, command),
+    }
+}
+
+/// The first of several; null if there is none.
+pub(crate) fn first(reply: Reply, command: &'static Command) -> Value {
+    match reply {
+        Reply::Array(replies) => {
+            replies.into_iter().next().map_or(Value::Null, |first| plain(first, command))
+        }
+        reply => plain(reply, command),
+    }
+}
+
+/// The same, but a null array if there is no key.
+pub(crate) fn first_or_null_array(reply: Reply, command: &'static Command) -> Value {
+    if reply == Reply::Nil { Value::NullArray } else { first(reply, command) }
+}
+
+/// An array; a null array if there is no key.
+pub(crate) fn array_or_null_array(reply: Reply, command: &'static Command) -> Value {
+    if reply == Reply::Nil { Value::NullArray } else { plain(reply, command) }
+}
+
+/// An array in which a missing array at the end of any level is a null array, as in entries that were deleted.
+pub(crate) fn entries(reply: Reply, command: &'static Command) -> Value {
+    let Reply::Array(mut replies) = reply else { return plain(reply, command) };
+    let last = replies.pop().map(|last| match last {
+        Reply::Nil => Value::NullArray,
+        last => entries(last, command),
+    });
+    Value::Array(replies.into_iter().map(|reply| entries(reply, command)).chain(last).collect())
+}
+
+/// Elements without an order.
+pub(crate) fn set(reply: Reply, command: &'static Command) -> Value {
+    match reply {
+        Reply::Array(replies) => Value::Set(values(replies, command)),
+        reply => plain(reply, command),
+    }
+}
+
+/// Names and values in turn, as a map.
+pub(crate) fn map(reply: Reply, command: &'static Command) -> Value {
+    match reply {
+        Reply::Array(replies) => Value::Map(in_pairs(values(replies, command))),
+        reply => plain(reply, command),
+    }
+}
+
+/// Names and values in turn, as pairs in their order.
+pub(crate) fn pairs(reply: Reply, command: &'static Command) -> Value {
+    match reply {
+        Reply::Array(replies) => Value::Pairs(in_pairs(values(replies, command))),
+        reply => plain(reply, command),
+    }
+}
+
+/// The values of fields with these `names`.
+pub(crate) fn fields(reply: Reply, names: &[&'static str], command: &'static Command) -> Value {
+    match reply {
+        Reply::Array(replies) => {
+            let names = names.iter().map(|name| Value::text(name));
+            Value::Map(names.zip(values(replies, command)).collect())
+        }
+        reply => plain(reply, command),
+    }
+}
+
+/// Rows, each with the values of fields with these `names`.
+pub(crate) fn table(reply: Reply, names: &[&'static str], command: &'static Command) -> Value {
+    match reply {
+        Reply::Array(rows) => {
+            Value::Array(rows.into_iter().map(|row| fields(row, names, command)).collect())
+        }
+        reply => plain(reply, command),
+    }
+}
+
+/// A cursor and the elements that it has passed.
+pub(crate) fn page(reply: Reply, command: &'static Command) -> Value {
+    match reply {
+        Reply::Keys(page) => scan_page(page.next.unwrap_or(0), page.keys),
+        reply => plain(reply, command),
+    }
+}
+
+/// The reply of SCAN and its kin.
+pub(crate) fn scan_page(cursor: u64, elements: Vec<Bytes>) -> Value {
+    let elements = elements.into_iter().map(Value::Bulk).collect();
+    Value::Array(vec![Value::bulk(cursor.to_string()), Value::Array(elements)])
+}
+
+fn values(replies: Vec<Reply>, command: &'static Command) -> Vec<Value> {
+    replies.into_iter().map(|reply| plain(reply, command)).collect()
+}
+
+fn in_pairs(values: Vec<Value>) -> Vec<(Value, Value)> {
+    let mut values = values.into_iter();
+    std::iter::from_fn(|| Some((values.next()?, values.next()?))).collect()
+}

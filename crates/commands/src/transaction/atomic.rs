@@ -1,0 +1,191 @@
+//! What a command works with in a transaction.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::transaction::{Abort, Transaction};
+use flin_resp::Value;
+use flin_resp::commands::{Command, Flag};
+
+use super::optimistic::{Interrupt, Scheduling};
+use super::request::{Call, Origin, Submission};
+use crate::operation::Operation;
+use crate::{Services, errors};
+
+/// What a command does in a transaction. It may run several times, so all other effects belong in [`Atomic::after_commit`].
+pub(crate) type Body = Box<dyn Fn(&mut Atomic<'_, '_>) -> Result<Value, Stop> + Send>;
+
+/// The most bytes of lines for monitors that wait for the commit of one request.
+const MONITORED_BYTES_MAX: usize = 256 << 10;
+
+pub(super) type Effect = Box<dyn FnOnce() + Send>;
+
+/// What a [`Body`] works with.
+pub(crate) struct Atomic<'a, 't> {
+    pub(crate) transaction: &'a mut Transaction<'t>,
+    pub(crate) services: &'a Arc<Services>,
+    pub(crate) submission: &'a Submission,
+    /// The selected database. The keys among a command's arguments are already those in it, except for scripts.
+    pub(crate) database: Database,
+    pub(crate) scheduling: Scheduling,
+    /// Whether the running commands are steps of another one, which gives their keyspace events other names.
+    pub(crate) renames_events: bool,
+    effects: Vec<Effect>,
+    monitored_bytes: usize,
+}
+
+/// Why a [`Body`] ends early.
+#[derive(Debug)]
+pub(crate) enum Stop {
+    /// With this reply. What it has written stays.
+    Reply(Value),
+    /// The same, with the error for a refused operation.
+    Refused(Refusal),
+    /// With this reply to the whole request, of which nothing takes effect.
+    Rollback(Value),
+    /// It was forwarded, and has to run on the node of its client.
+    HandBack,
+    Interrupted(Interrupt),
+}
+
+impl From<Value> for Stop {
+    fn from(reply: Value) -> Self {
+        Stop::Reply(reply)
+    }
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Stop::Refused(refusal)
+    }
+}
+
+impl From<Abort> for Stop {
+    fn from(abort: Abort) -> Self {
+        Stop::Interrupted(abort.into())
+    }
+}
+
+impl Stop {
+    /// The reply of `command`, unless more than that command ends.
+    pub(crate) fn into_reply(self, command: &Command) -> Result<Value, Stop> {
+        match self {
+            Stop::Reply(reply) => Ok(reply),
+            Stop::Refused(refusal) => Ok(errors::refused(refusal, command)),
+            stop => Err(stop),
+        }
+    }
+}
+
+impl<'a, 't> Atomic<'a, 't> {
+    pub(super) fn new(
+        transaction: &'a mut Transaction<'t>,
+        scheduling: Scheduling,
+        submission: &'a Submission,
+    ) -> Self {
+        Atomic {
+            transaction,
+            services: &submission.services,
+            submission,
+            database: Database::DEFAULT,
+            scheduling,
+            renames_events: false,
+            effects: Vec::new(),
+            monitored_bytes: 0,
+        }
+    }
+
+    /// Executes a command of the client.
+    pub(super) fn run(&mut self, call: &Call) -> Result<Value, Stop> {
+        self.database = call.database;
+        self.call(call.command, &call.arguments)
+    }
+
+    pub(super) fn into_effects(self) -> Vec<Effect> {
+        self.effects
+    }
+
+    /// Stops a transaction that another node has forwarded: what follows needs the node of the client.
+    pub(crate) fn require_clients_node(&self) -> Result<(), Stop> {
+        if self.submission.is_forwarded() { Err(Stop::HandBack) } else { Ok(()) }
+    }
+
+    /// Checks the client's right to a `request` that its script makes. `innermost` is the subcommand, or else the `command`.
+    pub(crate) fn authorize_call(
+        &self,
+        command: &Command,
+        innermost: &Command,
+        request: &[Bytes],
+    ) -> Result<(), Stop> {
+        match &self.submission.origin {
+            Origin::Client(None) => Err(errors::NOAUTH.into()),
+            Origin::Client(Some(caller)) => {
+                caller.authorize_call(command, request).map_err(|denied| {
+                    Value::error(format!("ERR ACL failure in script: {denied}")).into()
+                })
+            }
+            // The client's node has the logs of refusals and of administration.
+            Origin::Peer { user, .. }
+                if user.check(request).is_err() || innermost.has(Flag::Admin) =>
+            {
+                Err(Stop::HandBack)
+            }
+            Origin::Peer { .. } => Ok(()),
+        }
+    }
+
+    /// Executes a read of keys of one partition.
+    pub(crate) fn read(&mut self, read: Read) -> Result<Reply, Stop> {
+        Ok(self.transaction.read(read)?.accepted()?)
+    }
+
+    /// Executes a write of keys of one partition.
+    pub(crate) fn write(&mut self, write: Write) -> Result<Reply, Stop> {
+        Ok(self.transaction.write(write)?.accepted()?)
+    }
+
+    pub(crate) fn execute(&mut self, operation: Operation) -> Result<Reply, Stop> {
+        match operation {
+            Operation::Read(read) => self.read(read),
+            Operation::Write(write) => self.write(write),
+        }
+    }
+
+    /// Runs the `steps` of a command, whose keyspace events are published after the commit.
+    pub(crate) fn with_events<T>(
+        &mut self,
+        command: &'static Command,
+        steps: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        if self.renames_events {
+            return steps(self);
+        }
+        self.transaction.event_log.is_enabled = self.services.messages.wants_events();
+        let result = steps(self);
+        let recorded = std::mem::take(&mut self.transaction.event_log.events);
+        if !recorded.is_empty() {
+            let messages = self.services.messages.clone();
+            self.after_commit(move || messages.publish_events(command, recorded));
+        }
+        result
+    }
+
+    /// Shows a call of a script to the monitors if this run commits.
+    pub(crate) fn feed_monitors(&mut self, command: &Command, request: &[Bytes]) {
+        let messages = &self.services.messages;
+        if self.monitored_bytes < MONITORED_BYTES_MAX
+            && let Some(line) = messages.monitor_line(self.database, command, request)
+        {
+            let messages = messages.clone();
+            self.monitored_bytes += line.len();
+            self.after_commit(move || messages.feed_monitors(line));
+        }
+    }
+
+    /// Calls `effect` if this run commits, before the client has its reply.
+    pub(crate) fn after_commit(&mut self, effect: impl FnOnce() + Send + 'static) {
+        self.effects.push(Box::new(effect));
+    }
+}

@@ -1,0 +1,64 @@
+//! Remembers which kinds of transactions a way of running them has refused. Each attempt wastes time, so they back off exponentially.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// So many kinds are told apart.
+const KINDS: usize = 256;
+/// After this many refusals in a row, a kind skips 2 to this power of attempts.
+const REFUSALS_MAX: u8 = 6;
+
+pub(crate) struct Backoff(Vec<Mutex<OfKind>>);
+
+#[derive(Default)]
+struct OfKind {
+    refusals: u8,
+    skips: u8,
+}
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Backoff((0..KINDS).map(|_| Mutex::default()).collect())
+    }
+}
+
+impl Backoff {
+    /// Whether the next request of `kind` makes no attempt.
+    pub(super) fn skips(&self, kind: u64) -> bool {
+        let mut backoff = self.of(kind);
+        let skips = backoff.skips;
+        backoff.skips = skips.saturating_sub(1);
+        skips > 0
+    }
+
+    pub(super) fn record(&self, kind: u64, is_refused: bool) {
+        let mut backoff = self.of(kind);
+        *backoff = match is_refused {
+            true => OfKind {
+                refusals: REFUSALS_MAX.min(backoff.refusals + 1),
+                skips: (1 << backoff.refusals) - 1,
+            },
+            false => OfKind::default(),
+        };
+    }
+
+    fn of(&self, kind: u64) -> MutexGuard<'_, OfKind> {
+        self.0[kind as usize % KINDS].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kind_that_is_refused_again_and_again_skips_more_requests_each_time() {
+        let backoff = Backoff::default();
+        let skipped_after = |is_refused| {
+            backoff.record(7, is_refused);
+            assert!(!backoff.skips(8), "another kind is not concerned");
+            (0..).take_while(|_| backoff.skips(7)).count()
+        };
+        assert_eq!([true; 8].map(skipped_after), [0, 1, 3, 7, 15, 31, 63, 63]);
+        assert_eq!([false, true, true].map(skipped_after), [0, 0, 1]);
+    }
+}

@@ -1,0 +1,141 @@
+//! Runs transactions on this node. If it leads the partition of all their keys, its executor runs them. What that declines, and
+//! everything else, runs as an optimistic transaction.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use flin_data::slot::partition_of_key;
+use flin_data::transaction::{Abort, Transaction};
+use flin_groups::Job;
+use flin_groups::routing::requests::{JobsResult, RequestError, Requests, Topology};
+use flin_resp::Value;
+use flin_storage::ids::PartitionId;
+
+use super::forward::leads_key;
+use super::optimistic::{Interrupt, Scheduling};
+use super::request::{Content, Output, Submission, TransactionRequest};
+
+/// A request with the output of its last run.
+struct RequestJob {
+    keys: Vec<Bytes>,
+    kind: u64,
+    submission: Arc<Submission>,
+    state: Mutex<(Content, Option<Output>)>,
+}
+
+/// Runs `requests` in their order. Returns the replies of the first ones, and why the others have none. Without a reason they are
+/// handed back.
+pub(super) async fn run_all(
+    cluster: &impl Requests,
+    topology: &Topology,
+    submission: &Arc<Submission>,
+    requests: Vec<TransactionRequest>,
+) -> (Vec<Value>, Option<RequestError>) {
+    let job = |TransactionRequest { content, keys, kind, .. }| {
+        let (submission, state) = (submission.clone(), Mutex::new((content, None)));
+        Arc::new(RequestJob { keys, kind, submission, state })
+    };
+    let (jobs, services) = (Vec::from_iter(requests.into_iter().map(job)), &submission.services);
+    let JobsResult { mut committed, mut error } = match only_partition(&jobs, topology) {
+        Some(partition) if !services.declined.skips(jobs[0].kind) => {
+            let erased: Vec<_> = jobs.iter().map(|job| job.clone() as Arc<dyn Job>).collect();
+            cluster.run_jobs(partition, &erased).await
+        }
+        _ => JobsResult::default(),
+    };
+    // A node that has given up the leadership may be about to stop.
+    let has_moved = || {
+        submission.is_forwarded()
+            && !jobs[0].keys.first().is_some_and(|key| leads_key(&cluster.topology(), key))
+    };
+    if error.is_none() && committed < jobs.len() && !submission.is_handed_back() && !has_moved() {
+        match run_optimistically(submission, &jobs[committed..]).await {
+            Ok(count) => committed += count,
+            Err(failure) => error = Some(failure),
+        }
+    }
+    // The cause may lie in this node, which may be stopping. What is surely not done gets another try on the client's node.
+    error.take_if(|error| submission.is_forwarded() && !matches!(error, RequestError::Unknown(_)));
+    services.metrics.count(committed, jobs.len() - committed, error.as_ref());
+    (jobs[..committed].iter().map(|job| job.take_reply()).collect(), error)
+}
+
+/// The partition of all keys, if every request names some.
+fn only_partition(jobs: &[Arc<RequestJob>], topology: &Topology) -> Option<PartitionId> {
+    let partitions = topology.cluster.as_ref()?.partitions;
+    let first = partition_of_key(jobs.first()?.keys.first()?, partitions);
+    let is_there = |key: &Bytes| partitions == 1 || partition_of_key(key, partitions) == first;
+    jobs.iter().all(|job| !job.keys.is_empty() && job.keys.iter().all(is_there)).then_some(first)
+}
+
+/// Runs `jobs` with one commit. Returns how many have committed: all, or none if they are handed back.
+async fn run_optimistically(
+    submission: &Arc<Submission>,
+    jobs: &[Arc<RequestJob>],
+) -> Result<usize, RequestError> {
+    let keys = jobs.iter().flat_map(|job| &job.keys).cloned().collect();
+    let (shared, shared_jobs) = (submission.clone(), jobs.to_vec());
+    let body = move |transaction: &mut Transaction<'_>, scheduling| {
+        if shared.is_handed_back() || (shared.is_forwarded() && scheduling == Scheduling::Alone) {
+            return Ok(0);
+        }
+        let result = shared_jobs.iter().try_for_each(|job| job.run_in(transaction, scheduling));
+        match shared.is_handed_back() {
+            // The others of the batch go on without them.
+            true => Err(Abort::Restart.into()),
+            false => result.map(|()| shared_jobs.len()),
+        }
+    };
+    // Not here afterwards: the node that has forwarded them may leave, which drops this future.
+    let jobs = jobs.to_vec();
+    let notify = move |committed: &usize| jobs[..*committed].iter().for_each(|job| job.committed());
+    submission.services.transactions.run_and_notify(keys, body, notify).await
+}
+
+impl RequestJob {
+    fn run_in(
+        &self,
+        transaction: &mut Transaction<'_>,
+        scheduling: Scheduling,
+    ) -> Result<(), Interrupt> {
+        let (content, output) = &mut *self.state();
+        *output = Some(content.run(transaction, scheduling, &self.submission)?);
+        Ok(())
+    }
+
+    fn take_reply(&self) -> Value {
+        self.state().1.take().expect("what has committed has run").0
+    }
+
+    fn state(&self) -> MutexGuard<'_, (Content, Option<Output>)> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Job for RequestJob {
+    fn keys(&self) -> &[Bytes] {
+        &self.keys
+    }
+
+    fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort> {
+        let result =
+            self.run_in(transaction, Scheduling::Executor).map_err(|interrupt| match interrupt {
+                Interrupt::Aborted(abort) => abort,
+                Interrupt::Slow => Abort::Declined,
+            });
+        if matches!(result, Ok(()) | Err(Abort::Declined)) && !self.submission.is_handed_back() {
+            self.submission.services.declined.record(self.kind, result.is_err());
+        }
+        result
+    }
+
+    fn size_bytes(&self) -> usize {
+        let (content, output) = &*self.state();
+        content.size_bytes() + output.as_ref().map_or(0, |(reply, _)| reply.approximate_bytes())
+    }
+
+    fn committed(&self) {
+        let effects = self.state().1.as_mut().map(|(_, effects)| std::mem::take(effects));
+        effects.into_iter().flatten().for_each(|effect| effect());
+    }
+}

@@ -1,0 +1,43 @@
+//! The broker as transactions use it.
+
+use bytes::Bytes;
+use flin_commands::Messages;
+use flin_data::database::Database;
+use flin_data::event::KeyEvent;
+use flin_groups::EventSink;
+use flin_proto::peer::Publication;
+use flin_resp::commands::Command;
+
+use super::{Broker, events};
+use crate::resp::monitor;
+
+impl Messages for Broker {
+    fn subscribers(&self, publication: &Publication) -> u64 {
+        self.subscriptions().count(publication)
+    }
+
+    fn publish(&self, publication: Publication) {
+        Broker::publish(self, vec![publication]);
+    }
+
+    fn wants_events(&self) -> bool {
+        self.is_enabled()
+    }
+
+    fn publish_events(&self, command: &'static Command, events: Vec<KeyEvent>) {
+        self.notify(events::of_command(command.name, events));
+    }
+
+    fn monitor_line(
+        &self,
+        database: Database,
+        command: &Command,
+        request: &[Bytes],
+    ) -> Option<Bytes> {
+        monitor::report(self, (database, "lua"), command, request)
+    }
+
+    fn feed_monitors(&self, line: Bytes) {
+        Broker::feed_monitors(self, line);
+    }
+}

@@ -1,0 +1,139 @@
+//! Transactions of a client whose node does not lead their keys.
+
+use flin_proto::admin::Member;
+use flin_resp::Value;
+use redis::aio::MultiplexedConnection;
+use redis::{FromRedisValue, RedisResult};
+
+use super::cluster::{Cluster, TIMEOUT};
+use super::settled;
+use crate::resp::wire::Wire;
+
+const INCREMENT: &str = "return redis.call('INCR', KEYS[1])";
+
+/// Three nodes with one partition.
+struct Nodes {
+    cluster: Cluster,
+    leader: usize,
+    follower: usize,
+    /// A connection to the follower.
+    redis: MultiplexedConnection,
+}
+
+impl Nodes {
+    async fn start() -> Self {
+        let cluster = Cluster::start(3, 1, &[]).await;
+        cluster.ready().await;
+        let answer = cluster.ask(0, |answer| settled(answer, 3)).await;
+        let leads = |node: &usize| {
+            let is_there = |member: &&Member| member.peer_address == cluster.peer_address(*node);
+            answer.members.iter().find(is_there).is_some_and(|member| member.leaders == 1)
+        };
+        let leader = (0..3).find(leads).expect("a settled cluster has a leader");
+        let follower = (leader + 1) % 3;
+        Nodes { redis: cluster.redis(follower).await, cluster, leader, follower }
+    }
+
+    async fn ask<T: FromRedisValue>(&self, request: &[&str]) -> RedisResult<T> {
+        redis::cmd(request[0]).arg(&request[1..]).query_async(&mut self.redis.clone()).await
+    }
+
+    /// Runs `script` on the key `k`.
+    async fn eval<T: FromRedisValue>(&self, script: &str) -> RedisResult<T> {
+        self.ask(&["EVAL", script, "1", "k"]).await
+    }
+
+    /// How many transactions have committed on the leader and on the follower.
+    async fn committed(&self) -> [f64; 2] {
+        let count = |node| self.cluster.metric(node, "flin_transactions_committed_total");
+        [count(self.leader).await, count(self.follower).await]
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_runs_the_scripts_and_transactions_of_a_pipeline_in_order() {
+    let mut nodes = Nodes::start().await;
+    let mut pipeline = redis::pipe();
+    for _ in 0..10 {
+        pipeline.cmd("EVAL").arg(INCREMENT).arg(1).arg("k");
+    }
+    let counts: Vec<u64> = pipeline.query_async(&mut nodes.redis).await.unwrap();
+    assert_eq!(counts, Vec::from_iter(1..=10));
+
+    nodes.ask::<()>(&["SELECT", "3"]).await.unwrap();
+    for (is_changed, expected) in [(false, Some((1, "OK".to_owned()))), (true, None)] {
+        nodes.ask::<()>(&["WATCH", "k"]).await.unwrap();
+        if is_changed {
+            nodes.ask::<()>(&["SET", "k", "5"]).await.unwrap();
+        }
+        let mut exec = redis::pipe();
+        exec.atomic().cmd("EVAL").arg(INCREMENT).arg(1).arg("k").set("other", 1);
+        let replies: Option<(u64, String)> = exec.query_async(&mut nodes.redis).await.unwrap();
+        assert_eq!(replies, expected);
+    }
+    assert_eq!(nodes.committed().await, [12.0, 0.0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reply_has_the_protocol_of_the_client() {
+    let nodes = Nodes::start().await;
+    let mut wire = Wire::connect(nodes.cluster.resp_address(nodes.follower).parse().unwrap()).await;
+    let (script, name) = ("EVAL return{map={a={double=1.5}}} 1 k", Value::text("a"));
+    wire.send(format!("{script}\r\nHELLO 3\r\n{script}\r\n")).await;
+    assert_eq!(wire.reply().await, Some(Value::Array(vec![name.clone(), Value::text("1.5")])));
+    wire.reply().await;
+    assert_eq!(wire.reply().await, Some(Value::Map(vec![(name, Value::Double(1.5))])));
+    assert_eq!(nodes.committed().await, [2.0, 0.0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn script_that_needs_the_node_of_its_client_takes_effect_once() {
+    let nodes = Nodes::start().await;
+    let address = format!("redis://{}/", nodes.cluster.resp_address(nodes.follower));
+    let mut subscriber = redis::Client::open(address).unwrap().get_async_pubsub().await.unwrap();
+    subscriber.subscribe("news").await.unwrap();
+    let publish = "return {redis.call('INCR', KEYS[1]), redis.call('PUBLISH', 'news', 'hello')}";
+    assert_eq!(nodes.eval::<(u64, u64)>(publish).await.unwrap(), (1, 1));
+
+    let large = "return {redis.call('INCR', KEYS[1]), string.rep('x', 2^21)}";
+    let (count, text): (u64, String) = nodes.eval(large).await.unwrap();
+    assert_eq!((count, text.len()), (2, 2 << 20));
+
+    let user = ["ACL", "SETUSER", "app", "on", ">secret", "~k", "+@all"];
+    nodes.ask::<()>(&user).await.unwrap();
+    nodes.ask::<()>(&["AUTH", "app", "secret"]).await.unwrap();
+    let forbidden = "redis.call('INCR', KEYS[1]) return redis.call('GET', 'hidden')";
+    let error = nodes.eval::<()>(forbidden).await.unwrap_err().to_string();
+    assert!(error.contains("ACL failure in script"), "{error}");
+    assert_eq!(nodes.ask::<Vec<redis::Value>>(&["ACL", "LOG"]).await.unwrap().len(), 1);
+
+    assert_eq!(nodes.eval::<u64>(INCREMENT).await.unwrap(), 4);
+    assert_eq!(nodes.committed().await, [1.0, 3.0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_script_is_killed_through_the_node_of_its_client() {
+    let nodes = Nodes::start().await;
+    let kill = async {
+        let (mut other, began) =
+            (nodes.cluster.redis(nodes.follower).await, std::time::Instant::now());
+        while redis::cmd("SCRIPT").arg("KILL").exec_async(&mut other).await.is_err() {
+            assert!(began.elapsed() < TIMEOUT, "no script is found");
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    let endless = nodes.eval::<()>("redis.call('INCR', KEYS[1]) while true do end");
+    let error = tokio::join!(endless, kill).0.unwrap_err().to_string();
+    assert!(error.contains("killed by user"), "{error}");
+    assert_eq!(nodes.ask::<Option<u64>>(&["GET", "k"]).await.unwrap(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flushed_script_is_gone_although_the_leader_has_cached_it() {
+    let nodes = Nodes::start().await;
+    let digest: String = nodes.ask(&["SCRIPT", "LOAD", INCREMENT]).await.unwrap();
+    let call = ["EVALSHA", &digest, "1", "k"];
+    assert_eq!(nodes.ask::<u64>(&call).await.unwrap(), 1);
+    nodes.ask::<()>(&["SCRIPT", "FLUSH"]).await.unwrap();
+    assert_eq!(nodes.ask::<u64>(&call).await.unwrap_err().code(), Some("NOSCRIPT"));
+}

@@ -1,0 +1,64 @@
+//! What the commands of a simulated node use: its own runner of transactions, and a record in place of a broker.
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use flin_commands::client_memory::ClientMemory;
+use flin_commands::transaction::{TransactionMetrics, Transactions};
+use flin_commands::{Dependencies, Messages, Services};
+use flin_data::database::Database;
+use flin_data::event::KeyEvent;
+use flin_groups::clock::Clock;
+use flin_groups::routing::router::Router;
+use flin_proto::peer::Publication;
+use flin_resp::commands::Command;
+
+use crate::ids::ProcessId;
+use crate::outgoing::ONE_THREAD;
+
+/// The messages that transactions have published on a node.
+#[derive(Default)]
+pub struct Published(Mutex<Vec<Bytes>>);
+
+/// Returns the services of a process, and the task that runs its optimistic transactions.
+pub(crate) fn start(
+    id: ProcessId,
+    router: Router,
+    clock: Arc<dyn Clock>,
+    published: Arc<Published>,
+) -> (Arc<Services>, impl Future<Output = ()>) {
+    let seed = u64::from(id.machine.0) << 48 | u64::from(id.incarnation) << 32;
+    let (transactions, runner) = Transactions::without_threads(router, clock.clone(), seed);
+    let (memory, metrics) = (ClientMemory::new(u64::MAX), TransactionMetrics::default());
+    let dependencies = Dependencies { clock, messages: published, memory, metrics, transactions };
+    (Services::new(dependencies), runner)
+}
+
+impl Published {
+    /// How often `payload` was published.
+    pub(crate) fn count(&self, payload: &Bytes) -> usize {
+        self.0.lock().expect(ONE_THREAD).iter().filter(|known| *known == payload).count()
+    }
+}
+
+impl Messages for Published {
+    fn subscribers(&self, _: &Publication) -> u64 {
+        0
+    }
+
+    fn publish(&self, publication: Publication) {
+        self.0.lock().expect(ONE_THREAD).push(publication.payload);
+    }
+
+    fn wants_events(&self) -> bool {
+        false
+    }
+
+    fn publish_events(&self, _: &'static Command, _: Vec<KeyEvent>) {}
+
+    fn monitor_line(&self, _: Database, _: &Command, _: &[Bytes]) -> Option<Bytes> {
+        None
+    }
+
+    fn feed_monitors(&self, _: Bytes) {}
+}
