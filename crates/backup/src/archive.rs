@@ -60,7 +60,10 @@ impl<'a> Archiver<'a> {
         let is_first_round = mem::take(&mut self.is_first_round);
         match self.continue_newest(is_first_round) {
             Err(error @ Error::KeyChanged(_)) => Err(error),
-            Err(reason) if matches!(reason, Error::Gap(_)) || !reason.is_transient() => {
+            Err(reason)
+                if matches!(reason, Error::Gap(_) | Error::LevelRaised(_))
+                    || !reason.is_transient() =>
+            {
                 on_gap(&reason);
                 self.current = None;
                 let name =
@@ -121,7 +124,7 @@ impl<'a> Archiver<'a> {
             }
             if backups.contains(&current.backup) {
                 match current.writer.checkpoint(self.source, &current.objects) {
-                    Ok(_) | Err(Error::Gap(_)) => {}
+                    Ok(_) | Err(Error::Gap(_) | Error::LevelRaised(_)) => {}
                     Err(error) => return Err(error),
                 }
             }
@@ -139,7 +142,7 @@ impl<'a> Archiver<'a> {
             .rfind(|chunk| chunk.time_ms.is_some())
             .ok_or_else(missing)?;
         let checkpoint = objects.get::<Chunk>(&last.path())?.checkpoint.ok_or_else(missing)?;
-        let writer = LogWriter::new(&backup.cluster_id, checkpoint.ends, last.sequence + 1);
+        let writer = LogWriter::resume(&backup, checkpoint.ends, last.sequence + 1);
         Ok(Archive { backup, objects, writer })
     }
 }

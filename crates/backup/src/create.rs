@@ -108,7 +108,7 @@ impl Repository {
         let key = passphrase.map(|passphrase| passphrase.key(&id, passphrase.iterations));
         let objects = Objects::new(&*self.store, &cluster_id, &id, key);
         self.progress.begin(start.ends.len());
-        let mut log = LogWriter::new(&cluster_id, start.ends.clone(), 0);
+        let mut log = LogWriter::begin(start);
         let written = write(&objects, &mut log);
         // What cannot be deleted now is deleted by `prune`.
         let Content { snapshots, floors, time_ms } =
@@ -122,7 +122,7 @@ impl Repository {
             data_bytes: objects.data_bytes.load(Relaxed),
             stored_bytes: objects.stored_bytes.load(Relaxed),
             id,
-            feature_level,
+            feature_level: log.feature_level(),
             key_iterations: passphrase.map(|passphrase| passphrase.iterations),
             snapshots,
             floors,

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use flin_storage::engine::EngineError;
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{FeatureLevel, PartitionId};
 
 /// The result of everything in this crate.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -32,6 +32,9 @@ pub enum Error {
          partition was recovered"
     )]
     Gap(PartitionId),
+    /// The log of a backup cannot be continued, because versions that can read its manifest could not read the new entries.
+    #[error("the cluster's feature level has risen to {0} since its last backup")]
+    LevelRaised(FeatureLevel),
     /// [`crate::Progress::cancel`] was called.
     #[error("interrupted")]
     Cancelled,

@@ -2,11 +2,13 @@
 
 use std::mem;
 
-use flin_storage::ids::PartitionId;
+use flin_data::envelope::Envelope;
+use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use crate::cluster::{Positions, Source};
 use crate::error::{Error, Result};
 use crate::format::key::random;
+use crate::format::manifest::Manifest;
 use crate::format::payload::{Checkpoint, Chunk, PAYLOAD_BYTES, Position, Run, User, Users};
 use crate::objects::{ChunkName, Objects, USERS_FOLDER};
 use crate::parallel::{self, WORKERS};
@@ -19,13 +21,39 @@ pub(crate) struct LogWriter {
     next: ChunkName,
     /// The users as they were last read, and the object that has them.
     users: Option<(Vec<User>, String)>,
+    /// The level that the backup needs. It cannot rise once the manifest is stored.
+    feature_level: FeatureLevel,
+    has_manifest: bool,
 }
 
 impl LogWriter {
-    /// Continues after the entries at `stored`, with the chunk of this number.
-    pub fn new(cluster_id: &str, stored: Vec<Position>, sequence: u64) -> LogWriter {
-        let next = ChunkName { sequence, writer: u64::from_be_bytes(random()), time_ms: None };
-        LogWriter { cluster_id: cluster_id.to_owned(), stored, next, users: None }
+    /// Begins the log of a new backup.
+    pub fn begin(start: &Positions) -> LogWriter {
+        LogWriter {
+            cluster_id: start.cluster_id.clone(),
+            stored: start.ends.clone(),
+            next: first_chunk(0),
+            users: None,
+            feature_level: start.feature_level,
+            has_manifest: false,
+        }
+    }
+
+    /// Continues the log of `backup` after the entries at `stored`, with the chunk of this number.
+    pub fn resume(backup: &Manifest, stored: Vec<Position>, sequence: u64) -> LogWriter {
+        LogWriter {
+            cluster_id: backup.cluster_id.clone(),
+            stored,
+            next: first_chunk(sequence),
+            users: None,
+            feature_level: backup.feature_level,
+            has_manifest: true,
+        }
+    }
+
+    /// The highest level that the cluster and its entries have had so far.
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.feature_level
     }
 
     /// Copies what is committed now.
@@ -82,12 +110,21 @@ impl LogWriter {
         Ok(())
     }
 
-    fn positions(&self, source: &dyn Source) -> Result<Positions> {
+    fn positions(&mut self, source: &dyn Source) -> Result<Positions> {
         let positions = source.positions()?;
         if positions.cluster_id != self.cluster_id || positions.ends.len() != self.stored.len() {
             return Err(Error::Unavailable("another cluster answers at this address now".into()));
         }
+        self.require_level(positions.feature_level)?;
         Ok(positions)
+    }
+
+    fn require_level(&mut self, level: FeatureLevel) -> Result<()> {
+        if self.has_manifest && level > self.feature_level {
+            return Err(Error::LevelRaised(level));
+        }
+        self.feature_level = self.feature_level.max(level);
+        Ok(())
     }
 
     /// Stores full chunks with the entries up to `ends`, and returns the rest.
@@ -105,6 +142,10 @@ impl LogWriter {
                 let read =
                     |p: &usize| read_run(source, PartitionId(*p as u16), reached[*p], ends[*p]);
                 for (run, last) in parallel::map(partitions, read)? {
+                    // A leader may learn of a new level before the node that reports the positions.
+                    for entry in &run.commands {
+                        self.require_level(Envelope::level_of(entry))?;
+                    }
                     reached[run.partition as usize] = last;
                     bytes += prost::Message::encoded_len(&run);
                     runs.push(run);
@@ -137,6 +178,11 @@ impl LogWriter {
         self.stored = reached.to_vec();
         Ok(())
     }
+}
+
+/// The name of the first chunk of a new writer.
+fn first_chunk(sequence: u64) -> ChunkName {
+    ChunkName { sequence, writer: u64::from_be_bytes(random()), time_ms: None }
 }
 
 /// Some entries after `after`, and the position of the last.

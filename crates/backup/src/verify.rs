@@ -50,7 +50,9 @@ impl Repository {
         objects.read_log_and_checkpoints(
             backup,
             self.restorable_until_ms(backup)?,
-            |_, _, command| decode_command(command).and_then(|_| self.progress.check()),
+            |partition, _, entry| {
+                decode_command(partition, entry).and_then(|_| self.progress.check())
+            },
             |checkpoint| user_paths.extend(checkpoint.users.clone()),
         )?;
         user_paths.iter().try_for_each(|path| objects.get::<Users>(path).map(drop))?;

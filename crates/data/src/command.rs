@@ -1,18 +1,20 @@
 //! The content of an entry of the replicated log, and the form in which it is applied.
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, Wire, put_varint};
+use crate::apply::Digest;
+use crate::codec::{Decoder, Malformed, Wire, put_all, put_varint};
+use crate::envelope::Section;
 use crate::operation::Write;
-use flin_storage::ids::{LogIndex, Term, Timestamp};
+use flin_storage::ids::{LogIndex, PartitionId, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
-/// The version of the envelope that this build writes and reads.
-const VERSION: u8 = 1;
+/// The first byte of an entry that is a bare command: below feature level 3, and in an embedded database.
+pub(crate) const VERSION: u8 = 1;
 /// The version, and two numbers: the timestamp, and how many writes follow.
 const HEAD_BYTES_MAX: usize = 21;
 
-/// One entry of a partition's log: the writes of any number of clients, applied in order at one point in time.
+/// What one log entry has for a partition: the writes of any number of clients, applied in order at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
     /// The leader's clock when it proposed the command. Apply ignores a timestamp that is earlier than one before it.
@@ -22,15 +24,15 @@ pub struct Command {
 }
 
 impl Command {
-    /// The binary form.
+    /// The binary form of an entry without sections.
     pub fn encode(&self) -> Bytes {
-        let mut encoder = CommandEncoder::default();
-        encoder.reserve(self.writes.iter().map(Write::size_bytes).sum());
-        self.writes.iter().for_each(|write| encoder.push(write));
-        encoder.finish(self.stamp)
+        let mut out = begin_entry(self.stamp, self.writes.iter().map(Write::size_bytes).sum());
+        put_all(&mut out, &self.writes, 0);
+        out.into()
     }
 
-    /// The inverse of [`Command::encode`]; keys and values share the memory of `bytes`.
+    /// The inverse of [`Command::encode`]; keys and values share the memory of `bytes`. The log of a node also has entries with
+    /// sections: [`LoggedCommand::decode`](crate::envelope::LoggedCommand::decode) reads both.
     ///
     /// # Errors
     /// [`Malformed`] for an unknown version or operation and for damage. If the entry is committed, the node
@@ -46,9 +48,8 @@ impl Command {
 }
 
 /// Encodes a [`Command`] write by write.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(crate) struct CommandEncoder {
-    /// Room for the head, then the writes.
     out: Vec<u8>,
     count: u64,
 }
@@ -63,15 +64,10 @@ pub(crate) struct EncoderPosition {
 impl CommandEncoder {
     /// Makes room for writes of so many bytes.
     pub fn reserve(&mut self, bytes: usize) {
-        if self.out.is_empty() {
-            self.out.reserve(HEAD_BYTES_MAX + bytes);
-            self.out.resize(HEAD_BYTES_MAX, 0);
-        }
         self.out.reserve(bytes);
     }
 
     pub fn push(&mut self, write: &Write) {
-        self.reserve(0);
         write.put(&mut self.out, 1);
         self.count += 1;
     }
@@ -90,18 +86,40 @@ impl CommandEncoder {
         self.count = position.count;
     }
 
-    pub fn finish(mut self, stamp: Timestamp) -> Bytes {
-        self.reserve(0);
-        let mut head = Vec::with_capacity(HEAD_BYTES_MAX);
-        head.push(VERSION);
-        put_varint(&mut head, stamp.0);
-        put_varint(&mut head, self.count);
-        let start = HEAD_BYTES_MAX - head.len();
-        self.out[start..HEAD_BYTES_MAX].copy_from_slice(&head);
-        let mut bytes = Bytes::from(self.out);
-        bytes.advance(start);
-        bytes
+    /// The writes before `position`.
+    pub fn writes_before(&self, position: EncoderPosition) -> Vec<Write> {
+        decode_writes(Bytes::copy_from_slice(&self.out[..position.bytes]))
+            .expect("they were encoded here")
     }
+
+    /// A whole entry without sections, as [`Command::encode`] makes it.
+    pub fn into_entry(self, stamp: Timestamp) -> Bytes {
+        let mut out = begin_entry(stamp, self.out.len());
+        put_varint(&mut out, self.count);
+        out.extend_from_slice(&self.out);
+        out.into()
+    }
+
+    pub fn into_section(self, partition: PartitionId, digest: Digest) -> Section {
+        Section { partition, digest, writes: self.out.into() }
+    }
+}
+
+/// Begins an entry without sections, with room for writes of so many bytes.
+fn begin_entry(stamp: Timestamp, write_bytes: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(HEAD_BYTES_MAX + write_bytes);
+    out.push(VERSION);
+    put_varint(&mut out, stamp.0);
+    out
+}
+
+/// The writes that a [`CommandEncoder`] has put one after the other.
+pub(crate) fn decode_writes(bytes: Bytes) -> Result<Vec<Write>, Malformed> {
+    let (mut input, mut writes) = (Decoder::new(bytes), Vec::new());
+    while !input.is_at_end() {
+        writes.push(Write::take(&mut input, 1)?);
+    }
+    Ok(writes)
 }
 
 /// A committed entry, decoded.

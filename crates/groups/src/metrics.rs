@@ -12,6 +12,8 @@ pub struct RaftMetrics {
     pub(crate) entries_committed: Counter,
     pub(crate) commit_seconds: Histogram,
     pub(crate) entries_applied: Counter,
+    /// Log entries of which a replica here has computed another result than the leader.
+    pub digest_mismatches: Counter,
     pub(crate) keys_evicted: Counter,
     pub(crate) log_syncs: Counter,
     pub(crate) log_sync_seconds: Histogram,
@@ -42,6 +44,7 @@ impl RaftMetrics {
             entries_committed: Counter::default(),
             commit_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 14)),
             entries_applied: Counter::default(),
+            digest_mismatches: Counter::default(),
             keys_evicted: Counter::default(),
             log_syncs: Counter::default(),
             log_sync_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 14)),
@@ -65,6 +68,11 @@ impl RaftMetrics {
                 &m.entries_committed,
             ),
             ("raft_entries_applied", "Log entries applied here", &m.entries_applied),
+            (
+                "raft_digest_mismatches",
+                "Log entries with another result here than on their leader",
+                &m.digest_mismatches,
+            ),
             ("keys_evicted", "Keys that leaders here removed before their time", &m.keys_evicted),
             ("log_syncs", "Times the log was brought to stable storage", &m.log_syncs),
             ("raft_messages_sent", "Raft messages given to the transport", &m.messages_sent),

@@ -26,7 +26,10 @@ pub const LEVELS: [Level; 3] = [
         version: "0.2.0",
         adds: "raising the level; transactions over partitions, sorted sets, databases",
     },
-    Level { version: "0.3.0", adds: "flushes as transactions" },
+    Level {
+        version: "0.3.0",
+        adds: "flushes as transactions; log entries with sections and digests",
+    },
 ];
 
 impl FeatureLevel {
@@ -34,7 +37,7 @@ impl FeatureLevel {
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// The level of transactions over partitions, sorted sets and databases.
     pub const SECOND: FeatureLevel = FeatureLevel(2);
-    /// The level of flushes as transactions.
+    /// The level of flushes as transactions, and of log entries with sections and digests.
     pub const THIRD: FeatureLevel = FeatureLevel(3);
     /// The newest level that this version knows.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);

@@ -9,7 +9,9 @@ use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
 use flin_batch::{Batch, Entry, Field};
+use flin_data::apply::Digest;
 use flin_data::command::Command;
+use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{EngineKey, GroupState, Record};
 use flin_data::operation::{
     Condition, ExpireCondition, ExpireTime, Expiry, KeyPage, Kind, PairPage, Read, Refusal, Reply,
@@ -19,7 +21,9 @@ use flin_fuzz::raft::{RaftEntry, RaftMessage, configuration_change, kind};
 use flin_meta::{Change, Genesis, GenesisMember, Move, Placement, Position, RebalanceSettings};
 use flin_resp::{Protocol, Value};
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Term, Timestamp};
+use flin_storage::ids::{
+    ClusterId, GroupId, LogIndex, NodeId, PartitionId, ReplicaId, Term, Timestamp,
+};
 use flin_storage::membership::Configuration;
 use lz4_flex::frame::FrameDecoder;
 
@@ -190,8 +194,11 @@ fn commands() -> Vec<Vec<u8>> {
         Reply::Refused(Refusal::Overflow),
     ];
     let command = Command { stamp: Timestamp(1 << 40), writes: writes() };
+    let sections = [0, 300].map(|id| Section::new(PartitionId(id), Digest(7), &writes())).into();
+    let envelope = Envelope { level: FeatureLevel::THIRD, stamp: command.stamp, sections };
     vec![
         [&[0][..], &command.encode()].concat(),
+        [&[0][..], &envelope.encode()].concat(),
         [&[1][..], &Write::encode_all(&writes())].concat(),
         [&[2][..], &Read::encode_all(&reads)].concat(),
         [&[3][..], &Reply::encode_all(&replies)].concat(),

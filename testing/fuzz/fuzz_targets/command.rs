@@ -9,6 +9,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use flin_data::Malformed;
 use flin_data::command::Command;
+use flin_data::envelope::{Envelope, Section};
 use flin_data::operation::{Read, Reply, Write};
 use flin_fuzz::memory;
 use libfuzzer_sys::fuzz_target;
@@ -26,8 +27,11 @@ fuzz_target!(|data: &[u8]| {
     let bytes = Bytes::copy_from_slice(bytes);
     match kind % 4 {
         0 => {
-            if let Some(command) = round_trip(bytes, Command::decode, Command::encode) {
+            if let Some(command) = round_trip(bytes.clone(), Command::decode, Command::encode) {
                 check(&command.writes);
+            }
+            if let Some(envelope) = round_trip(bytes, Envelope::decode, Envelope::encode) {
+                envelope.sections.iter().for_each(check_section);
             }
         }
         1 => {
@@ -65,6 +69,12 @@ fn round_trip<T: Debug + PartialEq>(
     assert_eq!(decode(encoded.clone()).as_ref(), Ok(&decoded));
     assert!(decode(encoded.slice(..encoded.len() - 1)).is_err(), "cut short, it is malformed");
     Some(decoded)
+}
+
+fn check_section(section: &Section) {
+    let Ok(writes) = section.writes() else { return };
+    check(&writes);
+    assert_eq!(Section::new(section.partition, section.digest, &writes).writes(), Ok(writes));
 }
 
 /// Limits on proposals use estimated sizes, which must not be much too low.

@@ -98,6 +98,8 @@ pub struct Process {
     pub log: Arc<dyn Log>,
     /// The machine's engine with the table of this process in front of it.
     pub engine: Arc<dyn Engine>,
+    /// The metrics of its groups.
+    pub metrics: RaftMetrics,
     /// What it has sent.
     pub outgoing: Arc<Mutex<Outgoing>>,
     /// Changes of the meta state.
@@ -250,13 +252,14 @@ impl Machine {
         let cluster_view = ClusterView::new(node);
         let transport = Transport { node, outgoing: outgoing.clone() };
         let clock: Arc<dyn Clock> = self.clock.clone();
+        let metrics = RaftMetrics::unregistered();
         let deps = Dependencies {
             log: Arc::new(ObservedLog { log: log.clone(), outgoing: outgoing.clone() }),
             engine: engine.clone(),
             clock: clock.clone(),
             outbox: Box::new(transport.clone()),
             cluster_view: cluster_view.clone(),
-            metrics: RaftMetrics::unregistered(),
+            metrics: metrics.clone(),
             timing: TIMING,
             lease_reads: true,
             answer_bytes_max: u64::MAX,
@@ -289,6 +292,7 @@ impl Machine {
             cluster_view,
             log,
             engine,
+            metrics,
             outgoing,
             incoming_snapshots: BTreeMap::new(),
             outgoing_snapshots: BTreeMap::new(),

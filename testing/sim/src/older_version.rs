@@ -3,7 +3,7 @@
 //! Their processes run the current code. What an earlier version would do differently is checked or done here.
 
 use bytes::Bytes;
-use flin_data::command::Command;
+use flin_data::envelope::{Envelope, LoggedCommand};
 use flin_data::operation::Write;
 use flin_meta::{Change, ClusterState};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
@@ -15,12 +15,14 @@ use flin_storage::log::{Entry, EntryKind};
 pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
     let level = match entry.kind {
         EntryKind::Command if entry.data.is_empty() => None,
-        EntryKind::Command if group == GroupId::META => {
-            Change::decode(&entry.data).ok().map(|change| change.feature_level())
-        }
-        EntryKind::Command => Command::decode(entry.data.clone())
-            .ok()
-            .and_then(|command| command.writes.iter().map(Write::feature_level).max()),
+        EntryKind::Command => match group.partition() {
+            None => Change::decode(&entry.data).ok().map(|change| change.feature_level()),
+            Some(partition) => {
+                let logged = LoggedCommand::decode(entry.data.clone(), partition).ok().flatten();
+                let writes = logged.iter().flat_map(|logged| &logged.command.writes);
+                writes.map(Write::feature_level).chain([Envelope::level_of(&entry.data)]).max()
+            }
+        },
         EntryKind::Configuration => None,
     };
     level.unwrap_or(FeatureLevel::FIRST)

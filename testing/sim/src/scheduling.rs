@@ -56,7 +56,15 @@ impl Simulator {
         process.executor_scheduled = false;
         let busy = process.stepper.busy_executors();
         let Some(number) = choice.checked_rem(busy.len()).map(|at| busy[at]) else { return };
-        match process.stepper.execute(number, items) {
+        let mismatches = process.metrics.digest_mismatches.get();
+        let executed = process.stepper.execute(number, items);
+        if process.metrics.digest_mismatches.get() > mismatches {
+            self.invariants.report_violation(format!(
+                "machine {} computed another digest of an entry than its leader",
+                id.machine.0
+            ));
+        }
+        match executed {
             Ok(()) => self.after_step(id.machine),
             Err(fatal) => self.fail(id.machine, &fatal),
         }

@@ -38,6 +38,7 @@ pub struct Manifest {
     pub stored_bytes: u64,
     /// When it was begun, and a random number.
     pub(crate) id: String,
+    /// That of its rows and of its log. Versions that do not know it refuse the backup.
     pub(crate) feature_level: FeatureLevel,
     /// Those of PBKDF2; `None` without encryption.
     pub(crate) key_iterations: Option<NonZeroU32>,

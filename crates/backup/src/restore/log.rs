@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
 use flin_data::command::Command;
+use flin_data::envelope::{LoggedCommand, UnreadableEntry};
 use flin_data::operation::Write;
 use flin_data::restore::RestoreWrite;
 use flin_data::transaction::{TransactionId, TransactionWrite};
@@ -45,7 +46,9 @@ impl<'a> Log<'a> {
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
         let checkpoint = objects.read_log(backup, time_ms, |partition, index, encoded| {
             scratch.put(key(Table::Commands, partition, index).into(), encoded.clone())?;
-            let Some(Command { stamp, writes }) = decode_command(encoded)? else { return Ok(()) };
+            let Some(Command { stamp, writes }) = decode_command(partition, encoded)? else {
+                return Ok(());
+            };
             if stamp.0 <= time_ms {
                 let last = &mut cut[usize::from(partition.0)];
                 *last = index.max(*last);
@@ -82,7 +85,7 @@ impl<'a> Log<'a> {
         let [from, to] = [0, self.cut[usize::from(partition.0)] + 1]
             .map(|index| key(Table::Commands, partition, index));
         self.scratch.scan(&from, &to, |_, command| {
-            visit(decode_command(Bytes::copy_from_slice(command))?, command.len())
+            visit(decode_command(partition, Bytes::copy_from_slice(command))?, command.len())
         })
     }
 
@@ -108,11 +111,18 @@ impl<'a> Log<'a> {
     }
 }
 
-/// The command of an entry; `None` if it has no writes.
-pub(crate) fn decode_command(encoded: Bytes) -> Result<Option<Command>> {
-    let command = (!encoded.is_empty()).then(|| Command::decode(encoded)).transpose();
-    command
-        .map_err(|error| Error::Refused(format!("the log needs a newer version of Flin: {error}")))
+/// What an entry in the log of `partition` has for it, if anything. Its digest is of no use here: a restore loads only some keys.
+pub(crate) fn decode_command(partition: PartitionId, encoded: Bytes) -> Result<Option<Command>> {
+    if encoded.is_empty() {
+        return Ok(None);
+    }
+    match LoggedCommand::decode(encoded, partition) {
+        Ok(logged) => Ok(logged.map(|logged| logged.command)),
+        Err(UnreadableEntry::Malformed(error)) => {
+            Err(Error::Refused(format!("the log needs a newer version of Flin: {error}")))
+        }
+        Err(error) => Err(Error::damaged(format!("an entry of partition {partition}"), error)),
+    }
 }
 
 fn step(write: &Write) -> Option<(Table, TransactionId)> {

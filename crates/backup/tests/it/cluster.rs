@@ -7,8 +7,9 @@ use flin_backup::{
     Error, Position, Positions, Repository, Restored, Result, Selection, Source, Target, Until,
     User,
 };
-use flin_data::apply::apply_partition;
+use flin_data::apply::{Digest, apply_partition};
 use flin_data::command::{Command, Committed, Content};
+use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{GroupState, Kind};
 use flin_data::operation::{MembersWrite, Read, Reply, Write};
 use flin_data::read::{ReadOutcome, read_partition};
@@ -31,6 +32,9 @@ pub struct Cluster {
 pub struct State {
     pub id: u128,
     pub now_ms: u64,
+    /// The level that the cluster reports, and the one at which its leaders log.
+    pub feature_level: FeatureLevel,
+    pub entry_level: FeatureLevel,
     /// Entries up to this index are dropped.
     pub compacted: u64,
     /// After so many writes of a restore, all others fail.
@@ -58,7 +62,13 @@ impl Cluster {
         Cluster {
             partitions,
             engine: MemoryEngine::new(),
-            state: Mutex::new(State { id: 7, groups, ..State::default() }),
+            state: Mutex::new(State {
+                id: 7,
+                feature_level: FeatureLevel::NEWEST,
+                entry_level: FeatureLevel::NEWEST,
+                groups,
+                ..State::default()
+            }),
         }
     }
 
@@ -83,16 +93,28 @@ impl Cluster {
         self
     }
 
+    pub fn set_levels(&self, reported: u32, of_entries: u32) {
+        let mut state = self.lock();
+        (state.feature_level, state.entry_level) =
+            (FeatureLevel(reported), FeatureLevel(of_entries));
+    }
+
     pub fn write(&self, write: Write) -> Reply {
         self.write_to(partition_of_key(&write.keys()[0], self.partitions), write)
     }
 
     pub fn write_to(&self, partition: PartitionId, write: Write) -> Reply {
         let mut state = self.lock();
-        let command = Command { stamp: Timestamp(state.now_ms), writes: vec![write] }.encode();
+        let command = Command { stamp: Timestamp(state.now_ms), writes: vec![write] };
+        let encoded = if state.entry_level >= FeatureLevel::THIRD {
+            let sections = vec![Section::new(partition, Digest::default(), &command.writes)];
+            Envelope { level: state.entry_level, stamp: command.stamp, sections }.encode()
+        } else {
+            command.encode()
+        };
         let (group, log) = &mut state.groups[usize::from(partition.0)];
-        log.push(command.clone());
-        let content = Content::Command(Command::decode(command).unwrap());
+        log.push(encoded);
+        let content = Content::Command(command);
         let (entry, mut batch) = (
             Committed { index: group.applied.next(), term: Term(0), content },
             WriteBatch::default(),
@@ -149,7 +171,7 @@ impl Source for Cluster {
         let state = self.lock();
         Ok(Positions {
             cluster_id: ClusterId(state.id).to_string(),
-            feature_level: FeatureLevel::NEWEST,
+            feature_level: state.feature_level,
             time_ms: state.now_ms,
             ends: state
                 .groups

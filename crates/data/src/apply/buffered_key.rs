@@ -3,7 +3,7 @@
 use crate::apply::element_changes::ElementChanges;
 use crate::apply::record_edits::RecordEdits;
 use crate::keys::{EngineKey, Kind, Record, RecordHeader, hash_of};
-use flin_storage::ids::Timestamp;
+use flin_storage::ids::{LogIndex, Timestamp};
 
 pub(super) struct BufferedKey {
     /// The header of the engine's record; `None` if it has none.
@@ -16,6 +16,10 @@ pub(super) struct BufferedKey {
     pub without_value: bool,
     /// Whether `current` differs from the engine's record.
     pub changed: bool,
+    /// The last log entry that has used the key.
+    pub used_by: LogIndex,
+    /// Whether that entry has changed the record.
+    pub changed_by_entry: bool,
     /// What the run has changed about the elements of a collection.
     pub element_changes: ElementChanges,
 }
@@ -31,6 +35,19 @@ pub(crate) struct KeyEntry<'o> {
 pub(crate) struct KeyEntryWithoutValue<'o>(pub(super) KeyEntry<'o>);
 
 impl BufferedKey {
+    /// Notes that the log entry at `index` uses the key; returns whether it does so for the first time.
+    pub fn begin_use(&mut self, index: LogIndex) -> bool {
+        let is_first = self.used_by != index;
+        if is_first {
+            (self.used_by, self.changed_by_entry) = (index, false);
+        }
+        is_first
+    }
+
+    fn note_change(&mut self) {
+        (self.changed, self.changed_by_entry, self.without_value) = (true, true, false);
+    }
+
     pub fn value_bytes(&self) -> usize {
         self.current.as_ref().map_or(0, |record| record.value.len())
     }
@@ -112,7 +129,7 @@ impl KeyEntry<'_> {
         *self.memory_bytes += record.value.len();
         let kind = record.kind;
         let old = self.key.current.replace(record);
-        (self.key.changed, self.key.without_value) = (true, false);
+        self.key.note_change();
         match &old {
             Some(old) => {
                 *self.memory_bytes = self.memory_bytes.saturating_sub(old.value.len());
@@ -128,7 +145,7 @@ impl KeyEntry<'_> {
     /// Removes the record with its elements, and returns it.
     pub fn remove(&mut self) -> Option<Record> {
         let old = self.key.current.take()?;
-        (self.key.changed, self.key.without_value) = (true, false);
+        self.key.note_change();
         *self.memory_bytes = self.memory_bytes.saturating_sub(old.value.len());
         *self.key_count = self.key_count.saturating_sub(1);
         if old.kind.is_collection() {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::apply::Digest;
 use crate::apply::collection::Collection;
 use crate::apply::unique_ids::UniqueIds;
 use crate::apply::write_buffer::WriteBuffer;
@@ -32,6 +33,8 @@ pub(crate) struct ApplyContext<'a> {
     pub ids_given: u64,
     /// Whether a write of the current command has met a lock.
     pub has_met_lock: bool,
+    /// The digest of the replies of the current command.
+    pub replies: Digest,
 }
 
 impl<'a> ApplyContext<'a> {
@@ -49,6 +52,7 @@ impl<'a> ApplyContext<'a> {
             replaced_bytes: BTreeMap::new(),
             ids_given: 0,
             has_met_lock: false,
+            replies: Digest::default(),
         }
     }
 
@@ -66,6 +70,7 @@ impl<'a> ApplyContext<'a> {
     pub fn begin_command(&mut self, index: LogIndex, timestamp: Timestamp) {
         (self.command_bytes, self.ids_given, self.has_met_lock) = (0, 0, false);
         self.replaced_bytes.clear();
+        self.replies = Digest::default();
         self.buffer.set_log_index(index);
         self.state.last_time = self.state.last_time.max(timestamp);
     }

@@ -11,6 +11,7 @@
 pub(crate) mod buffered_key;
 pub(crate) mod collection;
 pub(crate) mod context;
+mod digest;
 pub(crate) mod element_changes;
 pub(crate) mod expiry;
 mod install;
@@ -37,6 +38,7 @@ use crate::{list, members, queue, sorted_set, stream, string, topic, transaction
 use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{GroupId, LogIndex, Term};
 
+pub use digest::Digest;
 pub use meter::MeteredReader;
 pub use open_entry::{ExecutedEntry, OpenEntry};
 
@@ -100,6 +102,13 @@ impl<'a> Apply<'a> {
         };
         self.end_entry(entry.index, entry.term);
         Ok(replies)
+    }
+
+    /// The digest of the last command.
+    pub fn digest(&self) -> Digest {
+        let ApplyContext { buffer, replies, .. } = &self.context;
+        let records = buffer.changed_by_entry().map(|(key, record)| Digest::of_record(key, record));
+        replies.with_rows(records, buffer.key_count())
     }
 
     /// The keys that transactions have changed since the last call.
@@ -167,7 +176,8 @@ impl<'a> Apply<'a> {
     pub(crate) fn write(&mut self, write: Write) -> Result<Reply> {
         match write {
             Write::Transaction { id, write } => {
-                transaction::apply::apply(&mut self.context, id, write)
+                let reply = transaction::apply::apply(&mut self.context, id, write)?;
+                Ok(self.digested(reply))
             }
             Write::Atomic(writes) => self.batch(writes),
             Write::IfUnchanged { marks, writes } => {
@@ -194,6 +204,17 @@ impl<'a> Apply<'a> {
 
     /// Applies any write but a batch.
     fn single(&mut self, write: Write) -> Result<Reply> {
+        let is_read = matches!(write, Write::Ask(_));
+        let reply = self.execute_with_events(write)?;
+        Ok(if is_read { reply } else { self.digested(reply) })
+    }
+
+    fn digested(&mut self, reply: Reply) -> Reply {
+        self.context.replies = self.context.replies.with_reply(&reply);
+        reply
+    }
+
+    fn execute_with_events(&mut self, write: Write) -> Result<Reply> {
         if !self.event_log().is_enabled {
             return self.execute(write);
         }

@@ -11,14 +11,15 @@ use flin_mutant::{Bug, is_active};
 use crate::apply::Apply;
 use crate::apply::context::ApplyContext;
 use crate::apply::meter::{MeteredReader, STEP_BYTES};
-use crate::command::{Command, CommandEncoder, EncoderPosition};
+use crate::command::{CommandEncoder, EncoderPosition};
+use crate::envelope::Envelope;
 use crate::event::EventLog;
 use crate::keys::GroupState;
 use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_partition};
 use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
-use flin_storage::ids::{GroupId, Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, GroupId, Term, Timestamp};
 
 /// An entry is full after so many [steps](MeteredReader), so that its replies do not wait for more than a millisecond of other work.
 const STEPS_MAX: usize = 2_000;
@@ -33,6 +34,7 @@ pub struct OpenEntry<'a> {
     /// The partition's record before the entry.
     before: &'a GroupState,
     stamp: Timestamp,
+    level: FeatureLevel,
     command: CommandEncoder,
     /// Whether the entry has to be logged. Until then the partition has the time of the entry before.
     is_required: bool,
@@ -50,7 +52,7 @@ pub(crate) struct Savepoint {
 
 /// An entry that is ready to be proposed.
 pub struct ExecutedEntry {
-    /// The encoded [`Command`].
+    /// The content of the log entry.
     pub data: Bytes,
     /// Its rows, without the partition's record.
     pub batch: WriteBatch,
@@ -64,19 +66,21 @@ pub struct ExecutedEntry {
 
 impl<'a> OpenEntry<'a> {
     /// Opens an entry at the time `stamp`, on what `reader` holds, of which `before` is the record. `after` begins as its copy,
-    /// and becomes the record after the entry.
+    /// and becomes the record after the entry. `level` is that of the cluster, and decides how the entry is encoded.
     pub fn new(
         reader: &'a MeteredReader<'a>,
         group: GroupId,
         before: &'a GroupState,
         after: &'a mut GroupState,
         stamp: Timestamp,
+        level: FeatureLevel,
     ) -> Self {
         OpenEntry {
             apply: Apply::begin(reader, group, after),
             reader,
             before,
             stamp,
+            level,
             command: CommandEncoder::default(),
             is_required: false,
             was_undone: false,
@@ -172,16 +176,14 @@ impl<'a> OpenEntry<'a> {
         }
         self.was_undone = true;
         self.filled.truncate(savepoint.filled);
-        let mut kept = self.command.clone();
-        kept.truncate(savepoint.command);
+        let kept = self.command.writes_before(savepoint.command);
         if !is_active(Bug::LogUndoneWrites) {
             self.command.truncate(savepoint.command);
         }
-        let kept = Command::decode(kept.finish(self.stamp)).expect("it was encoded here");
 
         self.apply.context.reset(self.before);
         self.apply.context.begin_command(self.before.applied.next(), self.stamp);
-        kept.writes.into_iter().try_for_each(|write| self.apply.next_write(write).map(drop))
+        kept.into_iter().try_for_each(|write| self.apply.next_write(write).map(drop))
     }
 
     /// Closes the entry, which a leader of `term` proposes; `None` if there is nothing to log.
@@ -193,11 +195,18 @@ impl<'a> OpenEntry<'a> {
             return Ok(None);
         }
         self.apply.end_entry(self.before.applied.next(), term);
+        let data = if self.level >= FeatureLevel::THIRD {
+            let partition = self.apply.context.group.partition().expect("it is not the meta group");
+            let sections = vec![self.command.into_section(partition, self.apply.digest())];
+            Envelope { level: self.level, stamp: self.stamp, sections }.encode()
+        } else {
+            self.command.into_entry(self.stamp)
+        };
+
         let ApplyContext { buffer, intents, installed, has_flushed, .. } = self.apply.context;
         let mut batch = WriteBatch::default();
         buffer.finish(&mut batch)?;
         intents.finish(&mut batch);
-        let data = self.command.finish(self.stamp);
         Ok(Some(ExecutedEntry { data, batch, filled: self.filled, installed, has_flushed }))
     }
 }

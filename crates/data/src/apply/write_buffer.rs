@@ -43,6 +43,8 @@ pub(crate) struct WriteBuffer<'a> {
     scratch: Vec<u8>,
     /// The log entry that is being applied.
     log_index: LogIndex,
+    /// The positions in `keys` of the keys that this entry has used.
+    used: Vec<usize>,
     /// See [`Kind::is_always_versioned`].
     versions_all_kinds: bool,
     /// See [`crate::restore::RestoreState::index_offset`].
@@ -97,6 +99,7 @@ impl<'a> WriteBuffer<'a> {
             memory_bytes: 0,
             scratch: Vec::new(),
             log_index: LogIndex(0),
+            used: Vec::new(),
             versions_all_kinds: state.transactions.is_used(),
             index_offset: state.restore.index_offset,
             orphans: Vec::new(),
@@ -140,6 +143,14 @@ impl<'a> WriteBuffer<'a> {
     /// Attributes the following changes to this log entry.
     pub fn set_log_index(&mut self, log_index: LogIndex) {
         self.log_index = log_index;
+        self.used.clear();
+    }
+
+    /// The keys whose records the current log entry has changed, with those records.
+    pub fn changed_by_entry(&self) -> impl Iterator<Item = (&Bytes, Option<&Record>)> {
+        let used = self.used.iter().filter_map(|position| self.keys.get_index(*position));
+        used.filter(|(_, buffered)| buffered.changed_by_entry)
+            .map(|(key, buffered)| (key, buffered.current.as_ref()))
     }
 
     /// Whether `key` is known to be absent. Unlike [`WriteBuffer::entry`] it changes nothing.
@@ -190,7 +201,9 @@ impl<'a> WriteBuffer<'a> {
     }
 
     fn find(&mut self, key: &Bytes, now: Timestamp, with_value: bool) -> Result<KeyEntry<'_>> {
-        let buffered = match self.keys.entry(key.clone()) {
+        let entry = self.keys.entry(key.clone());
+        let position = entry.index();
+        let buffered = match entry {
             Entry::Occupied(entry) => {
                 let buffered = entry.into_mut();
                 if with_value && buffered.without_value {
@@ -220,12 +233,17 @@ impl<'a> WriteBuffer<'a> {
                     current,
                     without_value,
                     changed: false,
+                    used_by: LogIndex(0),
+                    changed_by_entry: false,
                     element_changes,
                 });
                 self.memory_bytes += KEY_OVERHEAD_BYTES + key.len() + buffered.value_bytes();
                 buffered
             }
         };
+        if buffered.begin_use(self.log_index) {
+            self.used.push(position);
+        }
         let mut entry = KeyEntry {
             key: buffered,
             key_count: self.key_counts.entry(Database::of(key)).or_default(),
@@ -241,6 +259,7 @@ impl<'a> WriteBuffer<'a> {
     /// Removes every key.
     pub fn flush(&mut self) {
         self.keys.clear();
+        self.used.clear();
         self.orphans.clear();
         self.flushed = true;
         self.key_counts.clear();
@@ -344,7 +363,10 @@ impl<'a> WriteBuffer<'a> {
     fn remove_known(&mut self, key: &Bytes, header: RecordHeader) {
         let key_count = self.key_counts.entry(Database::of(key)).or_default();
         match self.keys.entry(key.clone()) {
-            Entry::Occupied(entry) => {
+            Entry::Occupied(mut entry) => {
+                if entry.get_mut().begin_use(self.log_index) {
+                    self.used.push(entry.index());
+                }
                 let memory_bytes = &mut self.memory_bytes;
                 KeyEntry { key: entry.into_mut(), key_count, memory_bytes }.remove();
             }
@@ -353,12 +375,15 @@ impl<'a> WriteBuffer<'a> {
                 *key_count = key_count.saturating_sub(1);
                 let mut element_changes = ElementChanges::default();
                 element_changes.clear();
+                self.used.push(entry.index());
                 entry.insert(BufferedKey {
                     stored: Some(header),
                     stored_field_expiry: None,
                     current: None,
                     without_value: false,
                     changed: true,
+                    used_by: self.log_index,
+                    changed_by_entry: true,
                     element_changes,
                 });
             }

@@ -1,6 +1,7 @@
 //! Tests of the state machines from outside, on a store that is nothing but a sorted map.
 
 mod codec;
+mod envelope;
 mod field_expiry;
 mod flush;
 mod golden;

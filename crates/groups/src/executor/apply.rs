@@ -1,24 +1,26 @@
 //! Committed entries reach the engine, and their replies leave.
 //!
-//! A leader has the rows of its own entries already. A follower computes them from the writes. Entries of all groups that wait are
-//! written in one batch.
+//! A leader has the rows of its own entries already. A follower computes them from the writes, and compares its digest with the
+//! leader's. Entries of all groups that wait are written in one batch.
 
 use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
 use flin_data::apply::Apply;
-use flin_data::command::{Command, Committed, Content};
+use flin_data::command::{Committed, Content};
+use flin_data::envelope::LoggedCommand;
 use flin_data::keys::GroupState;
 use flin_data::operation::Write;
 use flin_meta::{Change, ClusterState, apply_cluster};
 use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Engine, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use flin_storage::log::{Entry, EntryKind};
+use tracing::error;
 
 use super::change_feed::{ChangeFeed, written_keys};
-use super::decoding::{AppliedConfigurations, decode_entry};
+use super::decoding::{AppliedConfigurations, decode_entry, decode_partition_entry};
 use super::leader::ExecutedRequest;
 use super::progress::GroupProgress;
 use super::task::ChangeSender;
@@ -28,6 +30,9 @@ use crate::error::Fatal;
 use crate::mailbox::Input;
 use crate::routing::requests::RequestError;
 use crate::wait::key_notifier::AddedItems;
+
+/// How often a replica logs that it differs from its leader, which every later entry may show again.
+const MISMATCH_LOG_INTERVAL_MS: u64 = 60_000;
 
 /// The committed entries of one group that are applied together.
 #[derive(Default)]
@@ -44,6 +49,8 @@ struct Effects {
     added: Vec<AddedItems>,
     requests: Vec<ExecutedRequest>,
     changes: Vec<(ChangeSender, Result<(), RequestError>)>,
+    /// The entries that had another result here than on their leader.
+    mismatches: Vec<(PartitionId, LogIndex)>,
 }
 
 impl Executor {
@@ -60,21 +67,27 @@ impl Executor {
             machine.decide(&commits.entries, &mut effects);
             let feed = self.worker.change_feeds.get(group, &*self.clock);
             let (state, feed) = (&mut machine.state, feed.as_deref());
-            let configurations = if group == GroupId::META {
-                apply_changes(state, &mut self.cluster, commits, &mut effects)?.applied
-            } else if machine.leader.uncommitted.len() == 0 {
-                apply_writes(&*self.engine, group, state, commits.entries, feed, &mut effects)?
-                    .applied
-            } else {
-                machine.publish(group, commits.entries, feed, &mut effects)?;
-                has_published = true;
-                Vec::new()
+            let configurations = match group.partition() {
+                None => apply_changes(state, &mut self.cluster, commits, &mut effects)?.applied,
+                Some(partition) if machine.leader.uncommitted.len() == 0 => {
+                    let engine = &*self.engine;
+                    apply_writes(engine, partition, state, commits.entries, feed, &mut effects)?
+                        .applied
+                }
+                Some(partition) => {
+                    machine.publish(partition, commits.entries, feed, &mut effects)?;
+                    has_published = true;
+                    Vec::new()
+                }
             };
             self.worker.leases.of(group).announce(&machine.state);
             progress
                 .push((group, GroupProgress { applied: machine.state.applied, configurations }));
         }
-        let Effects { batch, added, requests, changes } = effects;
+        let Effects { batch, added, requests, changes, mismatches } = effects;
+        mismatches
+            .into_iter()
+            .for_each(|(partition, index)| self.report_mismatch(partition, index));
         self.write(batch)?;
         for (group, _) in &progress {
             self.worker.leases.of(*group).publish(&self.groups[group].state);
@@ -98,6 +111,18 @@ impl Executor {
         requests.into_iter().for_each(|request| request.complete(sink));
         changes.into_iter().for_each(|(answer, result)| drop(answer.send(result)));
         Ok(())
+    }
+
+    /// The node goes on: if the leader is the one that is wrong, all its followers would stop.
+    fn report_mismatch(&mut self, partition: PartitionId, index: LogIndex) {
+        self.metrics.digest_mismatches.inc();
+        let now_ms = self.clock.monotonic_ms();
+        if let Some(machine) = self.groups.get_mut(&partition.group())
+            && now_ms >= machine.next_mismatch_log_ms
+        {
+            machine.next_mismatch_log_ms = now_ms + MISMATCH_LOG_INTERVAL_MS;
+            error!(%partition, %index, "this replica has computed another result than its leader");
+        }
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), Fatal> {
@@ -126,11 +151,12 @@ impl StateMachine {
     /// Takes over the rows of entries that this executor has made.
     fn publish(
         &mut self,
-        group: GroupId,
+        partition: PartitionId,
         entries: Vec<Entry>,
         feed: Option<&ChangeFeed>,
         effects: &mut Effects,
     ) -> Result<(), Fatal> {
+        let group = partition.group();
         for entry in entries {
             let is_this = |own: &UncommittedEntry| {
                 let executed =
@@ -142,8 +168,9 @@ impl StateMachine {
                 return Err(Fatal::Entry { group, index: entry.index, what });
             };
             if let Some((feed, events)) = feed.zip(own.events) {
-                let command = Command::decode(entry.data).ok().filter(|_| !own.has_flushed);
-                let written = command.and_then(|command| Write::written_keys(&command.writes));
+                let logged = LoggedCommand::decode(entry.data, partition).ok().flatten();
+                let logged = logged.filter(|_| !own.has_flushed);
+                let written = logged.and_then(|it| Write::written_keys(&it.command.writes));
                 feed.record(entry.index, written, &own.installed, &events);
             }
             let installed = own.installed.into_iter().map(|key| (key, usize::MAX));
@@ -161,17 +188,17 @@ impl StateMachine {
 /// Computes the rows of a partition's entries.
 fn apply_writes(
     engine: &dyn Engine,
-    group: GroupId,
+    partition: PartitionId,
     state: &mut GroupState,
     entries: Vec<Entry>,
     feed: Option<&ChangeFeed>,
-    Effects { batch, added, .. }: &mut Effects,
+    Effects { batch, added, mismatches, .. }: &mut Effects,
 ) -> Result<AppliedConfigurations, Fatal> {
-    let decode = |data| Command::decode(data).map_err(|error| error.to_string());
+    let group = partition.group();
     let mut configurations = AppliedConfigurations::after(&state.configuration);
     let mut apply = Apply::begin(engine, group, state);
     for entry in entries {
-        let entry = decode_entry(group, entry, &mut configurations, decode)?;
+        let (entry, digest) = decode_partition_entry(partition, entry, &mut configurations)?;
         let index = entry.index;
         if let Content::Command(command) = &entry.content {
             let mut note = |key: &Bytes, count| {
@@ -182,6 +209,9 @@ fn apply_writes(
         let written = feed.and_then(|_| written_keys(&entry.content));
         apply.event_log().is_enabled = feed.is_some();
         apply.entry(entry)?;
+        if digest.is_some_and(|digest| digest != apply.digest()) {
+            mismatches.push((partition, index));
+        }
         let (events, installed) =
             (mem::take(&mut apply.event_log().events), apply.take_installed());
         let has_flushed = apply.take_flushed();
@@ -207,7 +237,9 @@ fn apply_changes(
     commits: Commits,
     Effects { batch, changes, .. }: &mut Effects,
 ) -> Result<AppliedConfigurations, Fatal> {
-    let decode = |data: Bytes| Change::decode(&data).map_err(|error| error.to_string());
+    let decode = |data: Bytes| {
+        Change::decode(&data).map(Content::Command).map_err(|error| error.to_string())
+    };
     let mut configurations = AppliedConfigurations::after(&state.configuration);
     let entries = commits.entries.into_iter();
     let entries =

@@ -1,9 +1,11 @@
 //! Decodes committed log entries into what the state machines apply.
 
 use bytes::Bytes;
-use flin_data::command::{Committed, Content};
+use flin_data::apply::Digest;
+use flin_data::command::{Command, Committed, Content};
+use flin_data::envelope::LoggedCommand;
 use flin_replica::configuration_change;
-use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use flin_storage::log::{Entry, EntryKind};
 use flin_storage::membership::{Configuration, ConfigurationChange};
 
@@ -41,7 +43,7 @@ pub(crate) fn decode_entry<C>(
     group: GroupId,
     entry: Entry,
     configurations: &mut AppliedConfigurations,
-    decode: impl Fn(Bytes) -> Result<C, String>,
+    decode: impl FnOnce(Bytes) -> Result<Content<C>, String>,
 ) -> Result<Committed<C>, Fatal> {
     let (index, term) = (entry.index, entry.term);
     let unreadable = |what| Fatal::Entry { group, index, what };
@@ -53,7 +55,25 @@ pub(crate) fn decode_entry<C>(
         }
         // A new leader's first entry.
         EntryKind::Command if entry.data.is_empty() => Content::Nothing,
-        EntryKind::Command => Content::Command(decode(entry.data).map_err(unreadable)?),
+        EntryKind::Command => decode(entry.data).map_err(unreadable)?,
     };
     Ok(Committed { index, term, content })
+}
+
+/// Decodes what a committed entry has for `partition`, and the leader's digest of it if the entry has one.
+///
+/// # Errors
+/// Those of [`decode_entry`], also for the section of a partition that the group does not own.
+pub(crate) fn decode_partition_entry(
+    partition: PartitionId,
+    entry: Entry,
+    configurations: &mut AppliedConfigurations,
+) -> Result<(Committed<Command>, Option<Digest>), Fatal> {
+    let mut digest = None;
+    let entry = decode_entry(partition.group(), entry, configurations, |data| {
+        let logged = LoggedCommand::decode(data, partition).map_err(|error| error.to_string())?;
+        digest = logged.as_ref().and_then(|logged| logged.digest);
+        Ok(logged.map_or(Content::Nothing, |logged| Content::Command(logged.command)))
+    })?;
+    Ok((entry, digest))
 }

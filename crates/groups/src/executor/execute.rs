@@ -11,7 +11,7 @@ use flin_data::keys::GroupState;
 use flin_data::operation::Write;
 use flin_data::transaction::{Abort, Transaction};
 use flin_mutant::{Bug, is_active};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::{FeatureLevel, GroupId};
 
 use super::job::{JobContext, JobOutcome, OtherPartitions, SubmittedJob};
 use super::leader::{ExecutedRequest, HeldReply, Leader, WaitingRequest};
@@ -94,6 +94,12 @@ impl Executor {
         Ok(has_more)
     }
 
+    /// The level of new entries. This node may learn late that it has risen, and every replica can read the older entries.
+    fn feature_level(&self) -> FeatureLevel {
+        let level = self.cluster_view.topology().cluster.as_ref().map(|it| it.feature_level);
+        level.unwrap_or(FeatureLevel::FIRST).min(FeatureLevel::NEWEST)
+    }
+
     /// Runs requests until an entry is full. Returns whether more of them could run.
     fn execute_entry(
         &self,
@@ -109,7 +115,8 @@ impl Executor {
         let reader = MeteredReader::new(&overlay);
         let before = uncommitted.state().unwrap_or(committed);
         let mut state = before.clone();
-        let mut entry = OpenEntry::new(&reader, group, before, &mut state, self.clock.now());
+        let (stamp, level) = (self.clock.now(), self.feature_level());
+        let mut entry = OpenEntry::new(&reader, group, before, &mut state, stamp, level);
         let has_feed = self.worker.change_feeds.get(group, &*self.clock).is_some();
         entry.event_log().is_enabled = has_feed || self.worker.event_sink().is_some();
 

@@ -108,11 +108,18 @@ pub(crate) struct StateMachine {
     state: GroupState,
     waiting_reads: Vec<WaitingReads>,
     leader: Leader,
+    /// No digest mismatch is logged before this time of the monotonic clock.
+    next_mismatch_log_ms: u64,
 }
 
 impl StateMachine {
     pub(crate) fn new(state: GroupState) -> Self {
-        StateMachine { state, waiting_reads: Vec::new(), leader: Leader::default() }
+        StateMachine {
+            state,
+            waiting_reads: Vec::new(),
+            leader: Leader::default(),
+            next_mismatch_log_ms: 0,
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 mod catch_up;
 mod executor;
 mod follower_reads;
+mod log_entries;
 mod processes;
 mod routing;
 mod test_cluster;

@@ -110,6 +110,7 @@ pub struct TestNode {
     pub groups: Groups,
     pub log: Arc<dyn Log>,
     pub engine: Arc<dyn Engine>,
+    pub metrics: RaftMetrics,
     pub is_executor_paused: bool,
     log_budget_bytes: u64,
     outbox: MemoryOutbox,
@@ -175,12 +176,14 @@ impl TestNode {
         configure(&mut deps);
         let (log, engine, log_budget_bytes) =
             (deps.log.clone(), deps.engine.clone(), deps.log_budget_bytes);
+        let metrics = deps.metrics.clone();
         let stepper = RaftStore::open(deps, mailbox).expect("log and engine fit").stepper();
         TestNode {
             is_executor_paused: false,
             groups,
             log,
             engine,
+            metrics,
             log_budget_bytes,
             outbox,
             cluster_view,

@@ -23,12 +23,19 @@ fn plan(bug: Bug, seed: u64) -> Plan {
 
 /// Runs seeds with `bug` until one fails.
 fn assert_detected(bug: Bug) {
+    assert_detected_as(bug, "");
+}
+
+/// Runs seeds with `bug` until one fails with a violation that contains `words`.
+fn assert_detected_as(bug: Bug, words: &str) {
     panic::set_hook(Box::new(|_| {}));
     for seed in 1..=SEEDS {
         activate(Some(bug));
         let outcome = run(&plan(bug, seed), false);
         activate(None);
-        if let Some(violation) = outcome.violations.first() {
+        if let Some(violation) =
+            outcome.violations.iter().find(|violation| violation.contains(words))
+        {
             let first_line = violation.lines().next().unwrap_or_default();
             println!("MUTANT {bug:?}: detected by seed {seed} of {SEEDS}: {first_line}");
             return;
@@ -36,6 +43,11 @@ fn assert_detected(bug: Bug) {
     }
     let _ = panic::take_hook();
     panic!("{bug:?} was not detected in {SEEDS} seeds");
+}
+
+#[test]
+fn follower_notices_by_the_digest_that_it_computes_another_result() {
+    assert_detected_as(Bug::LogUndoneWrites, "another digest");
 }
 
 macro_rules! detected {

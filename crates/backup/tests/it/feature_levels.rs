@@ -1,0 +1,97 @@
+//! Logs with entries of several feature levels, and the level that a backup records.
+
+use bytes::Bytes;
+use flin_backup::{
+    Archiver, Error, Position, Positions, Repository, Result, Selection, Source, Until,
+};
+use flin_data::operation::Write;
+use flin_storage::ids::{FeatureLevel, PartitionId};
+
+use crate::cluster::Cluster;
+use crate::store::MemoryStore;
+
+fn append(cluster: &Cluster, text: &'static str) {
+    for key in ["a", "b", "c", "d"] {
+        cluster.write(Write::Append { key: key.into(), value: text.into() });
+    }
+}
+
+/// The feature levels in the manifests of a store, ascending.
+fn recorded_levels(store: &MemoryStore) -> Vec<u64> {
+    let level = |json: &Bytes| {
+        serde_json::from_slice::<serde_json::Value>(json).ok()?["manifest"]["feature_level"]
+            .as_u64()
+    };
+    let mut levels: Vec<_> = store.lock().objects.values().filter_map(level).collect();
+    levels.sort_unstable();
+    levels
+}
+
+#[test]
+fn log_with_and_without_sections_is_restored_into_another_number_of_partitions() {
+    let (source, repository) = (Cluster::new(4), Repository::new(MemoryStore::default()));
+    repository.create(source.at(10), None).unwrap();
+    for (level, text) in [(2, "bare"), (3, "section"), (2, "bare again")] {
+        source.lock().entry_level = FeatureLevel(level);
+        append(source.at(20), text);
+    }
+    Archiver::new(&repository, &source).round(|reason| panic!("{reason}")).unwrap();
+    repository.verify(&Selection::default()).unwrap();
+    assert_eq!(Cluster::restored(&repository, Until::Latest).rows(), source.rows());
+}
+
+#[test]
+fn archive_begins_a_new_backup_when_the_cluster_or_an_entry_has_a_higher_level() {
+    for (reported, of_entries) in [(3, 2), (2, 3)] {
+        let (source, store) = (Cluster::new(2), MemoryStore::default());
+        let repository = Repository::new(store.clone());
+        source.set_levels(2, 2);
+        repository.create(source.at(10), None).unwrap();
+        let mut archiver = Archiver::new(&repository, &source);
+        source.set_levels(reported, of_entries);
+        append(source.at(20), "new");
+
+        archiver.round(|reason| assert!(matches!(reason, Error::LevelRaised(_)))).unwrap();
+        assert_eq!(recorded_levels(&store), [2, reported.into()]);
+        assert_eq!(Cluster::restored(&repository, Until::Latest).rows(), source.rows());
+    }
+}
+
+/// A cluster whose leaders log entries of level 3 once a backup has begun.
+struct Finalizing(Cluster);
+
+impl Source for Finalizing {
+    fn positions(&self) -> Result<Positions> {
+        self.0.positions()
+    }
+
+    fn snapshot(&self, id: PartitionId, take: &mut dyn FnMut(Bytes) -> Result<()>) -> Result<()> {
+        self.0.snapshot(id, take)?;
+        self.0.set_levels(2, 3);
+        append(&self.0, "new");
+        Ok(())
+    }
+
+    fn log(&self, id: PartitionId, after: Position, until: u64) -> Result<(Vec<Bytes>, u64)> {
+        self.0.log(id, after, until)
+    }
+}
+
+#[test]
+fn backup_records_the_level_of_entries_that_were_logged_while_it_was_made() {
+    let (source, store) = (Finalizing(Cluster::new(1)), MemoryStore::default());
+    source.0.set_levels(2, 2);
+    Repository::new(store.clone()).create(&source, None).unwrap();
+    assert_eq!(recorded_levels(&store), [3]);
+}
+
+#[test]
+fn section_of_another_partition_is_damage() {
+    let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+    repository.create(source.at(10), None).unwrap();
+    (0..2).for_each(|id| drop(source.at(20).write_to(PartitionId(id), Write::Flush)));
+    source.lock().groups.swap(0, 1);
+    Archiver::new(&repository, &source).round(|reason| panic!("{reason}")).unwrap();
+    let error = Cluster::new(1).restore_from(&repository, Until::Latest).unwrap_err();
+    assert!(matches!(error, Error::Damaged { .. }), "{error}");
+}

@@ -1,0 +1,64 @@
+//! A hash of what a command has computed. The leader logs it, and each follower compares it with its own.
+//!
+//! Replicas that agree must get the same digest, however they cut the log into runs and whatever they have in memory. So it covers:
+//!
+//! - the reply of each write, in order. Reads in a batch change nothing and are left out;
+//! - each record that the command has changed, as it is at the end of the command, in any order. The record of a collection has
+//!   the number and the size of its elements;
+//! - the number of keys in the partition.
+//!
+//! It leaves out engine edits, which depend on the runs, and old values, which a replica reads only if they are cached.
+//!
+//! The digest is persisted: to change what it covers, or the reply of a write, takes a new feature level.
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::keys::Record;
+use crate::reply::Reply;
+
+/// Of a longer byte string only the length and so many bytes count. Up to here XXH3 takes a few nanoseconds.
+const HASHED_BYTES_MAX: usize = 240;
+
+/// A hash of what a command has computed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Digest(pub u64);
+
+impl Digest {
+    /// That of a key with its record, or of a key that was removed.
+    pub(crate) fn of_record(key: &[u8], record: Option<&Record>) -> Digest {
+        let digest = Digest::default().with_bytes(key);
+        let Some(Record { kind, expires, value }) = record else { return digest };
+        digest.with_number(*kind as u8, expires.map_or(0, |at| at.0)).with_bytes(value)
+    }
+
+    pub(crate) fn with_reply(self, reply: &Reply) -> Digest {
+        match reply {
+            Reply::Ok => self.with_number(1, 0),
+            Reply::Nil => self.with_number(2, 0),
+            Reply::Int(number) => self.with_number(3, number.cast_unsigned()),
+            Reply::Bytes(bytes) => self.with_bytes(bytes),
+            Reply::Array(replies) => {
+                replies.iter().fold(self.with_number(4, replies.len() as u64), Digest::with_reply)
+            }
+            Reply::Refused(refusal) => self.with_number(5, refusal.number().into()),
+            // Only reads have such replies.
+            Reply::Type(_) | Reply::Keys(_) | Reply::Pairs(_) => self,
+        }
+    }
+
+    /// Ends a digest of replies with the sum of the digests of the changed records, and the number of keys.
+    pub(crate) fn with_rows(self, records: impl Iterator<Item = Digest>, keys: u64) -> Digest {
+        let sum = records.map(|digest| digest.0).fold(0, u64::wrapping_add);
+        self.with_number(6, sum).with_number(7, keys)
+    }
+
+    fn with_number(self, tag: u8, number: u64) -> Digest {
+        let both = u128::from(tag) << 64 | u128::from(number);
+        Digest(xxh3_64_with_seed(&both.to_le_bytes(), self.0))
+    }
+
+    fn with_bytes(self, bytes: &[u8]) -> Digest {
+        let hashed = &bytes[..bytes.len().min(HASHED_BYTES_MAX)];
+        Digest(xxh3_64_with_seed(hashed, self.0.wrapping_add(bytes.len() as u64)))
+    }
+}

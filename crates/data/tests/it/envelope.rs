@@ -1,0 +1,255 @@
+//! Log entries with sections: their binary form, and the digests of leaders and followers.
+
+use bytes::Bytes;
+use flin_data::apply::{Apply, Digest, MeteredReader, OpenEntry};
+use flin_data::command::{Command, Committed, Content};
+use flin_data::envelope::{Envelope, LoggedCommand, Section, UnreadableEntry};
+use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
+use flin_data::transaction::{Abort, ClusterFacts, Fetch, Rows, Source};
+use flin_storage::engine::{Reader, Result, Visit};
+use flin_storage::ids::{FeatureLevel, GroupId, PartitionId, Term, Timestamp};
+use proptest::prelude::*;
+
+use crate::partition::{Partition, Store};
+use crate::strategies::{any_write, commands};
+
+const PARTITION: PartitionId = PartitionId(0);
+const GROUP: GroupId = GroupId(1);
+const LEVEL: FeatureLevel = FeatureLevel::THIRD;
+
+fn envelope() -> impl Strategy<Value = (Envelope, Vec<Vec<Write>>)> {
+    let section = (any::<u64>(), prop::collection::vec(any_write(), 0..4));
+    let sections = prop::collection::btree_map(any::<u16>(), section, 0..4);
+    (any::<u64>(), sections).prop_map(|(stamp, sections)| {
+        let section = |(id, (digest, writes)): (u16, (u64, Vec<Write>))| {
+            (Section::new(PartitionId(id), Digest(digest), &writes), writes)
+        };
+        let (sections, writes) = sections.into_iter().map(section).unzip();
+        (Envelope { level: LEVEL, stamp: Timestamp(stamp), sections }, writes)
+    })
+}
+
+fn increment(key: &'static str) -> Write {
+    Write::Increment { key: key.into(), by: -1 }
+}
+
+fn set_expiring(key: &'static str, ms: i64) -> Write {
+    let (expiry, condition) = (Expiry::In(ms), Condition::Always);
+    Write::Set { key: key.into(), value: "1".into(), expiry, condition, return_old: false }
+}
+
+/// Lets a leader execute an entry, and returns its content.
+fn lead(
+    leader: &mut Partition,
+    stamp: Timestamp,
+    level: FeatureLevel,
+    fill: impl FnOnce(&mut OpenEntry<'_>),
+) -> Bytes {
+    let (reader, before) = (MeteredReader::new(&leader.store), leader.state.clone());
+    let mut entry = OpenEntry::new(&reader, GROUP, &before, &mut leader.state, stamp, level);
+    entry.require();
+    fill(&mut entry);
+    let executed = entry.finish(Term(6)).expect("the store does not fail").expect("it is required");
+    leader.store.write(executed.batch);
+    executed.data
+}
+
+fn lead_command(leader: &mut Partition, level: FeatureLevel, command: Command) -> Bytes {
+    lead(leader, command.stamp, level, |entry| {
+        drop(entry.write_all(command.writes).expect("the store does not fail"))
+    })
+}
+
+/// A store that has all rows in memory, so that writes see old values that they would not read otherwise.
+struct Cached<'a>(&'a Store);
+
+impl Reader for Cached<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.0.get(key)
+    }
+
+    fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.0.get(key).ok()
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.0.scan(from, to, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.0.scan_back(from, to, visit)
+    }
+}
+
+/// Lets a follower apply entries as one run. Returns for each whether it has the leader's digest.
+fn follow(follower: &mut Partition, entries: &[Bytes]) -> Vec<bool> {
+    let (reader, mut index) = (Cached(&follower.store), follower.state.applied);
+    let mut apply = Apply::begin(&reader, GROUP, &mut follower.state);
+    let agrees = entries.iter().map(|entry| {
+        let logged =
+            LoggedCommand::decode(entry.clone(), PARTITION).expect("decodable").expect("a section");
+        index = index.next();
+        let content = Content::Command(logged.command);
+        apply.entry(Committed { index, term: Term(6), content }).expect("the store does not fail");
+        logged.digest == Some(apply.digest())
+    });
+    let (agrees, mut batch) = (agrees.collect(), Default::default());
+    apply.finish(&mut batch).expect("the store does not fail");
+    follower.store.write(batch);
+    agrees
+}
+
+proptest! {
+    #[test]
+    fn each_section_is_read_back_alone((envelope, writes) in envelope()) {
+        let decoded = Envelope::decode(envelope.encode()).unwrap();
+        prop_assert_eq!(&decoded, &envelope);
+        for (section, writes) in envelope.sections.iter().zip(writes) {
+            let command = Command { stamp: envelope.stamp, writes };
+            let expected = LoggedCommand { command, digest: Some(section.digest) };
+            prop_assert_eq!(decoded.command(section.partition), Ok(Some(expected)));
+        }
+    }
+
+    #[test]
+    fn cut_or_longer_envelope_is_malformed((envelope, _) in envelope(), cut: prop::sample::Index) {
+        let bytes = envelope.encode();
+        prop_assert!(Envelope::decode(bytes.slice(..cut.index(bytes.len()))).is_err());
+        prop_assert!(Envelope::decode([&bytes[..], b"\0"].concat().into()).is_err());
+    }
+
+    #[test]
+    fn envelope_with_a_flipped_bit_is_decoded_or_refused(
+        (envelope, _) in envelope(), at: prop::sample::Index, bit in 0..8_u8,
+    ) {
+        let mut bytes = envelope.encode().to_vec();
+        *at.get_mut(&mut bytes) ^= 1 << bit;
+        for section in Envelope::decode(bytes.into()).iter().flat_map(|it| &it.sections) {
+            let _ = section.writes();
+        }
+    }
+
+    #[test]
+    fn leader_below_level_3_logs_the_bare_command(commands in commands()) {
+        let mut leader = Partition::default();
+        for command in commands {
+            let expected = command.encode();
+            prop_assert_eq!(lead_command(&mut leader, FeatureLevel::SECOND, command), expected);
+        }
+    }
+
+    #[test]
+    fn digests_agree_whatever_the_runs_and_the_cache(commands in commands(), run in 1..20_usize) {
+        let (mut leader, mut follower) = (Partition::default(), Partition::default());
+        let entries = commands.into_iter().map(|command| lead_command(&mut leader, LEVEL, command));
+        for run in entries.collect::<Vec<_>>().chunks(run) {
+            prop_assert!(!follow(&mut follower, run).contains(&false));
+        }
+    }
+}
+
+/// Persisted since level 3: a change here is a change of format.
+const TWO_SECTIONS: &[u8] = b"\x03\xac\x02\x02\
+    \x00\x08\x07\x06\x05\x04\x03\x02\x01\x05\x06\x01n\x01\x0d\
+    \x80\x01\x09\x00\x00\x00\x00\x00\x00\x00\x01\x0d";
+
+#[test]
+fn form_of_an_envelope_stays_what_it_is() {
+    let sections = vec![
+        Section::new(PARTITION, Digest(0x0102_0304_0506_0708), &[increment("n"), Write::Flush]),
+        Section::new(PartitionId(128), Digest(9), &[Write::Flush]),
+    ];
+    let envelope = Envelope { level: LEVEL, stamp: Timestamp(300), sections };
+    assert_eq!(envelope.encode(), TWO_SECTIONS);
+}
+
+/// Followers of later versions have to compute the same for an entry of level 3.
+#[test]
+fn digest_stays_what_it_is() {
+    let writes = vec![
+        set_expiring("a", 5),
+        Write::set("long", vec![7; 1_000]),
+        Write::set("b", "text"),
+        Write::Atomic(vec![increment("n"), increment("b"), Write::GetDel { key: "b".into() }]),
+        Write::GetDel { key: "absent".into() },
+    ];
+    let command = Command { stamp: Timestamp(300), writes };
+    let entry = lead_command(&mut Partition::default(), LEVEL, command);
+    assert_eq!(Envelope::decode(entry).unwrap().sections[0].digest, Digest(0x9d7f_e681_408b_f56c));
+}
+
+#[test]
+fn section_is_read_although_another_is_damaged() {
+    let mut bytes = TWO_SECTIONS.to_vec();
+    *bytes.last_mut().unwrap() = 99;
+    let envelope = Envelope::decode(bytes.into()).unwrap();
+    assert!(envelope.command(PARTITION).unwrap().is_some());
+    assert!(envelope.command(PartitionId(128)).is_err());
+    assert_eq!(envelope.command(PartitionId(1)), Ok(None));
+}
+
+#[test]
+fn section_of_another_partition_is_refused() {
+    let decoded = LoggedCommand::decode(TWO_SECTIONS.into(), PARTITION);
+    assert_eq!(decoded, Err(UnreadableEntry::ForeignSection(PartitionId(128))));
+}
+
+#[test]
+fn two_sections_of_one_partition_are_malformed() {
+    let twice = [&[3, 0, 2][..], &[0; 20]].concat();
+    assert_eq!(Envelope::decode(twice.into()).unwrap_err().what, "order of sections");
+}
+
+#[test]
+fn unknown_level_is_refused_as_such() {
+    for level in [0, 2, FeatureLevel::NEWEST.0 as u8 + 1] {
+        let error = LoggedCommand::decode(vec![level, 0, 0].into(), PARTITION).unwrap_err();
+        assert_eq!(error.to_string(), "malformed feature level at byte 0");
+    }
+}
+
+#[test]
+fn follower_with_other_rows_has_another_digest() {
+    let append = Write::Append { key: "k".into(), value: "0".into() };
+    let one = || Write::set("k", "1");
+    for (what, on_follower, write) in [
+        ("a reply", Write::set("k", "2"), Write::GetDel { key: "k".into() }),
+        ("a new value", Write::set("k", "2"), append.clone()),
+        ("an expiry", set_expiring("k", 9), append),
+        ("the number of keys", Write::Flush, Write::set("other", "1")),
+    ] {
+        let command = |write| Command { stamp: Timestamp(1), writes: vec![write] };
+        let (mut leader, mut follower) = (Partition::default(), Partition::default());
+        lead_command(&mut leader, LEVEL, command(one()));
+        lead_command(&mut follower, LEVEL, command(on_follower));
+        let entry = lead_command(&mut leader, LEVEL, command(write));
+        assert_eq!(follow(&mut follower, &[entry]), [false], "{what}");
+    }
+}
+
+struct NoOtherPartition;
+
+impl Source for NoOtherPartition {
+    fn fetch(&self, _: &Bytes, _: Fetch) -> std::result::Result<Rows, Abort> {
+        Err(Abort::Declined)
+    }
+
+    fn read(&self, _: PartitionId, _: Read) -> std::result::Result<Reply, Abort> {
+        Err(Abort::Declined)
+    }
+}
+
+#[test]
+fn digest_has_nothing_of_an_undone_transaction() {
+    let entry = lead(&mut Partition::default(), Timestamp(1), LEVEL, |entry| {
+        entry.write_all(vec![increment("kept")]).unwrap();
+        let cluster = ClusterFacts { partitions: 1, feature_level: LEVEL };
+        let undone = entry.run(cluster, &NoOtherPartition, |transaction| {
+            assert_eq!(transaction.write(increment("kept")), Ok(Reply::Int(-2)));
+            assert_eq!(transaction.write(increment("undone")), Ok(Reply::Int(-1)));
+            Err(Abort::Declined)
+        });
+        assert_eq!(undone.unwrap(), Err(Abort::Declined));
+    });
+    assert_eq!(follow(&mut Partition::default(), &[entry]), [true]);
+}
