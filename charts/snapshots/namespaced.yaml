@@ -622,6 +622,16 @@ spec:
           labels:
             severity: warning
             team: storage
+        - alert: FlinReplicasDiffer
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinreplicasdiffer
+            summary: '{{ $labels.namespace }}/{{ $labels.pod }} has computed other data than
+              the leader of a partition.'
+          expr: |
+            flin_raft_digest_mismatches_total > 0
+          labels:
+            severity: critical
+            team: storage
         - alert: FlinClientsRefused
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinclientsrefused

@@ -69,6 +69,19 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{pod="slow"}', value: 1}
+  - name: FlinReplicasDiffer
+    interval: 1m
+    input_series:
+      - {series: 'flin_raft_digest_mismatches_total{pod="once"}', values: 0x2 1x27}
+      - {series: 'flin_raft_digest_mismatches_total{pod="from-its-start"}', values: 3x30}
+      - {series: 'flin_raft_digest_mismatches_total{pod="replaced"}', values: 3x10 0x19}
+      - {series: 'flin_raft_digest_mismatches_total{pod="healthy"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (pod) (ALERTS{alertname="FlinReplicasDiffer", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{pod="once"}', value: 1}
+          - {labels: '{pod="from-its-start"}', value: 1}
   - name: FlinClientsRefused
     interval: 1m
     input_series:

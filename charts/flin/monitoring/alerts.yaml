@@ -37,6 +37,13 @@
   labels: {severity: warning}
   annotations:
     summary: "One in a hundred fsyncs of {{ $labels.namespace }}/{{ $labels.pod }} takes over 100 ms."
+- alert: FlinReplicasDiffer
+  # Not a rate: the replicas still differ when no further entry shows it.
+  expr: |
+    flin_raft_digest_mismatches_total > 0
+  labels: {severity: critical}
+  annotations:
+    summary: "{{ $labels.namespace }}/{{ $labels.pod }} has computed other data than the leader of a partition."
 - alert: FlinClientsRefused
   expr: |
     rate(flin_client_memory_refusals_total[5m]) > 0 or rate(flin_front_connections_refused_total[5m]) > 0
