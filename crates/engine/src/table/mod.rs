@@ -236,8 +236,10 @@ impl<E: Engine> Shared<E> {
 
     /// The row of `key` if the index has it, and it is not a part of a batch that is being written.
     fn find(&self, hash: KeyHash, key: &[u8]) -> Option<Row> {
+        // In this order: a batch may write a key twice, and be published between the two reads.
+        let published = self.published();
         let Version { row, since } = self.index.read(hash, key)?.version;
-        (since <= self.published()).then_some(row)
+        (since <= published).then_some(row)
     }
 
     /// Reads a key that [`Shared::find`] has not found.
