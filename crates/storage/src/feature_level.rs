@@ -28,7 +28,7 @@ pub const LEVELS: [Level; 3] = [
     },
     Level {
         version: "0.3.0",
-        adds: "flushes as transactions; log entries with sections and digests",
+        adds: "flushes as transactions, forwarded transactions; log entries with sections and digests",
     },
 ];
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use flin_commands::Mode;
 use flin_commands::client_memory::ClientMemory;
@@ -51,6 +51,8 @@ pub struct Store {
     pub cluster: Mutex<Arc<ClusterState>>,
     leaders: Mutex<Vec<Option<NodeId>>>,
     pub now_ms: AtomicU64,
+    /// The monotonic clock also runs by itself, so that caches expire.
+    started: Instant,
     /// Whether every node has all records at hand and may answer at once.
     pub records_are_at_hand: AtomicBool,
     /// Whether replicas that do not lead are young enough to be read from.
@@ -98,6 +100,7 @@ impl Store {
             cluster: Mutex::new(Arc::new(cluster)),
             leaders: Mutex::new((0..PARTITIONS).map(leader).collect()),
             now_ms: AtomicU64::new(1_700_000_000_000),
+            started: Instant::now(),
             records_are_at_hand: AtomicBool::default(),
             replicas_are_young: AtomicBool::new(true),
             failures: Mutex::default(),
@@ -197,7 +200,7 @@ impl Clock for Store {
     }
 
     fn monotonic_us(&self) -> u64 {
-        Store::now(self).0 * 1_000
+        Store::now(self).0 * 1_000 + self.started.elapsed().as_micros() as u64
     }
 
     fn sleep(&self, duration: Duration) -> Sleep {
