@@ -121,6 +121,24 @@ fn script_that_takes_too_long_is_undone_and_its_neighbours_are_not() {
 }
 
 #[test]
+fn computing_without_rows_counts_against_the_time_slice() {
+    struct Computing(usize);
+    impl Job for Computing {
+        fn keys(&self) -> &[Bytes] {
+            &[]
+        }
+
+        fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort> {
+            transaction.spend(self.0)
+        }
+    }
+    let (mut cluster, _, router) = start();
+    let jobs = [5_000, 5_000, 10_000].map(|steps| Arc::new(Computing(steps)) as Arc<dyn Job>);
+    let result = async move { router.run_jobs(PartitionId(0), &jobs).await }.boxed();
+    assert_eq!(cluster.wait(result), JobsResult { committed: 2, error: None });
+}
+
+#[test]
 fn writes_of_a_leader_that_was_cut_off_are_not_done_and_leave_no_rows() {
     let (mut cluster, leader, _) = start();
     cluster.isolated = Some(leader);
