@@ -105,7 +105,9 @@ async fn script_that_needs_the_node_of_its_client_takes_effect_once() {
     let forbidden = "redis.call('INCR', KEYS[1]) return redis.call('GET', 'hidden')";
     let error = nodes.eval::<()>(forbidden).await.unwrap_err().to_string();
     assert!(error.contains("ACL failure in script"), "{error}");
-    assert_eq!(nodes.ask::<Vec<redis::Value>>(&["ACL", "LOG"]).await.unwrap().len(), 1);
+    let mut administrator = nodes.cluster.redis(nodes.follower).await;
+    let log = redis::cmd("ACL").arg("LOG").query_async(&mut administrator).await;
+    assert_eq!(log.map(|refusals: Vec<redis::Value>| refusals.len()), Ok(1));
 
     assert_eq!(nodes.eval::<u64>(INCREMENT).await.unwrap(), 4);
     assert_eq!(nodes.committed().await, [1.0, 3.0]);
