@@ -66,17 +66,17 @@ pub(super) async fn send(
 
 /// The partition whose leader should run `requests`, unless that is this node.
 ///
-/// The scripts of a job queue begin with the same key, so they meet on one node and do not conflict. Other requests stay where
-/// one of their keys is led, and share a commit with those of other clients.
+/// The scripts of a job queue begin with the same key, so they meet on one node and do not conflict. Other requests over several
+/// partitions stay, and share a commit with those of this node's other clients: `MSET` of random keys is a quarter slower otherwise.
 fn destination(topology: &Topology, requests: &[TransactionRequest]) -> Option<PartitionId> {
     let partitions = topology.cluster.as_ref()?.partitions;
-    let first = requests.first()?.keys.first()?;
-    let is_led_here = |key: &Bytes| leads_key(topology, key);
+    let first = partition_of_key(requests.first()?.keys.first()?, partitions);
     let is_script = matches!(&requests[0].content, Content::Call(call) if call.command.group == Group::Scripting);
-    let stays = is_led_here(first)
+    let mut keys = requests.iter().flat_map(|request| &request.keys);
+    let stays = leads(topology, first)
         || requests.iter().any(|request| request.keys.is_empty())
-        || (!is_script && requests.iter().flat_map(|request| &request.keys).any(is_led_here));
-    (!stays).then(|| partition_of_key(first, partitions))
+        || (!is_script && keys.any(|key| partition_of_key(key, partitions) != first));
+    (!stays).then_some(first)
 }
 
 /// Whether this node leads the partition of `key`.
