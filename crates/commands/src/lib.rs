@@ -20,6 +20,7 @@
 mod client;
 pub mod client_memory;
 mod context;
+mod dependencies;
 pub mod errors;
 pub mod keyspace;
 mod mixed_versions;
@@ -27,10 +28,76 @@ mod operation;
 pub mod pipeline;
 pub mod redis;
 mod reply;
-mod services;
 mod single_key;
 pub mod transaction;
 
+use std::sync::Arc;
+
+use flin_groups::clock::Clock;
+use flin_resp::Value;
+use flin_resp::commands::Command;
+
 pub use client::{Caller, Client, Mode};
-pub use services::{Dependencies, Messages, Services};
+pub use dependencies::{Dependencies, Messages};
 pub use single_key::SingleKeyRequest;
+
+use crate::client_memory::ClientMemory;
+use crate::keyspace::atomic_reads::CommitCounts;
+use crate::keyspace::shard_counts::ShardCounts;
+use crate::redis::scripting::Scripting;
+use crate::transaction::backoff::Backoff;
+use crate::transaction::{TransactionMetrics, Transactions};
+
+/// The dependencies and caches of commands. A node has one for all its ports.
+pub struct Services {
+    clock: Arc<dyn Clock>,
+    messages: Arc<dyn Messages>,
+    memory: Arc<ClientMemory>,
+    metrics: TransactionMetrics,
+    transactions: Transactions,
+    /// The kinds of transactions that the executors of this node have declined.
+    declined: Backoff,
+    /// The kinds that other nodes have handed back.
+    handed_back: Backoff,
+    scripting: Scripting,
+    shard_counts: ShardCounts,
+    commit_counts: CommitCounts,
+}
+
+impl Services {
+    /// With empty caches.
+    pub fn new(dependencies: Dependencies) -> Arc<Self> {
+        let Dependencies { clock, messages, memory, metrics, transactions } = dependencies;
+        Arc::new(Services {
+            clock,
+            messages,
+            memory,
+            metrics,
+            transactions,
+            declined: Backoff::default(),
+            handed_back: Backoff::default(),
+            scripting: Scripting::default(),
+            shard_counts: ShardCounts::default(),
+            commit_counts: CommitCounts::default(),
+        })
+    }
+
+    /// The runner of optimistic transactions.
+    pub fn transactions(&self) -> &Transactions {
+        &self.transactions
+    }
+
+    /// `SCRIPT KILL` or `FUNCTION KILL`, which must not wait for other transactions.
+    pub fn kill_script(&self, container: &Command) -> Value {
+        self.scripting.kill(container)
+    }
+
+    /// `TIME`
+    pub fn time(&self) -> Value {
+        let now_ms = self.clock.now().0;
+        Value::Array(vec![
+            Value::bulk((now_ms / 1_000).to_string()),
+            Value::bulk((now_ms % 1_000 * 1_000).to_string()),
+        ])
+    }
+}

@@ -2,11 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::apply::Digest;
 use crate::codec::{Decoder, Malformed, Wire, put_all, put_varint};
-use crate::envelope::Section;
 use crate::operation::Write;
-use flin_storage::ids::{LogIndex, PartitionId, Term, Timestamp};
+use flin_storage::ids::{LogIndex, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
 /// The first byte of an entry that is a bare command: below feature level 3, and in an embedded database.
@@ -100,8 +98,9 @@ impl CommandEncoder {
         out.into()
     }
 
-    pub fn into_section(self, partition: PartitionId, digest: Digest) -> Section {
-        Section { partition, digest, writes: self.out.into() }
+    /// The writes alone, as a section has them.
+    pub fn into_writes(self) -> Bytes {
+        self.out.into()
     }
 }
 

@@ -122,7 +122,7 @@ impl Section {
     pub fn new(partition: PartitionId, digest: Digest, writes: &[Write]) -> Section {
         let mut encoder = CommandEncoder::default();
         writes.iter().for_each(|write| encoder.push(write));
-        encoder.into_section(partition, digest)
+        Section { partition, digest, writes: encoder.into_writes() }
     }
 
     /// The writes, first to last.

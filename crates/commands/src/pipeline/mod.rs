@@ -6,6 +6,7 @@
 mod batches;
 mod keys;
 mod pending;
+mod run;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,12 +23,9 @@ use futures::future::BoxFuture;
 
 pub use self::pending::FinishedReply;
 
-use self::batches::{PendingBatch, execute};
-use self::pending::{PendingReply, ReplySource, Results};
-use crate::client_memory::MemoryReservation;
-use crate::context::Context;
+use self::batches::PendingBatch;
+use self::pending::{PendingReply, ReplySource};
 use crate::errors::{self, CROSSSLOT};
-use crate::keyspace::Keyspace;
 use crate::mixed_versions::has_transactions;
 use crate::operation::Operation;
 use crate::redis::databases::DatabaseCommand;
@@ -35,9 +33,9 @@ use crate::redis::multi_read::MultiRead;
 use crate::redis::{Plan, Procedure, in_database};
 use crate::reply::value;
 use crate::transaction::exec::StepReply;
-use crate::transaction::request::{Content, Origin, Submission, TransactionRequest};
-use crate::transaction::{self, Call, Exec, Outcome};
-use crate::{Client, Mode, Services};
+use crate::transaction::request::{Content, TransactionRequest};
+use crate::transaction::{Call, Exec};
+use crate::{Mode, Services};
 
 /// So many bytes of replies are read from memory at once, for which nothing is reserved.
 const READ_NOW_BYTES_MAX: usize = 16 << 10;
@@ -453,96 +451,5 @@ impl Pipeline {
             }
         }
         number
-    }
-
-    /// Replaces the transactions among the replies by their results.
-    async fn run_transactions(
-        &mut self,
-        cluster: &impl Requests,
-        reservation: &MemoryReservation,
-        client: &dyn Client,
-    ) {
-        let (mut requests, mut sources) = (Vec::new(), Vec::new());
-        for PendingReply { source, .. } in &mut self.replies {
-            match std::mem::replace(source, ReplySource::Ready(Value::Null)) {
-                ReplySource::Atomic(request) => {
-                    requests.push(request);
-                    sources.push(source);
-                }
-                other => *source = other,
-            }
-        }
-        let submission =
-            Submission::new(self.services.clone(), Origin::Client(client.caller()), self.mode);
-        // Boxed, since most pipelines have no transaction.
-        let Outcome { forwarded, mut replies, error } =
-            Box::pin(transaction::run_all(cluster, &self.topology, submission, requests)).await;
-        if let Some(error) = error {
-            let reply = errors::failed(&error, true, None, self.mode, &self.topology);
-            replies.resize(sources.len() - forwarded.len(), reply);
-        }
-        let bytes =
-            forwarded.iter().map(Bytes::len).chain(replies.iter().map(Value::approximate_bytes));
-        reservation.resize(reservation.bytes() + bytes.sum::<usize>() as u64);
-        let results = forwarded
-            .into_iter()
-            .map(ReplySource::Encoded)
-            .chain(replies.into_iter().map(ReplySource::Ready));
-        sources.into_iter().zip(results).for_each(|(source, result)| *source = result);
-    }
-
-    /// Executes everything and returns the replies in the order of the requests. `reservation` grows with them.
-    pub async fn run<R: Requests>(
-        mut self,
-        requests: &R,
-        reservation: &MemoryReservation,
-        client: &dyn Client,
-    ) -> impl Iterator<Item = FinishedReply> + use<R> {
-        let batches = std::mem::take(&mut self.batches);
-        let mut results = Results((0..self.operations).map(|_| None).collect());
-        if !batches.is_empty() {
-            for (number, result) in execute(requests, reservation, batches).await {
-                results.0[number] = Some(result);
-            }
-        }
-        if self.transactions > 0 {
-            self.run_transactions(requests, reservation, client).await;
-        }
-        let Pipeline { mode, topology, mut replies, services, .. } = self;
-        if let Some(last) = replies.last_mut()
-            && matches!(last.source, ReplySource::Procedure { .. } | ReplySource::Future(_))
-        {
-            let value = match std::mem::replace(&mut last.source, ReplySource::Ready(Value::Null)) {
-                ReplySource::Procedure { command, stale_reads, procedure } => {
-                    let partitions =
-                        topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
-                    let (keyspace, topology, services) =
-                        (Keyspace::new(requests, partitions), &topology, &services);
-                    procedure
-                        .run(Context {
-                            command,
-                            keyspace,
-                            client,
-                            mode,
-                            stale_reads,
-                            topology,
-                            services,
-                        })
-                        .await
-                }
-                ReplySource::Future(reply) => reply.await,
-                _ => unreachable!("it was one of these above"),
-            };
-            // Its effects are there, so the reply is sent whatever the memory.
-            reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
-            last.source = ReplySource::Ready(value);
-        }
-        replies.into_iter().map(move |PendingReply { command, protocol, source }| {
-            let mut watched = Vec::new();
-            let encoded =
-                if let ReplySource::Encoded(bytes) = &source { Some(bytes.clone()) } else { None };
-            let value = source.finish(&mut results, &mut watched, mode, &topology);
-            FinishedReply { command, protocol, value, encoded, watched }
-        })
     }
 }

@@ -9,8 +9,9 @@ use flin_data::transaction::{Abort, Transaction};
 use flin_resp::Value;
 use flin_resp::commands::{Command, Flag};
 
+use super::call::Call;
 use super::optimistic::{Interrupt, Scheduling};
-use super::request::{Call, Origin, Submission};
+use super::submission::{Origin, Submission};
 use crate::operation::Operation;
 use crate::{Services, errors};
 

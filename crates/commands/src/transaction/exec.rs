@@ -6,7 +6,7 @@ use flin_resp::Value;
 use flin_resp::commands::Command;
 
 use super::atomic::{Atomic, Stop};
-use super::request::Call;
+use super::call::Call;
 use crate::errors;
 use crate::operation::Operation;
 use crate::redis::{self, Plan, Procedure, in_database};

@@ -21,9 +21,11 @@ use flin_resp::{Protocol, Value};
 use flin_storage::ids::PartitionId;
 use prost::Message as _;
 
+use super::call::Call;
 use super::exec::{Exec, Step};
-use super::jobs;
-use super::request::{Call, Content, Origin, Submission, TransactionRequest};
+use super::jobs::{self, leads};
+use super::request::{Content, TransactionRequest};
+use super::submission::{Origin, Submission};
 use crate::{Mode, Services, errors, mixed_versions};
 
 /// Larger transactions stay on the client's node.
@@ -77,18 +79,6 @@ fn destination(topology: &Topology, requests: &[TransactionRequest]) -> Option<P
         || requests.iter().any(|request| request.keys.is_empty())
         || (!is_script && keys.any(|key| partition_of_key(key, partitions) != first));
     (!stays).then_some(first)
-}
-
-/// Whether this node leads the partition of `key`.
-pub(super) fn leads_key(topology: &Topology, key: &[u8]) -> bool {
-    topology
-        .cluster
-        .as_ref()
-        .is_some_and(|it| leads(topology, partition_of_key(key, it.partitions)))
-}
-
-fn leads(topology: &Topology, partition: PartitionId) -> bool {
-    topology.leaders.get(usize::from(partition.0)) == Some(&Some(topology.node))
 }
 
 /// Runs the transactions of `message`, which another node has forwarded to the leader of `partition`. Returns the encoded replies

@@ -11,9 +11,9 @@ use flin_groups::routing::requests::{JobsResult, RequestError, Requests, Topolog
 use flin_resp::Value;
 use flin_storage::ids::PartitionId;
 
-use super::forward::leads_key;
 use super::optimistic::{Interrupt, Scheduling};
-use super::request::{Content, Output, Submission, TransactionRequest};
+use super::request::{Content, Output, TransactionRequest};
+use super::submission::Submission;
 
 /// A request with the output of its last run.
 struct RequestJob {
@@ -58,6 +58,18 @@ pub(super) async fn run_all(
     error.take_if(|error| submission.is_forwarded() && !matches!(error, RequestError::Unknown(_)));
     services.metrics.count(committed, jobs.len() - committed, error.as_ref());
     (jobs[..committed].iter().map(|job| job.take_reply()).collect(), error)
+}
+
+/// Whether this node leads `partition`.
+pub(super) fn leads(topology: &Topology, partition: PartitionId) -> bool {
+    topology.leaders.get(usize::from(partition.0)) == Some(&Some(topology.node))
+}
+
+fn leads_key(topology: &Topology, key: &[u8]) -> bool {
+    topology
+        .cluster
+        .as_ref()
+        .is_some_and(|it| leads(topology, partition_of_key(key, it.partitions)))
 }
 
 /// The partition of all keys, if every request names some.

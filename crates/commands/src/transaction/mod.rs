@@ -6,12 +6,14 @@
 
 pub(crate) mod atomic;
 pub(crate) mod backoff;
+mod call;
 pub(crate) mod exec;
 mod forward;
 mod jobs;
 mod metrics;
 pub(crate) mod optimistic;
 pub(crate) mod request;
+pub(crate) mod submission;
 
 use std::sync::Arc;
 
@@ -19,13 +21,14 @@ use bytes::Bytes;
 use flin_groups::routing::requests::{RequestError, Requests, Topology};
 use flin_resp::Value;
 
+pub use call::Call;
 pub use exec::{Exec, Step};
 pub use forward::serve_forwarded;
 pub use metrics::TransactionMetrics;
 pub use optimistic::{Interrupt, Scheduling, Transactions};
-pub use request::Call;
 
-use request::{Submission, TransactionRequest};
+use request::TransactionRequest;
+use submission::Submission;
 
 /// What has become of the transactions of a pipeline, in their order.
 #[derive(Default)]

@@ -12,7 +12,7 @@ use crate::apply::Apply;
 use crate::apply::context::ApplyContext;
 use crate::apply::meter::{MeteredReader, STEP_BYTES};
 use crate::command::{CommandEncoder, EncoderPosition};
-use crate::envelope::Envelope;
+use crate::envelope::{Envelope, Section};
 use crate::event::EventLog;
 use crate::keys::GroupState;
 use crate::operation::{Read, Write};
@@ -197,7 +197,8 @@ impl<'a> OpenEntry<'a> {
         self.apply.end_entry(self.before.applied.next(), term);
         let data = if self.level >= FeatureLevel::THIRD {
             let partition = self.apply.context.group.partition().expect("it is not the meta group");
-            let sections = vec![self.command.into_section(partition, self.apply.digest())];
+            let (digest, writes) = (self.apply.digest(), self.command.into_writes());
+            let sections = vec![Section { partition, digest, writes }];
             Envelope { level: self.level, stamp: self.stamp, sections }.encode()
         } else {
             self.command.into_entry(self.stamp)

@@ -1,6 +1,7 @@
 //! The writes of a run before they are in the engine. Reads see them merged with what the engine holds.
 
 mod databases;
+mod reader;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -9,20 +10,19 @@ use bytes::Bytes;
 use indexmap::map::Entry;
 
 use crate::apply::buffered_key::{BufferedKey, KeyEntry, KeyEntryWithoutValue};
-use crate::apply::element_changes::{ElementChanges, MergedElements};
+use crate::apply::element_changes::ElementChanges;
 use crate::apply::record_edits::RecordEdits;
 use crate::database::Database;
 use crate::event::EventLog;
 use crate::key_map::KeyMap;
 use crate::keys::{
-    EngineKey, GroupState, Kind, Record, RecordHeader, Space, element_of, element_range,
-    expiry_range, field_expiry_range, hash_of, space_range, unreadable_record,
+    EngineKey, GroupState, Kind, Record, RecordHeader, Space, expiry_range, field_expiry_range,
+    hash_of, space_range, unreadable_record,
 };
 use crate::transaction::change::KeyChange;
 use crate::transaction::table::TransactionTable;
-use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
+use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
 use flin_storage::ids::{GroupId, LogIndex, Timestamp};
-use flin_storage::merge::Direction;
 
 /// About the memory that a buffered key takes besides its key and value.
 const KEY_OVERHEAD_BYTES: usize = 160;
@@ -419,57 +419,6 @@ impl<'a> WriteBuffer<'a> {
             buffered.element_changes.write(&key, stored, self.reader, self.group, out)?;
         }
         Ok(())
-    }
-}
-
-impl WriteBuffer<'_> {
-    fn elements<'o>(&'o self, key: &'o [u8]) -> MergedElements<'o> {
-        let changes = self.keys.get(key).map(|buffered| &buffered.element_changes);
-        let cleared = changes.map_or(self.flushed, ElementChanges::is_cleared);
-        MergedElements { reader: self.reader, group: self.group, key, changes, cleared }
-    }
-
-    fn scan_in(
-        &self,
-        direction: Direction,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<()> {
-        let Some((_, EngineKey::Element(key, first))) = EngineKey::parse(from) else {
-            return direction.scan(self.reader, from, to, visit);
-        };
-        let (_, end) = element_range(self.group, key);
-        let last = Some(element_of(to, key)).filter(|_| *to < end[..]);
-        self.elements(key).visit(first, last, direction, &mut |element, value| {
-            visit(&EngineKey::Element(key, element).to_bytes(self.group), value)
-        })
-    }
-}
-
-/// The partition with the changes of the run, for reads in transactions. Only records and elements are merged: of the indexes and
-/// the group's own record it returns what the engine holds.
-impl Reader for WriteBuffer<'_> {
-    fn get(&self, engine_key: &[u8]) -> Result<Option<Bytes>> {
-        match EngineKey::parse(engine_key) {
-            Some((_, EngineKey::Data(key))) => match self.keys.get(key) {
-                Some(BufferedKey { without_value: false, current, .. }) => {
-                    Ok(current.as_ref().map(Record::encode))
-                }
-                None if self.flushed => Ok(None),
-                _ => self.reader.get(engine_key),
-            },
-            Some((_, EngineKey::Element(key, element))) => self.elements(key).get(element),
-            _ => self.reader.get(engine_key),
-        }
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.scan_in(Direction::Ascending, from, to, visit)
-    }
-
-    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.scan_in(Direction::Descending, from, to, visit)
     }
 }
 

@@ -10,7 +10,7 @@ use flin_commands::redis::arguments::integer;
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
-use super::local::LaterReply;
+use super::LaterReply;
 use super::table::map;
 use crate::auth::{
     Auth, DEFAULT_USER, Denied, Edit, EditError, LoggedRefusal, Login, RequestContext,

@@ -9,9 +9,8 @@ use flin_commands::redis::databases;
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use futures::future::BoxFuture;
 
-use super::{acl, client, cluster, diagnostics, pubsub, server, table, tracking};
+use super::{LaterReply, acl, client, cluster, diagnostics, pubsub, server, table, tracking};
 use crate::auth::Login;
 use crate::resp::Port;
 use crate::resp::session::Session;
@@ -93,9 +92,6 @@ pub(in crate::resp) fn reply<R>(
         _ => return None,
     })
 }
-
-/// A reply that needs other nodes. Nothing happens until it is polled.
-pub(in crate::resp) type LaterReply = BoxFuture<'static, Value>;
 
 /// For a command without a [`reply`]: that of one that needs other nodes, or why it is invalid; `None` if it is about keys.
 pub(in crate::resp) fn reply_later<R: Requests>(

@@ -9,3 +9,9 @@ pub(super) mod pubsub;
 pub(super) mod server;
 mod table;
 mod tracking;
+
+use flin_resp::Value;
+use futures::future::BoxFuture;
+
+/// A reply that needs other nodes. Nothing happens until it is polled.
+pub(super) type LaterReply = BoxFuture<'static, Value>;

@@ -13,7 +13,7 @@ use flin_resp::Value;
 use flin_resp::commands::Command;
 use flin_storage::ids::FeatureLevel;
 
-use super::local::LaterReply;
+use super::LaterReply;
 use crate::auth::Login;
 use crate::pubsub::Broker;
 use crate::pubsub::event_channel::key_in_channel;

@@ -7,7 +7,6 @@ use flin_storage::ids::PartitionId;
 use super::partitions::{Filter, Partitions};
 use crate::context::Context;
 use crate::keyspace::OperationError;
-use crate::mixed_versions;
 
 /// The most keys that one write removes.
 const STEP_KEYS: u32 = 1_000;
@@ -17,9 +16,6 @@ pub(super) async fn run<R: Requests>(
     context: &Context<'_, R>,
     database: Option<Database>,
 ) -> Result<(), OperationError> {
-    if !mixed_versions::has_atomic_flushes(context.topology) {
-        return mixed_versions::flush_by_partition(context, database).await;
-    }
     let reply = context.services.transactions.flush(database).await;
     reply.map_err(|error| OperationError::Failed { error, is_write: true })?.accepted()?;
     Ok(())

@@ -18,7 +18,7 @@ use super::arguments::{Options, integer};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
 use crate::context::Context;
 use crate::errors::{self, SYNTAX, constant};
-use crate::mixed_versions::has_databases;
+use crate::mixed_versions::{flush_by_partition, has_atomic_flushes, has_databases};
 use crate::transaction::atomic::{Atomic, Stop};
 use crate::transaction::optimistic::{Interrupt, Scheduling};
 use crate::{Caller, Mode};
@@ -77,6 +77,9 @@ impl DatabaseCommand {
     pub(super) async fn run<R: Requests>(&self, context: &Context<'_, R>) -> Value {
         let result = match self {
             Self::Export(database, cursor) => export::page(context, *database, cursor).await,
+            Self::Flush(database) if !has_atomic_flushes(context.topology) => {
+                flush_by_partition(context, *database).await.map(|()| Value::OK)
+            }
             Self::Flush(database) => flush::run(context, *database).await.map(|()| Value::OK),
             Self::Info(sections) => Ok(statistics::info(context, sections).await),
             _ => {

@@ -1,0 +1,61 @@
+//! Reads of engine keys, with the changes of the run.
+
+use bytes::Bytes;
+
+use super::WriteBuffer;
+use crate::apply::buffered_key::BufferedKey;
+use crate::apply::element_changes::{ElementChanges, MergedElements};
+use crate::keys::{EngineKey, Record, element_of, element_range};
+use flin_storage::engine::{Reader, Result, Visit};
+use flin_storage::merge::Direction;
+
+impl WriteBuffer<'_> {
+    fn elements<'o>(&'o self, key: &'o [u8]) -> MergedElements<'o> {
+        let changes = self.keys.get(key).map(|buffered| &buffered.element_changes);
+        let cleared = changes.map_or(self.flushed, ElementChanges::is_cleared);
+        MergedElements { reader: self.reader, group: self.group, key, changes, cleared }
+    }
+
+    fn scan_in(
+        &self,
+        direction: Direction,
+        from: &[u8],
+        to: &[u8],
+        visit: Visit<'_>,
+    ) -> Result<()> {
+        let Some((_, EngineKey::Element(key, first))) = EngineKey::parse(from) else {
+            return direction.scan(self.reader, from, to, visit);
+        };
+        let (_, end) = element_range(self.group, key);
+        let last = Some(element_of(to, key)).filter(|_| *to < end[..]);
+        self.elements(key).visit(first, last, direction, &mut |element, value| {
+            visit(&EngineKey::Element(key, element).to_bytes(self.group), value)
+        })
+    }
+}
+
+/// The partition with the changes of the run, for reads in transactions. Only records and elements are merged: of the indexes and
+/// the group's own record it returns what the engine holds.
+impl Reader for WriteBuffer<'_> {
+    fn get(&self, engine_key: &[u8]) -> Result<Option<Bytes>> {
+        match EngineKey::parse(engine_key) {
+            Some((_, EngineKey::Data(key))) => match self.keys.get(key) {
+                Some(BufferedKey { without_value: false, current, .. }) => {
+                    Ok(current.as_ref().map(Record::encode))
+                }
+                None if self.flushed => Ok(None),
+                _ => self.reader.get(engine_key),
+            },
+            Some((_, EngineKey::Element(key, element))) => self.elements(key).get(element),
+            _ => self.reader.get(engine_key),
+        }
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.scan_in(Direction::Ascending, from, to, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.scan_in(Direction::Descending, from, to, visit)
+    }
+}
