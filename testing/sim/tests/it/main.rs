@@ -105,7 +105,7 @@ fn run_collections_under_faults(seeds: usize, size: PlanSize) {
 
 #[test]
 fn collections_have_no_anomalies_under_faults() {
-    run_collections_under_faults(10, SMALL);
+    run_collections_under_faults(20, SMALL);
 }
 
 #[test]
