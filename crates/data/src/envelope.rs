@@ -37,7 +37,7 @@ pub struct Section {
     pub partition: PartitionId,
     /// What the leader has computed.
     pub digest: Digest,
-    /// They stay encoded until somebody asks for them.
+    /// They stay encoded until [`Section::writes`] is called.
     pub(crate) writes: Bytes,
 }
 
@@ -56,7 +56,7 @@ pub enum UnreadableEntry {
     /// It is damaged, or a newer version wrote it.
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// It has writes that nobody would apply.
+    /// It has writes that no replica would apply.
     #[error("it has a section of partition {0}, which its group does not own")]
     ForeignSection(PartitionId),
 }

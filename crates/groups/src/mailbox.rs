@@ -107,7 +107,7 @@ impl Groups {
         let _ = self.event_sink.set(sink);
     }
 
-    /// Where keyspace events go, if somebody wants them now.
+    /// Where keyspace events go, if they are enabled now.
     pub(crate) fn event_sink(&self) -> Option<&dyn EventSink> {
         self.event_sink.get().map(|sink| &**sink).filter(|sink| sink.is_enabled())
     }

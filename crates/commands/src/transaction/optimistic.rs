@@ -180,7 +180,7 @@ impl Transactions {
         self.run_and_notify(keys, body, |_| {}).await
     }
 
-    /// The same, and calls `notify` after the commit, even if nobody waits for the result any more.
+    /// The same, and calls `notify` after the commit, even if the caller has stopped waiting.
     pub(super) async fn run_and_notify<T: Send + 'static>(
         &self,
         keys: Vec<Bytes>,

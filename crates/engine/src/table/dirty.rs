@@ -1,6 +1,6 @@
 //! The rows that were written during some time, and that reach the engine as one batch.
 //!
-//! The index finds them by hash. They are put into order only when somebody scans their key space, so keys that nobody
+//! The index finds them by hash. They are put into order only when a reader scans their key space, so keys that no reader
 //! scans are sorted once, when they are drained.
 
 use std::collections::BTreeMap;

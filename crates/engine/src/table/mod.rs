@@ -266,7 +266,7 @@ impl<E: Engine> Shared<E> {
     fn run(&self) {
         let mut drained = Instant::now();
         while !self.closed.load(Ordering::Acquire) {
-            // Whoever seals rows ends the wait, also one that has not begun yet.
+            // A writer that seals rows ends the wait, also one that has not begun yet.
             thread::park_timeout(DRAIN_INTERVAL);
             // A failure is returned to the next writer.
             let _ = if drained.elapsed() < DRAIN_INTERVAL {

@@ -13,7 +13,7 @@ pub(super) const ROW_OVERHEAD_BYTES: usize = 160;
 /// A key with its value, or with none if it is absent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) enum Row {
-    /// Key and value are one allocation, so whoever has compared the key has the value in the processor's cache.
+    /// Key and value are one allocation, so a reader that has compared the key has the value in the processor's cache.
     Small { bytes: Arc<[u8]>, key_len: u32, exists: bool },
     /// The key, and a value that still shares the memory of its batch.
     Large(Arc<(Bytes, Bytes)>),

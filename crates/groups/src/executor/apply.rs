@@ -97,7 +97,7 @@ impl Executor {
         }
         self.publish_cluster();
 
-        // The worker looks at the progress in its next turn. It is woken when somebody waits for that: the next
+        // The worker looks at the progress in its next turn. It is woken when work waits for that: the next
         // configuration change, or entries that it has not seen when it saw this commit.
         let wakes_worker = progress.iter().any(|(_, group)| !group.configurations.is_empty())
             || (has_published && self.progress.has_proposals());

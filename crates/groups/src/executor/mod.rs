@@ -27,7 +27,7 @@
 //! - **Uncommitted rows end with their permit.** Their replies stay until the log has decided their index.
 //! - **The effects of an entry and its index are in the same engine batch.** The engine has no write-ahead log, since the raft log
 //!   is one. If the two could part in a crash, an `INCR` would be counted twice or never.
-//! - **A client gets its reply after that batch is written**, so whoever has the reply may read at once.
+//! - **A client gets its reply after that batch is written**, so it may read its write at once.
 
 mod apply;
 pub(crate) mod change_feed;
@@ -244,7 +244,7 @@ impl Executor {
     }
 }
 
-/// However an executor ends, nobody waits for it from then on.
+/// However an executor ends, the worker and its requests stop waiting for it.
 impl Drop for Executor {
     fn drop(&mut self) {
         self.queue.abandon();

@@ -1,6 +1,6 @@
 //! What waits for the executors of a node. Each has a queue, and each group belongs to one of them.
 //!
-//! A change of thread costs more than a write. So adding a task wakes nobody: the worker [wakes](Executors::wake) an executor once
+//! A change of thread costs more than a write. So adding a task wakes no thread: the worker [wakes](Executors::wake) an executor once
 //! for all tasks of a round, and lets those of followers gather for a moment.
 
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ use crate::routing::requests::RequestError;
 const TASKS_MAX: usize = 4 * BACKLOG_TASKS_MAX as usize;
 /// Requests beyond this are refused.
 const REQUESTS_MAX: usize = 16_384;
-/// For so long entries gather that nobody waits for.
+/// Entries that no request waits for gather this long before they are applied.
 const GATHER_MS: u64 = 20;
 
 /// The queues of all executors. Clones share them.

@@ -39,7 +39,7 @@ impl Executor {
         self.propose(group, vec![Write::ExpireDue { limit: EXPIRED_PER_COMMAND }]);
     }
 
-    /// Submits writes whose outcome nobody waits for. If they are lost, a later sweep repeats them.
+    /// Submits writes without waiting for their outcome. If they are lost, a later sweep repeats them.
     pub(crate) fn propose(&self, group: GroupId, writes: Vec<Write>) {
         let answer = ReplySender::ignored();
         self.worker.executors.submit([(group, Request::Writes { writes, answer })]);

@@ -71,7 +71,7 @@ impl Request {
         }
     }
 
-    /// Whether nobody waits for it any more.
+    /// Whether its sender has stopped waiting.
     pub(crate) fn is_abandoned(&self) -> bool {
         match self {
             Request::Writes { answer, .. } => answer.is_closed(),

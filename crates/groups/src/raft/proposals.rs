@@ -2,7 +2,7 @@
 //!
 //! A round costs about the same whether it has one entry or a hundred: messages, a log record and an fdatasync on every replica. So
 //! all entries that wait when a round begins are proposed together, and all reads share one read index request. Batches grow with
-//! the load, and a single request waits for nobody.
+//! the load, and a single request waits for no other.
 
 use flin_replica::ProposeError;
 use flin_storage::ids::{GroupId, Timestamp};

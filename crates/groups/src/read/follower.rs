@@ -44,7 +44,7 @@ fn read_path(is_fresh: bool, check: FreshnessCheck, oldest_allowed_us: u64) -> R
         }
         // The machine was suspended since the check began.
         FreshnessCheck::Requested { .. } => ReadPath::Leader,
-        // The executor is behind, and nobody knows for how long.
+        // The executor is behind, by an unknown time.
         FreshnessCheck::Confirmed { .. } => ReadPath::Leader,
     }
 }
