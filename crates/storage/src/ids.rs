@@ -41,6 +41,10 @@ number! {
     GroupId(u16)
 }
 number! {
+    /// One attempt to hand partitions from one raft group to another. The meta group assigns ascending ids, from 1 on.
+    HandoverId(u64)
+}
+number! {
     /// The position of an entry in a group's replicated log; the first real entry has index 6
     /// (see [`crate::log::INITIAL_INDEX`]).
     LogIndex(u64)
