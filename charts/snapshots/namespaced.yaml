@@ -599,6 +599,18 @@ spec:
           labels:
             severity: warning
             team: storage
+        - alert: FlinHandoverStuck
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flinhandoverstuck
+            summary: A split or merge of Raft groups in {{ $labels.namespace }}/{{ $labels.flin_cluster
+              }} does not finish.
+          expr: |
+            max by (namespace, flin_cluster) (max_over_time(flin_handovers_running[2m])) > 0
+            unless sum by (namespace, flin_cluster) (increase(flin_handovers_total{outcome=~"split|merge"}[5m])) > 0
+          for: 10m
+          labels:
+            severity: warning
+            team: storage
         - alert: FlinDiskFillingUp
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/MONITORING.md#flindiskfillingup

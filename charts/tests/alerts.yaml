@@ -39,6 +39,22 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{flin_cluster="blocked"}', value: 1}
+  - name: FlinHandoverStuck
+    interval: 1m
+    input_series:
+      - {series: 'flin_handovers_running{flin_cluster="open"}', values: 1x30}
+      - {series: 'flin_handovers_total{flin_cluster="open", outcome="split"}', values: 2x30}
+      - {series: 'flin_handovers_running{flin_cluster="called-off"}', values: 1x24 0 1x4}
+      - {series: 'flin_handovers_total{flin_cluster="called-off", outcome="called_off"}', values: 0+1x30}
+      - {series: 'flin_handovers_running{flin_cluster="merging"}', values: 1x30}
+      - {series: 'flin_handovers_total{flin_cluster="merging", outcome="merge"}', values: 0+2x30}
+      - {series: 'flin_handovers_running{flin_cluster="short"}', values: 0x25 1x4}
+    promql_expr_test:
+      - expr: count by (flin_cluster) (ALERTS{alertname="FlinHandoverStuck", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{flin_cluster="open"}', value: 1}
+          - {labels: '{flin_cluster="called-off"}', value: 1}
   - name: FlinDiskFillingUp
     interval: 1m
     input_series:

@@ -21,7 +21,7 @@ export type GroupBacklog = {
   lagMs: number;
 };
 
-/** `Member`, `Partition` and `Cluster` are the messages of admin.proto. */
+/** `Member`, `Partition`, `RaftGroup`, `Handover` and `Cluster` are the messages of admin.proto. */
 export type Member = {
   nodeId: number;
   name: string;
@@ -49,14 +49,37 @@ export type Partition = {
   removing: number;
   readsPerSecond: number;
   writesPerSecond: number;
+  raftGroup: number;
 };
+export type RaftGroup = {
+  id: number;
+  partitions: number[];
+  nodes: number[];
+  leader: number;
+  healthy: number;
+  bytes: number;
+};
+export type Handover = { source: number; target: number; partitions: number[]; isMerge: boolean };
 export type Cluster = {
   partitions: number;
   replicationFactor: number;
   members: Member[];
-  rebalance: { moving: number; replicasLeft: number; secondsLeft: number | null; blocked: string };
+  rebalance: {
+    moving: number;
+    replicasLeft: number;
+    handoversLeft: number;
+    secondsLeft: number | null;
+    blocked: string;
+  };
+  raftGroups: RaftGroup[];
+  fixedRaftGroups: number;
+  handovers: Handover[];
+  splits: number;
+  merges: number;
+  spanningPerSecond: number;
+  transactionsPerSecond: number;
 };
-export type Overview = { cluster: Cluster; problems: { what: string; advice: string }[] };
+export type Overview = { cluster: Cluster; problems: { what: string; advice: string }[]; hints: string[] };
 
 export type Step = { timeMs: number; reads: number; writes: number; p99Us: number; rows: number[] };
 export type History = {

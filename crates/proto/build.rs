@@ -17,12 +17,14 @@ const FILES: [&str; 8] = [
 ];
 
 /// The messages of `flin.admin.v1` that the console sends as JSON.
-const JSON_MESSAGES: [&str; 8] = [
+const JSON_MESSAGES: [&str; 10] = [
     "Cluster",
     "Member",
     "Rebalance",
     "RebalanceSettings",
     "Partition",
+    "RaftGroup",
+    "Handover",
     "Backlog",
     "QueueBacklog",
     "GroupBacklog",

@@ -50,7 +50,7 @@ use crate::tls::{MetricsEndpoint, Tls};
         name = "Partitions",
         type_ = "integer",
         json_path = ".spec.partitions",
-        description = "Partitions (raft groups)"
+        description = "Partitions"
     ),
     printcolumn(
         name = "Phase",
@@ -69,6 +69,12 @@ use crate::tls::{MetricsEndpoint, Tls};
         type_ = "string",
         json_path = ".status.version",
         description = "Version of the nodes; the lowest while they differ"
+    ),
+    printcolumn(
+        name = "Groups",
+        type_ = "integer",
+        json_path = ".status.raftGroups.count",
+        description = "Raft groups that own the partitions"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(
@@ -96,6 +102,9 @@ use crate::tls::{MetricsEndpoint, Tls};
     validation = Rule::new("self.replicas >= self.replicationFactor")
         .message("replicas must be at least replicationFactor: each partition keeps its replicas on different nodes")
         .field_path(".replicas"),
+    validation = Rule::new("!has(self.raftGroups) || self.raftGroups <= self.partitions")
+        .message("raftGroups must be at most partitions: each Raft group owns at least one partition")
+        .field_path(".raftGroups"),
     validation = Rule::new("!self.adopt || !has(self.bootstrap) || !has(self.bootstrap.restoreFrom)")
         .message("adopt excludes bootstrap.restoreFrom: to restore, delete the old volumes; if their restore was complete, remove restoreFrom"),
     validation = Rule::new("has(self.auth) == has(oldSelf.auth)")
@@ -117,12 +126,19 @@ pub struct FlinClusterSpec {
     #[schemars(extend("enum" = [1, 3, 5]))]
     pub replication_factor: i32,
 
-    /// The number of partitions (raft groups) that share the 16384 hash slots. It cannot be
-    /// changed.
+    /// The number of partitions that share the 16384 hash slots. It cannot be changed.
     #[serde(default = "default_partitions")]
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("partitions is fixed when the cluster is created: keys cannot be redistributed"))]
     pub partitions: i32,
+
+    /// The number of Raft groups that own the partitions, at most `partitions`. Without it, the
+    /// number follows the nodes. Transactions and scripts within one group are faster; more groups
+    /// spread data and writes over more nodes. It can be changed or removed at any time: groups are
+    /// split and merged while clients are served.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1024))]
+    pub raft_groups: Option<i32>,
 
     /// The image of the nodes. The default is the node image of the operator that created the
     /// cluster. A change restarts one node at a time, each after the previous one is ready again. A
@@ -182,7 +198,7 @@ pub struct FlinClusterSpec {
     pub restarted_at: Option<String>,
 
     /// Whether the operator leaves the cluster as it is. It still updates the status, the
-    /// PodDisruptionBudget, TLS, passwords and the retention of volumes.
+    /// PodDisruptionBudget, the Service for the leader, TLS, passwords and the retention of volumes.
     #[serde(default)]
     pub paused: bool,
 

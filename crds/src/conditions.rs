@@ -8,7 +8,7 @@ pub mod condition {
     pub const PROGRESSING: &str = "Progressing";
     /// A node, replica or Secret is missing.
     pub const DEGRADED: &str = "Degraded";
-    /// Replicas or leaderships are left to move.
+    /// Replicas or leaderships are left to move, or Raft groups to split or merge.
     pub const REBALANCING: &str = "Rebalancing";
     /// The resource is as its spec says, and healthy. Deployment tools wait for it.
     pub const READY: &str = "Ready";
@@ -84,6 +84,8 @@ pub mod reason {
     pub const REFUSED_BY_NODES: &str = "RefusedByNodes";
     /// A change of the number of nodes or replicas has not started; the message says why.
     pub const SCALE_WAITING: &str = "ScaleWaiting";
+    /// `spec.raftGroups` is not applied yet; the message says why.
+    pub const RAFT_GROUPS_WAITING: &str = "RaftGroupsWaiting";
     /// New nodes start and join.
     pub const JOINING: &str = "Joining";
     /// Replicas and leaderships move until the nodes are balanced.
@@ -92,6 +94,10 @@ pub mod reason {
     pub const BALANCED: &str = "Balanced";
     /// The nodes are balanced, but some partitions have several replicas in one zone.
     pub const ZONES_SHARED: &str = "ZonesShared";
+    /// Nothing is left to move, but `spec.raftGroups` is too small to use all nodes evenly.
+    pub const TOO_FEW_RAFT_GROUPS: &str = "TooFewRaftGroups";
+    /// Raft groups are being split or merged.
+    pub const RAFT_GROUPS_CHANGING: &str = "RaftGroupsChanging";
     /// Replicas are being moved.
     pub const REPLICAS_MOVING: &str = "ReplicasMoving";
     /// Only leaderships are left to move.
@@ -176,6 +182,6 @@ pub mod gate {
     pub const ALL_PARTITIONS_LED: &str = "AllPartitionsLed";
     /// Every partition has all its replicas, alive and caught up.
     pub const FULL_STRENGTH: &str = "FullStrength";
-    /// No replica is being moved.
+    /// No replica is being moved, and no Raft group is being split or merged.
     pub const NOTHING_MOVES: &str = "NothingMoves";
 }

@@ -40,8 +40,8 @@ pub use spec::{
 };
 pub use status::{
     Bootstrap, BootstrapMember, BootstrapPhase, FlinClusterStatus, MemberStatus, PartitionsStatus,
-    Phase, RolloutPhase, RolloutStatus, RolloutStep, ScalePhase, ScaleStatus, StorageStatus,
-    UpgradeStatus,
+    Phase, RaftGroupsStatus, RolloutPhase, RolloutStatus, RolloutStep, ScalePhase, ScaleStatus,
+    StorageStatus, UpgradeStatus,
 };
 pub use tls::{MetricsEndpoint, Tls, TlsMode, TlsStatus};
 pub use topic::{FlinTopic, FlinTopicSpec, FlinTopicStatus, GroupStatus};

@@ -93,6 +93,12 @@ pub fn headless_service(cluster: &str) -> String {
     format!("{cluster}-nodes")
 }
 
+/// The Service that leads to the node that leads most partitions.
+#[must_use]
+pub fn leader_service(cluster: &str) -> String {
+    format!("{cluster}-leader")
+}
+
 /// The Service that leads from outside to the pod with this ordinal.
 #[must_use]
 pub fn external_service(cluster: &str, ordinal: u32) -> String {

@@ -105,6 +105,11 @@ pub struct Service {
     /// Annotations of the Service, for load balancer controllers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
+
+    /// Whether there is also a ClusterIP Service `<name>-leader`, which leads to the node that leads
+    /// most partitions. Its clients save the forwarding of their requests.
+    #[serde(default)]
+    pub leader: bool,
 }
 
 /// The type of a Service.

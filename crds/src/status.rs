@@ -59,6 +59,10 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<PartitionsStatus>,
 
+    /// The Raft groups, as the nodes last reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub raft_groups: Option<RaftGroupsStatus>,
+
     /// The progress of a change of the number of nodes or replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale: Option<ScaleStatus>,
@@ -365,4 +369,19 @@ pub struct PartitionsStatus {
 
     /// Partitions without a leader.
     pub leaderless: i32,
+}
+
+/// The Raft groups that own the partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RaftGroupsStatus {
+    /// Their number.
+    pub count: i32,
+
+    /// Why `spec.raftGroups` is too small for the nodes to hold the data evenly.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uneven: Option<String>,
+
+    /// What to do, while many requests span Raft groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
 }

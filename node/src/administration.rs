@@ -56,7 +56,7 @@ impl Administration for AdminHandler {
             ready: ready.is_ok(),
             not_ready_reason: ready.err().unwrap_or_default(),
             replicas: u32::try_from(self.cluster_view.replicas()).unwrap_or(u32::MAX),
-            leaders: u32::try_from(self.cluster_view.led_groups()).unwrap_or(u32::MAX),
+            leaders: u32::try_from(self.cluster_view.leaderships()).unwrap_or(u32::MAX),
             log_bytes: self.log.size_bytes(),
         })
     }
@@ -95,10 +95,18 @@ impl Administration for AdminHandler {
         cluster_id: ClusterId,
         update: ConfigUpdate,
     ) -> Result<(), AdminError> {
-        self.state_of(cluster_id)?;
+        let state = self.state_of(cluster_id)?;
         // The change that may be refused comes first: if it is, nothing has changed.
         if let Some(replication_factor) = update.replication_factor {
             self.change(Change::SetReplicationFactor { replication_factor }).await?;
+        }
+        if let Some(count) = update.raft_groups {
+            if !state.allows(FeatureLevel::THIRD) {
+                let words = "until its upgrade is finalized, the cluster has one Raft group for each partition";
+                return Err(AdminError::Refused(words.into()));
+            }
+            self.change(Change::SetRaftGroups { count: Some(count).filter(|count| *count > 0) })
+                .await?;
         }
         if let Some(settings) = update.rebalance {
             self.change(Change::SetRebalance { settings }).await?;
@@ -125,7 +133,7 @@ impl Administration for AdminHandler {
         if !self.groups.tell(Input::StepDown { undo }) {
             return Err(AdminError::TryLater("the node is overloaded or stopping".into()));
         }
-        Ok(u32::try_from(self.cluster_view.led_groups()).unwrap_or(u32::MAX))
+        Ok(u32::try_from(self.cluster_view.leaderships()).unwrap_or(u32::MAX))
     }
 }
 

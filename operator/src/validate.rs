@@ -41,6 +41,8 @@ pub struct ValidatedCluster {
     pub replication_factor: u32,
     /// `spec.partitions`.
     pub partitions: u32,
+    /// `spec.raftGroups`.
+    pub raft_groups: Option<u32>,
     /// The parts of the spec that the pod template is built from.
     pub pod_config: PodConfig,
     /// Whether the spec names an image.
@@ -224,6 +226,8 @@ pub fn validate(
 
     let replicas = in_range("replicas", spec.replicas, 1, 100)?;
     let partitions = in_range("partitions", spec.partitions, 1, 1024)?;
+    let raft_groups =
+        spec.raft_groups.map(|count| in_range("raftGroups", count, 1, partitions)).transpose()?;
     let replication_factor = match spec.replication_factor {
         1 => 1,
         3 => 3,
@@ -264,6 +268,7 @@ pub fn validate(
         replicas,
         replication_factor,
         partitions,
+        raft_groups,
         pod_config,
         names_image: spec.image.is_some(),
         default_image: defaults.node_image.clone(),

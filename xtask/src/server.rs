@@ -105,13 +105,19 @@ impl Server {
         format!("127.0.0.1:{}", if mode == "cluster" { self.cluster } else { self.port })
     }
 
-    /// Kills the third node of Flin with `SIGKILL` while it leads partitions, and waits until all have a leader again.
-    pub(crate) fn kill_last_node(&self) -> Result<()> {
-        wait_until(self.cluster + 20, &["cluster", "nodes"], leads_partitions, &self.log)?;
-        let info = ask(self.port + 20, &["info", "server"])?;
+    /// Sends clients to the second and third node of Flin, because the first one leads.
+    pub(crate) fn use_followers(&mut self) {
+        (self.port, self.other_port) = (self.port + 10, self.other_port + 10);
+    }
+
+    /// Kills the first node of Flin with `SIGKILL` while it leads partitions, and waits until all have a leader again.
+    pub(crate) fn kill_leader(&self) -> Result<()> {
+        let leader = self.cluster - 4;
+        wait_until(self.cluster, &["cluster", "nodes"], leads_partitions, &self.log)?;
+        let info = ask(leader, &["info", "server"])?;
         let process = info.lines().find_map(|line| line.strip_prefix("process_id:")?.parse().ok());
         kill_tree(process.context("INFO lacks `process_id`")?);
-        ensure!(ask(self.port + 20, &["ping"]).is_err(), "the killed node still replies");
+        ensure!(ask(leader, &["ping"]).is_err(), "the killed node still replies");
         // Counting keys takes the leader of every partition.
         wait_for(self.port, &["--no-raw", "dbsize"], "(integer)", &self.log)
     }

@@ -22,6 +22,15 @@
   labels: {severity: warning}
   annotations:
     summary: "A restarted node of {{ $labels.namespace }}/{{ $labels.flin_cluster }} does not become ready."
+- alert: FlinHandoverStuck
+  # Many splits or merges in a row keep the gauge above 0, too, but they finish.
+  expr: |
+    max by (namespace, flin_cluster) (max_over_time(flin_handovers_running[2m])) > 0
+    unless sum by (namespace, flin_cluster) (increase(flin_handovers_total{outcome=~"split|merge"}[5m])) > 0
+  for: 10m
+  labels: {severity: warning}
+  annotations:
+    summary: "A split or merge of Raft groups in {{ $labels.namespace }}/{{ $labels.flin_cluster }} does not finish."
 - alert: FlinDiskFillingUp
   expr: |
     flin_disk_full == 1

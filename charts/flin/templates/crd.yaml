@@ -29,7 +29,7 @@ spec:
       jsonPath: .spec.replicas
       name: Replicas
       type: integer
-    - description: Partitions (raft groups)
+    - description: Partitions
       jsonPath: .spec.partitions
       name: Partitions
       type: integer
@@ -45,6 +45,10 @@ spec:
       jsonPath: .status.version
       name: Version
       type: string
+    - description: Raft groups that own the partitions
+      jsonPath: .status.raftGroups.count
+      name: Groups
+      type: integer
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -410,9 +414,7 @@ spec:
                 type: object
               partitions:
                 default: 64
-                description: |-
-                  The number of partitions (raft groups) that share the 16384 hash slots. It cannot be
-                  changed.
+                description: The number of partitions that share the 16384 hash slots. It cannot be changed.
                 format: int32
                 maximum: 1024.0
                 minimum: 1.0
@@ -424,7 +426,7 @@ spec:
                 default: false
                 description: |-
                   Whether the operator leaves the cluster as it is. It still updates the status, the
-                  PodDisruptionBudget, TLS, passwords and the retention of volumes.
+                  PodDisruptionBudget, the Service for the leader, TLS, passwords and the retention of volumes.
                 type: boolean
               podTemplate:
                 description: |-
@@ -433,6 +435,17 @@ spec:
                 nullable: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              raftGroups:
+                description: |-
+                  The number of Raft groups that own the partitions, at most `partitions`. Without it, the
+                  number follows the nodes. Transactions and scripts within one group are faster; more groups
+                  spread data and writes over more nodes. It can be changed or removed at any time: groups are
+                  split and merged while clients are served.
+                format: int32
+                maximum: 1024.0
+                minimum: 1.0
+                nullable: true
+                type: integer
               rebalance:
                 default:
                   maxMoves: 4
@@ -578,6 +591,7 @@ spec:
                 type: object
               service:
                 default:
+                  leader: false
                   type: ClusterIP
                 description: The Service for clients. It can be changed at any time.
                 properties:
@@ -586,6 +600,12 @@ spec:
                       type: string
                     description: Annotations of the Service, for load balancer controllers.
                     type: object
+                  leader:
+                    default: false
+                    description: |-
+                      Whether there is also a ClusterIP Service `<name>-leader`, which leads to the node that leads
+                      most partitions. Its clients save the forwarding of their requests.
+                    type: boolean
                   nodePorts:
                     description: Ports on every machine. Kubernetes chooses those without a value.
                     nullable: true
@@ -746,6 +766,9 @@ spec:
             - fieldPath: .replicas
               message: 'replicas must be at least replicationFactor: each partition keeps its replicas on different nodes'
               rule: self.replicas >= self.replicationFactor
+            - fieldPath: .raftGroups
+              message: 'raftGroups must be at most partitions: each Raft group owns at least one partition'
+              rule: '!has(self.raftGroups) || self.raftGroups <= self.partitions'
             - message: 'adopt excludes bootstrap.restoreFrom: to restore, delete the old volumes; if their restore was complete, remove restoreFrom'
               rule: '!self.adopt || !has(self.bootstrap) || !has(self.bootstrap.restoreFrom)'
             - message: auth cannot be added or removed once the cluster exists
@@ -946,6 +969,25 @@ spec:
                 - Hibernated
                 nullable: true
                 type: string
+              raftGroups:
+                description: The Raft groups, as the nodes last reported them.
+                nullable: true
+                properties:
+                  count:
+                    description: Their number.
+                    format: int32
+                    type: integer
+                  hint:
+                    description: What to do, while many requests span Raft groups.
+                    nullable: true
+                    type: string
+                  uneven:
+                    description: Why `spec.raftGroups` is too small for the nodes to hold the data evenly.
+                    nullable: true
+                    type: string
+                required:
+                - count
+                type: object
               ready:
                 description: The number of ready and of desired nodes, for example `3/3`.
                 nullable: true

@@ -1,4 +1,4 @@
-// What is hot, and since when? Nodes, the heat map, and partitions with their leaders and moves.
+// What is hot, and since when? Nodes, the heat map, Raft groups, and partitions with their leaders and moves.
 
 import type { JSX } from "preact";
 import type { Cluster, History, Member, Overview, Partition } from "../api";
@@ -9,6 +9,7 @@ import { OffsetPager, PAGE_ROWS, Table } from "../components/table";
 import { bytes, count, counted, duration, latency, NONE, sentence } from "../format";
 import { usePolled } from "../polling";
 import type { Route } from "../route";
+import { Hints, RaftGroups } from "./raft-groups";
 
 /** By the numbers of `Member.State` in admin.proto. */
 const STATES = ["serving", "draining", "lost", "replaced"];
@@ -27,11 +28,13 @@ export function NodesPage({ route }: { route: Route }): JSX.Element {
         <WindowTabs route={route} />
       </Heading>
       <Loaded from={overview}>
-        {({ cluster }) => (
+        {({ cluster, hints }) => (
           <>
             <Moves cluster={cluster} />
+            <Hints hints={hints} />
             <NodeTable members={cluster.members} />
             {history.data && <HeatMap history={history.data} />}
+            <RaftGroups cluster={cluster} />
             <h2>Partitions: those that need attention, then the busiest</h2>
             {partitions.data && (
               <PartitionTable route={route} cluster={cluster} partitions={partitions.data} />
@@ -44,10 +47,14 @@ export function NodesPage({ route }: { route: Route }): JSX.Element {
 }
 
 export function Moves({ cluster: { rebalance } }: { cluster: Cluster }): JSX.Element | null {
-  if (rebalance.replicasLeft === 0) return null;
+  const { replicasLeft, handoversLeft } = rebalance;
+  if (replicasLeft === 0 && handoversLeft === 0) return null;
   return (
     <Notice kind="warning">
-      {counted(rebalance.replicasLeft, "replica")} left to move, {count(rebalance.moving)} moving now.{" "}
+      {replicasLeft > 0 &&
+        `${counted(replicasLeft, "replica")} left to move, ${count(rebalance.moving)} moving now. `}
+      {handoversLeft > 0 &&
+        `${counted(handoversLeft, "split or merge", "splits or merges")} of Raft groups left. `}
       {rebalance.secondsLeft !== null && `About ${duration(rebalance.secondsLeft * 1_000)} to go.`}{" "}
       {rebalance.blocked && sentence(rebalance.blocked)}
     </Notice>
@@ -122,6 +129,7 @@ function PartitionTable(props: { route: Route; cluster: Cluster; partitions: Par
           { title: "Reads/s", kind: "number", cell: (row) => count(row.readsPerSecond) },
           { title: "Writes/s", kind: "number", cell: (row) => count(row.writesPerSecond) },
           { title: "Data", kind: "number", cell: (row) => bytes(row.bytes) },
+          { title: "Raft group", kind: "number", cell: (row) => row.raftGroup },
         ]}
       />
       <OffsetPager route={route} total={partitions.length} />

@@ -12,6 +12,7 @@ import { usePolled } from "../polling";
 import { href, hrefOf, type Route } from "../route";
 import { isReplaced, Moves } from "./nodes";
 import { QueueTable } from "./queues";
+import { Hints } from "./raft-groups";
 
 type Backlog = Gaps & { queues: QueueBacklog[]; groups: GroupBacklog[] };
 
@@ -47,7 +48,7 @@ export function OverviewPage({ route }: { route: Route }): JSX.Element {
   );
 }
 
-function Health({ cluster, problems }: Overview): JSX.Element {
+function Health({ cluster, problems, hints }: Overview): JSX.Element {
   const members = cluster.members.filter((member) => !isReplaced(member));
   const sum = (values: number[]) => values.reduce((total, value) => total + value, 0);
   const known = members.filter((member) => member.alive && member.diskTotalBytes > 0);
@@ -58,7 +59,8 @@ function Health({ cluster, problems }: Overview): JSX.Element {
       {problems.length === 0 ? (
         <Notice kind="good">
           <strong>The cluster is healthy.</strong> {counted(cluster.partitions, "partition")}, each with{" "}
-          {counted(cluster.replicationFactor, "replica")}.
+          {counted(cluster.replicationFactor, "replica")}, in{" "}
+          {counted(cluster.raftGroups.length, "Raft group")}.
         </Notice>
       ) : (
         <Notice kind="bad">
@@ -79,6 +81,7 @@ function Health({ cluster, problems }: Overview): JSX.Element {
         </Notice>
       )}
       <Moves cluster={cluster} />
+      <Hints hints={hints} />
       <Facts
         asTiles
         facts={[

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_data::restore::read_pages;
 use flin_storage::engine::Reader;
 use flin_storage::ids::{FeatureLevel, PartitionId};
@@ -66,7 +66,7 @@ impl Repository {
     /// Those of the engine and of the store.
     pub fn create_embedded(&self, view: &dyn Reader, time_ms: u64) -> Result<Manifest> {
         let partition = PartitionId(0);
-        let state = GroupState::load(view, partition.group())?.unwrap_or_else(GroupState::blank);
+        let state = PartitionState::load(view, partition)?.unwrap_or_else(PartitionState::blank);
         let ends = vec![Position { index: state.applied.0, term: state.applied_term.0 }];
         let at = Positions {
             cluster_id: EMBEDDED.into(),
@@ -77,7 +77,7 @@ impl Repository {
         let created = self.write_backup(&at, None, |objects, log| {
             let snapshot = self.write_snapshot(objects, partition, |take| {
                 take(state.encode())?;
-                read_pages(view, partition.group(), take)?
+                read_pages(view, partition, take)?
             })?;
             log.put_checkpoint(objects, Vec::new(), &at, &at.ends)?;
             Ok(Content { snapshots: vec![snapshot], floors: at.indexes(), time_ms })
@@ -171,7 +171,7 @@ impl Repository {
         earlier.find(|result| !matches!(result, Err(Error::Unavailable(_)))).unwrap_or_else(attempt)
     }
 
-    /// Stores what `read` yields: the group's record, then pages.
+    /// Stores what `read` yields: the partition's record, then pages.
     fn write_snapshot(
         &self,
         objects: &Objects<'_>,
@@ -199,9 +199,9 @@ impl Repository {
     }
 }
 
-/// The snapshot that begins with this record of a group.
+/// The snapshot that begins with this record of a partition.
 fn describe(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
-    let state = GroupState::decode(record).map_err(|error| {
+    let state = PartitionState::decode(record).map_err(|error| {
         Error::Refused(format!("use a program of the cluster's version: {error}"))
     })?;
     if state.restore.is_running {

@@ -4,7 +4,11 @@
 //! Decoded byte strings share the input's memory. Decoded values never take more memory than a small
 //! multiple of the input.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
+use flin_storage::ids::{GroupId, NodeId, PARTITIONS_MAX, PartitionId, ReplicaId};
+use flin_storage::membership::Configuration;
 
 /// Bytes that do not follow the codec, or were written by a newer version. In a committed entry they stop the
 /// node; a request of a client or a peer with them is refused.
@@ -90,6 +94,24 @@ pub(crate) fn put_byte_strings(out: &mut Vec<u8>, strings: &[Bytes]) {
 }
 
 /// The inverse of [`Decoder::list`], which `depth` has to allow.
+pub(crate) fn put_replicas(out: &mut Vec<u8>, replicas: &BTreeSet<ReplicaId>) {
+    put_varint(out, replicas.len() as u64);
+    replicas.iter().for_each(|replica| put_varint(out, replica.0));
+}
+
+pub(crate) fn put_configuration(out: &mut Vec<u8>, configuration: &Configuration) {
+    put_replicas(out, &configuration.voters);
+    put_replicas(out, &configuration.learners);
+    put_replicas(out, &configuration.voters_outgoing);
+    put_replicas(out, &configuration.learners_next);
+    out.push(u8::from(configuration.auto_leave));
+    put_varint(out, configuration.nodes.len() as u64);
+    for (replica, node) in &configuration.nodes {
+        put_varint(out, replica.0);
+        put_varint(out, node.0);
+    }
+}
+
 pub(crate) fn put_all<T: Wire>(out: &mut Vec<u8>, items: &[T], depth: u8) {
     debug_assert!(depth < DEPTH_MAX, "a list that cannot be decoded");
     put_varint(out, items.len() as u64);
@@ -157,6 +179,33 @@ impl Decoder {
     pub(crate) fn small(&mut self) -> Result<u32, Malformed> {
         let error = self.expected("number of 32 bits");
         u32::try_from(self.varint()?).map_err(|_| error)
+    }
+
+    pub(crate) fn group(&mut self) -> Result<GroupId, Malformed> {
+        let error = self.expected("group");
+        u16::try_from(self.varint()?).map(GroupId).map_err(|_| error)
+    }
+
+    pub(crate) fn partition(&mut self) -> Result<PartitionId, Malformed> {
+        let error = self.expected("partition");
+        let number = u16::try_from(self.varint()?).ok().filter(|number| *number < PARTITIONS_MAX);
+        number.map(PartitionId).ok_or(error)
+    }
+
+    pub(crate) fn replicas(&mut self) -> Result<BTreeSet<ReplicaId>, Malformed> {
+        Ok(self.items(|input| Ok(ReplicaId(input.varint()?)))?.into_iter().collect())
+    }
+
+    pub(crate) fn configuration(&mut self) -> Result<Configuration, Malformed> {
+        let placed = |input: &mut Self| Ok((ReplicaId(input.varint()?), NodeId(input.varint()?)));
+        Ok(Configuration {
+            voters: self.replicas()?,
+            learners: self.replicas()?,
+            voters_outgoing: self.replicas()?,
+            learners_next: self.replicas()?,
+            auto_leave: self.flag()?,
+            nodes: self.items(placed)?.into_iter().collect(),
+        })
     }
 
     pub(crate) fn bytes(&mut self) -> Result<Bytes, Malformed> {

@@ -1,33 +1,38 @@
-//! The envelope of a log entry from feature level 3 on: a list of sections, one for each partition.
+//! The envelope of a log entry from feature level 3 on: a list of sections, one for each partition, or a step of a hand-over.
 //!
 //! ```text
 //! entry      level (1 byte) | stamp | number of sections | sections, by ascending partition
-//! section    partition | digest (8 bytes) | length of the writes in bytes | writes
+//!            level (1 byte) | 0     | 0                  | step
+//! section    partition | index | link | digest (8 bytes) | length of the writes in bytes | writes
 //! ```
 //!
 //! The first byte alone says how an entry is read and applied, because replicas learn the cluster's level at different indexes.
-//! Below level 3 it is 1, and the entry is a bare [`Command`]. Each section can be applied without the others, as a restore does.
+//! Below level 3 it is 1, and the entry is a bare [`Command`](crate::command::Command). Each section can be applied without the
+//! others, as a restore does.
 
 use bytes::Bytes;
 
 use crate::apply::Digest;
 use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
-use crate::command::{Command, CommandEncoder, VERSION, decode_writes};
+use crate::command::{CommandEncoder, VERSION, decode_writes};
+use crate::handover::HandoverStep;
 use crate::operation::Write;
-use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
 /// The most bytes before the first section, and before the writes of a section.
-const HEAD_BYTES_MAX: usize = 21;
+const HEAD_BYTES_MAX: usize = 41;
 
 /// A log entry of feature level 3 or later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
     /// The level at which the leader has executed it.
     pub level: FeatureLevel,
-    /// See [`Command::stamp`]. It moves the time of those partitions on that have a section.
+    /// The leader's clock. It moves the time of those partitions on that have a section.
     pub stamp: Timestamp,
     /// By ascending partition.
     pub sections: Vec<Section>,
+    /// Only an entry without sections has one.
+    pub step: Option<HandoverStep>,
 }
 
 /// The part of an entry that belongs to one partition.
@@ -35,36 +40,40 @@ pub struct Envelope {
 pub struct Section {
     /// The partition.
     pub partition: PartitionId,
+    /// The partition's [index](crate::keys::PartitionState::applied) after it.
+    pub index: LogIndex,
+    /// The sections that a transaction has written together have the same link, which those of no other entry have. Else zero.
+    pub link: u64,
     /// What the leader has computed.
     pub digest: Digest,
     /// They stay encoded until [`Section::writes`] is called.
     pub(crate) writes: Bytes,
 }
 
-/// What an entry of any level has for one partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LoggedCommand {
-    /// What the partition applies.
-    pub command: Command,
-    /// What the leader has computed; `None` below level 3.
-    pub digest: Option<Digest>,
-}
-
-/// Why a committed entry cannot be applied. Replicas would differ if it were skipped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum UnreadableEntry {
-    /// It is damaged, or a newer version wrote it.
-    #[error(transparent)]
-    Malformed(#[from] Malformed),
-    /// It has writes that no replica would apply.
-    #[error("it has a section of partition {0}, which its group does not own")]
-    ForeignSection(PartitionId),
-}
-
 impl Envelope {
     /// The level that an encoded entry names, which this version may not know. It is the first for an entry without sections.
     pub fn level_of(entry: &[u8]) -> FeatureLevel {
         entry.first().map_or(FeatureLevel::FIRST, |level| FeatureLevel((*level).into()))
+    }
+
+    /// Whether an encoded entry is an envelope, and not a bare command or empty.
+    pub fn is_envelope(entry: &[u8]) -> bool {
+        entry.first().is_some_and(|first| *first != VERSION)
+    }
+
+    /// Whether an encoded entry is a step of a hand-over.
+    pub fn is_step(entry: &[u8]) -> bool {
+        Envelope::is_envelope(entry) && entry[1..].starts_with(&[0, 0])
+    }
+
+    /// The entry for a step of a hand-over.
+    pub fn of_step(step: HandoverStep) -> Envelope {
+        Envelope {
+            level: FeatureLevel::THIRD,
+            stamp: Timestamp(0),
+            sections: Vec::new(),
+            step: Some(step),
+        }
     }
 
     /// The binary form.
@@ -75,11 +84,14 @@ impl Envelope {
         out.push(u8::try_from(self.level.0).expect("there are fewer than 256 levels"));
         put_varint(&mut out, self.stamp.0);
         put_varint(&mut out, self.sections.len() as u64);
-        for Section { partition, digest, writes } in &self.sections {
-            put_varint(&mut out, partition.0.into());
+        for Section { partition, index, link, digest, writes } in &self.sections {
+            [partition.0.into(), index.0, *link]
+                .into_iter()
+                .for_each(|number| put_varint(&mut out, number));
             out.extend_from_slice(&digest.0.to_le_bytes());
             put_bytes(&mut out, writes);
         }
+        self.step.iter().for_each(|step| step.put(&mut out));
         out.into()
     }
 
@@ -97,32 +109,33 @@ impl Envelope {
         let stamp = Timestamp(input.varint()?);
         let unordered = input.expected("order of sections");
         let sections = input.items(Section::take)?;
+        let has_step = stamp == Timestamp(0) && sections.is_empty();
+        let step = has_step.then(|| HandoverStep::take(&mut input)).transpose()?;
         input.end()?;
         if !sections.is_sorted_by(|a, b| a.partition < b.partition) {
             return Err(unordered);
         }
-        Ok(Envelope { level, stamp, sections })
+        Ok(Envelope { level, stamp, sections, step })
     }
 
-    /// Decodes the section of `partition` and no other; `None` if the entry has none.
-    ///
-    /// # Errors
-    /// Those of [`Section::writes`].
-    pub fn command(&self, partition: PartitionId) -> Result<Option<LoggedCommand>, Malformed> {
-        let Some(section) = self.sections.iter().find(|it| it.partition == partition) else {
-            return Ok(None);
-        };
-        let command = Command { stamp: self.stamp, writes: section.writes()? };
-        Ok(Some(LoggedCommand { command, digest: Some(section.digest) }))
+    /// The section of `partition`, if the entry has one.
+    pub fn section(&self, partition: PartitionId) -> Option<&Section> {
+        let position = self.sections.binary_search_by_key(&partition, |section| section.partition);
+        position.ok().map(|position| &self.sections[position])
     }
 }
 
 impl Section {
-    /// A section with these writes.
-    pub fn new(partition: PartitionId, digest: Digest, writes: &[Write]) -> Section {
+    /// A section with these writes, and without a link.
+    pub fn new(
+        partition: PartitionId,
+        index: LogIndex,
+        digest: Digest,
+        writes: &[Write],
+    ) -> Section {
         let mut encoder = CommandEncoder::default();
         writes.iter().for_each(|write| encoder.push(write));
-        Section { partition, digest, writes: encoder.into_writes() }
+        Section { partition, index, link: 0, digest, writes: encoder.into_writes() }
     }
 
     /// The writes, first to last.
@@ -134,36 +147,18 @@ impl Section {
     }
 
     fn take(input: &mut Decoder) -> Result<Section, Malformed> {
-        let error = input.expected("partition");
-        let partition = PartitionId(u16::try_from(input.varint()?).map_err(|_| error)?);
+        let (partition, index, link) =
+            (input.partition()?, LogIndex(input.varint()?), input.varint()?);
         let mut digest = [0; 8];
         for byte in &mut digest {
             *byte = input.byte()?;
         }
         Ok(Section {
             partition,
+            index,
+            link,
             digest: Digest(u64::from_le_bytes(digest)),
             writes: input.bytes()?,
         })
-    }
-}
-
-impl LoggedCommand {
-    /// Decodes an entry of any level from the log of `partition`; `None` if it has nothing for that partition.
-    ///
-    /// # Errors
-    /// [`UnreadableEntry`]. A group owns one partition, so the section of any other is foreign.
-    pub fn decode(
-        entry: Bytes,
-        partition: PartitionId,
-    ) -> Result<Option<LoggedCommand>, UnreadableEntry> {
-        if entry.first() == Some(&VERSION) {
-            return Ok(Some(LoggedCommand { command: Command::decode(entry)?, digest: None }));
-        }
-        let envelope = Envelope::decode(entry)?;
-        if let Some(foreign) = envelope.sections.iter().find(|it| it.partition != partition) {
-            return Err(UnreadableEntry::ForeignSection(foreign.partition));
-        }
-        Ok(envelope.command(partition)?)
     }
 }

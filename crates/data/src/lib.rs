@@ -17,6 +17,7 @@ pub mod database;
 pub mod envelope;
 pub mod event;
 mod glob;
+pub mod handover;
 mod key_map;
 pub mod keys;
 mod limits;

@@ -7,8 +7,7 @@ use flin_storage::ids::PartitionId;
 /// The number of hash slots, fixed by the protocol of Redis Cluster.
 pub const SLOTS: u16 = 16_384;
 
-/// The most partitions a cluster can have; each owns at least 16 slots.
-pub const PARTITIONS_MAX: u16 = 1_024;
+pub use flin_storage::ids::PARTITIONS_MAX;
 
 /// The hash slot of `key`: CRC16/XMODEM of the part inside the first `{braces}` when that is not empty,
 /// else of the whole key, modulo [`SLOTS`] (Redis Cluster specification, "hash tags").

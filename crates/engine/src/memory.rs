@@ -6,7 +6,9 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use flin_storage::engine::{Edit, Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch};
+use flin_storage::engine::{
+    Edit, Engine, EngineError, KeyRange, Reader, Result, Stage, Visit, WriteBatch,
+};
 
 /// Above so many unflushed batches a write flushes, as a real engine does when its memtable is full.
 const UNFLUSHED_BATCHES_MAX: usize = 4_096;
@@ -200,7 +202,7 @@ impl Engine for MemoryEngine {
         Ok(Box::new(MemoryStage { engine: self.clone(), name: name.to_owned(), pairs: Vec::new() }))
     }
 
-    fn install(&self, name: &str, from: &[u8], to: &[u8]) -> Result<()> {
+    fn install(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
         let mut state = self.state();
         let act = format!("install the stage {name}");
         state.check(&act)?;
@@ -208,12 +210,9 @@ impl Engine for MemoryEngine {
             return Err(EngineError::new(act, "it is not finished"));
         }
         let staged = state.stages.remove(name).expect("it was just found");
-        let range = Edit::DeleteRange {
-            from: Bytes::copy_from_slice(from),
-            to: Bytes::copy_from_slice(to),
-        };
+        let deletions = ranges.iter().cloned().map(Edit::delete_range);
         let puts = staged.pairs.into_iter().map(|(key, value)| Edit::Put { key, value });
-        let batch = WriteBatch { edits: std::iter::once(range).chain(puts).collect() };
+        let batch = WriteBatch { edits: deletions.chain(puts).collect() };
         let pairs = Arc::make_mut(&mut state.pairs);
         batch.edits.iter().for_each(|edit| apply(pairs, edit));
         state.unflushed.push(batch);

@@ -9,21 +9,21 @@ use std::sync::Mutex;
 
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::read::{ReadOutcome, first_due, read_partition};
 use flin_engine::data_dir::EmbeddedDir;
 use flin_storage::engine::{self, Engine, Reader, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Timestamp};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId, ReplicaId, Timestamp};
 use flin_storage::log::{Entry, EntryKind, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError};
-use flin_storage::membership::Configuration;
 
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::group_commit::GroupCommit;
 use crate::options::Durability;
 
-/// The group of all keys: that of a cluster's first partition.
+/// All keys are in a cluster's first partition, and the log is that of its first group.
+const PARTITION: PartitionId = PartitionId(0);
 const GROUP: GroupId = GroupId(1);
 
 /// The only replica of the group.
@@ -48,7 +48,7 @@ pub(crate) struct Dependencies {
 pub(crate) struct Database {
     group_commit: GroupCommit,
     /// The state after the last applied write, or the error after which no write is accepted.
-    state: Mutex<Result<GroupState>>,
+    state: Mutex<Result<PartitionState>>,
     durability: Durability,
     dependencies: Dependencies,
 }
@@ -102,7 +102,7 @@ impl Database {
     }
 
     /// Appends an entry for each write to the log, and applies them to `state`.
-    fn commit_to(&self, state: &mut GroupState, writes: Vec<Write>) -> Result<Vec<Reply>> {
+    fn commit_to(&self, state: &mut PartitionState, writes: Vec<Write>) -> Result<Vec<Reply>> {
         let stamp = self.dependencies.clock.now();
         let commands = writes.into_iter().map(|write| Command { stamp, writes: vec![write] });
         let commands: Vec<_> = (state.applied.next().0..).map(LogIndex).zip(commands).collect();
@@ -138,15 +138,15 @@ impl Database {
 
     /// Reads one key, or one page of a range.
     pub fn read(&self, read: &Read) -> Result<Reply> {
-        let state = GroupState::initial(Configuration::default());
+        let state = PartitionState::initial();
         read_at(&*self.dependencies.engine, state, self.dependencies.clock.now(), read)
     }
 
     /// Reads several keys from a snapshot.
     pub fn read_snapshot(&self, read: &Read) -> Result<Reply> {
         self.with_snapshot(|view, now| {
-            let state = GroupState::load(view, GROUP)?;
-            let state = state.unwrap_or_else(|| GroupState::initial(Configuration::default()));
+            let state = PartitionState::load(view, PARTITION)?;
+            let state = state.unwrap_or_else(PartitionState::initial);
             read_at(view, state, now, read)
         })?
     }
@@ -186,7 +186,7 @@ impl Database {
                 Ok(Ok(state)) => state.due_from,
                 _ => Timestamp(0),
             };
-            let due = first_due(&*self.dependencies.engine, GROUP, from)?;
+            let due = first_due(&*self.dependencies.engine, PARTITION, from)?;
             if due.is_none_or(|moment| moment > self.dependencies.clock.now()) {
                 return Ok(());
             }
@@ -206,7 +206,7 @@ impl Database {
             return Ok(());
         }
         engine.flush()?;
-        if let Some(state) = GroupState::load_persisted(&**engine, GROUP)? {
+        if let Some(state) = PartitionState::load_persisted(&**engine, PARTITION)? {
             let compact = LogEdit::Compact { group: GROUP, index: state.applied };
             log.write(&[compact]).map_err(|error| self.log_failed(error))?;
         }
@@ -215,9 +215,14 @@ impl Database {
 }
 
 /// Reads at the time `now`. Keys that have expired by then are missing, even if they were not removed yet.
-fn read_at(reader: &dyn Reader, state: GroupState, now: Timestamp, read: &Read) -> Result<Reply> {
-    let state = GroupState { last_time: now.max(state.last_time), ..state };
-    match read_partition(reader, GROUP, &state, now, read)? {
+fn read_at(
+    reader: &dyn Reader,
+    state: PartitionState,
+    now: Timestamp,
+    read: &Read,
+) -> Result<Reply> {
+    let state = PartitionState { last_time: now.max(state.last_time), ..state };
+    match read_partition(reader, PARTITION, &state, now, read)? {
         ReadOutcome::Reply(Reply::Refused(refusal)) => Err(refusal.into()),
         ReadOutcome::Reply(reply) => Ok(reply),
         ReadOutcome::ExpireFirst => unreachable!("the state has the time of the read"),
@@ -225,9 +230,9 @@ fn read_at(reader: &dyn Reader, state: GroupState, now: Timestamp, read: &Read) 
 }
 
 /// Loads the state from the engine, and applies the entries that the engine does not have.
-fn recover(engine: &dyn Engine, log: &dyn Log) -> Result<GroupState> {
-    let state = GroupState::load(engine, GROUP)?;
-    let mut state = state.unwrap_or_else(|| GroupState::initial(Configuration::default()));
+fn recover(engine: &dyn Engine, log: &dyn Log) -> Result<PartitionState> {
+    let state = PartitionState::load(engine, PARTITION)?;
+    let mut state = state.unwrap_or_else(PartitionState::initial);
     let (first, last) = (log.first_index(GROUP), log.last_index(GROUP));
     if state.applied.next() < first {
         return Err(Error::unusable(format!(
@@ -267,20 +272,20 @@ fn committed(index: LogIndex, command: Command) -> Committed<Command> {
 /// writes. After an error `state` must not be used any more.
 fn apply(
     engine: &dyn Engine,
-    state: &mut GroupState,
+    state: &mut PartitionState,
     entries: impl IntoIterator<Item = Committed<Command>>,
 ) -> engine::Result<Vec<Reply>> {
     let (mut out, mut replies) = (WriteBatch::default(), Vec::new());
-    let mut run = Apply::begin(engine, GROUP, state);
+    let mut run = Apply::begin(engine, PARTITION, state.clone());
     for entry in entries {
         replies.extend(run.entry(entry)?);
         if run.is_full() {
-            run.finish(&mut out)?;
+            let state = run.finish(&mut out)?;
             engine.write(mem::take(&mut out))?;
-            run = Apply::begin(engine, GROUP, state);
+            run = Apply::begin(engine, PARTITION, state);
         }
     }
-    run.finish(&mut out)?;
+    *state = run.finish(&mut out)?;
     engine.write(out)?;
     Ok(replies)
 }

@@ -45,3 +45,16 @@ pub async fn within<T>(
         () = clock.sleep(limit) => None,
     }
 }
+
+/// Lets the other tasks that are ready run first, on any runtime.
+pub(crate) async fn yield_now() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return std::task::Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        std::task::Poll::Pending
+    })
+    .await;
+}

@@ -1,4 +1,4 @@
-//! All raft groups of a node: the meta group, and one for each partition that has a replica here.
+//! All raft groups of a node: the meta group, and those that own partitions.
 //!
 //! The **raft worker** ([`raft::worker`]) is a thread that owns the replicas and the log. Each **executor** ([`executor`]) is a
 //! thread that owns the state machines of some groups. A write takes this way:
@@ -20,6 +20,7 @@
 //! | a removed replica that comes back | [`membership::removal`] writes a tombstone before it deletes the state |
 //! | a stale read from a deposed leader | [`read::lease`] ends before another leader can be elected |
 //! | a read from a follower that is too stale | [`read::freshness`] counts from before the leader was asked |
+//! | a partition with two owners | [`handover`] lets one log decide, after every replica has stopped serving it |
 //! | two configuration changes at once | [`membership::moves`] waits until the last one is settled |
 //! | log entries dropped that a crash would need | [`raft::log_compaction`] drops only what the engine has flushed |
 //!
@@ -29,6 +30,7 @@ pub mod clock;
 mod dependencies;
 mod error;
 pub mod executor;
+mod handover;
 mod mailbox;
 pub mod membership;
 pub mod metrics;

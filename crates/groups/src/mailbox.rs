@@ -11,7 +11,7 @@ use flin_data::event::{Changes, ChangesRequest};
 use flin_data::operation::{QueueWrite, Read, Refusal, Reply, WaitFor, Write};
 use flin_meta::{Change, ClusterState};
 use flin_replica::Message;
-use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
+use flin_storage::ids::{GroupId, LogIndex, NodeId, PartitionId, ReplicaId};
 use tokio::sync::{Notify, oneshot};
 
 use crate::clock::within;
@@ -19,9 +19,11 @@ use crate::executor::change_feed::ChangeFeeds;
 use crate::executor::event_sink::EventSink;
 use crate::executor::queue::Executors;
 use crate::executor::task::Request;
-use crate::read::lease::Leases;
+use crate::handover::local::LocalOwnership;
+use crate::read::partitions::Partitions;
 use crate::routing::completion::{Completion, ReplySender, completion};
 use crate::routing::requests::{BatchResult, Operations, RequestError};
+use crate::snapshot::SnapshotContent;
 use crate::wait::key_notifier::KeyNotifier;
 
 /// Inputs that may wait for the worker; beyond it requests are refused and raft messages dropped.
@@ -35,15 +37,15 @@ pub enum Input {
     /// The reads of one pipeline.
     Batches(Vec<Input>),
     /// A run of reads of one partition.
-    Read { group: GroupId, reads: Vec<Read>, answer: ReplySender },
+    Read { partition: PartitionId, reads: Vec<Read>, answer: ReplySender },
     /// A run of reads that a replica may answer which does not lead; dropped if it cannot.
-    ReadReplica { group: GroupId, reads: Vec<Read>, answer: ReplySender },
+    ReadReplica { partition: PartitionId, reads: Vec<Read>, answer: ReplySender },
     /// A change of the meta state.
     Change { change: Change, answer: oneshot::Sender<Result<(), RequestError>> },
     /// An executor has done something that the worker should hear of now, and not only with whatever comes next.
     Progress,
     /// The content of a snapshot is staged; raft decides whether it is wanted.
-    Staged { message: Message, done: oneshot::Sender<()> },
+    Staged { message: Message, content: SnapshotContent, done: oneshot::Sender<()> },
     /// A snapshot reached a follower, or did not.
     SnapshotSent { group: GroupId, to: ReplicaId, delivered: bool },
     /// Messages to this node are being lost.
@@ -72,14 +74,14 @@ impl Mailbox {
     /// An empty mailbox with room for [`INPUTS_MAX`], of a node whose groups are spread over so many `executors`.
     pub fn new(executors: usize) -> Self {
         let (sender, inputs) = sync_channel(INPUTS_MAX);
-        let (leases, key_notifier) = (Arc::new(Leases::new()), Arc::default());
         Mailbox {
             groups: Groups {
                 inputs: sender,
                 has_inputs: Arc::default(),
                 executors: Executors::new(executors),
-                leases,
-                key_notifier,
+                partitions: Arc::new(Partitions::new()),
+                ownership: Arc::default(),
+                key_notifier: Arc::default(),
                 change_feeds: Arc::default(),
                 event_sink: Arc::default(),
             },
@@ -95,7 +97,8 @@ pub struct Groups {
     /// Wakes the worker, which also waits for sockets.
     pub(crate) has_inputs: Arc<Notify>,
     pub(crate) executors: Executors,
-    pub(crate) leases: Arc<Leases>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) ownership: Arc<LocalOwnership>,
     pub(crate) key_notifier: Arc<KeyNotifier>,
     pub(crate) change_feeds: Arc<ChangeFeeds>,
     pub(crate) event_sink: Arc<OnceLock<Arc<dyn EventSink>>>,
@@ -117,36 +120,38 @@ impl Groups {
         Mailbox::new(1).groups
     }
 
-    /// Executes writes if this node leads the group. A lease from a queue without a message is answered as a read, so
+    /// Executes writes if this node leads the partition. A lease from a queue without a message is answered as a read, so
     /// idle workers write nothing to the log.
-    pub async fn write(&self, group: GroupId, writes: Vec<Write>) -> BatchResult {
+    pub async fn write(&self, partition: PartitionId, writes: Vec<Write>) -> BatchResult {
         if let [Write::Queue { key, write: QueueWrite::Lease { .. } }] = &writes[..] {
             let look = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
-            if let [Reply::Nil | Reply::Int(1..)] = self.look(group, vec![look]).await?[..] {
+            if let [Reply::Nil | Reply::Int(1..)] = self.look(partition, vec![look]).await?[..] {
                 return Ok(vec![Reply::Array(Vec::new())]);
             }
         }
-        if self.needs_handoff(group, &writes) {
-            return Box::pin(self.write_with_handoff(group, &writes)).await;
+        if self.needs_handoff(partition, &writes) {
+            return Box::pin(self.write_with_handoff(partition, &writes)).await;
         }
-        self.run(group, Operations::Writes(writes)).await
+        self.run(partition, Operations::Writes(writes)).await
     }
 
     /// Hands over batches together: writes to the executors, reads to the worker.
-    pub(crate) fn submit(&self, batches: Vec<(GroupId, Operations)>) -> Completion {
+    pub(crate) fn submit(&self, batches: Vec<(PartitionId, Operations)>) -> Completion {
         let (senders, completion) = completion(batches.len());
         let mut inputs = Vec::new();
         let requests =
-            batches.into_iter().zip(senders).filter_map(|((group, operations), answer)| {
+            batches.into_iter().zip(senders).filter_map(|((partition, operations), answer)| {
                 match operations {
-                    Operations::Writes(writes) => Some((group, Request::Writes { writes, answer })),
+                    Operations::Writes(writes) => {
+                        Some(Request::Writes { partition, writes, answer })
+                    }
                     Operations::Reads(reads) => {
-                        inputs.push(Input::Read { group, reads, answer });
+                        inputs.push(Input::Read { partition, reads, answer });
                         None
                     }
                 }
             });
-        self.executors.submit(requests);
+        self.execute(requests);
         if !inputs.is_empty() {
             // Reads without a result are tried again later.
             let _ = self.ask(Input::Batches(inputs));
@@ -154,9 +159,20 @@ impl Groups {
         completion
     }
 
-    pub(crate) async fn run(&self, group: GroupId, operations: Operations) -> BatchResult {
+    /// Hands requests to the executors of the replicas that serve their partitions.
+    pub(crate) fn execute(&self, requests: impl IntoIterator<Item = Request>) {
+        self.executors.submit(requests.into_iter().filter_map(|request| {
+            let Some(group) = self.partitions.group_of(request.partition()) else {
+                request.fail(&RequestError::NotLeader { leader: None });
+                return None;
+            };
+            Some((group, request))
+        }));
+    }
+
+    pub(crate) async fn run(&self, partition: PartitionId, operations: Operations) -> BatchResult {
         let are_writes = operations.are_writes();
-        let mut completion = self.submit(vec![(group, operations)]);
+        let mut completion = self.submit(vec![(partition, operations)]);
         (&mut completion).await;
         let result = completion.take_results().pop().flatten();
         result.unwrap_or_else(|| Err(stopped(are_writes)))
@@ -166,37 +182,45 @@ impl Groups {
     /// waits for a disk.
     pub(crate) fn read_at_once(
         &self,
-        group: GroupId,
+        partition: PartitionId,
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         // The engine alone does not know the changed keys.
-        if matches!(reads, [Read::Changes(_)]) { None } else { self.leases.read(group, reads) }
+        if matches!(reads, [Read::Changes(_)]) {
+            None
+        } else {
+            self.partitions.read(partition, reads)
+        }
     }
 
     /// Answers a read of one key, linearizably, if its record is at hand and this node has the group's lease.
-    pub(crate) fn read_now(&self, group: GroupId, read: &Read) -> Option<Reply> {
-        self.leases.read_now(group, read)
+    pub(crate) fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
+        self.partitions.read_now(partition, read)
     }
 
-    /// Answers a run of reads, linearizably, if this node leads the group: at once where its lease allows that.
-    pub async fn read(&self, group: GroupId, reads: Vec<Read>) -> Result<Vec<Reply>, RequestError> {
+    /// Answers a run of reads, linearizably, if this node leads the partition: at once where its lease allows that.
+    pub async fn read(
+        &self,
+        partition: PartitionId,
+        reads: Vec<Read>,
+    ) -> Result<Vec<Reply>, RequestError> {
         match &reads[..] {
-            [Read::Await { key, what, ms: ms @ 1.. }] => self.wait(group, key, what, *ms).await,
-            [Read::Changes(request)] => self.changes(group, *request).await,
-            [Read::Waiter(request)] => self.serve_waiter(group, request).await,
-            _ => self.look(group, reads).await,
+            [Read::Await { key, what, ms: ms @ 1.. }] => self.wait(partition, key, what, *ms).await,
+            [Read::Changes(request)] => self.changes(partition, *request).await,
+            [Read::Waiter(request)] => self.serve_waiter(partition, request).await,
+            _ => self.look(partition, reads).await,
         }
     }
 
     /// Answers once there is an entry after the requested one, or when the request has waited long enough.
-    async fn changes(&self, group: GroupId, request: ChangesRequest) -> BatchResult {
-        let Some(clock) = self.leases.clock() else {
+    async fn changes(&self, partition: PartitionId, request: ChangesRequest) -> BatchResult {
+        let Some(clock) = self.partitions.clock() else {
             return Err(RequestError::TryLater("the node is starting".into()));
         };
-        let feed = self.change_feeds.request(group, clock.monotonic_ms());
+        let feed = self.change_feeds.request(partition, clock.monotonic_ms());
         // Being a linearizable read, it also proves that no other leader has written more.
         let read_applied = async || {
-            let reply = self.look(group, vec![Read::Changes(request)]).await?.pop();
+            let reply = self.look(partition, vec![Read::Changes(request)]).await?.pop();
             let applied = reply.and_then(Changes::from_reply).map(|changes| changes.applied);
             applied.ok_or_else(|| stopped(false))
         };
@@ -215,22 +239,22 @@ impl Groups {
     /// Answers once there may be what somebody waits for, or after `ms` milliseconds.
     async fn wait(
         &self,
-        group: GroupId,
+        partition: PartitionId,
         key: &Bytes,
         what: &WaitFor,
         ms: u32,
     ) -> Result<Vec<Reply>, RequestError> {
-        let Some(clock) = self.leases.clock() else {
+        let Some(clock) = self.partitions.clock() else {
             return Err(RequestError::TryLater("the node is starting".into()));
         };
         let until_ms = clock.monotonic_ms() + u64::from(ms);
-        let waiter = self.key_notifier.wait_for(group, key);
+        let waiter = self.key_notifier.wait_for(partition, key);
         loop {
             let mut notified = pin!(waiter.notify.notified());
             // Counts as a waiter from here on, not only once there turns out to be nothing.
             notified.as_mut().enable();
             let look = Read::Await { key: key.clone(), what: what.clone(), ms: 0 };
-            let found = self.look(group, vec![look]).await?;
+            let found = self.look(partition, vec![look]).await?;
             let pause_ms = match found[..] {
                 [Reply::Nil] => u64::MAX,
                 [Reply::Refused(Refusal::WrongType)] if what.outlasts_other_types() => u64::MAX,
@@ -251,28 +275,28 @@ impl Groups {
 
     pub(crate) async fn look(
         &self,
-        group: GroupId,
+        partition: PartitionId,
         reads: Vec<Read>,
     ) -> Result<Vec<Reply>, RequestError> {
-        if let Some(answer) = self.leases.read(group, &reads) {
+        if let Some(answer) = self.partitions.read(partition, &reads) {
             return answer;
         }
-        self.run(group, Operations::Reads(reads)).await
+        self.run(partition, Operations::Reads(reads)).await
     }
 
     /// Answers a run of reads from this node's replica, though another leads, as of at most
     /// [`crate::STALENESS_MAX`] ago; `None` if it has none that can.
     pub async fn read_replica(
         &self,
-        group: GroupId,
+        partition: PartitionId,
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
-        if let Some(answer) = self.leases.read_replica(group, reads) {
+        if let Some(answer) = self.partitions.read_replica(partition, reads) {
             return Some(answer);
         }
         let (mut senders, mut completion) = completion(1);
         let answer = senders.pop()?;
-        self.ask(Input::ReadReplica { group, reads: reads.to_vec(), answer }).ok()?;
+        self.ask(Input::ReadReplica { partition, reads: reads.to_vec(), answer }).ok()?;
         (&mut completion).await;
         let result = completion.take_results().pop().flatten();
         result.filter(|result| !matches!(result, Err(RequestError::NotLeader { .. })))

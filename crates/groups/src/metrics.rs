@@ -15,6 +15,7 @@ pub struct RaftMetrics {
     /// Log entries of which a replica here has computed another result than the leader.
     pub digest_mismatches: Counter,
     pub(crate) keys_evicted: Counter,
+    pub(crate) follower_reads: Counter,
     pub(crate) log_syncs: Counter,
     pub(crate) log_sync_seconds: Histogram,
     pub(crate) messages_sent: Counter,
@@ -46,6 +47,7 @@ impl RaftMetrics {
             entries_applied: Counter::default(),
             digest_mismatches: Counter::default(),
             keys_evicted: Counter::default(),
+            follower_reads: Counter::default(),
             log_syncs: Counter::default(),
             log_sync_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 14)),
             messages_sent: Counter::default(),
@@ -74,6 +76,11 @@ impl RaftMetrics {
                 &m.digest_mismatches,
             ),
             ("keys_evicted", "Keys that leaders here removed before their time", &m.keys_evicted),
+            (
+                "follower_reads",
+                "Linearizable reads that followers here answered",
+                &m.follower_reads,
+            ),
             ("log_syncs", "Times the log was brought to stable storage", &m.log_syncs),
             ("raft_messages_sent", "Raft messages given to the transport", &m.messages_sent),
             ("raft_messages_dropped", "Raft messages lost to full outboxes", &m.messages_dropped),

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
+use flin_data::handover::Ownership;
 use flin_meta::ClusterState;
 use flin_storage::ids::{GroupId, ReplicaId, Term};
-use flin_storage::log::Entry;
+use flin_storage::log::{Entry, GroupRecord};
 use flin_storage::membership::Configuration;
 use tokio::sync::Notify;
 
 use crate::clock::within;
 use crate::dependencies::Dependencies;
 use crate::error::Fatal;
+use crate::executor::Executor;
 use crate::executor::progress::ExecutorProgress;
-use crate::executor::{Executor, StateMachine};
 use crate::mailbox::{Groups, Input, Mailbox};
 use crate::membership::hosting;
 use crate::raft::group::Group;
@@ -31,7 +32,9 @@ pub struct RaftStore {
     deps: Dependencies,
     groups: Groups,
     inputs: Receiver<Input>,
-    restored: hosting::RestoredGroups,
+    replicas: BTreeMap<GroupId, Group>,
+    executors: Vec<Executor>,
+    progress: Arc<ExecutorProgress>,
     cluster: Option<ClusterState>,
 }
 
@@ -42,17 +45,28 @@ impl RaftStore {
     /// [`Fatal`]: log and engine do not fit together, or cannot be read.
     pub fn open(deps: Dependencies, mailbox: Mailbox) -> Result<RaftStore, Fatal> {
         let Mailbox { groups, inputs } = mailbox;
-        let (engine, log) = (&*deps.engine, &deps.log);
-        let restored = hosting::restore(
-            engine,
-            log,
-            deps.timing,
-            deps.seed,
-            &groups.leases,
-            &deps.catch_up_window,
-        )?;
-        let cluster = ClusterState::load(engine)?;
-        Ok(RaftStore { deps, groups, inputs, restored, cluster })
+        let mut states = hosting::open_states(&deps.engine, &*deps.log)?;
+        groups.ownership.lock().add_all(&states);
+        let cluster = ClusterState::load(&*deps.engine)?;
+        let progress = Arc::new(ExecutorProgress::new(deps.apply_bytes_max));
+        let mut executors = executors(&deps, &groups, &progress);
+        executors[groups.executors.number_of(GroupId::META)].cluster.clone_from(&cluster);
+
+        let mut replicas = BTreeMap::new();
+        for (group, record) in deps.log.groups() {
+            let (GroupRecord::Hosted(replica), Some(state)) = (record, states.remove(&group))
+            else {
+                continue;
+            };
+            let hosted = hosting::start_replica(&deps, group, replica, &state)?;
+            executors[groups.executors.number_of(group)].add_group(
+                group,
+                state,
+                hosted.lease.clone(),
+            )?;
+            replicas.insert(group, hosted);
+        }
+        Ok(RaftStore { deps, groups, inputs, replicas, executors, progress, cluster })
     }
 
     /// The meta group's state, if this node has a replica of that group.
@@ -76,47 +90,49 @@ impl RaftStore {
     }
 
     fn build(self) -> (RaftLoop, Vec<Executor>) {
-        let RaftStore { deps, groups, inputs, restored, cluster } = self;
-        let progress = Arc::new(ExecutorProgress::new(deps.apply_bytes_max));
-        let leases = groups.leases.clone();
-        let unsent_replies = InFlightBytes::new(deps.answer_bytes_max);
-        leases.set_reader(LocalReader {
-            engine: deps.engine.clone(),
-            clock: deps.clock.clone(),
-            unsent_replies: unsent_replies.clone(),
-            blocking: deps.blocking,
-            disk_reads: disk_read_permits(deps.answer_bytes_max),
-        });
-        let queues = groups.executors.queues();
-        let executor = |queue: &Arc<_>| Executor {
-            engine: deps.engine.clone(),
-            clock: deps.clock.clone(),
-            cluster_view: deps.cluster_view.clone(),
-            queue: Arc::clone(queue),
-            progress: progress.clone(),
-            worker: groups.clone(),
-            metrics: deps.metrics.clone(),
-            groups: BTreeMap::new(),
-            busy: BTreeSet::new(),
-            cluster: None,
-            next_estimate: 0,
-            evict_above_bytes: deps.evict_above_bytes,
-            unsent_replies: unsent_replies.clone(),
-            uncommitted_writes: InFlightBytes::new(deps.write_bytes_max / queues.len() as u64),
-        };
-        let mut executors: Vec<Executor> = queues.iter().map(executor).collect();
-        executors[groups.executors.number_of(GroupId::META)].cluster = cluster;
-        for (group, state) in restored.states {
-            leases.of(group).publish(&state);
-            executors[groups.executors.number_of(group)]
-                .groups
-                .insert(group, StateMachine::new(state));
-        }
-        let worker = Worker::new(deps, progress, groups.executors, leases, restored.groups);
+        let RaftStore { deps, groups, inputs, replicas, executors, progress, .. } = self;
+        let worker = Worker::new(deps, progress, &groups, replicas);
         // Peers learn how long a lease may be before they get an answer that grants one.
         worker.report();
         (RaftLoop { worker, inputs, next: None, has_inputs: groups.has_inputs }, executors)
     }
+}
+
+/// The executors of a node, without groups. Reads on other threads share their limit for replies.
+fn executors(
+    deps: &Dependencies,
+    groups: &Groups,
+    progress: &Arc<ExecutorProgress>,
+) -> Vec<Executor> {
+    let unsent_replies = InFlightBytes::new(deps.answer_bytes_max);
+    groups.partitions.set_reader(LocalReader {
+        engine: deps.engine.clone(),
+        clock: deps.clock.clone(),
+        unsent_replies: unsent_replies.clone(),
+        blocking: deps.blocking,
+        disk_reads: disk_read_permits(deps.answer_bytes_max),
+        evicts: deps.evict_above_bytes.is_some(),
+        follower_reads: deps.metrics.follower_reads.clone(),
+    });
+    let queues = groups.executors.queues();
+    let executor = |queue: &Arc<_>| Executor {
+        engine: deps.engine.clone(),
+        clock: deps.clock.clone(),
+        cluster_view: deps.cluster_view.clone(),
+        queue: Arc::clone(queue),
+        progress: progress.clone(),
+        worker: groups.clone(),
+        metrics: deps.metrics.clone(),
+        groups: BTreeMap::new(),
+        busy: BTreeSet::new(),
+        cluster: None,
+        next_estimate: 0,
+        next_mismatch_log_ms: 0,
+        evict_above_bytes: deps.evict_above_bytes,
+        unsent_replies: unsent_replies.clone(),
+        uncommitted_writes: InFlightBytes::new(deps.write_bytes_max / queues.len() as u64),
+    };
+    queues.iter().map(executor).collect()
 }
 
 /// The event loop of the raft worker. Its thread calls [`RaftLoop::turn`] and [`RaftLoop::idle`] in turns, and can serve sockets
@@ -214,6 +230,11 @@ impl Stepper {
             (*group, hosted.id, hosted.replica.term(), hosted.is_leader())
         };
         self.raft.worker.replicas().map(summary)
+    }
+
+    /// The partitions that each replica of the node has in the engine.
+    pub fn ownership(&self) -> BTreeMap<GroupId, Ownership> {
+        self.raft.worker.ownership.lock().groups.clone()
     }
 
     /// The raft status of this node's replica of a group, for messages.

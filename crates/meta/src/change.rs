@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Genesis, Placement, Position, RebalanceSettings, StoredUser};
+use crate::{Genesis, Placement, Position, RebalanceSettings, StoredUser, partition_ranges};
 use flin_data::Malformed;
-use flin_storage::ids::{ClusterId, FeatureLevel, GroupId, NodeId, ReplicaId};
+use flin_storage::ids::{
+    ClusterId, FeatureLevel, GroupId, HandoverId, NodeId, PartitionId, ReplicaId,
+};
 
 /// The version of the envelope of a [`Change`].
 const CHANGE_VERSION: u8 = 1;
@@ -74,7 +76,8 @@ pub enum Change {
     AcceptLoss {
         /// The members.
         gone: BTreeSet<NodeId>,
-        /// The groups that nobody else holds a replica of, and where each begins anew, empty.
+        /// The groups without a replica on another node, and where each begins anew, empty. From feature
+        /// level 3 on it begins under a new id.
         empty: BTreeMap<GroupId, NodeId>,
     },
     /// Takes a member out that holds nothing. Repeating it is no error.
@@ -145,6 +148,8 @@ pub enum Change {
         settings: RebalanceSettings,
     },
     /// Raises the feature level. Rejected if there is a member that is not prepared. Repeating it is no error.
+    ///
+    /// A cluster that reaches level 3 before it is formed gets new groups in place of those of the genesis.
     SetFeatureLevel {
         /// The new level.
         level: FeatureLevel,
@@ -160,6 +165,46 @@ pub enum Change {
         /// What it becomes; `None` deletes it.
         user: Option<StoredUser>,
     },
+    /// Begins hand-overs. Rejected as a whole unless the state is still the one they were planned for.
+    #[serde(rename_all = "camelCase")]
+    StartHandovers {
+        /// The revision that they were planned for.
+        based_on: u64,
+        /// At most one per group.
+        handovers: Vec<PlannedHandover>,
+    },
+    /// Records how a hand-over ended, and dissolves a group that is left without partitions. A hand-over that
+    /// has ended already is no error.
+    FinishHandover {
+        /// The hand-over.
+        id: HandoverId,
+        /// Whether the target took the partitions.
+        taken: bool,
+    },
+    /// Fixes the number of groups that hold data; splits, merges and moves follow.
+    SetRaftGroups {
+        /// From 1 to the number of partitions; `None`: the number follows the nodes.
+        count: Option<u16>,
+    },
+}
+
+/// A hand-over to begin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannedHandover {
+    /// The group that owns the partitions.
+    pub source: GroupId,
+    /// A group on the same nodes; `None` creates one.
+    pub target: Option<GroupId>,
+    /// The partitions, at least one. A new group does not get all of the source's.
+    #[serde(with = "partition_ranges")]
+    pub partitions: BTreeSet<PartitionId>,
+}
+
+impl PlannedHandover {
+    /// The source, and the target if it exists already.
+    pub(super) fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+        [self.source].into_iter().chain(self.target)
+    }
 }
 
 /// A move to begin.
@@ -177,6 +222,9 @@ impl Change {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
+            Change::StartHandovers { .. }
+            | Change::FinishHandover { .. }
+            | Change::SetRaftGroups { .. } => FeatureLevel::THIRD,
             Change::Join { feature_level: Some(_), .. }
             | Change::SetFeatureLevel { .. }
             | Change::SetUser { .. } => FeatureLevel(2),

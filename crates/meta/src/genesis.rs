@@ -5,7 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::placement::place;
-use crate::{ClusterState, Member, MemberState, Moved, Placement, RebalanceSettings};
+use crate::state::first_handover_id;
+use crate::{
+    ClusterState, DataGroups, FIRST_LATER_GROUP, Member, MemberState, Moved, Placement,
+    RebalanceSettings, Regrouped,
+};
 use flin_data::slot::PARTITIONS_MAX;
 use flin_storage::ids::{ClusterId, FeatureLevel, NodeId, ReplicaId};
 
@@ -152,7 +156,7 @@ impl Genesis {
             members: self.members.iter().map(|m| (m.node_id, m.to_member())).collect(),
             next_node_id: NodeId(next_node_id),
             next_replica_id,
-            placement,
+            placement: DataGroups::of_genesis(placement),
             meta,
             first_later_replica: next_replica_id,
             begun_anew: BTreeMap::new(),
@@ -163,6 +167,11 @@ impl Genesis {
             rebalance: RebalanceSettings::default(),
             moved: Moved::default(),
             feature_level: FeatureLevel::FIRST,
+            next_group_id: FIRST_LATER_GROUP,
+            handovers: BTreeMap::new(),
+            next_handover_id: first_handover_id(),
+            raft_groups: None,
+            regrouped: Regrouped::default(),
         })
     }
 }
@@ -252,7 +261,7 @@ pub(super) mod tests {
     #[test]
     fn replica_ids_are_never_shared() {
         let state = genesis(100, 3, &["a", "b", "c", "a"]).begin().expect("valid");
-        let all = state.placement.iter().flatten().chain(&state.meta);
+        let all = state.groups().flat_map(|group| state.replicas_of(group));
         let ids: BTreeSet<_> = all.map(|placement| placement.replica).collect();
         assert_eq!(ids.len(), 303);
         assert!(ids.iter().all(|id| *id < state.next_replica_id));

@@ -1,6 +1,8 @@
 //! Balances leaders over nodes with the fewest changes.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
+use std::{iter, mem};
 
 /// Changes the first member of sets, which is the leader, until the numbers of sets that two `members` lead differ by at most
 /// one. `elsewhere` has the number of fixed sets that each member leads.
@@ -16,6 +18,120 @@ pub(super) fn balance(members: usize, elsewhere: &[usize], sets: &mut [Vec<usize
             leadership.pass_on(set, at);
         }
     }
+}
+
+/// As [`balance`], for sets that count as much as their `weights`. `elsewhere` has an entry for each member.
+///
+/// The best result is too hard to find, so leadership is passed along chains as long as that lowers the sum of the
+/// squares of what members lead. The sum only falls, so leaders never change back and forth.
+pub(super) fn balance_weighted(elsewhere: &[usize], sets: &mut [Vec<usize>], weights: &[usize]) {
+    if weights.iter().all(|weight| *weight == 1) {
+        return balance(elsewhere.len(), elsewhere, sets);
+    }
+    while let Some(chain) = Loads::of(elsewhere, sets, weights).better_chain() {
+        for (set, at) in chain {
+            sets[set].swap(0, at);
+        }
+    }
+}
+
+/// What each member leads, by weight.
+struct Loads<'a> {
+    sets: &'a [Vec<usize>],
+    weights: &'a [usize],
+    leads: Vec<usize>,
+    /// The sets that each member leads.
+    led: Vec<Vec<usize>>,
+}
+
+/// The last link of a chain: a set goes to its member at `at`.
+#[derive(Clone, Copy)]
+struct Link {
+    set: usize,
+    at: usize,
+    /// The index of the link before.
+    after: Option<usize>,
+    /// The weight that the first member of the chain has passed on.
+    first_weight: usize,
+    /// How the sum of squares has changed at the members between the first and the last.
+    change: i64,
+}
+
+impl<'a> Loads<'a> {
+    fn of(elsewhere: &[usize], sets: &'a [Vec<usize>], weights: &'a [usize]) -> Self {
+        let (mut leads, mut led) = (elsewhere.to_vec(), vec![Vec::new(); elsewhere.len()]);
+        for (set, members) in sets.iter().enumerate() {
+            leads[members[0]] += weights[set];
+            led[members[0]].push(set);
+        }
+        Loads { sets, weights, leads, led }
+    }
+
+    /// Sets and the index of the new leader in each, from the most loaded member that has such a chain.
+    fn better_chain(&self) -> Option<Vec<(usize, usize)>> {
+        let least = *self.leads.iter().min()?;
+        let mut starts: Vec<_> =
+            (0..self.leads.len()).filter(|m| self.leads[*m] > least + 1).collect();
+        starts.sort_by_key(|member| Reverse(self.leads[*member]));
+        starts.into_iter().find_map(|start| self.chain_from(start))
+    }
+
+    /// Searches breadth first, and goes on from each member once. A chain may end at its start, as an exchange.
+    fn chain_from(&self, start: usize) -> Option<Vec<(usize, usize)>> {
+        let mut links: Vec<Link> = Vec::new();
+        let mut reached = vec![false; self.leads.len()];
+        reached[start] = true;
+        let mut queue = VecDeque::from([(start, None)]);
+        while let Some((member, after)) = queue.pop_front() {
+            for set in self.led[member].iter().copied() {
+                let weight = self.weights[set];
+                let (first_weight, change) = after.map_or((weight, 0), |after: usize| {
+                    let Link { set, first_weight, change, .. } = links[after];
+                    (first_weight, change + self.change(member, self.weights[set], weight))
+                });
+                for at in self.followers(set) {
+                    let (link, next) =
+                        (Link { set, at, after, first_weight, change }, self.sets[set][at]);
+                    if self.improves(start, link, &links) {
+                        return Some(chain(link, &links).map(|link| (link.set, link.at)).collect());
+                    }
+                    if !mem::replace(&mut reached[next], true) {
+                        queue.push_back((next, Some(links.len())));
+                        links.push(link);
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    /// The indexes of a set's other members. Their order does not depend on earlier changes of its leader.
+    fn followers(&self, set: usize) -> Vec<usize> {
+        let members = &self.sets[set];
+        let mut followers: Vec<_> = (1..members.len()).collect();
+        followers.sort_by_key(|at| (self.leads[members[*at]], members[*at]));
+        followers
+    }
+
+    fn improves(&self, start: usize, last: Link, links: &[Link]) -> bool {
+        let (end, weight) = (self.sets[last.set][last.at], self.weights[last.set]);
+        if end == start {
+            return last.change + self.change(start, weight, last.first_weight) < 0;
+        }
+        let ends = self.change(start, 0, last.first_weight) + self.change(end, weight, 0);
+        last.change + ends < 0 && chain(last, links).all(|link| self.sets[link.set][0] != end)
+    }
+
+    /// How the square of a member's load changes.
+    fn change(&self, member: usize, gains: usize, loses: usize) -> i64 {
+        let before = self.leads[member] as i64;
+        (before + gains as i64 - loses as i64).pow(2) - before.pow(2)
+    }
+}
+
+/// The links of a chain, from the last to the first.
+fn chain(last: Link, links: &[Link]) -> impl Iterator<Item = Link> {
+    iter::successors(Some(last), |link| link.after.map(|after| links[after]))
 }
 
 struct Leadership<'a> {
@@ -136,6 +252,21 @@ mod tests {
         let mut sets = vec![vec![0, 1]; 4];
         balance(2, &[2, 0], &mut sets);
         assert_eq!(leads(2, &[2, 0], &sets), [3, 3]);
+    }
+
+    #[test]
+    fn a_large_set_is_exchanged_for_a_small_one() {
+        let mut sets = vec![vec![0, 1], vec![0, 1], vec![1, 0], vec![1, 0]];
+        balance_weighted(&[0, 0], &mut sets, &[9, 9, 5, 5]);
+        assert_ne!(sets[0][0], sets[1][0]);
+        assert_ne!(sets[2][0], sets[3][0]);
+    }
+
+    #[test]
+    fn leadership_of_large_sets_is_passed_along_a_chain() {
+        let mut sets = vec![vec![0], vec![0, 1], vec![1, 2]];
+        balance_weighted(&[0; 3], &mut sets, &[13, 13, 12]);
+        assert_eq!(leads(3, &[0; 3], &sets), [1, 1, 1]);
     }
 
     proptest! {

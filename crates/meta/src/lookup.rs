@@ -1,11 +1,13 @@
 //! Lookups in the cluster's state: groups, replicas and members.
 
+use std::collections::BTreeSet;
 use std::{iter, ops};
 
 use flin_mutant::{Bug, is_active};
 
-use crate::{ClusterState, MemberState, Placement, Position};
-use flin_storage::ids::{FeatureLevel, GroupId, NodeId, PartitionId, ReplicaId};
+use crate::groups::{FIRST_LATER_GROUP, Group, NO_GROUP, Origin};
+use crate::{ClusterState, Handover, MemberState, Placement, Position};
+use flin_storage::ids::{FeatureLevel, GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
 use flin_storage::membership::Configuration;
 
 /// Why a node is not a member any more.
@@ -15,6 +17,15 @@ pub enum RemovalReason {
     Removed,
     /// Another node took its name. The cluster has not yet replaced all of its replicas.
     Replaced,
+}
+
+/// What the first replicas of a group begin with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Birth {
+    /// All of them as voters.
+    pub configuration: Configuration,
+    /// The partitions that the group had when it was born; none for the target of a split.
+    pub partitions: BTreeSet<PartitionId>,
 }
 
 impl ClusterState {
@@ -52,19 +63,76 @@ impl ClusterState {
     }
 
     /// All groups in order, the meta group first.
-    pub fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
-        iter::once(GroupId::META)
-            .chain((0..self.partitions).map(|partition| PartitionId(partition).group()))
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> + Clone + '_ {
+        iter::once(GroupId::META).chain(self.data_groups())
+    }
+
+    /// All groups except the meta group, in order.
+    pub fn data_groups(&self) -> impl Iterator<Item = GroupId> + Clone + '_ {
+        self.placement.ids()
     }
 
     /// The replicas of a group as of its last finished move; empty for one that does not exist.
     pub fn replicas_of(&self, group: GroupId) -> &[Placement] {
-        match group.partition() {
-            None => &self.meta,
-            Some(PartitionId(partition)) => {
-                self.placement.get(usize::from(partition)).map_or(&[], Vec::as_slice)
-            }
+        match group {
+            GroupId::META => &self.meta,
+            _ => self.placement.get(group).map_or(&[], |group| &group.replicas),
         }
+    }
+
+    /// The nodes of [`ClusterState::replicas_of`].
+    pub fn nodes_of(&self, group: GroupId) -> BTreeSet<NodeId> {
+        self.replicas_of(group).iter().map(|placement| placement.node).collect()
+    }
+
+    /// The owner of a partition as of the last finished hand-over, in constant time. For a partition that the cluster
+    /// does not have, it is an id that no group has.
+    pub fn group_of(&self, partition: PartitionId) -> GroupId {
+        self.placement.owner(partition).unwrap_or(NO_GROUP)
+    }
+
+    /// The partitions of a group as of its last finished hand-over; empty for the meta group and for one that does not exist.
+    pub fn partitions_of(&self, group: GroupId) -> &BTreeSet<PartitionId> {
+        static NONE: BTreeSet<PartitionId> = BTreeSet::new();
+        self.placement.get(group).map_or(&NONE, Group::partitions)
+    }
+
+    /// Whether a group existed at or before this revision, and exists no more.
+    pub fn is_dissolved(&self, group: GroupId) -> bool {
+        let given = (1..=self.partitions).contains(&group.0)
+            || (FIRST_LATER_GROUP..self.next_group_id).contains(&group);
+        given && self.placement.get(group).is_none()
+    }
+
+    /// The last finished hand-over by which a group got partitions; 0 if there is none.
+    pub fn last_taken(&self, group: GroupId) -> HandoverId {
+        self.placement.get(group).map_or(HandoverId(0), |group| group.taken)
+    }
+
+    /// The open hand-over of which `group` is the source or the target.
+    pub fn handover_of(&self, group: GroupId) -> Option<(HandoverId, &Handover)> {
+        let mut open = self.handovers.iter().map(|(id, handover)| (*id, handover));
+        open.find(|(_, handover)| handover.source == group || handover.target == group)
+    }
+
+    /// Whether the target of an open hand-over has partitions already. Otherwise the hand-over is a split.
+    pub fn is_merge(&self, handover: &Handover) -> bool {
+        !self.partitions_of(handover.target).is_empty()
+    }
+
+    /// Whether a group is neither moved nor part of a hand-over.
+    pub(super) fn is_idle(&self, group: GroupId) -> bool {
+        !self.jobs.contains_key(&group) && self.handover_of(group).is_none()
+    }
+
+    /// How many more groups can be created.
+    pub(super) fn group_ids_left(&self) -> usize {
+        usize::from(NO_GROUP.0 - self.next_group_id.0)
+    }
+
+    /// How many replicas one replica of `group` counts for in numbers that users see: one per partition, and at least one.
+    pub(super) fn weight(&self, group: GroupId) -> usize {
+        self.partitions_of(group).len().max(1)
     }
 
     /// Whether the placement of `group` was reported at a later position of its log than `as_of`. An older report about its
@@ -78,25 +146,37 @@ impl ClusterState {
         self.replicas_of(group).first().map(|placement| placement.node)
     }
 
+    /// The replica on that node.
+    pub fn preferred_replica(&self, group: GroupId) -> Option<ReplicaId> {
+        self.replicas_of(group).first().map(|placement| placement.replica)
+    }
+
     /// The configuration with the placed replicas of the group as voters.
     pub fn first_configuration(&self, group: GroupId) -> Configuration {
         Configuration::of_voters(self.replicas_of(group).iter().map(|p| (p.replica, p.node)))
     }
 
-    /// The configuration that a new replica of `group` begins with. That is the one of the genesis, if the
-    /// replica and all others of the group are still those of the genesis; or the replica alone, if the group was recreated with it
-    /// and has no other replica yet. `None`: the replica begins empty, without a vote, and waits for a snapshot from the
-    /// group's leader.
-    pub fn birth_configuration(&self, group: GroupId, replica: ReplicaId) -> Option<Configuration> {
-        if self.begun_anew.get(&group) == Some(&replica) {
-            let alone = matches!(self.replicas_of(group), [only] if only.replica == replica);
-            return alone.then(|| self.first_configuration(group));
-        }
-        let first = self.genesis_replicas(group);
-        let there = self.replicas_of(group);
-        let untouched = there.len() == first.clone().count()
-            && there.iter().all(|placement| first.contains(&placement.replica.0));
-        (untouched && first.contains(&replica.0)).then(|| self.first_configuration(group))
+    /// What a new replica of `group` begins with, if it is one of the group's first replicas and the group still has exactly
+    /// those. A group of the genesis has no birth once it has taken part in a finished hand-over.
+    ///
+    /// `None`: the replica begins empty, without a vote, and waits for a snapshot from the group's leader.
+    pub fn birth(&self, group: GroupId, replica: ReplicaId) -> Option<Birth> {
+        let (first, partitions) = match self.placement.get(group).map(|group| &group.origin) {
+            Some(Origin::Regrouped) => return None,
+            Some(Origin::Created { replicas, partitions }) => (replicas.clone(), partitions),
+            Some(Origin::Genesis) | None => match self.begun_anew.get(&group) {
+                Some(alone) => ([*alone].into(), self.partitions_of(group)),
+                None => (
+                    self.genesis_replicas(group).map(ReplicaId).collect(),
+                    self.partitions_of(group),
+                ),
+            },
+        };
+        let there: BTreeSet<_> = self.replicas_of(group).iter().map(|p| p.replica).collect();
+        (there == first && first.contains(&replica)).then(|| Birth {
+            configuration: self.first_configuration(group),
+            partitions: partitions.clone(),
+        })
     }
 
     /// The ids of the replicas of `group` in the genesis, which gives equally many to each group, in order.
@@ -128,10 +208,11 @@ impl ClusterState {
         self.named(group).any(|placement| placement.replica == replica)
     }
 
-    /// How many replicas a node holds, gets or loses, including that of the meta group. A member without any can be
-    /// removed.
+    /// How many replicas of partitions a node holds, gets or loses. A replica of the meta group, or of a group without
+    /// partitions, counts as one. A member without any can be removed.
     pub fn holds(&self, node: NodeId) -> u32 {
-        u32::try_from(self.groups_on(node).count()).unwrap_or(u32::MAX)
+        let held: usize = self.groups_on(node).map(|(group, _)| self.weight(group)).sum();
+        u32::try_from(held).unwrap_or(u32::MAX)
     }
 
     /// The groups of which `node` hosts a replica, in order, the meta group first. They include those that a running
@@ -152,13 +233,15 @@ impl ClusterState {
     /// Whether a majority of a group's replicas is on members that are not lost or replaced. Without a majority the group cannot
     /// commit anything, not even a move of its own replicas.
     pub(super) fn can_decide(&self, group: GroupId) -> bool {
-        let gone = |placement: &&Placement| {
-            self.members.get(&placement.node).is_none_or(|member| {
-                matches!(member.state, MemberState::Lost | MemberState::Replaced)
-            })
-        };
+        let gone = |placement: &&Placement| self.is_gone(placement.node);
         let replicas = self.replicas_of(group);
         replicas.iter().filter(gone).count() * 2 < replicas.len()
+    }
+
+    /// Whether `node` is lost, replaced or removed.
+    pub(super) fn is_gone(&self, node: NodeId) -> bool {
+        let state = self.members.get(&node).map(|member| member.state);
+        matches!(state, None | Some(MemberState::Lost | MemberState::Replaced))
     }
 }
 
@@ -170,10 +253,11 @@ mod tests {
 
     fn moving() -> ClusterState {
         let mut state = genesis(2, 3, &[""; 4]).begin().expect("valid");
-        let placed: Vec<_> = state.placement[0].iter().map(|p| (p.replica.0, p.node.0)).collect();
+        let placed: Vec<_> =
+            state.replicas_of(GroupId(1)).iter().map(|p| (p.replica.0, p.node.0)).collect();
         assert_eq!(placed, [(4, 1), (5, 2), (6, 3)]);
         let add = Some(Placement { replica: ReplicaId(10), node: NodeId(4) });
-        let job = Job { id: 1, add, remove: Some(state.placement[0][0]), undo: false };
+        let job = Job { id: 1, add, remove: Some(state.replicas_of(GroupId(1))[0]), undo: false };
         state.jobs.insert(GroupId(1), job);
         state
     }
@@ -198,19 +282,22 @@ mod tests {
         let mut state = moving();
         for group in state.groups() {
             for placement in state.replicas_of(group) {
-                let born = state.birth_configuration(group, placement.replica);
+                let born = state.birth(group, placement.replica).map(|birth| birth.configuration);
                 assert_eq!(born, Some(state.first_configuration(group)), "group {group}");
             }
         }
-        assert_eq!(state.birth_configuration(GroupId(1), ReplicaId(10)), None);
-        assert_eq!(state.birth_configuration(GroupId(2), ReplicaId(4)), None);
-        state.placement[0].swap(0, 2);
-        assert!(state.birth_configuration(GroupId(1), ReplicaId(5)).is_some());
-        let removed = state.placement[0].remove(0);
-        assert_eq!(state.birth_configuration(GroupId(1), ReplicaId(5)), None);
-        state.placement[0].push(Placement { replica: ReplicaId(10), ..removed });
-        assert_eq!(state.birth_configuration(GroupId(1), ReplicaId(5)), None);
-        assert_eq!(state.birth_configuration(GroupId(1), ReplicaId(10)), None);
+        assert_eq!(state.birth(GroupId(1), ReplicaId(10)), None);
+        assert_eq!(state.birth(GroupId(2), ReplicaId(4)), None);
+        state.replicas_mut(GroupId(1)).unwrap().swap(0, 2);
+        assert!(state.birth(GroupId(1), ReplicaId(5)).is_some());
+        let removed = state.replicas_mut(GroupId(1)).unwrap().remove(0);
+        assert_eq!(state.birth(GroupId(1), ReplicaId(5)), None);
+        state
+            .replicas_mut(GroupId(1))
+            .unwrap()
+            .push(Placement { replica: ReplicaId(10), ..removed });
+        assert_eq!(state.birth(GroupId(1), ReplicaId(5)), None);
+        assert_eq!(state.birth(GroupId(1), ReplicaId(10)), None);
     }
 
     #[test]

@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn a_group_of_which_nothing_is_left_is_empty_unless_it_is_still_to_come() {
         let mut blank = seen(4, &[], 0, 1, 0);
-        blank.state = GroupState::blank();
+        blank.state = GroupState::default();
         assert_eq!(verdict(&[1, 2, 3], vec![blank.clone()]), Verdict::Empty);
         assert_eq!(verdict(&[1, 2, 3], vec![]), Verdict::Empty);
         assert_eq!(verdict(&[1, 2], vec![blank]), Verdict::Keeps);

@@ -3,7 +3,7 @@
 //! Members are written as `node 2`, which [`with_node_names`](super::ClusterState::with_node_names) replaces for users.
 
 use crate::{BadGenesis, MEMBERS_MAX, MOVES_MAX, USERS_BYTES_MAX};
-use flin_storage::ids::{ClusterId, FeatureLevel, GroupId, NodeId, ReplicaId};
+use flin_storage::ids::{ClusterId, FeatureLevel, GroupId, NodeId, PartitionId, ReplicaId};
 
 /// Why a change did nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -175,4 +175,53 @@ pub enum Rejected {
     /// There is no room for more users or rules.
     #[error("the rules of all users can have at most {USERS_BYTES_MAX} bytes: delete users first")]
     TooManyUsers,
+    /// The change belongs to a feature level that is not in force.
+    #[error(
+        "this needs feature level {needed}, the cluster uses {actual}: finalize the upgrade first"
+    )]
+    LevelTooLow {
+        /// The level of the change.
+        needed: FeatureLevel,
+        /// That of the cluster.
+        actual: FeatureLevel,
+    },
+    /// The group takes part in a hand-over, or was named twice.
+    #[error("group {0} is being split or merged: wait until that has ended")]
+    GroupHandsOver(GroupId),
+    /// A hand-over without partitions.
+    #[error("the hand-over from group {0} names no partition")]
+    EmptyHandover(GroupId),
+    /// The source of a hand-over lacks one of its partitions.
+    #[error("group {group} does not own partition {partition}")]
+    NotOwner {
+        /// The source.
+        group: GroupId,
+        /// The partition.
+        partition: PartitionId,
+    },
+    /// A split would give all partitions to the new group.
+    #[error("a split of group {0} must leave it a partition")]
+    SplitTakesAll(GroupId),
+    /// A hand-over copies no rows, so it needs both groups on the same nodes.
+    #[error("groups {group} and {target} are on different nodes: move their replicas first")]
+    DifferentNodes {
+        /// The source.
+        group: GroupId,
+        /// The target.
+        target: GroupId,
+    },
+    /// Ids of groups are never reused, and none is left.
+    #[error("the ids for new groups are used up: restore a backup into a new cluster")]
+    NoGroupIds,
+    /// Not a number of groups that the partitions can be divided into.
+    #[error(
+        "raftGroups must be from 1 to the {partitions} partitions, not {count}: choose such a number, or unset \
+         it so that it follows the nodes"
+    )]
+    BadRaftGroups {
+        /// What was asked for.
+        count: u16,
+        /// How many partitions the cluster has.
+        partitions: u16,
+    },
 }

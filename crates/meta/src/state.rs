@@ -1,12 +1,17 @@
-//! The state of the cluster: members, placement, running moves, settings and users.
+//! The state of the cluster: members, placement, running moves and hand-overs, settings and users.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use flin_data::keys::EngineKey;
+use flin_data::keys::CLUSTER_KEY;
 use flin_storage::engine::{EngineError, Reader};
-use flin_storage::ids::{ClusterId, FeatureLevel, GroupId, LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::ids::{
+    ClusterId, FeatureLevel, GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term,
+};
 use serde::{Deserialize, Serialize};
+
+use crate::groups::{DataGroups, FIRST_LATER_GROUP, Placement, is_default};
+use crate::partition_ranges;
 
 /// The state of the cluster at one revision: everything except the data of clients.
 ///
@@ -31,14 +36,14 @@ pub struct ClusterState {
     pub next_node_id: NodeId,
     /// The id of the next replica to be placed.
     pub next_replica_id: ReplicaId,
-    /// For each partition its replicas, the preferred leader first.
-    pub placement: Vec<Vec<Placement>>,
+    /// The groups that hold data, with their replicas and partitions.
+    pub placement: DataGroups,
     /// The replicas of the meta group.
     pub meta: Vec<Placement>,
     /// The first replica id that is not from the genesis. A replica with a smaller id can begin with the
     /// configuration of the genesis, a later one begins empty and waits for a snapshot.
     pub first_later_replica: ReplicaId,
-    /// The groups that were recreated after the loss of all their replicas, with the first replica of each.
+    /// The groups that were recreated below feature level 3 after the loss of all their replicas, with the first replica of each.
     #[serde(default)]
     pub begun_anew: BTreeMap<GroupId, ReplicaId>,
     /// The position of each group's log at which its leader has last reported its placement.
@@ -57,6 +62,67 @@ pub struct ClusterState {
     /// The users, by their names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub users: BTreeMap<String, StoredUser>,
+    /// The id of the next group to be created.
+    #[serde(default = "first_group_id", skip_serializing_if = "is_first_group_id")]
+    pub next_group_id: GroupId,
+    /// The open hand-overs. A group takes part in at most one, and has no job meanwhile.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub handovers: BTreeMap<HandoverId, Handover>,
+    /// The id of the next hand-over, from 1 on.
+    #[serde(default = "first_handover_id", skip_serializing_if = "is_first_handover_id")]
+    pub next_handover_id: HandoverId,
+    /// The fixed number of groups that hold data; `None`: the number follows the nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub raft_groups: Option<u16>,
+    /// The hand-overs that have ended since the cluster began.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub regrouped: Regrouped,
+}
+
+fn first_group_id() -> GroupId {
+    FIRST_LATER_GROUP
+}
+
+fn is_first_group_id(id: &GroupId) -> bool {
+    *id == first_group_id()
+}
+
+pub(super) fn first_handover_id() -> HandoverId {
+    HandoverId(1)
+}
+
+fn is_first_handover_id(id: &HandoverId) -> bool {
+    *id == first_handover_id()
+}
+
+/// How many group ids a forced recovery skips.
+const SKIPPED_GROUP_IDS: u16 = 100;
+
+/// How many hand-over ids a forced recovery skips.
+const SKIPPED_HANDOVER_IDS: u64 = 1_000_000;
+
+/// A hand-over of partitions between two groups on the same nodes, until their logs have decided it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handover {
+    /// The group that owns the partitions.
+    pub source: GroupId,
+    /// The group that is to get them.
+    pub target: GroupId,
+    /// The partitions, at least one.
+    #[serde(with = "partition_ranges")]
+    pub partitions: BTreeSet<PartitionId>,
+}
+
+/// How many hand-overs have ended, by their results.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Regrouped {
+    /// Those that gave a new group its first partitions.
+    pub splits: u64,
+    /// Those that gave partitions to a group that had some.
+    pub merges: u64,
+    /// Those that left the partitions with their source.
+    pub called_off: u64,
 }
 
 /// The most bytes of the names and rules of all users: every change sends the whole state to every node.
@@ -151,19 +217,10 @@ impl Default for RebalanceSettings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Moved {
-    /// Replicas added by moves that are done.
+    /// Replicas of partitions added by moves that are done; one of the meta group counts as one.
     pub replicas: u64,
     /// Their live data, estimated at the end of each move.
     pub bytes: u64,
-}
-
-/// A replica and the node that holds it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Placement {
-    /// The replica; ids are never reused.
-    pub replica: ReplicaId,
-    /// Where it lives.
-    pub node: NodeId,
 }
 
 /// The position in a group's log at which its leader has reported something.
@@ -189,9 +246,26 @@ impl ClusterState {
         Ok(Some(state))
     }
 
+    /// The replicas of a group, to change them; `None` for a group that does not exist.
+    pub fn replicas_mut(&mut self, group: GroupId) -> Option<&mut Vec<Placement>> {
+        match group {
+            GroupId::META => Some(&mut self.meta),
+            _ => self.placement.get_mut(group).map(|group| &mut group.replicas),
+        }
+    }
+
+    /// Skips the ids of groups and hand-overs that entries lost in a forced recovery may have given. Skipped groups
+    /// count as dissolved. Below feature level 3 there are no such ids, and nothing changes.
+    pub fn skip_group_ids(&mut self) {
+        if self.feature_level >= FeatureLevel::THIRD {
+            self.next_group_id.0 = self.next_group_id.0.saturating_add(SKIPPED_GROUP_IDS);
+            self.next_handover_id.0 += SKIPPED_HANDOVER_IDS;
+        }
+    }
+
     /// The engine key of the state.
     pub fn key() -> Bytes {
-        EngineKey::Cluster.to_bytes(GroupId::META)
+        Bytes::from_static(CLUSTER_KEY)
     }
 
     /// The persisted form, which also goes from node to node.
@@ -205,5 +279,57 @@ impl ClusterState {
     /// Those of the JSON.
     pub fn from_json(json: &[u8]) -> Result<ClusterState, serde_json::Error> {
         serde_json::from_slice(json)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Change;
+    use crate::apply::tests::{begun, run};
+    use crate::genesis::tests::genesis;
+
+    /// A cluster of two partitions on one node, in the form of version 0.2.0.
+    const RELEASED: &str = concat!(
+        r#"{"clusterId":"00000000-0000-0000-0000-000000c0ffee","partitions":2,"replicationFactor":1,"#,
+        r#""formed":true,"revision":1,"members":{"1":{"name":"n1","peerAddress":"n1:6383","#,
+        r#""clientAddress":"n1:6384","zone":"","nonce":"","state":"serving"}},"nextNodeId":2,"#,
+        r#""nextReplicaId":4,"placement":[[{"replica":2,"node":1}],[{"replica":3,"node":1}]],"#,
+        r#""meta":[{"replica":1,"node":1}],"firstLaterReplica":4,"begunAnew":{},"known":{},"jobs":{},"#,
+        r#""nextJobId":1,"rebalance":{"paused":false,"maxMoves":4,"bytesPerSecond":0,"#,
+        r#""replaceAfterSeconds":600},"moved":{"replicas":0,"bytes":0},"featureLevel":2}"#,
+    );
+
+    fn at_level_3(partitions: u16, members: usize) -> ClusterState {
+        let mut state = genesis(partitions, 3, &vec![""; members]).begin().unwrap();
+        let prepared = state.members.keys().copied().collect();
+        run(&mut state, Change::SetFeatureLevel { level: FeatureLevel::THIRD, prepared }).unwrap();
+        state
+    }
+
+    #[test]
+    fn below_level_3_the_json_is_that_of_the_last_release() {
+        let mut state = ClusterState { feature_level: FeatureLevel::SECOND, ..begun(2, 1, 1) };
+        state.skip_group_ids();
+        assert_eq!(String::from_utf8(state.to_json()).unwrap(), RELEASED);
+        assert_eq!(ClusterState::from_json(RELEASED.as_bytes()).unwrap(), state);
+    }
+
+    #[test]
+    fn the_json_of_one_group_is_small_however_many_partitions_it_has() {
+        assert!(at_level_3(1024, 3).to_json().len() < 1_200);
+    }
+
+    #[test]
+    fn a_state_in_which_a_partition_has_two_groups_is_not_read() {
+        let json = String::from_utf8(at_level_3(64, 4).to_json()).unwrap();
+        assert!(ClusterState::from_json(json.replace("0-15", "0-16").as_bytes()).is_err());
+    }
+
+    #[test]
+    fn a_recovery_skips_ids_of_groups_and_hand_overs() {
+        let mut state = at_level_3(64, 3);
+        state.skip_group_ids();
+        assert_eq!((state.next_group_id.0, state.next_handover_id.0), (1126, 1_000_001));
     }
 }

@@ -2,6 +2,7 @@
 //! the comments of `proto/*.proto`.
 
 pub mod health;
+pub mod raft_groups;
 
 /// `flin.v1`: keys, queues and streams, for clients.
 pub mod keys {

@@ -36,6 +36,8 @@ pub struct Replica {
     read_contexts: ReadContexts,
     /// The hard state in the log, to tell whether term or vote changed since.
     persisted: HardState,
+    /// The next ready has to persist at least this commit index.
+    required_commit: LogIndex,
     /// The [`crate::Ready`] that the caller is carrying out.
     pending: Option<PendingReady>,
     /// The last committed index that the caller was given.
@@ -106,6 +108,7 @@ impl Replica {
             options,
             timeouts,
             persisted,
+            required_commit: LogIndex(0),
             pending: None,
             handed_out: applied,
             ticks: 0,
@@ -224,6 +227,12 @@ impl Replica {
     /// Whether followers are told of each commit at once, and not only with the next append or heartbeat.
     pub fn set_eager_commit(&mut self, is_eager: bool) {
         self.raft.skip_bcast_commit(!is_eager);
+    }
+
+    /// Has the next ready persist that the entries up to `index`, which are applied, are committed. Otherwise the commit index is
+    /// written only with something else.
+    pub fn persist_commit(&mut self, index: LogIndex) {
+        self.required_commit = index;
     }
 
     /// Whether this replica sends applied entries to a follower that lacks them, or waits to do so.

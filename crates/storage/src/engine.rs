@@ -31,6 +31,9 @@ impl EngineError {
 /// The result of everything that touches an engine.
 pub type Result<T> = std::result::Result<T, EngineError>;
 
+/// The keys from the first one on, and before the second one.
+pub type KeyRange = (Vec<u8>, Vec<u8>);
+
 /// Called with each pair of a scan until it breaks.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
@@ -82,6 +85,11 @@ impl Edit {
             Some(value) => Edit::Put { key, value },
             None => Edit::Delete { key },
         }
+    }
+
+    /// Removes every key of a range.
+    pub fn delete_range((from, to): KeyRange) -> Edit {
+        Edit::DeleteRange { from: from.into(), to: to.into() }
     }
 
     /// The bytes of its keys and its value.
@@ -136,9 +144,9 @@ pub trait Engine: Reader + Send + Sync + 'static {
     /// stage of the same name is discarded. The name is a file name: `[a-z0-9-]+`.
     fn stage(&self, name: &str) -> Result<Box<dyn Stage + Send>>;
 
-    /// Replaces everything in `from <= key < to` by the finished stage, durably and at once: after a
+    /// Replaces everything in `ranges`, which ascend and do not overlap, by the finished stage, durably and at once: after a
     /// crash anywhere inside, opening the engine completes it. The caller has finished the stage.
-    fn install(&self, name: &str, from: &[u8], to: &[u8]) -> Result<()>;
+    fn install(&self, name: &str, ranges: &[KeyRange]) -> Result<()>;
 
     /// Deletes a stage, finished or not. A missing one is not an error.
     fn discard_stage(&self, name: &str) -> Result<()>;

@@ -28,7 +28,7 @@ pub const LEVELS: [Level; 3] = [
     },
     Level {
         version: "0.3.0",
-        adds: "flushes as transactions, forwarded transactions; log entries with sections and digests",
+        adds: "flushes as transactions, forwarded transactions; raft groups with many partitions",
     },
 ];
 
@@ -37,7 +37,7 @@ impl FeatureLevel {
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// The level of transactions over partitions, sorted sets and databases.
     pub const SECOND: FeatureLevel = FeatureLevel(2);
-    /// The level of flushes as transactions, and of log entries with sections and digests.
+    /// The level of flushes as transactions, and of raft groups with many partitions.
     pub const THIRD: FeatureLevel = FeatureLevel(3);
     /// The newest level that this version knows.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);

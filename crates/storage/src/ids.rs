@@ -5,6 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+/// The most partitions that a cluster may have.
+pub const PARTITIONS_MAX: u16 = 1_024;
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -33,11 +36,11 @@ number! {
     ReplicaId(u64)
 }
 number! {
-    /// A range of hash slots, `0..partitions`; each is one raft group.
+    /// A range of hash slots, `0..partitions`. One raft group owns it at a time.
     PartitionId(u16)
 }
 number! {
-    /// A raft group: [`GroupId::META`], or one per partition.
+    /// A raft group: [`GroupId::META`], or one that owns partitions. Ids are never reused.
     GroupId(u16)
 }
 number! {
@@ -67,15 +70,15 @@ impl GroupId {
     /// The group that stores the state of the cluster.
     pub const META: GroupId = GroupId(0);
 
-    /// The partition that this group replicates; `None` for the meta group.
-    pub fn partition(self) -> Option<PartitionId> {
-        self.0.checked_sub(1).map(PartitionId)
+    /// The inverse of [`PartitionId::first_group`]; `None` for the meta group, and for groups that were created later.
+    pub fn first_partition(self) -> Option<PartitionId> {
+        self.0.checked_sub(1).filter(|number| *number < PARTITIONS_MAX).map(PartitionId)
     }
 }
 
 impl PartitionId {
-    /// The raft group of this partition.
-    pub fn group(self) -> GroupId {
+    /// The raft group that owns this partition when a cluster begins, and for as long as its feature level is below 3.
+    pub fn first_group(self) -> GroupId {
         GroupId(self.0 + 1)
     }
 }

@@ -62,6 +62,13 @@ fn fewer_nodes_than_replicas_of_a_partition_are_rejected() {
 }
 
 #[test]
+fn raft_groups_can_be_set_up_to_the_number_of_partitions() {
+    assert_eq!(changed(|new| new.spec.raft_groups = Some(64)), None);
+    let message = changed(|new| new.spec.raft_groups = Some(65)).expect("refused");
+    assert!(message.contains("raftGroups must be at most partitions"), "{message}");
+}
+
+#[test]
 fn too_long_name_is_rejected() {
     let spec = json!({"storage": {"size": "2Gi"}});
     assert_eq!(refusal(&cluster_named(&"a".repeat(40), spec.clone()), None), None);

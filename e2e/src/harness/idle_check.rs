@@ -99,6 +99,10 @@ impl Versions {
                     let metadata = &item["metadata"];
                     let kind = collection.rsplit('/').next().unwrap_or(collection);
                     let name = metadata["name"].as_str().unwrap_or_default();
+                    // The kubelet updates the status of the test's own clients a minute after they have started.
+                    if kind == "pods" && (name.starts_with("load-") || name.starts_with("watch-")) {
+                        continue;
+                    }
                     let version = metadata["resourceVersion"].as_str().unwrap_or_default();
                     let seen = (version.to_owned(), last_writer(metadata));
                     versions.insert(format!("{namespace}/{kind}/{name}"), seen);

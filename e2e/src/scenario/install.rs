@@ -68,8 +68,9 @@ fn conditions(object: &Value) -> Result<()> {
     let members = object["status"]["members"].as_array().context("status.members")?;
     let leaders: Vec<i64> = members.iter().filter_map(|m| m["leaders"].as_i64()).collect();
     ensure!(leaders.len() == 3, "members: {members:?}");
-    let spread = leaders.iter().max().zip(leaders.iter().min()).map(|(most, least)| most - least);
-    ensure!(spread <= Some(1), "leaders are not balanced: {leaders:?}");
+    let groups = &object["status"]["raftGroups"]["count"];
+    let is_led_by_one = leaders.iter().any(|leads| partitions["total"] == *leads);
+    ensure!(*groups == 1 && is_led_by_one, "{groups} Raft groups, and the nodes lead {leaders:?}");
     Ok(())
 }
 

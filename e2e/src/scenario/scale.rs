@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde_json::json;
 
 use crate::harness::{
-    FlinCluster, IdleCheck, Kubernetes, OPERATOR_NAMESPACE, small_spec_with, with_namespace,
+    FlinCluster, IdleCheck, Kubernetes, OPERATOR_NAMESPACE, events_since, small_spec_with,
+    with_namespace,
 };
 use crate::under_load::{LoadOptions, ScaleResult, summarize, with_load};
 
@@ -33,6 +34,15 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             let mut phases: Vec<ScaleResult> = Vec::new();
             for nodes in &NODES[1..] {
                 phases.push(loaded.scale_to(*nodes, TIMEOUT).await?);
+                let groups = loaded.observer.now().raft_groups();
+                ensure!((groups == 1) == (*nodes == 3), "{nodes} nodes have {groups} Raft groups");
+            }
+            let events = events_since(namespace, &cluster.name, 0).await?;
+            for reason in ["RaftGroupsSplit", "RaftGroupsMerged"] {
+                ensure!(
+                    events.iter().any(|(told, _)| told == reason),
+                    "no event {reason}: {events:?}"
+                );
             }
             // Reads and writes go on, and are no reason to write to the API.
             let rest = IdleCheck::begin(kubernetes, &[NAMESPACE, OPERATOR_NAMESPACE]).await?;

@@ -95,7 +95,7 @@ impl LoadedCluster {
         println!("    {phase}");
         let (moved, minimum) = (phase.replicas_moved, phase.replicas_minimum);
         ensure!(
-            moved * 10 <= minimum * 12,
+            moved * 10 <= minimum * 11,
             "{moved} replicas were moved, {minimum} would have done"
         );
         Ok(phase)

@@ -2,12 +2,14 @@
 
 use flin_data::slot::slots_of;
 use flin_groups::membership::rebalance::RebalanceMetrics;
-use flin_groups::membership::rebalance::reported_sizes;
+use flin_groups::membership::rebalance::balancer_input;
 use flin_groups::routing::cluster_view::{ClusterView, Leadership};
-use flin_meta::{ClusterState, MemberState, plan_moves};
+use flin_meta::{ClusterState, MemberState, Plan, plan_moves};
 use flin_proto::admin::member::State;
-use flin_proto::admin::{Cluster, Member, Partition, Rebalance, RebalanceSettings};
-use flin_storage::ids::{GroupId, NodeId, PartitionId};
+use flin_proto::admin::{
+    Cluster, Handover, Member, Partition, RaftGroup, Rebalance, RebalanceSettings,
+};
+use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId};
 
 use crate::cluster::has_leader;
 
@@ -24,20 +26,33 @@ impl Overview<'_> {
     pub(super) fn cluster(&self, metrics: &RebalanceMetrics) -> Cluster {
         let state = self.state;
         let meta = self.cluster_view.leadership(GroupId::META);
+        let plan = plan_moves(state, &balancer_input(self.cluster_view, state, self.now_ms));
+        let alive =
+            state.members.keys().filter(|node| self.cluster_view.is_alive(**node, self.now_ms));
+        let loads = Vec::from_iter(alive.filter_map(|node| self.cluster_view.load(*node)));
         Cluster {
             cluster_id: state.cluster_id.to_string(),
             formed: state.formed,
             partitions: u32::from(state.partitions),
             replication_factor: u32::from(state.replication_factor),
             revision: state.revision,
-            under_replicated: count(self.groups().filter(|group| !self.is_full(*group))),
+            under_replicated: self.count_partitions(|group| !self.is_full(group)),
             leaderless: self.leaderless(),
             members: state.members.iter().map(|(node, known)| self.member(*node, known)).collect(),
             meta_leader: meta.leader.map_or(0, |node| node.0),
-            rebalance: Some(self.rebalance(metrics)),
+            rebalance: Some(self.rebalance(metrics, &plan)),
             meta_led: self.is_led(&meta),
             feature_level: state.feature_level.0,
             oldest_version: state.feature_level.version().unwrap_or_default().to_owned(),
+            raft_groups: state.data_groups().map(|group| self.raft_group(group)).collect(),
+            fixed_raft_groups: state.raft_groups.map_or(0, u32::from),
+            wanted_raft_groups: plan.groups_wanted,
+            handovers: state.handovers.iter().map(|(id, it)| self.handover(*id, it)).collect(),
+            splits: state.regrouped.splits,
+            merges: state.regrouped.merges,
+            uneven: plan.uneven.unwrap_or_default(),
+            spanning_per_second: loads.iter().map(|load| load.spanning_per_second).sum(),
+            transactions_per_second: loads.iter().map(|load| load.transactions_per_second).sum(),
         }
     }
 
@@ -48,16 +63,16 @@ impl Overview<'_> {
 
     /// How many partitions have no leader that was heard of lately.
     pub(super) fn leaderless(&self) -> u32 {
-        count(self.groups().filter(|group| !self.is_led(&self.cluster_view.leadership(*group))))
+        self.count_partitions(|group| !self.is_led(&self.cluster_view.leadership(group)))
     }
 
     fn member(&self, node: NodeId, member: &flin_meta::Member) -> Member {
-        let holds = |group: &GroupId| self.state.replicas_of(*group).iter().any(|p| p.node == node);
-        let leads = |group: &GroupId| {
-            let known = self.cluster_view.leadership(*group);
+        let holds = |group| self.state.replicas_of(group).iter().any(|p| p.node == node);
+        let leads = |group| {
+            let known = self.cluster_view.leadership(group);
             self.is_led(&known) && known.leader == Some(node)
         };
-        let held = self.state.groups().filter(holds);
+        let held = self.state.groups().filter(|group| holds(*group));
         let disk = self.cluster_view.disk(node);
         let build = self.cluster_view.build(node);
         let alive = self.cluster_view.is_alive(node, self.now_ms);
@@ -68,8 +83,8 @@ impl Overview<'_> {
             peer_address: member.peer_address.clone(),
             client_address: member.client_address.clone(),
             alive,
-            replicas: count(self.groups().filter(holds)),
-            leaders: count(self.groups().filter(leads)),
+            replicas: self.count_partitions(holds),
+            leaders: self.count_partitions(leads),
             state: i32::from(match member.state {
                 MemberState::Serving => State::Serving,
                 MemberState::Draining => State::Draining,
@@ -91,8 +106,8 @@ impl Overview<'_> {
     }
 
     fn partition(&self, partition: PartitionId) -> Partition {
-        let group = partition.group();
-        let known = self.cluster_view.leadership(group);
+        let group = self.state.group_of(partition);
+        let known = self.cluster_view.partition_leadership(partition);
         let slots = slots_of(partition, self.state.partitions);
         let led = self.is_led(&known);
         let job = self.state.jobs.get(&group);
@@ -110,12 +125,35 @@ impl Overview<'_> {
             removing: job.map_or(0, |job| node(job.remove)),
             reads_per_second: if led { known.reads_per_second } else { 0 },
             writes_per_second: if led { known.writes_per_second } else { 0 },
+            raft_group: group.0.into(),
         }
     }
 
-    fn rebalance(&self, metrics: &RebalanceMetrics) -> Rebalance {
+    fn raft_group(&self, group: GroupId) -> RaftGroup {
+        let known = self.cluster_view.leadership(group);
+        let led = self.is_led(&known);
+        RaftGroup {
+            id: group.0.into(),
+            partitions: self.state.partitions_of(group).iter().map(|it| it.0.into()).collect(),
+            nodes: self.state.replicas_of(group).iter().map(|placed| placed.node.0).collect(),
+            leader: known.leader.filter(|_| led).map_or(0, |node| node.0),
+            healthy: if led { known.healthy } else { 0 },
+            bytes: known.bytes,
+        }
+    }
+
+    fn handover(&self, id: HandoverId, handover: &flin_meta::Handover) -> Handover {
+        Handover {
+            id: id.0,
+            source: handover.source.0.into(),
+            target: handover.target.0.into(),
+            partitions: handover.partitions.iter().map(|it| it.0.into()).collect(),
+            is_merge: self.state.is_merge(handover),
+        }
+    }
+
+    fn rebalance(&self, metrics: &RebalanceMetrics, plan: &Plan) -> Rebalance {
         let state = self.state;
-        let plan = plan_moves(state, &reported_sizes(self.cluster_view, state));
         let settings = state.rebalance;
         Rebalance {
             settings: Some(RebalanceSettings {
@@ -129,15 +167,25 @@ impl Overview<'_> {
             bytes_left: plan.bytes_left,
             replicas_moved: state.moved.replicas,
             bytes_moved: state.moved.bytes,
-            seconds_left: metrics.seconds_left(state, &plan, self.now_ms),
-            blocked: plan.blocked.unwrap_or_default(),
+            seconds_left: metrics.seconds_left(state, plan, self.now_ms),
+            blocked: plan
+                .blocked
+                .as_deref()
+                .map(|why| state.with_node_names(why))
+                .unwrap_or_default(),
+            handovers_left: plan.handovers_left,
             balanced: plan.balanced,
         }
     }
 
-    /// The groups of all partitions, without the meta group.
-    fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
-        self.state.groups().skip(1)
+    /// How many partitions the groups have for which `counts` holds.
+    fn count_partitions(&self, counts: impl Fn(GroupId) -> bool) -> u32 {
+        count(
+            self.state
+                .data_groups()
+                .filter(|group| counts(*group))
+                .flat_map(|group| self.state.partitions_of(group)),
+        )
     }
 
     fn is_led(&self, known: &Leadership) -> bool {
@@ -193,6 +241,7 @@ mod tests {
     /// of one.
     fn cluster_view(state: &ClusterState, change: impl Fn(&mut LedGroup)) -> Arc<ClusterView> {
         let cluster_view = ClusterView::new(NodeId(1));
+        cluster_view.set_cluster(Arc::new(state.clone()));
         for node in state.members.keys() {
             let led_groups = |group: &GroupId| state.preferred_leader(*group) == Some(*node);
             let mut groups: Vec<_> = state.groups().filter(led_groups).map(led).collect();

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_data::restore::read_pages;
 use flin_storage::engine::{self, Engine, Reader};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -37,15 +37,15 @@ impl Cursors {
     }
 
     /// Begins a snapshot.
-    pub fn begin(&self, engine: Arc<dyn Engine>, group: GroupId) -> Pages {
+    pub fn begin(&self, engine: Arc<dyn Engine>, partition: PartitionId) -> Pages {
         let ((sender, pages), stop) = (mpsc::channel(1), self.stop.clone());
         self.tasks.spawn_blocking(move || {
             let send = |page| {
                 let sending = stop.run_until_cancelled(sender.send_timeout(page, IDLE_TIME));
                 Handle::current().block_on(sending).is_some_and(|sent| sent.is_ok())
             };
-            if let Err(error) = engine.with_snapshot(&mut |view| read(view, group, send)) {
-                warn!(%group, ?error, "cannot read a snapshot for a backup");
+            if let Err(error) = engine.with_snapshot(&mut |view| read(view, partition, send)) {
+                warn!(%partition, ?error, "cannot read a snapshot for a backup");
             }
         });
         pages
@@ -81,12 +81,12 @@ pub(super) fn closed() -> Status {
 /// Calls `send` until it returns false.
 fn read(
     view: &dyn Reader,
-    group: GroupId,
+    partition: PartitionId,
     send: impl Fn(Option<Bytes>) -> bool,
 ) -> engine::Result<()> {
-    if let Some(state) = GroupState::load(view, group)?
+    if let Some(state) = PartitionState::load(view, partition)?
         && send(Some(state.encode()))
-        && read_pages(view, group, |page| send(Some(page)).then_some(()).ok_or(()))?.is_ok()
+        && read_pages(view, partition, |page| send(Some(page)).then_some(()).ok_or(()))?.is_ok()
     {
         send(None);
     }

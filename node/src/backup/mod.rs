@@ -7,6 +7,7 @@
 mod cursors;
 mod relay;
 mod replica;
+mod sections;
 mod service;
 
 pub(crate) use replica::LocalReplicas;

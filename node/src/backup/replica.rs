@@ -1,11 +1,12 @@
 //! Reads positions, snapshots and log entries of this node's replicas.
 
 use std::fmt::Display;
-use std::sync::Arc;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use flin_data::keys::GroupState;
-use flin_data::operation::Read;
+use flin_data::keys::PartitionState;
+use flin_data::operation::{Read, Write};
 use flin_data::slot::PARTITIONS_MAX;
 use flin_groups::routing::requests::{Operations, Requests, Route};
 use flin_groups::routing::router::Router;
@@ -15,7 +16,7 @@ use flin_proto::admin::{
     ReadSnapshotResponse, SnapshotCursor,
 };
 use flin_storage::engine::Engine;
-use flin_storage::ids::{GroupId, LogIndex, PartitionId};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId};
 use flin_storage::log::{Entry, EntryKind, Log, LogError};
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +26,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 
 use super::cursors::{Cursors, closed};
+use super::sections::SectionIndex;
 use crate::transport::handshake::Credentials;
 
 /// The size at which a response with entries is complete.
@@ -36,6 +38,7 @@ pub(crate) struct LocalReplicas {
     engine: Arc<dyn Engine>,
     log: Arc<dyn Log>,
     cursors: Cursors,
+    sections: Mutex<SectionIndex>,
     pub(super) tasks: TaskTracker,
     pub(super) stop: CancellationToken,
 }
@@ -53,6 +56,7 @@ impl LocalReplicas {
             engine,
             log,
             cursors: Cursors::new(tasks.clone(), stop.clone()),
+            sections: Mutex::default(),
             tasks,
             stop,
         })
@@ -73,24 +77,44 @@ impl LocalReplicas {
 
     /// Returns once the engine has all that was committed before the call, if this node leads the partition.
     async fn read_barrier(&self, partition: PartitionId) -> Result<(), Status> {
-        let read = Operations::Reads(vec![Read::Type { key: Bytes::new() }]);
-        self.router.run(partition, read, Route::LOCAL).await.map(drop).map_err(unavailable)
+        // After an upgrade, a write gives the partition its own index. A backup could not follow that change later.
+        let is_new = self.router.topology().allows(FeatureLevel::THIRD);
+        let operations = match is_new
+            && block_in_place(|| self.state(partition)).is_ok_and(|it| !it.is_separate())
+        {
+            true => Operations::Writes(vec![Write::ExpireDue { limit: 1 }]),
+            false => Operations::Reads(vec![Read::Type { key: Bytes::new() }]),
+        };
+        self.router.run(partition, operations, Route::LOCAL).await.map(drop).map_err(unavailable)
     }
 
-    fn state(&self, group: GroupId) -> Result<GroupState, Status> {
-        let state = GroupState::load(&*self.engine, group).map_err(unavailable)?;
+    fn state(&self, partition: PartitionId) -> Result<PartitionState, Status> {
+        let state = PartitionState::load(&*self.engine, partition).map_err(unavailable)?;
         state.ok_or_else(|| Status::unavailable("the replica has moved"))
     }
 
     fn entries(
         &self,
-        group: GroupId,
+        partition: PartitionId,
         after: LogPosition,
         until: u64,
     ) -> Result<ReadLogResponse, Status> {
         // Entries that are not applied may still be replaced.
-        let GroupState { applied, applied_term, .. } = self.state(group)?;
+        let state = self.state(partition)?;
+        let (applied, applied_term) = (state.applied, state.applied_term);
         let (index, until) = (LogIndex(after.index), LogIndex(until).min(applied));
+        if state.is_separate() && until > index {
+            let commands = if applied_term.0 == after.term {
+                self.sections(partition, index.next()..=until)?
+            } else {
+                Vec::new()
+            };
+            return match commands.is_empty() {
+                true => Err(Status::out_of_range("the log does not have that entry any more")),
+                false => Ok(ReadLogResponse { commands, term: after.term }),
+            };
+        }
+        let group = partition.first_group();
         // While a snapshot is being installed, the log may end in entries that were never committed.
         if until <= index || self.log.term(group, applied).ok() != Some(applied_term) {
             return Err(Status::unavailable("the replica is behind"));
@@ -107,6 +131,17 @@ impl LocalReplicas {
             |entry: Entry| if entry.kind == EntryKind::Command { entry.data } else { Bytes::new() };
         Ok(ReadLogResponse { commands: entries.into_iter().map(command).collect(), term })
     }
+
+    fn sections(
+        &self,
+        partition: PartitionId,
+        wanted: RangeInclusive<LogIndex>,
+    ) -> Result<Vec<Bytes>, Status> {
+        let mut index = self.sections.lock().unwrap_or_else(PoisonError::into_inner);
+        // A compaction may come in between. The next attempt knows whether it has taken these entries.
+        index.update(&*self.engine, &*self.log).map_err(unavailable)?;
+        index.read(&*self.log, partition, wanted, ENTRIES_BYTES as usize).map_err(unavailable)
+    }
 }
 
 #[tonic::async_trait]
@@ -117,7 +152,7 @@ impl BackupReplica for LocalReplicas {
     ) -> Result<Response<LogPosition>, Status> {
         let partition = partition_id(request.get_ref().partition)?;
         self.read_barrier(partition).await?;
-        let state = block_in_place(|| self.state(partition.group()))?;
+        let state = block_in_place(|| self.state(partition))?;
         Ok(Response::new(LogPosition { index: state.applied.0, term: state.applied_term.0 }))
     }
 
@@ -130,7 +165,7 @@ impl BackupReplica for LocalReplicas {
             Some(cursor) => self.cursors.take(cursor.id)?,
             None => {
                 self.read_barrier(partition).await?;
-                self.cursors.begin(self.engine.clone(), partition.group())
+                self.cursors.begin(self.engine.clone(), partition)
             }
         };
         let page = pages.recv().await.ok_or_else(closed)?;
@@ -145,8 +180,9 @@ impl BackupReplica for LocalReplicas {
         request: Request<ReadLogRequest>,
     ) -> Result<Response<ReadLogResponse>, Status> {
         let ReadLogRequest { partition, after, until } = request.into_inner();
-        let group = partition_id(partition)?.group();
-        block_in_place(|| self.entries(group, after.unwrap_or_default(), until)).map(Response::new)
+        let partition = partition_id(partition)?;
+        block_in_place(|| self.entries(partition, after.unwrap_or_default(), until))
+            .map(Response::new)
     }
 }
 

@@ -15,7 +15,7 @@ mod upgrade;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use flin_groups::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS, Leadership};
+use flin_groups::routing::cluster_view::{ClusterView, Leadership};
 use flin_groups::{Groups, Input};
 use flin_meta::{ClusterState, Genesis, RemovalReason};
 use flin_storage::ids::NodeId;
@@ -35,8 +35,7 @@ use crate::transport::peers::Peers;
 
 /// Whether the group has a leader that was heard of lately.
 pub(crate) fn has_leader(known: &Leadership, now_ms: u64) -> bool {
-    let is_recent = |at_ms: u64| now_ms.saturating_sub(at_ms) <= LIVENESS_TIMEOUT_MS;
-    known.leader.is_some() && known.reported_ms.is_some_and(is_recent)
+    known.leader.is_some() && known.is_recent(now_ms)
 }
 
 /// The nodes that replicate the meta group.

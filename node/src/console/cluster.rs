@@ -34,7 +34,7 @@ pub(super) fn session(call: &Call) -> Value {
 pub(super) async fn overview(call: &Call) -> ApiResult {
     call.check(OBSERVE)?;
     let cluster = call.console.node.admin.get_cluster().await?;
-    Ok(json!({ "problems": cluster.problems(), "cluster": cluster }))
+    Ok(json!({ "problems": cluster.problems(), "hints": cluster.hints(), "cluster": cluster }))
 }
 
 pub(super) async fn partitions(call: &Call) -> ApiResult {

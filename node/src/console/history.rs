@@ -106,7 +106,7 @@ impl Sample {
         let per_row = partitions_per_row(cluster.partitions);
         sample.rows = vec![0; usize::from(cluster.partitions).div_ceil(per_row)];
         for partition in 0..cluster.partitions {
-            let known = view.leadership(PartitionId(partition).group());
+            let known = view.partition_leadership(PartitionId(partition));
             if has_leader(&known, now_ms) {
                 let (reads, writes) =
                     (u64::from(known.reads_per_second), u64::from(known.writes_per_second));

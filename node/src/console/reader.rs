@@ -78,7 +78,7 @@ impl Reader {
         partition: PartitionId,
         reads: impl Future<Output = ReadResult<T>>,
     ) -> ReadResult<T> {
-        let known = self.cluster_view.leadership(partition.group());
+        let known = self.cluster_view.partition_leadership(partition);
         if !has_leader(&known, self.clock.monotonic_ms()) {
             return Err(try_later(format!("partition {partition} has no leader")));
         }

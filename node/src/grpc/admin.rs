@@ -12,7 +12,7 @@ use flin_proto::admin::{
     FinalizeUpgradeRequest, FinalizeUpgradeResponse, GetClusterRequest, GetNodeRequest,
     ListPartitionsRequest, ListPartitionsResponse, Node, RecoverRequest, RecoverResponse,
     RemoveMemberRequest, RemoveMemberResponse, SetDrainingRequest, SetDrainingResponse,
-    StepDownRequest, StepDownResponse,
+    SetRaftGroupsRequest, SetRaftGroupsResponse, StepDownRequest, StepDownResponse,
 };
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{BadClusterId, ClusterId, NodeId};
@@ -21,6 +21,8 @@ use tonic::{Request, Response, Status};
 /// The settings of a cluster to change; `None` leaves one as it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConfigUpdate {
+    /// The fixed number of raft groups; 0 lets it follow the nodes.
+    pub raft_groups: Option<u16>,
     /// 1, 3 or 5.
     pub replication_factor: Option<u8>,
     /// How replicas are moved.
@@ -229,6 +231,22 @@ impl<A: Administration> Admin for AdminService<A> {
         Ok(Response::new(ConfigureResponse {}))
     }
 
+    async fn set_raft_groups(
+        &self,
+        request: Request<SetRaftGroupsRequest>,
+    ) -> Result<Response<SetRaftGroupsResponse>, Status> {
+        let SetRaftGroupsRequest { cluster_id, count } = request.into_inner();
+        let too_many = |_| {
+            Status::invalid_argument(format!("{count} Raft groups are more than the partitions"))
+        };
+        let update = ConfigUpdate {
+            raft_groups: Some(count.try_into().map_err(too_many)?),
+            ..ConfigUpdate::default()
+        };
+        self.administration.configure(parse_cluster_id(&cluster_id)?, update).await?;
+        Ok(Response::new(SetRaftGroupsResponse {}))
+    }
+
     async fn recover(
         &self,
         request: Request<RecoverRequest>,
@@ -283,5 +301,5 @@ fn parse_update(request: &ConfigureRequest) -> Result<ConfigUpdate, Status> {
         bytes_per_second: settings.bytes_per_second,
         replace_after_seconds: settings.replace_after_seconds,
     });
-    Ok(ConfigUpdate { replication_factor, rebalance })
+    Ok(ConfigUpdate { raft_groups: None, replication_factor, rebalance })
 }

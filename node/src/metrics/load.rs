@@ -16,6 +16,8 @@ type Buckets = [u64; LATENCY_BOUNDS_US.len() + 1];
 #[derive(Default)]
 struct Totals {
     calls: u64,
+    transactions: u64,
+    spanning: u64,
     /// Without commands that can block, whose time is mostly that of waiting for data.
     latency: Buckets,
 }
@@ -27,8 +29,11 @@ pub(crate) async fn measure(stats: Arc<Stats>, cluster_view: Arc<ClusterView>) {
         sleep(Duration::from_secs(1)).await;
         let totals = Totals::of(&stats);
         let seconds = std::mem::replace(&mut since, Instant::now()).elapsed().as_secs_f64();
+        let rate = |count: u64| (count as f64 / seconds).round();
         cluster_view.set_own_load(NodeLoad {
-            commands_per_second: ((totals.calls - before.calls) as f64 / seconds).round() as u64,
+            commands_per_second: rate(totals.calls - before.calls) as u64,
+            transactions_per_second: rate(totals.transactions - before.transactions) as u32,
+            spanning_per_second: rate(totals.spanning - before.spanning) as u32,
             p99_us: p99_us(std::array::from_fn(|at| totals.latency[at] - before.latency[at])),
             connections: stats.connections(),
         });
@@ -38,7 +43,8 @@ pub(crate) async fn measure(stats: Arc<Stats>, cluster_view: Arc<ClusterView>) {
 
 impl Totals {
     fn of(stats: &Stats) -> Totals {
-        let mut totals = Totals::default();
+        let (transactions, spanning) = stats.transactions.totals();
+        let mut totals = Totals { transactions, spanning, ..Totals::default() };
         for (command, counts) in commands::all().iter().zip(stats.commands()) {
             totals.calls += counts.calls;
             if !command.has(Flag::Blocking) {

@@ -88,7 +88,7 @@ impl RecoveryCoordinator {
         let gone = state.members.iter().filter(is_gone).map(|(node, _)| *node).collect();
         let (seen, newest) = self.survey_all(state, &gone).await?;
         let verdicts = judge(&newest, &gone, &seen);
-        let mut answer = answer(&verdicts);
+        let mut answer = answer(&newest, &verdicts);
         if !accept {
             return Ok(answer);
         }
@@ -173,6 +173,9 @@ impl RecoveryCoordinator {
             self.cluster_view.set_cluster(Arc::new(newest));
             let words = "this node did not know every member; try again";
             return Err(AdminError::TryLater(words.into()));
+        }
+        for (group, sightings) in &mut seen {
+            sightings.retain(|one| !has_missed_handovers(&newest, *group, one));
         }
         Ok((seen, newest))
     }
@@ -299,6 +302,15 @@ impl RecoveryCoordinator {
     }
 }
 
+/// Whether a replica was removed before its group gave or got partitions. It cannot continue the group.
+fn has_missed_handovers(state: &ClusterState, group: GroupId, one: &Sighting) -> bool {
+    let partitions = match one.state.is_separate {
+        true => one.state.ownership.partitions.clone(),
+        false => group.first_partition().into_iter().collect(),
+    };
+    !state.names_replica(group, one.replica) && partitions != *state.partitions_of(group)
+}
+
 /// Refuses while a group to be recovered has a leader: it takes a moment to notice the loss of its followers, and may append
 /// until then.
 fn refuse_led(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> Result<(), AdminError> {
@@ -314,10 +326,11 @@ fn refuse_led(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> Result<(), 
     }
 }
 
-fn answer(verdicts: &BTreeMap<GroupId, Verdict>) -> RecoverResponse {
+fn answer(state: &ClusterState, verdicts: &BTreeMap<GroupId, Verdict>) -> RecoverResponse {
     let partitions = |wanted: fn(&Verdict) -> bool| {
         let wanted = verdicts.iter().filter(move |(_, verdict)| wanted(verdict));
-        wanted.filter_map(|(group, _)| group.partition()).map(|PartitionId(p)| u32::from(p))
+        let partitions = wanted.flat_map(|(group, _)| state.partitions_of(*group));
+        BTreeSet::from_iter(partitions.map(|PartitionId(p)| u32::from(*p))).into_iter()
     };
     let kept = partitions(|verdict| *verdict == Verdict::Keeps).count();
     let meta = match verdicts.get(&GroupId::META) {

@@ -4,19 +4,21 @@
 //! to the end, except for changes of the configuration, which were made by voters that are gone. Then the log is reset to
 //! start after an entry that was never written, in a term above all others, with the replica as the only voter. No other log
 //! has that entry, so every other replica, whatever it holds, gets a snapshot and with it the new configuration.
+//!
+//! A step of a hand-over counts only if it is known as committed. The running groups then repeat the steps that were lost.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_data::keys::{GroupState, group_deletion};
+use flin_data::keys::{GroupState, Owner, PartitionState, group_range};
 use flin_groups::Fatal;
 use flin_groups::executor::replay::replay;
+use flin_groups::membership::hosting::open_states;
 use flin_meta::{ClusterState, Placement};
-use flin_replica::repair_log;
 use flin_storage::engine::{Edit, Engine, EngineError, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
+use flin_storage::ids::{GroupId, LogIndex, NodeId, PARTITIONS_MAX, PartitionId, ReplicaId, Term};
 use flin_storage::log::{
     GroupRecord, HardState, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError,
 };
@@ -37,16 +39,6 @@ pub enum ForceRecoverError {
     /// The file cannot be read or removed.
     #[error("the recovery order in the data directory cannot be used")]
     File(#[from] io::Error),
-    /// Log and state of the replica do not match.
-    #[error("replica {replica} of group {group} cannot be recovered")]
-    Replica {
-        /// The group.
-        group: GroupId,
-        /// The replica.
-        replica: ReplicaId,
-        /// Why.
-        source: flin_replica::Error,
-    },
     /// An entry of its log cannot be applied.
     #[error("the log cannot be applied to its end")]
     Replay(#[from] Fatal),
@@ -67,6 +59,7 @@ pub(crate) fn force_recover(
 ) -> Result<(), ForceRecoverError> {
     let Some(order) = load(directory)? else { return Ok(()) };
     if order.node == node {
+        open_states(engine, &**log)?;
         for (group, forced) in &order.replicas {
             let meta = order.meta.as_ref().filter(|_| *group == GroupId::META);
             force_recover_group(engine, log, node, *group, forced, meta)?;
@@ -98,11 +91,8 @@ fn force_recover_group(
         warn!(%group, %replica, "the replica to recover has no state");
         return Ok(());
     };
-    let state = if state.applied_term == term {
-        state
-    } else {
-        replay_log(engine, log, group, replica, state)?
-    };
+    let state =
+        if state.applied_term == term { state } else { replay(engine, &**log, group, state)? };
     let index = if state.applied_term == term { state.applied } else { state.applied.next() };
     let state = GroupState {
         applied: index,
@@ -112,6 +102,7 @@ fn force_recover_group(
     };
     let mut batch = WriteBatch::default();
     state.save(group, &mut batch);
+    mark_partitions(&**engine, group, &state, &mut batch)?;
     if let Some(newest) = newest {
         let own = ClusterState::load(&**engine)?.filter(|own| own.revision > newest.revision);
         let base = own.unwrap_or_else(|| newest.clone());
@@ -128,21 +119,32 @@ fn force_recover_group(
     Ok(())
 }
 
-/// Applies the log to its end.
-fn replay_log(
-    engine: &Arc<dyn Engine>,
-    log: &Arc<dyn Log>,
+/// Adds the records of the partitions that `group` has in its new `state`, or may still get. Their new term tells the archive of
+/// the log that entries may have been taken back.
+fn mark_partitions(
+    engine: &dyn Engine,
     group: GroupId,
-    replica: ReplicaId,
-    state: GroupState,
-) -> Result<GroupState, ForceRecoverError> {
-    let mending = repair_log(&**log, group, state.applied, state.applied_term)
-        .map_err(|source| ForceRecoverError::Replica { group, replica, source })?;
-    if let Some(edit) = mending {
-        log.write(&[edit])?;
-        log.sync()?;
+    state: &GroupState,
+    out: &mut WriteBatch,
+) -> Result<(), EngineError> {
+    for partition in (0..PARTITIONS_MAX).map(PartitionId) {
+        let Some(mut record) = PartitionState::load(engine, partition)? else { continue };
+        match record.owner {
+            Owner::FirstGroup(_) if partition.first_group() == group => {
+                (record.applied, record.applied_term) = (state.applied, state.applied_term);
+                record.owner = Owner::FirstGroup(state.configuration.clone());
+            }
+            Owner::Listed { .. } if state.ownership.partitions.contains(&partition) => {
+                record.applied_term.0 += 1
+            }
+            Owner::Frozen { target, .. } if target == group || state.ownership.lists(partition) => {
+                record.applied_term.0 += 1
+            }
+            _ => continue,
+        }
+        record.save(partition, out);
     }
-    Ok(replay(engine, &**log, group, state)?)
+    Ok(())
 }
 
 /// Creates a new meta group from the newest cluster state.
@@ -159,7 +161,7 @@ fn rebuild_meta_group(
     }
     let placed = Placement { replica, node };
     let configuration = Configuration::of_voters([(replica, node)]);
-    let mut batch = group_deletion(group);
+    let mut batch = WriteBatch { edits: vec![Edit::delete_range(group_range(group))] };
     GroupState::initial(configuration).save(group, &mut batch);
     save_cluster(&skip_ids(newest.clone(), placed), &mut batch);
     engine.write(batch)?;
@@ -188,6 +190,7 @@ fn skip_ids(state: ClusterState, placed: Placement) -> ClusterState {
         ..state
     };
     next.jobs.remove(&GroupId::META);
+    next.skip_group_ids();
     next
 }
 
@@ -281,7 +284,7 @@ mod tests {
             let new_replicas = [GroupId::META, GROUP].map(|group| NewReplica {
                 group,
                 replica: own_replica(group),
-                configuration: Some(cluster().first_configuration(group)),
+                birth: cluster().birth(group, own_replica(group)),
             });
             create_replicas(&node.engine, &*node.log, &new_replicas).unwrap();
             node
@@ -373,11 +376,12 @@ mod tests {
         let expected = GroupState {
             applied: last.next(),
             applied_term: Term(9),
-            keys: 3,
-            last_time: Timestamp(1),
+            ownership: node.state(GROUP).ownership,
             ..GroupState::initial(only_voter(GROUP))
         };
         assert_eq!(node.state(GROUP), expected);
+        let partition = PartitionState::load(&node.engine, PartitionId(0)).unwrap().unwrap();
+        assert_eq!((partition.keys, partition.last_time), (3, Timestamp(1)));
         // Nobody else's log reaches where the group begins, so everybody else gets a snapshot.
         assert_eq!(node.log.first_index(GROUP), last.next().next());
         assert!(node.leads_at_once(GROUP));

@@ -100,7 +100,7 @@ mod tests {
         let sighting = Sighting {
             node: NodeId(2),
             replica: ReplicaId(4),
-            state: GroupState { keys: 8, ..GroupState::initial(configuration) },
+            state: GroupState::initial(configuration),
             term: Term(9),
             last: LogIndex(70),
             last_term: Term(8),

@@ -15,6 +15,7 @@ use flin_engine::rocks::{RocksEngine, RocksOptions, lower_compaction_priority};
 use flin_engine::table::{DIRTY_BYTES, Table, TableOptions};
 use flin_groups::HostError;
 use flin_groups::membership::hosting::{NewReplica, create_replicas};
+use flin_meta::Birth;
 use flin_storage::engine::{Engine, EngineError};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, GroupId, NodeId};
@@ -262,7 +263,11 @@ fn create_meta_replica(
         create_replicas(
             engine,
             log,
-            &[NewReplica { group, replica, configuration: Some(configuration) }],
+            &[NewReplica {
+                group,
+                replica,
+                birth: Some(Birth { configuration, partitions: Default::default() }),
+            }],
         )?;
     }
     Ok(())

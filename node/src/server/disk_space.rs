@@ -10,11 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_data::keys::group_range;
+use flin_data::keys::{PartitionState, partition_range};
 use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
 use flin_storage::engine::Engine;
-use flin_storage::ids::GroupId;
-use flin_storage::log::{GroupRecord, Log};
+use flin_storage::ids::PartitionId;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -54,21 +53,25 @@ pub(super) async fn watch_disk(
     let _ = stop.run_until_cancelled(work).await;
 }
 
-/// Tells the engine how much space is free, and reclaims that of deleted keys, one group after the other, while space is short.
+/// Tells the engine how much space is free, and reclaims that of deleted keys, one partition after the other, while space is short.
 pub(super) async fn reclaim_space(
     engine: Arc<dyn Engine>,
-    log: Arc<dyn Log>,
     cluster_view: Arc<ClusterView>,
     stop: CancellationToken,
 ) {
     let disk = || cluster_view.disk(cluster_view.node());
-    let reclaim = |group: Option<GroupId>| {
+    let reclaim = |partition: Option<PartitionId>| {
         let (engine, disk) = (engine.clone(), disk());
         tokio::task::spawn_blocking(move || {
             if disk.total > 0 {
                 engine.set_free_space(disk.free);
             }
-            if let Some((from, to)) = group.filter(|_| disk.is_short).map(group_range) {
+            let is_here = |it: &PartitionId| {
+                PartitionState::load(&*engine, *it).is_ok_and(|state| state.is_some())
+            };
+            if let Some((from, to)) =
+                partition.filter(|_| disk.is_short).filter(is_here).map(partition_range)
+            {
                 engine.reclaim(&from, &to);
             }
         })
@@ -76,9 +79,9 @@ pub(super) async fn reclaim_space(
     let work = async {
         while reclaim(None).await.is_ok() {
             tokio::time::sleep(RECLAIM_PAUSE).await;
-            let groups = if disk().is_short { log.groups() } else { Vec::new() };
-            for (group, record) in groups {
-                if matches!(record, GroupRecord::Hosted(_)) && reclaim(Some(group)).await.is_err() {
+            let count = if disk().is_short { cluster_view.topology().groups.len() } else { 0 };
+            for partition in (0..).map(PartitionId).take(count) {
+                if reclaim(Some(partition)).await.is_err() {
                     return;
                 }
             }

@@ -63,7 +63,7 @@ pub(super) async fn watch(
 /// The partitions of which no leader was heard lately.
 fn leaderless(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -> Vec<PartitionId> {
     let partitions = (0..state.partitions).map(PartitionId);
-    partitions.filter(|id| !has_leader(&cluster_view.leadership(id.group()), now_ms)).collect()
+    partitions.filter(|id| !has_leader(&cluster_view.partition_leadership(*id), now_ms)).collect()
 }
 
 /// The names of the members that were not heard of lately.

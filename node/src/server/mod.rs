@@ -394,8 +394,11 @@ impl Node {
         let (data_dir, reserve) =
             (self.settings.data_dir.clone(), self.settings.disk_reserve_bytes);
         self.tasks.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view(), stop()));
-        let (engine, log) = (self.data.engine.clone(), self.data.log.clone());
-        self.tasks.spawn(disk_space::reclaim_space(engine, log, cluster_view(), stop()));
+        self.tasks.spawn(disk_space::reclaim_space(
+            self.data.engine.clone(),
+            cluster_view(),
+            stop(),
+        ));
         let (readiness, gauge) = (self.readiness.clone(), self.metrics.leaderless.clone());
         self.tasks.spawn(leaders::watch(cluster_view(), clock(), readiness, gauge, stop()));
     }

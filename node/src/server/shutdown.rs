@@ -52,7 +52,7 @@ pub(super) async fn transfer_leaderships(
     let deadline = Instant::now() + grace;
     let _ = groups.tell(Input::StepDown { undo: false });
     loop {
-        let led = cluster_view.led_groups();
+        let led = cluster_view.leaderships();
         if led == 0 {
             info!("every leadership is handed over");
             tokio::time::sleep(HANDOVER_TIME).await;

@@ -441,7 +441,7 @@ async fn membership_is_changed_within_its_ranges_and_refusals_keep_their_words()
         assert_eq!(*server.node.configured.lock().unwrap(), ConfigUpdate::default());
     }
     admin.configure(configure(5, None)).await.unwrap();
-    let configured = ConfigUpdate { replication_factor: Some(5), rebalance: None };
+    let configured = ConfigUpdate { replication_factor: Some(5), ..ConfigUpdate::default() };
     assert_eq!(*server.node.configured.lock().unwrap(), configured);
     admin.configure(configure(0, Some(64))).await.unwrap();
     let configured = *server.node.configured.lock().unwrap();

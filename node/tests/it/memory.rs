@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use flin_data::apply::apply_partition;
 use flin_data::command::{Command, Committed, Content};
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_data::operation::{Reply, Write};
 use flin_data::read::{ReadOutcome, read_all};
 use flin_engine::memory::MemoryEngine;
@@ -13,8 +13,7 @@ use flin_groups::routing::requests::{
 };
 use flin_meta::{Genesis, GenesisMember};
 use flin_storage::engine::{Engine, WriteBatch};
-use flin_storage::ids::{ClusterId, GroupId, NodeId, PartitionId, Timestamp};
-use flin_storage::membership::Configuration;
+use flin_storage::ids::{ClusterId, NodeId, PartitionId, Timestamp};
 
 /// The cluster. Clones are the same one.
 #[derive(Clone)]
@@ -28,7 +27,7 @@ struct Inner {
 struct State {
     topology: Topology,
     now: Timestamp,
-    groups: Vec<GroupState>,
+    records: Vec<PartitionState>,
     /// What every request to a partition is answered with, if anything.
     failures: Vec<Option<RequestError>>,
     /// How many runs of reads came for replicas that need not lead.
@@ -52,6 +51,7 @@ impl MemoryCluster {
         cluster.formed = true;
         let all = usize::from(partitions);
         let topology = Topology {
+            groups: (0..partitions).map(|it| PartitionId(it).first_group()).collect(),
             node: NodeId(1),
             cluster: Some(Arc::new(cluster)),
             leaders: vec![Some(NodeId(1)); all],
@@ -61,7 +61,7 @@ impl MemoryCluster {
         let state = State {
             topology,
             now: Timestamp(1_000_000),
-            groups: vec![GroupState::initial(Configuration::default()); all],
+            records: vec![PartitionState::initial(); all],
             failures: vec![None; all],
             replica_reads: 0,
         };
@@ -101,18 +101,18 @@ impl State {
     fn apply(
         &mut self,
         engine: &MemoryEngine,
-        group: GroupId,
+        partition: PartitionId,
         index: usize,
         writes: Vec<Write>,
     ) -> Vec<Reply> {
-        let group_state = &mut self.groups[index];
+        let record = &mut self.records[index];
         let entry = Committed {
-            index: group_state.applied.next(),
-            term: group_state.applied_term,
+            index: record.applied.next(),
+            term: record.applied_term,
             content: Content::Command(Command { stamp: self.now, writes }),
         };
         let mut batch = WriteBatch::default();
-        let replies = apply_partition(engine, group, group_state, [entry], &mut batch).unwrap();
+        let replies = apply_partition(engine, partition, record, [entry], &mut batch).unwrap();
         engine.write(batch).unwrap();
         replies.into_iter().next().expect("one entry gives one list of replies")
     }
@@ -128,18 +128,18 @@ impl Requests for MemoryCluster {
         let mut state = self.0.state.lock().unwrap();
         state.replica_reads += usize::from(route.stale_reads);
         state.check(partition)?;
-        let (group, index) = (partition.group(), usize::from(partition.0));
+        let index = usize::from(partition.0);
         let engine = &self.0.engine;
         let reads = match operations {
-            Operations::Writes(writes) => return Ok(state.apply(engine, group, index, writes)),
+            Operations::Writes(writes) => return Ok(state.apply(engine, partition, index, writes)),
             Operations::Reads(reads) => reads,
         };
         loop {
             let now = state.now;
-            match read_all(engine, group, &state.groups[index], now, &reads).unwrap() {
+            match read_all(engine, partition, &state.records[index], now, &reads).unwrap() {
                 ReadOutcome::Reply(replies) => return Ok(replies),
                 ReadOutcome::ExpireFirst => {
-                    state.apply(engine, group, index, vec![Write::ExpireDue { limit: 100 }]);
+                    state.apply(engine, partition, index, vec![Write::ExpireDue { limit: 100 }]);
                 }
             }
         }

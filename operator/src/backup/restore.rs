@@ -58,7 +58,8 @@ pub(crate) async fn reconcile(
 
 /// Lets the Services for clients select no pods.
 pub(crate) fn close_services(objects: &mut DesiredObjects) {
-    for service in objects.external_services.values_mut().chain([&mut objects.client_service]) {
+    let optional = objects.external_services.values_mut().chain(&mut objects.leader_service);
+    for service in optional.chain([&mut objects.client_service]) {
         service
             .spec
             .get_or_insert_default()

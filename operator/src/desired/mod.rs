@@ -6,6 +6,7 @@ mod config;
 mod disruption_budget;
 mod external_service;
 mod headless_service;
+mod leader_service;
 mod metrics_service;
 mod pod;
 pub(crate) mod pod_monitor;
@@ -43,6 +44,8 @@ pub struct DesiredObjects {
     pub headless_service: Service,
     /// The Service for clients.
     pub client_service: Service,
+    /// The Service for the leader, if the cluster has one.
+    pub leader_service: Option<Service>,
     /// The Services of single nodes, by ordinal.
     pub external_services: BTreeMap<u32, Service>,
     /// The PodDisruptionBudget.
@@ -65,6 +68,10 @@ pub fn desired_objects(
         config: config::config(cluster, state),
         headless_service: headless_service::headless_service(cluster),
         client_service: client_service::client_service(cluster, state.pod_config.http_auth),
+        leader_service: state
+            .leader_selection
+            .as_ref()
+            .map(|selection| leader_service::leader_service(cluster, selection)),
         external_services: external_service::external_services(cluster, state.scale.replicas),
         disruption_budget: disruption_budget::disruption_budget(cluster, state),
         statefulset: state

@@ -14,6 +14,7 @@ pub use remote::RemoteNodes;
 use std::collections::BTreeSet;
 use std::io;
 
+use flin_proto::raft_groups::Spanning;
 use futures::future::BoxFuture;
 use tonic::{Code, Status};
 
@@ -42,6 +43,8 @@ pub struct Report {
     pub members: Vec<ReportedMember>,
     /// The state of rebalancing.
     pub rebalance: Rebalance,
+    /// The Raft groups.
+    pub raft_groups: RaftGroups,
     /// The version of the node.
     pub version: String,
     /// The feature level of the cluster; 0 if the node is of the first release, which has level 1.
@@ -109,10 +112,43 @@ pub struct Rebalance {
     pub replicas_left: u32,
     /// The estimated size of their live data in bytes.
     pub bytes_left: u64,
-    /// Why no replica is moved although some are left; empty otherwise.
+    /// Why moves, splits and merges wait although some are left; empty otherwise.
     pub blocked: String,
-    /// Whether the numbers of replicas and leaders of any two nodes differ by one at most.
+    /// Whether replicas and leaders are as even as the Raft groups allow, and no split or merge is
+    /// left.
     pub balanced: bool,
+}
+
+/// The Raft groups that own the partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RaftGroups {
+    /// Their number.
+    pub count: u32,
+    /// The number that was set; `None` if it follows the nodes.
+    pub fixed: Option<u32>,
+    /// The number that splits and merges lead to; 0 if the node does not say.
+    pub wanted: u32,
+    /// The number of splits and merges in progress.
+    pub handovers_running: u32,
+    /// The number of splits and merges left, including those in progress.
+    pub handovers_left: u32,
+    /// Why the fixed number is too small for the nodes.
+    pub uneven: Option<String>,
+    /// How many requests spanned groups in the last second.
+    pub spanning: Spanning,
+}
+
+impl RaftGroups {
+    /// The splits and merges that are left, for a message; `None` if there are none.
+    pub(crate) fn remaining_handovers(&self) -> Option<String> {
+        let Self { count, wanted, .. } = *self;
+        let left = match self.handovers_left.max(self.handovers_running) {
+            0 => return None,
+            1 => "1 split or merge".to_owned(),
+            left => format!("{left} splits or merges"),
+        };
+        Some(format!("{left} left (Raft groups: {count} now, {wanted} wanted)"))
+    }
 }
 
 /// The settings of rebalancing.
@@ -133,6 +169,8 @@ pub struct RebalanceSettings {
 pub enum AdminCommand {
     /// Change the number of replicas of each partition.
     SetReplicationFactor(u32),
+    /// Fix the number of Raft groups, or with `None` let it follow the nodes.
+    SetRaftGroups(Option<u32>),
     /// Change the settings of rebalancing.
     SetRebalance(RebalanceSettings),
     /// Drain exactly these nodes; all others get their share of replicas.

@@ -10,8 +10,8 @@ use futures::future::BoxFuture;
 
 use super::loaded_tls::{self, LoadedTls};
 use super::{
-    AdminCommand, Credentials, MemberState, NodeConnection, NodeError, Nodes, Rebalance,
-    RebalanceSettings, Report, ReportedMember,
+    AdminCommand, Credentials, MemberState, NodeConnection, NodeError, Nodes, RaftGroups,
+    Rebalance, RebalanceSettings, Report, ReportedMember,
 };
 
 /// The timeout of reads.
@@ -110,6 +110,11 @@ async fn send(
                 .check("configure", node.configure(connection.request(request)).await)
                 .map(|_| ())
         }
+        AdminCommand::SetRaftGroups(count) => {
+            let request = admin::SetRaftGroupsRequest { cluster_id, count: count.unwrap_or(0) };
+            let response = node.set_raft_groups(connection.request(request)).await;
+            connection.check("set Raft groups", response).map(|_| ())
+        }
         AdminCommand::SetRebalance(settings) => {
             let rebalance = Some(admin::RebalanceSettings {
                 paused: settings.paused,
@@ -145,6 +150,7 @@ async fn send(
 fn report(address: &str, cluster: admin::Cluster, version: String) -> Report {
     Report {
         address: address.to_owned(),
+        raft_groups: raft_groups(&cluster),
         cluster_id: cluster.cluster_id,
         formed: cluster.formed,
         partitions: cluster.partitions,
@@ -158,6 +164,18 @@ fn report(address: &str, cluster: admin::Cluster, version: String) -> Report {
         version,
         feature_level: cluster.feature_level,
         oldest_version: cluster.oldest_version,
+    }
+}
+
+fn raft_groups(cluster: &admin::Cluster) -> RaftGroups {
+    RaftGroups {
+        count: cluster.raft_group_count(),
+        fixed: Some(cluster.fixed_raft_groups).filter(|fixed| *fixed > 0),
+        wanted: cluster.wanted_raft_groups,
+        handovers_running: u32::try_from(cluster.handovers.len()).unwrap_or(u32::MAX),
+        handovers_left: cluster.rebalance.as_ref().map_or(0, |now| now.handovers_left),
+        uneven: Some(cluster.uneven.clone()).filter(|uneven| !uneven.is_empty()),
+        spanning: cluster.spanning(),
     }
 }
 

@@ -4,8 +4,8 @@
 mod bootstrap_config;
 mod claims;
 mod endpoint;
-mod external_services;
 mod machines;
+mod optional_services;
 mod passwords;
 mod pods;
 mod report;
@@ -46,6 +46,8 @@ pub struct Observed {
     pub headless_service: Option<Service>,
     /// The Service for clients.
     pub client_service: Option<Service>,
+    /// The Service for the leader.
+    pub leader_service: Option<Service>,
     /// The bootstrap file of the nodes.
     pub bootstrap_config: Option<ConfigMap>,
     /// The settings of the nodes.
@@ -110,9 +112,9 @@ pub async fn observe(
         passwords::read(at, name, &cluster.passwords),
         pods::read(at, cluster, statefulset.as_ref())
     )?;
-    let (claims, external_services, machines) = try_join!(
+    let (claims, (external_services, leader_service), machines) = try_join!(
         claims::read(at, cluster, &pods),
-        external_services::read(at, cluster),
+        optional_services::read(at, cluster),
         machines::read(client, cluster, &pods),
     )?;
     let fixed_size_class = claims::read_fixed_size_class(client, cluster, &claims).await?;
@@ -126,6 +128,7 @@ pub async fn observe(
         service_account,
         headless_service,
         client_service,
+        leader_service,
         bootstrap_config,
         config,
         disruption_budget,
@@ -154,6 +157,7 @@ impl Observed {
             of("StatefulSet", self.statefulset.as_ref()),
             of("Service", self.client_service.as_ref()),
             of("Service", self.headless_service.as_ref()),
+            of("Service", self.leader_service.as_ref()),
             of("ConfigMap", self.bootstrap_config.as_ref()),
             of("ConfigMap", self.config.as_ref()),
             of("PodDisruptionBudget", self.disruption_budget.as_ref()),

@@ -1,4 +1,5 @@
-//! Checks that the data fits on the nodes that remain after a scale-down.
+//! Checks that the data fits on the nodes that remain after a scale-down, or that hold fewer Raft
+//! groups.
 
 use std::fmt;
 
@@ -39,7 +40,8 @@ impl fmt::Display for DiskShortage {
 
 /// Checks that each of `remaining_members` has space for its share of the data of `members`, if the
 /// replication factor changes from `current` to `desired`. All shares are equal, as the balancer
-/// makes them. Nodes with a disk of unknown size pass.
+/// makes them. With a fixed number of `raft_groups` a share consists of whole groups, and any node
+/// may get the largest. Nodes with a disk of unknown size pass.
 ///
 /// # Errors
 /// [`DiskShortage`], for the node that lacks the most space.
@@ -48,11 +50,18 @@ pub(super) fn check(
     remaining_members: &[&ReportedMember],
     current: u32,
     desired: u32,
+    raft_groups: Option<u32>,
 ) -> Result<(), DiskShortage> {
     let held: u128 = members.iter().map(|member| u128::from(member.data_bytes)).sum();
     let total = held * u128::from(desired) / u128::from(current.max(1));
     let nodes = remaining_members.len();
-    let share = total.div_ceil(nodes.max(1) as u128);
+    let share = match raft_groups {
+        None => total.div_ceil(nodes.max(1) as u128),
+        Some(groups) => {
+            let replicas = (u128::from(groups) * u128::from(desired)).max(1);
+            total * replicas.div_ceil(nodes.max(1) as u128) / replicas
+        }
+    };
     let shortages = remaining_members
         .iter()
         .filter(|member| member.disk_total_bytes > 0)
@@ -98,7 +107,7 @@ mod tests {
             node("c", 3, 0, 0),
             node("d", 3, 10, 6),
         ];
-        check(&members, &members[..3].iter().collect::<Vec<_>>(), 3, 3)
+        check(&members, &members[..3].iter().collect::<Vec<_>>(), 3, 3, None)
     }
 
     #[test]
@@ -122,7 +131,16 @@ mod tests {
     fn more_replicas_need_more_space_and_fewer_need_less() {
         let members = [node("a", 2, 10, 4), node("b", 2, 10, 4), node("c", 2, 10, 4)];
         let all: Vec<_> = members.iter().collect();
-        assert!(check(&members, &all, 1, 3).is_err(), "each would have to take in 4 GiB");
-        assert_eq!(check(&members, &all[..1], 3, 1), Ok(()));
+        assert!(check(&members, &all, 1, 3, None).is_err(), "each would have to take in 4 GiB");
+        assert_eq!(check(&members, &all[..1], 3, 1, None), Ok(()));
+    }
+
+    #[test]
+    fn one_raft_group_needs_space_for_all_data_on_a_node() {
+        let members = ["a", "b", "c", "d", "e", "f"].map(|name| node(name, 3, 10, 3));
+        let all: Vec<_> = members.iter().collect();
+        let shortage = check(&members, &all, 3, 3, Some(1)).expect_err("the data has 6 GiB");
+        assert_eq!(shortage.needed_bytes, 3 * GIB);
+        assert_eq!(check(&members, &all, 3, 3, Some(2)), Ok(()));
     }
 }

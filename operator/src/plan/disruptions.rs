@@ -41,24 +41,30 @@ pub(super) fn plan(
     Disruptions { allows_one: !is_reserved && is_quiet && can_spare_a_node(report), exempt }
 }
 
-/// Whether no leader or replica is missing and no replica moves.
+/// Whether no leader or replica is missing, no replica moves, and no Raft group is split or merged.
 pub(super) fn can_spare_a_node(report: &Report) -> bool {
     report.meta_led
         && report.leaderless == 0
         && report.under_replicated == 0
         && report.rebalance.moving == 0
-        && report.members.iter().all(|member| member.alive || is_empty(member))
+        && report.raft_groups.handovers_running == 0
+        && report.members.iter().all(|member| member.alive || is_empty(member, report))
 }
 
 /// Whether the pod's node has no replicas, and gets none as things are.
 fn is_exempt(pod: &Pod, report: &Report) -> bool {
     let mut members = report.members.iter().filter(|member| member.name == pod.name).peekable();
     match members.peek() {
-        Some(_) => members.all(is_empty),
+        Some(_) => members.all(|member| is_empty(member, report)),
         None => pod.problem().is_some(),
     }
 }
 
-fn is_empty(member: &ReportedMember) -> bool {
-    member.holds == 0 && member.state != MemberState::Serving
+/// A serving node stays empty only if there are too few Raft groups to give it a replica.
+fn is_empty(member: &ReportedMember, report: &Report) -> bool {
+    let groups = &report.raft_groups;
+    let is_unused = groups.uneven.is_some()
+        && groups.handovers_left == 0
+        && report.rebalance.replicas_left == 0;
+    member.holds == 0 && (member.state != MemberState::Serving || is_unused)
 }

@@ -6,8 +6,10 @@ mod bootstrap;
 mod capacity;
 mod disruptions;
 mod http_auth;
+mod leader_service;
 mod maintenance;
 mod ownership;
+mod raft_groups;
 mod rejection;
 pub mod rollout;
 pub mod scale;
@@ -19,7 +21,9 @@ pub use advertise::Advertisements;
 pub use bootstrap::Abandoned;
 pub use capacity::DiskShortage;
 pub use disruptions::Disruptions;
+pub use leader_service::LeaderSelection;
 pub use maintenance::Maintenance;
+pub use raft_groups::RaftGroupsPlan;
 pub use rejection::Rejection;
 pub use rollout::{PodAction, PodRef, Rollout};
 pub use scale::Scale;
@@ -66,7 +70,8 @@ pub struct Blocker {
 pub enum Mode {
     /// It applies the spec.
     Active,
-    /// It only updates the status, the PodDisruptionBudget, the Secrets and the owners of claims.
+    /// It only updates the status, the PodDisruptionBudget, the Service for the leader, the Secrets
+    /// and the owners of claims.
     Paused,
     /// The StatefulSet has no pods.
     Hibernated,
@@ -103,6 +108,10 @@ pub struct DesiredState {
     pub volume: VolumeTemplate,
     /// The plan for the number of nodes and replicas.
     pub scale: Scale,
+    /// The plan for the number of Raft groups.
+    pub raft_groups: RaftGroupsPlan,
+    /// Where the Service for the leader leads; `None` if there is none.
+    pub leader_selection: Option<LeaderSelection>,
     /// The plan for restarts.
     pub rollout: Rollout,
     /// The plan for an upgrade of the nodes.
@@ -237,19 +246,22 @@ fn desired_state(
     let (scale, rollout) =
         plan_changes(cluster, observed, bootstrap, &pod_config.revision(), &maintenance, now);
     let volumes = volumes::plan(cluster, observed, &bootstrap.cluster_id, scale.replicas);
+    let is_reserved = rollout.status.current.is_some() || maintenance.node.is_some();
+    let raft_groups = raft_groups::plan(cluster, report, is_reserved);
 
     let mut rejections = Vec::from_iter(volumes.rejection.clone());
     rejections.extend(scale.rejection.clone());
+    rejections.extend(raft_groups.rejection.clone());
     rejections.extend(image_rejection.clone());
     rejections.sort();
     let mut commands: Vec<_> = report
         .and_then(|report| rebalance_command(cluster, report, &rollout))
         .into_iter()
         .collect();
+    commands.extend(raft_groups.command.clone());
     commands.extend(scale.commands.iter().cloned());
     let (generate_passwords, passwords_problem) = check_passwords(cluster, observed);
     let is_idle = !scale.is_under_way() && !rollout.is_under_way();
-    let is_reserved = rollout.status.current.is_some() || maintenance.node.is_some();
     let is_settled =
         mode == Mode::Active && is_idle && !is_reserved && report.is_some_and(is_healthy);
     let upgrade = upgrade::plan(&upgrade::Input {
@@ -270,6 +282,7 @@ fn desired_state(
         default_image: default_image.to_owned(),
         disruptions: disruptions::plan(cluster, observed, &scale, is_reserved),
         advertisements: advertise::plan(cluster, observed, scale.replicas),
+        leader_selection: leader_service::plan(cluster, observed, &rollout, &maintenance),
         // Pods that have run with the ids were granted them, and their files belong to them.
         sets_user_ids: !cluster.platform.assigns_user_ids
             || (bootstrap.phase == BootstrapPhase::Formed
@@ -280,6 +293,7 @@ fn desired_state(
         pod_config,
         volume,
         scale,
+        raft_groups,
         rollout,
         upgrade,
         commands,

@@ -18,6 +18,13 @@ pub enum Rejection {
         /// The node without enough space.
         shortage: DiskShortage,
     },
+    /// The data does not fit on the nodes that would hold so few Raft groups.
+    RaftGroupsCapacity {
+        /// `spec.raftGroups`.
+        raft_groups: u32,
+        /// The node without enough space.
+        shortage: DiskShortage,
+    },
     /// The nodes rejected the change.
     ByNodes {
         /// Their message.
@@ -46,7 +53,9 @@ impl Rejection {
     #[must_use]
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::Capacity { .. } => reason::INSUFFICIENT_CAPACITY,
+            Self::Capacity { .. } | Self::RaftGroupsCapacity { .. } => {
+                reason::INSUFFICIENT_CAPACITY
+            }
             Self::ByNodes { .. } => reason::REFUSED_BY_NODES,
             Self::StorageResize { .. } => reason::STORAGE_RESIZE_NOT_SUPPORTED,
             Self::VersionTooOld { .. } => reason::VERSION_TOO_OLD,
@@ -60,6 +69,10 @@ impl Rejection {
             Self::Capacity { replicas, replication_factor, shortage } => format!(
                 "spec.replicas {replicas} with spec.replicationFactor {replication_factor} has no space for the data, \
                  nothing was changed: {shortage}. Use more nodes, or delete data"
+            ),
+            Self::RaftGroupsCapacity { raft_groups, shortage } => format!(
+                "spec.raftGroups {raft_groups} has no space for the data, nothing was changed: {shortage}. Use more \
+                 Raft groups, or larger volumes"
             ),
             Self::ByNodes { message } => format!("the nodes refused: {message}"),
             Self::StorageResize { current, requested, cause } => format!(

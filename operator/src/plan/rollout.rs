@@ -365,6 +365,9 @@ impl Input<'_> {
         if report.rebalance.moving > 0 {
             return unmet(gate::NOTHING_MOVES, "replicas are being moved".to_owned());
         }
+        if report.raft_groups.handovers_running > 0 {
+            return unmet(gate::NOTHING_MOVES, "Raft groups are being split or merged".to_owned());
+        }
         None
     }
 }

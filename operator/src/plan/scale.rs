@@ -347,8 +347,11 @@ impl<'a> Planner<'a> {
     }
 
     fn shared_zones(&self) -> Option<SharedZones> {
-        let remaining_members: Vec<_> = self.remaining_members().collect();
-        zones::shared(&remaining_members, self.report.partitions, self.input.replication_factor)
+        // With too few Raft groups some nodes hold nothing, and their zones do not matter.
+        let all_hold = self.report.raft_groups.uneven.is_none();
+        let holders: Vec<_> =
+            self.remaining_members().filter(|member| all_hold || member.replicas > 0).collect();
+        zones::shared(&holders, self.report.partitions, self.input.replication_factor)
     }
 
     /// Adds the progress to the status. `before` is the number of nodes before the change, if it
@@ -391,6 +394,9 @@ impl<'a> Planner<'a> {
             ScalePhase::Shrinking => "waiting for the other pods to be deleted".to_owned(),
         };
         let moves = matches!(status.phase, ScalePhase::Rebalancing | ScalePhase::Draining);
+        if let Some(handovers) = self.report.raft_groups.remaining_handovers().filter(|_| moves) {
+            message = format!("{message}; {handovers}");
+        }
         if moves && progress.settings.paused {
             message += "; moves are paused by spec.rebalance.paused";
         } else if moves && !progress.blocked.is_empty() {

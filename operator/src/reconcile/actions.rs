@@ -66,7 +66,10 @@ pub(super) async fn send_commands(
                 if let Some(message) = error.rejection() {
                     state.rejections.push(Rejection::ByNodes { message: message.to_owned() });
                 }
-                if !matches!(command, AdminCommand::SetRebalance(_)) {
+                if !matches!(
+                    command,
+                    AdminCommand::SetRebalance(_) | AdminCommand::SetRaftGroups(_)
+                ) {
                     // Record the earlier target: which nodes the operator drains is known from the
                     // status.
                     let status = &mut state.scale.status;
@@ -85,7 +88,7 @@ fn reach_after_command(context: &Context, command: &AdminCommand) {
         AdminCommand::RemoveMember(_) => Failpoint::AfterRemove,
         AdminCommand::SetRebalance(_) => Failpoint::AfterPace,
         AdminCommand::SetReplicationFactor(_) => Failpoint::AfterFactor,
-        AdminCommand::FinalizeUpgrade => return,
+        AdminCommand::SetRaftGroups(_) | AdminCommand::FinalizeUpgrade => return,
     };
     context.failpoints.reach(failpoint);
 }
@@ -96,6 +99,14 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
     match command {
         AdminCommand::SetReplicationFactor(factor) => {
             report.replication_factor = *factor;
+            report.rebalance.balanced = false;
+        }
+        AdminCommand::SetRaftGroups(fixed) => {
+            let groups = &mut report.raft_groups;
+            (groups.fixed, groups.uneven) = (*fixed, None);
+            // Without a fixed number, only the next report says what is wanted.
+            groups.wanted = fixed.unwrap_or(groups.wanted);
+            groups.handovers_left = groups.count.abs_diff(groups.wanted);
             report.rebalance.balanced = false;
         }
         AdminCommand::SetRebalance(settings) => report.rebalance.settings = *settings,

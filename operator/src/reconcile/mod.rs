@@ -7,8 +7,10 @@ mod backoff;
 mod claims;
 mod deadline;
 mod dry_run;
+mod leader_service;
 mod monitoring;
 mod security;
+mod spanning;
 mod status_writer;
 
 pub use backoff::Failures;
@@ -38,6 +40,7 @@ use crate::observe::{self, Observed, observe};
 use crate::plan::{DesiredState, Mode, NewClusterId, Plan, plan};
 use crate::status::{self, StatusInput};
 use crate::validate::{Defaults, ValidatedCluster, validate};
+use spanning::SpanningTimers;
 
 /// How often a pass plans at most.
 const PLANS_MAX: usize = 8;
@@ -73,6 +76,7 @@ pub struct Context {
     /// The labels of PodMonitors; `None` if clusters get none.
     pub pod_monitor_labels: Option<BTreeMap<String, String>>,
     recorder: Recorder,
+    spanning: SpanningTimers,
 }
 
 impl Context {
@@ -103,6 +107,7 @@ impl Context {
             failpoints,
             pod_monitor_labels: None,
             recorder,
+            spanning: SpanningTimers::default(),
         }
     }
 
@@ -207,6 +212,7 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action, Error>
         Err(invalid) => {
             let status = status::invalid(status_input(cluster), &invalid.to_string());
             status_writer::update(context, cluster, status).await?;
+            leader_service::select_all_pods(context.applier(), cluster).await?;
             return Ok(Action::requeue(REQUEUE_HEALTHY));
         }
     };
@@ -218,6 +224,7 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action, Error>
             Plan::Blocked(blocker) => {
                 let status = status::blocked(status_input(&cluster), &validated, &blocker);
                 status_writer::update(context, &cluster, status).await?;
+                leader_service::select_all_pods(context.applier(), &cluster).await?;
                 return Ok(Action::requeue(REQUEUE_UNHEALTHY));
             }
             Plan::RecordBootstrap(bootstrap) => {
@@ -308,6 +315,10 @@ async fn apply_state(
     actions::act_on_pod(context, validated, &mut state, observed).await?;
     let mut status = status::applied(status_input(cluster), validated, &state, observed);
     tls.report(&mut status, status_input(cluster));
+    if let (Some(groups), Some(report)) = (&mut status.raft_groups, &observed.report) {
+        let (uid, reported) = (&validated.owner.uid, report.raft_groups.spanning);
+        context.spanning.update_hint(uid, groups, reported, Timestamp::now());
+    }
     monitoring::reconcile(context, validated, &state, &status).await;
     let is_changing = writes > 0 || (tls.is_loading() && observed.ready() > 0);
     let waits_for_pods = observed.statefulset.is_some()
@@ -332,6 +343,8 @@ async fn write_objects(
     objects: &DesiredObjects,
     observed: &Observed,
 ) -> Result<usize, apply::Error> {
+    let (desired, found) = (objects.leader_service.as_ref(), observed.leader_service.as_ref());
+    let has_new_leader = leader_service::write(applier, desired, found).await?;
     claims::set_owners(applier, state).await?;
     if state.mode == Mode::Paused {
         let budget = observed.disruption_budget.as_ref();
@@ -341,7 +354,7 @@ async fn write_objects(
     let writes = applier.apply_all(objects, observed).await?;
     claims::update(applier, cluster, state).await?;
     annotations::notify_pods(applier, cluster, state, observed).await?;
-    Ok(writes)
+    Ok(writes + usize::from(has_new_leader))
 }
 
 /// Shows in the status why the API server refused an object, for example one with a mistake from

@@ -82,7 +82,7 @@ fn scale_progress(old: &ScaleStatus, new: &ScaleStatus) -> Vec<ClusterEvent> {
         _ => {}
     }
     if old.phase == ScalePhase::Rebalancing && ended {
-        let note = "every node has its share of replicas and leaders".to_owned();
+        let note = "no replica or leadership is left to move".to_owned();
         events.push(scale_event(old, "Balanced", note));
     }
     if let (true, Some(from), Some(to)) = (ended, old.from, old.to) {

@@ -3,9 +3,9 @@
 use flin_crds::{BootstrapPhase, FlinClusterStatus, condition, reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-use super::change_events;
 use super::conditions::find;
 use super::event::{ClusterEvent, truncated};
+use super::{change_events, raft_groups};
 
 /// Reasons of conditions that have no event: normal states, and states that [`change_events`]
 /// reports.
@@ -34,6 +34,7 @@ pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<C
     let mut events: Vec<_> = bootstrap_event(old, new).into_iter().collect();
     if let Some(old) = old {
         events.extend(change_events::between(old, new));
+        events.extend(raft_groups::events(old, new));
     }
     for (type_, good) in [
         (condition::AVAILABLE, "True"),

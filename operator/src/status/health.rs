@@ -244,9 +244,10 @@ impl<'a> Health<'a> {
         })
     }
 
-    /// Moves without scaling: a node is being replaced, or a user drains one.
+    /// Moves without scaling: a node is being replaced, a user drains one, or the number of Raft
+    /// groups changes.
     fn moves(&self) -> Option<(&'static str, String)> {
-        let mut message = rebalancing::remaining_moves(&self.report?.rebalance)?;
+        let mut message = rebalancing::remaining_work(self.report?)?;
         let rollout = &self.state.rollout.status;
         let blocked = rollout.message.as_deref().filter(|_| rollout.phase == RolloutPhase::Blocked);
         for other in [blocked, self.state.scale.waiting_reason()].into_iter().flatten() {
@@ -271,7 +272,7 @@ impl<'a> Health<'a> {
                 "the cluster is being formed",
             );
         }
-        rebalancing::assess(&report.rebalance, self.state.scale.shared_zones.as_ref())
+        rebalancing::assess(report, self.state.scale.shared_zones.as_ref())
     }
 
     fn degraded(&self) -> ConditionState {

@@ -9,6 +9,7 @@ mod events;
 mod health;
 mod members;
 mod operations;
+mod raft_groups;
 mod rebalancing;
 mod restore;
 mod waking;
@@ -118,6 +119,7 @@ pub fn applied(
         bootstrap: Some(state.bootstrap.clone()),
         members: members::members(input.prior, cluster, state, observed),
         partitions: partitions(input, state, observed),
+        raft_groups: raft_groups::status(input.prior, observed.report.as_ref()),
         restore: state.restore.as_ref().map(|restore| restore.status.clone()),
         scale: Some(state.scale.status.clone()),
         tls: None,

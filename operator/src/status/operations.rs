@@ -31,6 +31,7 @@ pub(super) fn amend(
 fn pending_change(state: &DesiredState) -> Option<ConditionState> {
     [
         (reason::MAINTENANCE_WAITING, &state.maintenance.waiting),
+        (reason::RAFT_GROUPS_WAITING, &state.raft_groups.waiting),
         (reason::VOLUMES_GROWING, &state.volumes.progress),
         (reason::ADDRESSES_PENDING, &state.advertisements.progress()),
     ]

@@ -1,25 +1,29 @@
-//! The condition Rebalancing: whether replicas and leaderships are left to move. The message has
-//! numbers of bytes only while replicas move, because they change with every write of a client.
+//! The condition Rebalancing: whether replicas and leaderships are left to move, or Raft groups to
+//! split or merge. The message has numbers of bytes only while replicas move, because they change
+//! with every write of a client.
 
 use flin_crds::reason;
 
 use super::conditions::{ConditionState, ConditionStatus};
-use crate::nodes::Rebalance;
+use crate::nodes::{Rebalance, Report};
 use crate::plan::SharedZones;
 use crate::units::replicas;
 
 /// The state of the condition.
-pub(super) fn assess(now: &Rebalance, shared_zones: Option<&SharedZones>) -> ConditionState {
-    let (status, reason, mut message) = match remaining_moves(now) {
-        Some(message) => (ConditionStatus::True, moving_reason(now), message),
-        None if now.balanced => {
-            let reason = shared_zones.map_or(reason::BALANCED, |_| reason::ZONES_SHARED);
-            let message = "every node has its share of replicas and leaders";
-            (ConditionStatus::False, reason, message.to_owned())
-        }
-        None => {
-            let message = "every replica is in its place; every node gets its share of leaders";
+pub(super) fn assess(report: &Report, shared_zones: Option<&SharedZones>) -> ConditionState {
+    let (status, reason, mut message) = match (remaining_work(report), &report.raft_groups.uneven) {
+        (Some(message), _) => (ConditionStatus::True, moving_reason(report), message),
+        (None, _) if !report.rebalance.balanced => {
+            let message = "every replica is in its place; leaderships are left to move";
             (ConditionStatus::True, reason::LEADERS_MOVING, message.to_owned())
+        }
+        (None, Some(uneven)) => {
+            (ConditionStatus::False, reason::TOO_FEW_RAFT_GROUPS, uneven.clone())
+        }
+        (None, None) => {
+            let reason = shared_zones.map_or(reason::BALANCED, |_| reason::ZONES_SHARED);
+            let message = "no replica or leadership is left to move";
+            (ConditionStatus::False, reason, message.to_owned())
         }
     };
     if let Some(shared) = shared_zones {
@@ -28,17 +32,11 @@ pub(super) fn assess(now: &Rebalance, shared_zones: Option<&SharedZones>) -> Con
     ConditionState::new(status, reason, message)
 }
 
-/// The replicas left to move, for a message; `None` if there are none.
-pub(super) fn remaining_moves(now: &Rebalance) -> Option<String> {
-    let Rebalance { moving, replicas_left, .. } = *now;
-    if moving == 0 && replicas_left == 0 {
-        return None;
-    }
-    let bytes = if is_halted(now) { 0 } else { now.bytes_left };
-    let mut message = format!("{} left to move", replicas(replicas_left.into(), bytes));
-    if moving > 0 {
-        message = format!("{message}, {moving} at this moment");
-    }
+/// The moves, splits and merges that are left, for a message; `None` if there are none.
+pub(super) fn remaining_work(report: &Report) -> Option<String> {
+    let now = &report.rebalance;
+    let parts = [remaining_moves(report), report.raft_groups.remaining_handovers()];
+    let mut message = parts.into_iter().flatten().reduce(|a, b| format!("{a}; {b}"))?;
     if now.settings.paused {
         message += "; moves are paused by spec.rebalance.paused";
     } else if !now.blocked.is_empty() {
@@ -47,17 +45,32 @@ pub(super) fn remaining_moves(now: &Rebalance) -> Option<String> {
     Some(message)
 }
 
-fn moving_reason(now: &Rebalance) -> &'static str {
-    match now {
-        now if !is_halted(now) => reason::REPLICAS_MOVING,
-        now if now.settings.paused => reason::MOVES_PAUSED,
-        _ => reason::MOVES_BLOCKED,
+fn remaining_moves(report: &Report) -> Option<String> {
+    let Rebalance { moving, replicas_left, bytes_left, .. } = report.rebalance;
+    if moving == 0 && replicas_left == 0 {
+        return None;
+    }
+    let bytes = if is_halted(report) { 0 } else { bytes_left };
+    let message = format!("{} left to move", replicas(replicas_left.into(), bytes));
+    Some(if moving > 0 { format!("{message}, {moving} at this moment") } else { message })
+}
+
+fn moving_reason(report: &Report) -> &'static str {
+    let now = &report.rebalance;
+    match is_halted(report) {
+        true if now.settings.paused => reason::MOVES_PAUSED,
+        true => reason::MOVES_BLOCKED,
+        false if now.moving == 0 && now.replicas_left == 0 => reason::RAFT_GROUPS_CHANGING,
+        false => reason::REPLICAS_MOVING,
     }
 }
 
-/// Whether replicas are left and none is being moved.
-fn is_halted(now: &Rebalance) -> bool {
-    now.moving == 0 && (now.settings.paused || !now.blocked.is_empty())
+/// Whether work is left and none is in progress.
+fn is_halted(report: &Report) -> bool {
+    let now = &report.rebalance;
+    now.moving == 0
+        && report.raft_groups.handovers_running == 0
+        && (now.settings.paused || !now.blocked.is_empty())
 }
 
 #[cfg(test)]
@@ -67,7 +80,8 @@ mod tests {
     fn state_of(change: impl FnOnce(&mut Rebalance)) -> (ConditionStatus, &'static str, String) {
         let mut now = Rebalance { balanced: true, ..Rebalance::default() };
         change(&mut now);
-        let ConditionState { status, reason, message } = assess(&now, None);
+        let ConditionState { status, reason, message } =
+            assess(&Report { rebalance: now, ..Report::default() }, None);
         (status, reason, message)
     }
 
@@ -79,7 +93,7 @@ mod tests {
     fn balanced_nodes_have_nothing_to_move() {
         let (status, reason, message) = state_of(|_| {});
         assert_eq!((status, reason), (ConditionStatus::False, "Balanced"));
-        assert_eq!(message, "every node has its share of replicas and leaders");
+        assert_eq!(message, "no replica or leadership is left to move");
     }
 
     #[test]
@@ -123,7 +137,7 @@ mod tests {
     fn shared_zones_are_added_to_the_message() {
         let shared = SharedZones { nodes: 4, zones: 2, fullest: 2, replication_factor: 3 };
         let now = Rebalance { balanced: true, ..Rebalance::default() };
-        let state = assess(&now, Some(&shared));
+        let state = assess(&Report { rebalance: now, ..Report::default() }, Some(&shared));
         assert_eq!((state.status, state.reason), (ConditionStatus::False, "ZonesShared"));
         assert!(state.message.contains("4 nodes are in 2 zones"), "{}", state.message);
     }

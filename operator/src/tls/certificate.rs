@@ -29,13 +29,14 @@ pub fn host_names(cluster: &ValidatedCluster) -> Vec<String> {
     let ValidatedCluster { name, namespace, cluster_domain, .. } = cluster;
     let (nodes, domain) = (names::headless_service(name), cluster_domain.trim_end_matches('.'));
     let hosts = [name.clone(), format!("*.{nodes}"), nodes, names::metrics(name)];
-    let qualified = hosts.into_iter().flat_map(|host| {
+    let leader = cluster.service.leader.then(|| names::leader_service(name));
+    let qualified = hosts.into_iter().chain(leader.clone()).flat_map(|host| {
         let service = names::service_host(&host, namespace);
         [format!("{service}.{domain}"), service, format!("{host}.{namespace}")]
     });
     let short = [name, "localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let external = cluster.tls.extra_names.iter().chain(&cluster.external_hosts).cloned();
-    qualified.chain(short).chain(external).collect()
+    qualified.chain(short).chain(leader).chain(external).collect()
 }
 
 /// The certificate in the Secret of `spec.tls.secretName`.

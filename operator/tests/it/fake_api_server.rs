@@ -235,6 +235,10 @@ impl State {
         if !version.is_null() && *version != object["metadata"]["resourceVersion"] {
             return failure(StatusCode::CONFLICT, "Conflict");
         }
+        // The selector of a Service is atomic: server-side apply replaces it as a whole.
+        if wanted["kind"] == "Service" {
+            object["spec"]["selector"] = json!({});
+        }
         merge(&mut object, wanted);
         let metadata = &object["metadata"];
         if !metadata["deletionTimestamp"].is_null() && metadata["finalizers"] == json!([]) {

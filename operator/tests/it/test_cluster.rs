@@ -1,27 +1,25 @@
 //! The FlinCluster `demo`, with an API server and nodes in memory, and an operator that can be
 //! restarted.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use flin_crds::{FlinCluster, FlinClusterStatus};
 use flin_operator::failpoint::Failpoints;
 use flin_operator::metrics::Metrics;
 use flin_operator::nodes::{
-    AdminCommand, Credentials, LoadedTls, MemberState, NodeError, Nodes, Rebalance,
-    RebalanceSettings, Report, ReportedMember,
+    AdminCommand, MemberState, Nodes, RaftGroups, Rebalance, RebalanceSettings, Report,
+    ReportedMember,
 };
 use flin_operator::platform::Platform;
 use flin_operator::reconcile::{Context, Error, reconcile};
 use flin_operator::validate::Defaults;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::controller::Action;
 use serde_json::{Value, json};
 
 use crate::fake_api_server::FakeApiServer;
+use crate::fake_nodes::FakeNodes;
 
 pub const DEMO: &str = "/apis/flin.io/v1alpha1/namespaces/flin/flinclusters/demo";
 pub const STATEFULSET: &str = "/apis/apps/v1/namespaces/flin/statefulsets/demo";
@@ -39,120 +37,6 @@ pub struct TestCluster {
     /// The platform that it finds.
     pub platform: Platform,
     pub context: Arc<Context>,
-}
-
-/// Nodes that return a given report.
-#[derive(Default)]
-pub struct FakeNodes {
-    pub report: Mutex<Option<Report>>,
-    /// What each node has loaded, by its IP address.
-    pub tls: Mutex<BTreeMap<String, LoadedTls>>,
-    pub confirmed: Mutex<Vec<String>>,
-    /// Whether they reject the message that they are formed.
-    pub refuse_confirmation: Mutex<bool>,
-    /// The commands that they accepted.
-    pub commands: Mutex<Vec<AdminCommand>>,
-    /// The message with which they reject commands, if they do.
-    pub refuse_orders: Mutex<Option<String>>,
-    /// The nodes that were told to step down, or with `true` that they may lead again.
-    pub stepped_down: Mutex<Vec<(String, bool)>>,
-}
-
-impl Nodes for FakeNodes {
-    fn report<'a>(
-        &'a self,
-        address: &'a str,
-        _: &'a Credentials,
-    ) -> BoxFuture<'a, Result<Report, NodeError>> {
-        let report = self.report.lock().expect("not poisoned").clone();
-        let silent =
-            NodeError::Prepare { address: address.to_owned(), reason: "silent".to_owned() };
-        async move { report.ok_or(silent) }.boxed()
-    }
-
-    fn loaded_tls<'a>(&'a self, ip: &'a str) -> BoxFuture<'a, std::io::Result<Option<LoadedTls>>> {
-        async move { Ok(self.tls.lock().expect("not poisoned").get(ip).cloned()) }.boxed()
-    }
-
-    fn confirm_formed<'a>(
-        &'a self,
-        address: &'a str,
-        _: &'a Credentials,
-        cluster_id: &'a str,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
-        if *self.refuse_confirmation.lock().expect("not poisoned") {
-            let reason = "refused".to_owned();
-            let refused = NodeError::Prepare { address: address.to_owned(), reason };
-            return async move { Err(refused) }.boxed();
-        }
-        self.confirmed.lock().expect("not poisoned").push(cluster_id.to_owned());
-        if let Some(report) = self.report.lock().expect("not poisoned").as_mut() {
-            report.formed = true;
-        }
-        async { Ok(()) }.boxed()
-    }
-
-    fn execute<'a>(
-        &'a self,
-        address: &'a str,
-        _: &'a Credentials,
-        cluster_id: &'a str,
-        command: &'a AdminCommand,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
-        if let Some(message) = self.refuse_orders.lock().expect("not poisoned").clone() {
-            let status = Box::new(tonic::Status::failed_precondition(message));
-            let refused = NodeError::Call { call: "execute", address: address.to_owned(), status };
-            return async move { Err(refused) }.boxed();
-        }
-        let mut report = self.report.lock().expect("not poisoned");
-        let report = report.as_mut().expect("only nodes that answer are told");
-        assert_eq!(report.cluster_id, cluster_id);
-        self.commands.lock().expect("not poisoned").push(command.clone());
-        take_effect(report, command);
-        async { Ok(()) }.boxed()
-    }
-
-    fn step_down<'a>(
-        &'a self,
-        address: &'a str,
-        _: &'a Credentials,
-        undo: bool,
-    ) -> BoxFuture<'a, Result<u32, NodeError>> {
-        self.stepped_down.lock().expect("not poisoned").push((address.to_owned(), undo));
-        async { Ok(0) }.boxed()
-    }
-}
-
-/// The immediate effect of a command; replicas move later.
-fn take_effect(report: &mut Report, command: &AdminCommand) {
-    report.revision += 1;
-    match command {
-        AdminCommand::SetReplicationFactor(factor) => {
-            report.replication_factor = *factor;
-            report.rebalance.balanced = false;
-            report.rebalance.replicas_left = 64;
-        }
-        AdminCommand::SetRebalance(settings) => report.rebalance.settings = *settings,
-        AdminCommand::SetDraining(nodes) => {
-            report.rebalance.balanced = false;
-            for member in &mut report.members {
-                member.state = match nodes.contains(&member.node_id) {
-                    true => MemberState::Draining,
-                    false => MemberState::Serving,
-                };
-            }
-        }
-        AdminCommand::RemoveMember(node) => {
-            let member = report.members.iter().find(|member| member.node_id == *node);
-            assert_eq!(member.map(|member| member.holds), Some(0), "only empty nodes go");
-            report.members.retain(|member| member.node_id != *node);
-        }
-        AdminCommand::FinalizeUpgrade => {
-            let levels = report.members.iter().map(|member| member.feature_level);
-            report.feature_level = levels.min().expect("there are members");
-            report.oldest_version = "0.2.0".to_owned();
-        }
-    }
 }
 
 impl TestCluster {
@@ -405,6 +289,17 @@ impl TestCluster {
         });
     }
 
+    /// The nodes have feature level 3 and one Raft group, led by the pod with this ordinal.
+    pub fn one_group_led_by(&self, ordinal: usize) {
+        self.change_report(|report| {
+            report.feature_level = 3;
+            report.raft_groups = RaftGroups { count: 1, wanted: 1, ..RaftGroups::default() };
+            for (index, member) in report.members.iter_mut().enumerate() {
+                member.leaders = if index == ordinal { 64 } else { 0 };
+            }
+        });
+    }
+
     /// Changes the report of the nodes.
     pub fn change_report(&self, change: impl FnOnce(&mut Report)) {
         let mut report = self.nodes.report.lock().expect("not poisoned");
@@ -457,6 +352,7 @@ pub fn healthy(cluster_id: &str) -> Report {
             settings: default_rebalance(),
             ..Rebalance::default()
         },
+        raft_groups: RaftGroups { count: 64, ..RaftGroups::default() },
         members: (1..=3).map(member).collect(),
         version: "0.1.0".to_owned(),
         ..Report::default()

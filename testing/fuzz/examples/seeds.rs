@@ -12,7 +12,7 @@ use flin_batch::{Batch, Entry, Field};
 use flin_data::apply::Digest;
 use flin_data::command::Command;
 use flin_data::envelope::{Envelope, Section};
-use flin_data::keys::{EngineKey, GroupState, Record};
+use flin_data::keys::{EngineKey, Owner, PartitionState, Record};
 use flin_data::operation::{
     Condition, ExpireCondition, ExpireTime, Expiry, KeyPage, Kind, PairPage, Read, Refusal, Reply,
     TtlUnit, Write,
@@ -194,8 +194,10 @@ fn commands() -> Vec<Vec<u8>> {
         Reply::Refused(Refusal::Overflow),
     ];
     let command = Command { stamp: Timestamp(1 << 40), writes: writes() };
-    let sections = [0, 300].map(|id| Section::new(PartitionId(id), Digest(7), &writes())).into();
-    let envelope = Envelope { level: FeatureLevel::THIRD, stamp: command.stamp, sections };
+    let sections =
+        [0, 300].map(|id| Section::new(PartitionId(id), LogIndex(9), Digest(7), &writes())).into();
+    let envelope =
+        Envelope { level: FeatureLevel::THIRD, stamp: command.stamp, sections, step: None };
     vec![
         [&[0][..], &command.encode()].concat(),
         [&[0][..], &envelope.encode()].concat(),
@@ -206,17 +208,16 @@ fn commands() -> Vec<Vec<u8>> {
 }
 
 fn keys() -> Vec<Vec<u8>> {
-    let group = GroupId(7);
+    let partition = PartitionId(7);
     let user = b"user";
     let mut seeds: Vec<Vec<u8>> = [
-        EngineKey::Cluster,
         EngineKey::Data(user),
         EngineKey::Hash(1 << 40, user),
         EngineKey::Meta,
         EngineKey::Expiry(Timestamp(1 << 40), user),
     ]
     .iter()
-    .map(|key| [&[0][..], &key.to_bytes(group)].concat())
+    .map(|key| [&[0][..], &key.to_bytes(partition)].concat())
     .collect();
     seeds.push(b"\x01\x01\x02\x07\x03abc\x01\x02\x07\x04abcd".to_vec());
     for expires in [None, Some(Timestamp(1 << 40))] {
@@ -225,14 +226,14 @@ fn keys() -> Vec<Vec<u8>> {
         seeds.push(record);
     }
     let members = [1, 2, 300].map(|id| (ReplicaId(id), NodeId(id)));
-    let state = GroupState {
+    let state = PartitionState {
         applied: LogIndex(300),
         applied_term: Term(6),
-        configuration: Configuration::of_voters(members),
+        owner: Owner::FirstGroup(Configuration::of_voters(members)),
         last_time: Timestamp(1 << 40),
         keys: 70_000,
         due_from: Timestamp(1 << 39),
-        ..GroupState::blank()
+        ..PartitionState::blank()
     };
     seeds.push([&[3][..], &state.encode()].concat());
     seeds.push(b"\x04\x3F\0\0\0\0\0\0\0user:{42}:name".to_vec());

@@ -1,5 +1,5 @@
 //! The meta state machine under any sequence of events: a node has at most one replica of a group, no id is
-//! reused, no member is lost, and the rules accept every planned move.
+//! reused, no member is lost, each partition has one owner, and the rules accept every planned move and hand-over.
 
 #![no_main]
 
@@ -10,10 +10,12 @@ use flin_data::keys::GroupState;
 use flin_fuzz::input::Input;
 use flin_meta::{
     BalancerInput, Change, ClusterState, Genesis, GenesisMember, Job, Move, Placement, Plan,
-    Position, RebalanceSettings, apply_cluster, plan_moves,
+    PlannedHandover, Position, RebalanceSettings, apply_cluster, plan_moves,
 };
 use flin_storage::engine::WriteBatch;
-use flin_storage::ids::{ClusterId, GroupId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
+use flin_storage::ids::{
+    ClusterId, FeatureLevel, GroupId, LogIndex, NodeId, PartitionId, ReplicaId, Term,
+};
 use flin_storage::membership::Configuration;
 use libfuzzer_sys::fuzz_target;
 
@@ -25,7 +27,8 @@ fuzz_target!(|data: &[u8]| {
     let mut input = Input::new(data);
     let members = 1 + input.below(6);
     let factors: &[u8] = if members < 3 { &[1] } else { &[1, 3] };
-    let mut test = ClusterTest::begin(genesis(&mut input, members, factors));
+    let genesis = genesis(&mut input, members, factors);
+    let mut test = ClusterTest::begin(genesis, input.flag());
     let mut events = 0;
     while !input.is_empty() && events < EVENTS_MAX {
         events += 1;
@@ -57,10 +60,13 @@ struct ClusterTest {
 }
 
 impl ClusterTest {
-    fn begin(genesis: Genesis) -> Self {
+    fn begin(genesis: Genesis, at_level_3: bool) -> Self {
         let state = genesis.begin().expect("a genesis within the rules");
         let group = GroupState::initial(Configuration::default());
         let mut test = ClusterTest { group, state, replicas_seen: BTreeMap::new() };
+        if at_level_3 {
+            test.upgrade();
+        }
         test.change(Change::ConfirmFormed { cluster_id: ClusterId(7) });
         test
     }
@@ -78,12 +84,14 @@ impl ClusterTest {
         assert_eq!(state.revision, self.state.revision + u64::from(state != self.state));
         assert!(state.next_node_id >= self.state.next_node_id);
         assert!(state.next_replica_id >= self.state.next_replica_id);
+        assert!(state.next_group_id >= self.state.next_group_id);
+        assert!(state.groups().all(|group| !self.state.is_dissolved(group)));
         self.state = state;
         accepted
     }
 
     fn apply_event(&mut self, input: &mut Input<'_>) {
-        match input.below(16) {
+        match input.below(22) {
             0 => self.join(input),
             1 | 2 => {
                 let nodes = (0..input.below(4)).map(|_| self.node(input)).collect();
@@ -113,7 +121,44 @@ impl ClusterTest {
             7 => self.accept_loss(input),
             8 => self.move_randomly(input),
             9..12 => self.execute_plan(),
-            _ => self.finish_job(input),
+            12..16 => self.finish_job(input),
+            16 => self.upgrade(),
+            17 => {
+                let count = input.flag().then(|| input.below(10) as u16);
+                self.change(Change::SetRaftGroups { count });
+            }
+            18 => self.hand_over_randomly(input),
+            _ => self.finish_handover(input),
+        }
+    }
+
+    fn upgrade(&mut self) {
+        let prepared = self.state.members.keys().copied().collect();
+        assert!(self.change(Change::SetFeatureLevel { level: FeatureLevel::THIRD, prepared }));
+    }
+
+    /// A group, mostly an existing one.
+    fn any_group(&self, input: &mut Input<'_>) -> GroupId {
+        let place = input.below(self.state.groups().count() + 1);
+        self.state.groups().nth(place).unwrap_or(self.state.next_group_id)
+    }
+
+    /// A random hand-over, which the rules may reject.
+    fn hand_over_randomly(&mut self, input: &mut Input<'_>) {
+        let source = self.any_group(input);
+        let target = input.flag().then(|| self.any_group(input));
+        let owned = self.state.partitions_of(source).iter().copied();
+        let partitions = owned.filter(|_| input.flag()).collect();
+        let handovers = vec![PlannedHandover { source, target, partitions }];
+        let based_on = self.state.revision;
+        self.change(Change::StartHandovers { based_on, handovers });
+    }
+
+    fn finish_handover(&mut self, input: &mut Input<'_>) {
+        let open: Vec<_> = self.state.handovers.keys().copied().collect();
+        if !open.is_empty() {
+            let id = *input.choose(&open);
+            assert!(self.change(Change::FinishHandover { id, taken: input.below(4) > 0 }));
         }
     }
 
@@ -127,7 +172,7 @@ impl ClusterTest {
             peer_address: format!("n{id}:6383"),
             client_address: format!("n{id}:6384"),
             zone: (*input.choose(&ZONES)).to_owned(),
-            feature_level: None,
+            feature_level: Some(FeatureLevel::NEWEST),
         });
     }
 
@@ -148,7 +193,7 @@ impl ClusterTest {
 
     /// A random move, which the rules may reject.
     fn move_randomly(&mut self, input: &mut Input<'_>) {
-        let group = GroupId(input.below(usize::from(self.state.partitions) + 2) as u16);
+        let group = self.any_group(input);
         let add = input.flag().then(|| self.node(input));
         let placed = self.state.replicas_of(group);
         let chosen = placed.get(input.below(5)).map(|placed| placed.replica);
@@ -159,9 +204,14 @@ impl ClusterTest {
 
     /// Executes the plan, all of which must be accepted.
     fn execute_plan(&mut self) {
-        let Plan { moves, undo, leaders, .. } = plan_moves(&self.state, &BalancerInput::default());
+        let Plan { moves, handovers, undo, leaders, .. } =
+            plan_moves(&self.state, &BalancerInput::default());
         let based_on = self.state.revision;
         assert!(self.change(Change::StartMoves { based_on, moves: moves.clone() }), "{moves:?}");
+        if !handovers.is_empty() {
+            let based_on = self.state.revision;
+            assert!(self.change(Change::StartHandovers { based_on, handovers }));
+        }
         for (group, job) in undo {
             assert!(self.change(Change::UndoMove { group, job }));
         }
@@ -184,7 +234,16 @@ impl ClusterTest {
 
     fn check(&mut self) {
         let state = &self.state;
-        assert_eq!(state.placement.len(), usize::from(state.partitions));
+        let owned: usize = state.groups().map(|group| state.partitions_of(group).len()).sum();
+        assert_eq!(owned, usize::from(state.partitions));
+        for partition in (0..state.partitions).map(PartitionId) {
+            assert!(state.partitions_of(state.group_of(partition)).contains(&partition));
+        }
+        for open in state.handovers.values() {
+            assert!(open.partitions.is_subset(state.partitions_of(open.source)), "{open:?}");
+            assert_eq!(state.nodes_of(open.source), state.nodes_of(open.target));
+            assert!([open.source, open.target].iter().all(|group| !state.jobs.contains_key(group)));
+        }
         for group in state.groups() {
             let job = state.jobs.get(&group);
             let replicas = state.replicas_of(group);
@@ -203,11 +262,10 @@ impl ClusterTest {
                     "{placed:?}"
                 );
                 assert_eq!(state.node_of(group, placed.replica), Some(placed.node));
-                let birth = state.birth_configuration(group, placed.replica);
+                let birth = state.birth(group, placed.replica).map(|birth| birth.configuration);
                 assert!(birth.is_none_or(|first| first.voters.contains(&placed.replica)));
             }
         }
-        let beyond = PartitionId(state.partitions).group();
-        assert!(state.jobs.keys().all(|group| *group < beyond));
+        assert!(state.jobs.keys().all(|group| !state.replicas_of(*group).is_empty()));
     }
 }

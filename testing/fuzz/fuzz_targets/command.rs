@@ -74,7 +74,10 @@ fn round_trip<T: Debug + PartialEq>(
 fn check_section(section: &Section) {
     let Ok(writes) = section.writes() else { return };
     check(&writes);
-    assert_eq!(Section::new(section.partition, section.digest, &writes).writes(), Ok(writes));
+    assert_eq!(
+        Section::new(section.partition, section.index, section.digest, &writes).writes(),
+        Ok(writes)
+    );
 }
 
 /// Limits on proposals use estimated sizes, which must not be much too low.

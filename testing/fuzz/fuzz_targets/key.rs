@@ -7,12 +7,13 @@
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::keys::{
-    EngineKey, GroupState, HASH_BITS, Record, Space, group_range, hash_of, space_range,
+    EngineKey, GroupState, HASH_BITS, PartitionState, Record, Space, hash_of, partition_range,
+    space_range,
 };
 use flin_data::slot::{PARTITIONS_MAX, SLOTS, partition_of_key, slot_of, slots_of};
 use flin_fuzz::input::Input;
 use flin_fuzz::memory;
-use flin_storage::ids::{GroupId, PartitionId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
@@ -21,57 +22,56 @@ fuzz_target!(|data: &[u8]| {
         0 => parsed_key(bytes),
         1 => pair_of_keys(&mut Input::new(bytes)),
         2 => record(bytes),
-        3 => group_state(bytes),
+        3 => states(bytes),
         _ => partition(bytes),
     }
 });
 
 /// Bytes that parse as a key are its only encoding.
 fn parsed_key(bytes: &[u8]) {
-    let Some((group, key)) = EngineKey::parse(bytes) else { return };
-    assert_eq!(key.to_bytes(group), bytes);
+    let Some((partition, key)) = EngineKey::parse(bytes) else { return };
+    assert_eq!(key.to_bytes(partition), bytes);
     assert_eq!(key.size_bytes(), bytes.len());
-    assert!(within(bytes, &group_range(group)));
+    assert!(within(bytes, &partition_range(partition)));
     let (space, place) = sort_key(&key);
-    assert!(within(bytes, &space_range(group, space)));
+    assert!(within(bytes, &space_range(partition, space)));
     assert!(place.0 <= u64::MAX >> 16 || space >= Space::Expiry);
 }
 
-/// Any two keys are ordered by group, space, number and user key.
+/// Any two keys are ordered by partition, space, number and user key.
 fn pair_of_keys(input: &mut Input<'_>) {
     let (one, other) = (parts(input), parts(input));
-    let (a, b) = (one.key().to_bytes(one.group), other.key().to_bytes(other.group));
+    let (a, b) = (one.key().to_bytes(one.partition), other.key().to_bytes(other.partition));
     let place = |parts: &Parts| {
         let (space, place) = sort_key(&parts.key());
-        (parts.group, space, place)
+        (parts.partition, space, place)
     };
     assert_eq!(a.cmp(&b), place(&one).cmp(&place(&other)), "{one:?} {other:?}");
-    assert_eq!(EngineKey::parse(&a), Some((one.group, one.key())));
-    assert_eq!(within(&a, &group_range(other.group)), one.group == other.group);
+    assert_eq!(EngineKey::parse(&a), Some((one.partition, one.key())));
+    assert_eq!(within(&a, &partition_range(other.partition)), one.partition == other.partition);
     let (space, _) = sort_key(&other.key());
-    let same = one.group == other.group && sort_key(&one.key()).0 == space;
-    assert_eq!(within(&a, &space_range(other.group, space)), same);
+    let same = one.partition == other.partition && sort_key(&one.key()).0 == space;
+    assert_eq!(within(&a, &space_range(other.partition, space)), same);
 }
 
 #[derive(Debug)]
 struct Parts<'a> {
-    group: GroupId,
+    partition: PartitionId,
     space: u8,
     number: u64,
     user: &'a [u8],
 }
 
 fn parts<'a>(input: &mut Input<'a>) -> Parts<'a> {
-    let group = *input.choose(&[0, 1, 2, 255, 256, u16::MAX - 1, u16::MAX]);
+    let partition = *input.choose(&[0, 1, 2, 254, 255, 256, PARTITIONS_MAX - 1]);
     let (space, number) = (input.byte(), input.number());
-    Parts { group: GroupId(group), space, number, user: input.bytes(32) }
+    Parts { partition: PartitionId(partition), space, number, user: input.bytes(32) }
 }
 
 impl<'a> Parts<'a> {
     fn key(&self) -> EngineKey<'a> {
         match self.space % 8 {
-            0 => EngineKey::Cluster,
-            1 => EngineKey::Data(self.user),
+            0 | 1 => EngineKey::Data(self.user),
             2 => EngineKey::Hash(self.number % (1 << HASH_BITS), self.user),
             3 => EngineKey::Hash(hash_of(self.user), self.user),
             4 => EngineKey::Meta,
@@ -86,10 +86,9 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// What determines the order of keys within a group.
+/// What determines the order of keys within a partition.
 fn sort_key(key: &EngineKey<'_>) -> (Space, (u64, Vec<u8>)) {
     match key {
-        EngineKey::Cluster => (Space::Cluster, (0, Vec::new())),
         EngineKey::Data(user) => (Space::Data, (0, user.to_vec())),
         EngineKey::Element(user, element) => {
             (Space::Element, (user.len() as u64, [*user, *element].concat()))
@@ -126,13 +125,18 @@ fn record(bytes: &[u8]) {
     }
 }
 
-fn group_state(bytes: &[u8]) {
+fn states(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
-    let decoded = memory::within(bytes.len() * 256 + (64 << 10), || GroupState::decode(bytes));
+    if let Ok(state) =
+        memory::within(bytes.len() * 256 + (64 << 10), || GroupState::decode(bytes.clone()))
+    {
+        assert_eq!(GroupState::decode(state.encode()), Ok(state));
+    }
+    let decoded = memory::within(bytes.len() * 256 + (64 << 10), || PartitionState::decode(bytes));
     let Ok(state) = decoded else { return };
     let encoded = state.encode();
-    assert_eq!(GroupState::decode(encoded.clone()).as_ref(), Ok(&state));
-    assert!(GroupState::decode(encoded.slice(..encoded.len() - 1)).is_err());
+    assert_eq!(PartitionState::decode(encoded.clone()).as_ref(), Ok(&state));
+    assert!(PartitionState::decode(encoded.slice(..encoded.len() - 1)).is_err());
 }
 
 /// Every key belongs to exactly one slot and one partition, also with a hash tag.
@@ -143,7 +147,7 @@ fn partition(bytes: &[u8]) {
     let (slot, partition) = (slot_of(key), partition_of_key(key, partitions));
     assert!(slot < SLOTS && partition.0 < partitions);
     assert!(slots_of(partition, partitions).contains(&slot));
-    assert_eq!(partition.group().partition(), Some(PartitionId(partition.0)));
+    assert_eq!(partition.first_group().first_partition(), Some(partition));
     if !key.contains(&b'}') && !key.is_empty() {
         let tagged = [b"{", key, b"}", key].concat();
         assert_eq!(slot_of(&tagged), slot);

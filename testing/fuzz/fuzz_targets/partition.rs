@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_data::apply::{Apply, apply_partition};
 use flin_data::command::{Command, Committed, Content};
-use flin_data::keys::{EngineKey, Extent, GroupState, Record, group_range, hash_of};
+use flin_data::keys::{EngineKey, Extent, PartitionState, Record, hash_of, partition_range};
 use flin_data::operation::{
     Condition, End, ExpireCondition, ExpireTime, Expiry, Kind, ListWrite, MembersWrite, Message,
     QueueWrite, Read, Refusal, Reply, TtlUnit, Write,
@@ -18,11 +18,10 @@ use flin_data::read::{ReadOutcome, read_partition};
 use flin_engine::memory::MemoryEngine;
 use flin_fuzz::input::Input;
 use flin_storage::engine::{Engine, Reader, WriteBatch};
-use flin_storage::ids::{GroupId, Term, Timestamp};
-use flin_storage::membership::Configuration;
+use flin_storage::ids::{PartitionId, Term, Timestamp};
 use libfuzzer_sys::fuzz_target;
 
-const GROUP: GroupId = GroupId(7);
+const PARTITION: PartitionId = PartitionId(7);
 /// Longer inputs take long and find nothing new.
 const COMMANDS_MAX: usize = 32;
 
@@ -49,12 +48,12 @@ fuzz_target!(|data: &[u8]| {
 #[derive(Debug)]
 struct Partition {
     engine: MemoryEngine,
-    state: GroupState,
+    state: PartitionState,
 }
 
 impl Default for Partition {
     fn default() -> Self {
-        let state = GroupState::initial(Configuration::default());
+        let state = PartitionState::initial();
         Partition { engine: MemoryEngine::new(), state }
     }
 }
@@ -67,7 +66,7 @@ impl Partition {
         while rest.peek().is_some() {
             let mut batch = WriteBatch::default();
             let mut next = self.state.applied;
-            let mut run = Apply::begin(&self.engine, GROUP, &mut self.state);
+            let mut run = Apply::begin(&self.engine, PARTITION, self.state.clone());
             while !run.is_full()
                 && let Some(command) = rest.next()
             {
@@ -76,14 +75,14 @@ impl Partition {
                 let entry = Committed { index: next, term: Term(6), content };
                 replies.push(run.entry(entry).expect("memory does not fail"));
             }
-            run.finish(&mut batch).expect("the store does not fail");
+            self.state = run.finish(&mut batch).expect("the store does not fail");
             self.engine.write(batch).expect("memory does not fail");
         }
         replies
     }
 
     fn pairs(&self) -> Vec<(Bytes, Bytes)> {
-        let (from, to) = group_range(GROUP);
+        let (from, to) = partition_range(PARTITION);
         let mut pairs = Vec::new();
         let visit = &mut |key: &[u8], value: &[u8]| {
             pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
@@ -99,9 +98,8 @@ impl Partition {
         let mut extents: BTreeMap<Bytes, (u64, u64)> = BTreeMap::new();
         for (engine_key, value) in self.pairs() {
             let (group, key) = EngineKey::parse(&engine_key).expect("only keys of the layout");
-            assert_eq!(group, GROUP);
+            assert_eq!(group, PARTITION);
             match key {
-                EngineKey::Cluster => panic!("a partition holds no cluster"),
                 EngineKey::FieldExpiry(..) => panic!("no field has an expiry"),
                 EngineKey::Intent(_) => panic!("no transaction has prepared"),
                 EngineKey::Data(user) => {
@@ -118,7 +116,9 @@ impl Partition {
                     let without_value = Record::parse(&value).expect("only outlines of the layout");
                     hashes.insert(Bytes::copy_from_slice(user), without_value);
                 }
-                EngineKey::Meta => assert_eq!(GroupState::decode(value).as_ref(), Ok(&self.state)),
+                EngineKey::Meta => {
+                    assert_eq!(PartitionState::decode(value).as_ref(), Ok(&self.state))
+                }
                 EngineKey::Expiry(moment, user) => {
                     let without_value = Record::parse(&value);
                     assert!(
@@ -180,7 +180,7 @@ impl Partition {
     /// The reply to a read, after the due keys have been removed if it requires that.
     fn execute_read(&mut self, now: Timestamp, read: &Read) -> Reply {
         let answer = |it: &Partition| {
-            let outcome = read_partition(&it.engine, GROUP, &it.state, now, read);
+            let outcome = read_partition(&it.engine, PARTITION, &it.state, now, read);
             outcome.expect("memory does not fail")
         };
         if let ReadOutcome::Reply(reply) = answer(self) {
@@ -192,7 +192,8 @@ impl Partition {
         let entry = Committed { index, term: Term(6), content: command };
         let mut batch = WriteBatch::default();
         let (state, engine) = (&mut self.state, &self.engine);
-        apply_partition(engine, GROUP, state, [entry], &mut batch).expect("memory does not fail");
+        apply_partition(engine, PARTITION, state, [entry], &mut batch)
+            .expect("memory does not fail");
         self.engine.write(batch).expect("memory does not fail");
         match answer(self) {
             ReadOutcome::Reply(reply) => reply,

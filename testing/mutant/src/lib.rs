@@ -91,6 +91,30 @@ pub enum Bug {
     NotifyBeforeCommit,
     /// The log keeps the writes of a transaction that the leader has undone, so followers compute another result.
     LogUndoneWrites,
+    /// A transaction in one entry is not counted in its partitions, so a read of several of them sees half of it.
+    HideLinkedSections,
+    /// A late freeze of a hand-over that is over takes effect.
+    FreezeAgain,
+    /// The confirmation of an earlier hand-over counts for a later one.
+    ConfuseHandovers,
+    /// A target takes partitions over without the confirmations of the other nodes.
+    TakeOverUnconfirmed,
+    /// A node confirms a freeze before its log knows durably that the freeze is committed.
+    ConfirmBeforeSync,
+    /// A source serves its partitions again after a deadline, whatever the target has decided.
+    ThawOnDeadline,
+    /// A replica answers reads of partitions that it has frozen.
+    ReadFrozenPartitions,
+    /// A snapshot is installed over partitions that another replica of the node has.
+    InstallOverOtherGroup,
+    /// A replica is removed before the engine has made its hand-overs durable.
+    RemoveBeforeFlush,
+    /// Partitions are deleted although a replica of the node is about to take them over.
+    DeleteAwaitedPartitions,
+    /// A follower answers a linearizable read although it is not as far as its leader.
+    ReadAtAnyPosition,
+    /// A read on a follower uses the answer to a question that was asked before the read began.
+    ShareEarlierQuestion,
 }
 
 #[cfg(feature = "deliberate")]

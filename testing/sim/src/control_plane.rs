@@ -40,6 +40,7 @@ pub struct ControlPlane(Rc<RefCell<State>>);
 #[derive(Default)]
 struct State {
     desired_members: BTreeSet<MachineId>,
+    regroups: bool,
     disks: Vec<DiskStatus>,
     starts: Vec<StartRequest>,
     marks: Vec<(MachineId, FeatureLevel)>,
@@ -57,6 +58,16 @@ impl ControlPlane {
     /// Sets the machines whose nodes should be members of the cluster.
     pub fn set_desired_members(&self, machines: BTreeSet<MachineId>) {
         self.0.borrow_mut().desired_members = machines;
+    }
+
+    /// Whether the operator keeps changing the number of raft groups.
+    pub(crate) fn regroups(&self) -> bool {
+        self.0.borrow().regroups
+    }
+
+    /// Begins or ends that.
+    pub(crate) fn set_regroups(&self, regroups: bool) {
+        self.0.borrow_mut().regroups = regroups;
     }
 
     /// The disks of all machines.

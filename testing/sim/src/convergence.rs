@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flin_data::keys::{GroupState, Space, group_range, space_range};
-use flin_groups::membership::rebalance::reported_sizes;
-use flin_meta::{ClusterState, MemberState, plan_moves};
-use flin_storage::engine::Reader;
+use flin_data::keys::{
+    GroupState, PartitionState, PartitionVersion, Space, group_range, partition_range, space_range,
+};
+use flin_groups::membership::rebalance::balancer_input;
+use flin_meta::{BalancerInput, ClusterState, MemberState, plan_moves};
+use flin_storage::engine::{KeyRange, Reader};
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{GroupId, LogIndex, NodeId};
+use flin_storage::ids::{GroupId, LogIndex, NodeId, PartitionId};
 use flin_storage::membership::Configuration;
 
 use crate::ids::MachineId;
@@ -39,24 +41,68 @@ impl Simulator {
         let leader =
             self.leader_of(GroupId::META).and_then(|machine_id| self.machines.get(&machine_id));
         let process = leader.and_then(|machine| machine.process.as_ref())?;
-        let plan = plan_moves(&state, &reported_sizes(&process.cluster_view, &state));
+        let plan = plan_moves(
+            &state,
+            &BalancerInput {
+                down: BTreeSet::new(),
+                ..balancer_input(&process.cluster_view, &state, 0)
+            },
+        );
         if !plan.moves.is_empty() {
             return Some(format!("{} replicas have to be moved", plan.moves.len()));
         }
-        state.groups().find_map(|group| self.replica_mismatch(group, &state))
+        if plan.handovers_left > 0 {
+            let views = state
+                .handovers
+                .values()
+                .flat_map(|it| [it.source, it.target])
+                .map(|it| self.replica_views(it));
+            return Some(format!(
+                "{} hand-overs are left: {:?}\n{}",
+                plan.handovers_left,
+                state.handovers,
+                Vec::from_iter(views).join("\n")
+            ));
+        }
+        state
+            .groups()
+            .find_map(|group| self.replica_mismatch(group, &state))
+            .or_else(|| self.garbage(&state))
+    }
+
+    /// A replica of a dissolved group, or the rows of a partition on a node that does not hold it.
+    fn garbage(&self, state: &ClusterState) -> Option<String> {
+        self.machines.values().filter_map(|machine| machine.process.as_ref()).find_map(|process| {
+            let dissolved =
+                process.stepper.replicas().find(|(group, ..)| state.is_dissolved(*group));
+            let ownership = process.stepper.ownership();
+            let is_left = |partition: &PartitionId| {
+                !ownership.values().any(|it| it.lists(*partition))
+                    && matches!(PartitionState::load(&*process.engine, *partition), Ok(Some(_)))
+            };
+            let left =
+                self.partitions().find(is_left).map(|partition| format!("partition {partition}"));
+            let left = left.or(dissolved.map(|(group, ..)| format!("group {group}")))?;
+            Some(format!("node {} still has {left}", process.node))
+        })
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (0..self.genesis.partitions).map(PartitionId)
     }
 
     /// What transactions have left in some replica: locks, intents or, if these count, `outcomes`.
     pub(crate) fn transaction_leftover(&self, outcomes: bool) -> Option<String> {
         let mut processes = self.machines.values().filter_map(|machine| machine.process.as_ref());
         processes.find_map(|process| {
-            process.stepper.replicas().find_map(|(group, ..)| {
-                let table = GroupState::load(&*process.engine, group).ok()??.transactions;
+            self.partitions().find_map(|partition| {
+                let table = PartitionState::load(&*process.engine, partition).ok()??.transactions;
                 let is_left = table.has_locks()
                     || (outcomes && !table.entries.is_empty())
-                    || has_intents(&*process.engine, group);
-                is_left
-                    .then(|| format!("group {group} still has transactions or intents: {table:?}"))
+                    || has_intents(&*process.engine, partition);
+                is_left.then(|| {
+                    format!("partition {partition} still has transactions or intents: {table:?}")
+                })
             })
         })
     }
@@ -74,9 +120,9 @@ impl Simulator {
             );
             let reported = process.cluster_view.leadership(group);
             Some(format!(
-                "  machine {} node {} replica {replica} term {term} leads {leads}: {known}; {reported:?}; {}",
+                "  machine {} node {} replica {replica} term {term} leads {leads}: {known}; {reported:?}; {:?}; {}",
                 machine_id.0,
-                process.node,
+                process.node, process.stepper.ownership().get(&group),
                 process.stepper.describe(group)
             ))
         });
@@ -132,28 +178,48 @@ impl Simulator {
                     machine_id.0
                 ));
             }
-            let state = GroupState::load(&*process.engine, group).ok().flatten()?;
-            applied.insert(state.applied);
+            let stored = GroupState::load(&*process.engine, group).ok().flatten()?;
+            if stored.ownership.partitions != *state.partitions_of(group)
+                || stored.ownership.frozen.is_some()
+            {
+                return Some(format!(
+                    "group {group} has {:?} on machine {}",
+                    stored.ownership, machine_id.0
+                ));
+            }
+            applied.insert(stored.applied);
         }
         (applied.len() > 1)
             .then(|| format!("the replicas of group {group} have applied up to {applied:?}"))
     }
 
-    /// Checks that replicas of a group at the same index hold the same state. This must hold at any time.
+    /// Checks that replicas of a group or a partition at the same index hold the same state. This must hold at any time.
     pub(crate) fn compare_replicas(&mut self) {
         let mut states = BTreeMap::<(GroupId, LogIndex), (MachineId, u32)>::new();
+        let mut partitions = BTreeMap::<(PartitionId, PartitionVersion), (MachineId, u32)>::new();
         let mut violations = Vec::new();
         for (machine_id, machine) in &self.machines {
             let Some(process) = &machine.process else { continue };
             if machine.feature_level == FeatureLevel::FIRST {
                 drop_new_fields(&*process.engine);
             }
+            for partition in self.partitions() {
+                let Ok(Some(state)) = PartitionState::load(&*process.engine, partition) else {
+                    continue;
+                };
+                let hash = fingerprint(&*process.engine, partition_range(partition));
+                let first =
+                    *partitions.entry((partition, state.version())).or_insert((*machine_id, hash));
+                if first.1 != hash {
+                    violations.push(format!("partition {partition} at index {}: the states on machines {} and {} differ", state.applied, first.0.0, machine_id.0));
+                }
+            }
             for (group, ..) in process.stepper.replicas() {
                 let Ok(Some(state)) = GroupState::load(&*process.engine, group) else { continue };
                 if state.applied == LogIndex(0) {
                     continue;
                 }
-                let hash = fingerprint(&*process.engine, group);
+                let hash = fingerprint(&*process.engine, group_range(group));
                 let first = *states.entry((group, state.applied)).or_insert((*machine_id, hash));
                 if first.1 != hash {
                     violations.push(format!(
@@ -167,8 +233,8 @@ impl Simulator {
     }
 }
 
-fn has_intents(engine: &dyn Reader, group: GroupId) -> bool {
-    let ((from, to), mut found) = (space_range(group, Space::Intent), false);
+fn has_intents(engine: &dyn Reader, partition: PartitionId) -> bool {
+    let ((from, to), mut found) = (space_range(partition, Space::Intent), false);
     let read = engine.scan(&from, &to, &mut |_, _| {
         found = true;
         std::ops::ControlFlow::Break(())
@@ -177,9 +243,8 @@ fn has_intents(engine: &dyn Reader, group: GroupId) -> bool {
     found
 }
 
-/// A hash of the whole state of a group in an engine.
-fn fingerprint(engine: &dyn Reader, group: GroupId) -> u32 {
-    let (from, to) = group_range(group);
+/// A hash of the rows of a range.
+fn fingerprint(engine: &dyn Reader, (from, to): KeyRange) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     let read = engine.scan(&from, &to, &mut |key, value| {
         hasher.update(&(key.len() as u64).to_le_bytes());

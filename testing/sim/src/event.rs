@@ -30,6 +30,8 @@ pub(crate) enum Event {
     /// The planned fault with this index is injected. The second number is how long it has waited for a target, in
     /// microseconds.
     InjectFault(usize, u64),
+    /// A fault hits a machine that has just applied a step of a hand-over.
+    DisturbHandover(MachineId),
     /// An effect of a fault ends.
     EndFault(FaultEnd),
 }
@@ -49,6 +51,7 @@ impl Event {
             Event::Restart(machine) => (8, *machine),
             Event::InjectFault(index, _) => (9 + ((*index as u64) << 8), MachineId(0)),
             Event::EndFault(_) => (10, MachineId(0)),
+            Event::DisturbHandover(machine) => (11, *machine),
         };
         (kind << 8) | u64::from(machine.0)
     }
@@ -64,7 +67,10 @@ impl Event {
             | Event::Disconnect(process, _)
             | Event::StartSnapshot(process, ..)
             | Event::SnapshotTimeout(process, _) => Some(process.machine),
-            Event::Restart(_) | Event::InjectFault(..) | Event::EndFault(_) => None,
+            Event::Restart(_)
+            | Event::InjectFault(..)
+            | Event::DisturbHandover(_)
+            | Event::EndFault(_) => None,
         }
     }
 }

@@ -1,11 +1,13 @@
 //! Invariants over all nodes, checked after every event.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use flin_data::envelope::Envelope;
+use flin_data::handover::{Outcome, Ownership};
 use flin_replica::Message;
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
-use flin_storage::log::Entry;
+use flin_storage::ids::{GroupId, HandoverId, LogIndex, PartitionId, ReplicaId, Term};
+use flin_storage::log::{Entry, EntryKind};
 
 use crate::ids::MachineId;
 use crate::network::{Packet, Payload};
@@ -18,6 +20,12 @@ pub struct Invariants {
     committed: BTreeMap<(GroupId, LogIndex), (Term, u32)>,
     /// The disk of each replica: a replica never exists on two disks.
     replica_disks: BTreeMap<(GroupId, ReplicaId), u64>,
+    /// The entry that has each section of a partition.
+    sections: BTreeMap<(PartitionId, LogIndex), (GroupId, LogIndex)>,
+    /// Whether the target of each hand-over has taken the partitions.
+    outcomes: BTreeMap<HandoverId, bool>,
+    /// What the replicas of each machine owned when they were last checked.
+    ownership: BTreeMap<MachineId, BTreeMap<GroupId, Ownership>>,
     violations: Vec<String>,
     /// The totals of the run.
     pub counts: Counts,
@@ -30,6 +38,10 @@ pub struct Counts {
     pub elections: u64,
     /// Committed entries, each counted once.
     pub entries: u64,
+    /// Hand-overs whose target has taken the partitions.
+    pub handovers: u64,
+    /// Hand-overs that were called off.
+    pub handovers_called_off: u64,
     /// Installed snapshots.
     pub snapshots: u64,
     /// Interrupted snapshot transfers.
@@ -60,6 +72,8 @@ impl Counts {
         [
             ("elections", self.elections),
             ("entries", self.entries),
+            ("hand-overs", self.handovers),
+            ("hand-overs called off", self.handovers_called_off),
             ("snapshots", self.snapshots),
             ("snapshots interrupted", self.snapshots_interrupted),
             ("snapshots refused", self.snapshots_refused),
@@ -79,6 +93,8 @@ impl Counts {
     pub fn add(&mut self, other: &Counts) {
         self.elections += other.elections;
         self.entries += other.entries;
+        self.handovers += other.handovers;
+        self.handovers_called_off += other.handovers_called_off;
         self.snapshots += other.snapshots;
         self.snapshots_interrupted += other.snapshots_interrupted;
         self.snapshots_refused += other.snapshots_refused;
@@ -179,8 +195,60 @@ impl Invariants {
         }
     }
 
+    /// Checks that each partition has one owner: on this machine, and by the outcomes that all replicas have seen.
+    /// Returns whether a replica of the machine has applied a step since the last call.
+    pub(crate) fn check_ownership(
+        &mut self,
+        machine_id: MachineId,
+        groups: BTreeMap<GroupId, Ownership>,
+    ) -> bool {
+        let before = self.ownership.entry(machine_id).or_default();
+        if *before == groups {
+            return false;
+        }
+        let has_stepped =
+            groups.iter().any(|(group, now)| before.get(group).is_some_and(|it| it != now));
+        before.clone_from(&groups);
+        let mut served = BTreeSet::new();
+        if let Some(twice) =
+            groups.values().flat_map(|it| &it.partitions).find(|it| !served.insert(**it))
+        {
+            self.report_violation(format!(
+                "two groups serve partition {twice} on machine {}",
+                machine_id.0
+            ));
+        }
+        let outcomes = groups.values().flat_map(|it| [it.resolved, it.decided]);
+        for Outcome { id, is_taken } in outcomes.filter(|outcome| outcome.id.0 > 0) {
+            match self.outcomes.insert(id, is_taken) {
+                None if is_taken => self.counts.handovers += 1,
+                None => self.counts.handovers_called_off += 1,
+                Some(known) if known == is_taken => {}
+                Some(_) => {
+                    self.report_violation(format!("hand-over {id} is both taken and called off"))
+                }
+            }
+        }
+        has_stepped
+    }
+
+    /// Checks that one entry of one group has each section of a partition.
+    fn check_sections(&mut self, group: GroupId, entry: &Entry) {
+        let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return };
+        for section in envelope.sections {
+            let (partition, index) = (section.partition, section.index);
+            if let Some((other, _)) = self.sections.insert((partition, index), (group, entry.index))
+            {
+                self.report_violation(format!("groups {other} and {group} have both written section {index} of partition {partition}"));
+            }
+        }
+    }
+
     /// Checks that all replicas commit the same entry at an index.
     pub fn check_committed(&mut self, (group, entry): (GroupId, Entry)) {
+        if entry.kind == EntryKind::Command && !self.committed.contains_key(&(group, entry.index)) {
+            self.check_sections(group, &entry);
+        }
         let found = (entry.term, crc32fast::hash(&entry.data));
         let known = self.committed.entry((group, entry.index)).or_insert_with(|| {
             self.counts.entries += 1;

@@ -19,6 +19,7 @@ use flin_groups::{
     Build, CatchUpWindow, Dependencies, Fatal, Groups, HostError, Mailbox, RaftStore, Stepper,
     Timing,
 };
+use flin_meta::Birth;
 use flin_meta::{ClusterState, Genesis};
 use flin_proto::peer::{LeaderReport, SnapshotFrame};
 use flin_replica::Message;
@@ -323,7 +324,11 @@ fn create_meta_replica(
         create_replicas(
             engine,
             log,
-            &[NewReplica { group, replica, configuration: Some(configuration) }],
+            &[NewReplica {
+                group,
+                replica,
+                birth: Some(Birth { configuration, partitions: Default::default() }),
+            }],
         )?;
     }
     Ok(())

@@ -28,6 +28,9 @@ const SLOW_US: u64 = 2_000_000;
 const STORM_STEP_US: u64 = 250_000;
 /// How long a damaged disk stays in place if its node does not refuse it.
 const DAMAGED_DISK_US: u64 = 4_000_000;
+/// How many steps of hand-overs are followed by a fault, and within what time.
+const HANDOVER_FAULT_PERCENT: u64 = 8;
+const HANDOVER_FAULT_US: u64 = 10_000;
 
 impl Simulator {
     /// Schedules the faults of the plan, relative to the current time.
@@ -57,6 +60,34 @@ impl Simulator {
             for role in roles {
                 *self.coverage.entry((fault.kind(), role)).or_default() += 1;
             }
+        }
+    }
+
+    /// A hand-over is over in milliseconds, so planned faults seldom meet one. Some of its steps get a fault of their own.
+    pub(crate) fn plan_handover_fault(&mut self, machine_id: MachineId) {
+        if self.control_plane.regroups() && self.prng.percent(HANDOVER_FAULT_PERCENT) {
+            let after_us = self.prng.below(HANDOVER_FAULT_US);
+            self.schedule(after_us, Event::DisturbHandover(machine_id));
+        }
+    }
+
+    /// Injects such a fault.
+    pub(crate) fn disturb_handover(&mut self, machine_id: MachineId) {
+        let ms = u16::try_from(self.prng.range(50, 3_000)).unwrap_or(50);
+        let faults = [
+            Fault::PowerLoss,
+            Fault::PowerLoss,
+            Fault::Pause(ms),
+            Fault::Isolate(ms),
+            Fault::BlockInbound(ms),
+            Fault::TransferStorm(ms),
+        ];
+        let fault = *self.prng.pick(&faults).unwrap_or(&Fault::PowerLoss);
+        if !self.healed
+            && self.process_on(machine_id).is_some()
+            && self.start_fault(fault, machine_id, 0)
+        {
+            self.log(format!("machine {} (in a hand-over): {fault:?}", machine_id.0));
         }
     }
 

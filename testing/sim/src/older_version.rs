@@ -3,8 +3,8 @@
 //! Their processes run the current code. What an earlier version would do differently is checked or done here.
 
 use bytes::Bytes;
-use flin_data::envelope::{Envelope, LoggedCommand};
-use flin_data::operation::Write;
+use flin_data::command::Command;
+use flin_data::envelope::Envelope;
 use flin_meta::{Change, ClusterState};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
 use flin_storage::feature_level::FeatureLevel;
@@ -15,14 +15,13 @@ use flin_storage::log::{Entry, EntryKind};
 pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
     let level = match entry.kind {
         EntryKind::Command if entry.data.is_empty() => None,
-        EntryKind::Command => match group.partition() {
-            None => Change::decode(&entry.data).ok().map(|change| change.feature_level()),
-            Some(partition) => {
-                let logged = LoggedCommand::decode(entry.data.clone(), partition).ok().flatten();
-                let writes = logged.iter().flat_map(|logged| &logged.command.writes);
-                writes.map(Write::feature_level).chain([Envelope::level_of(&entry.data)]).max()
-            }
-        },
+        EntryKind::Command if group == GroupId::META => {
+            Change::decode(&entry.data).ok().map(|change| change.feature_level())
+        }
+        EntryKind::Command => {
+            let writes = Command::decode(entry.data.clone()).into_iter().flat_map(|it| it.writes);
+            writes.map(|write| write.feature_level()).chain([Envelope::level_of(&entry.data)]).max()
+        }
         EntryKind::Configuration => None,
     };
     level.unwrap_or(FeatureLevel::FIRST)

@@ -20,6 +20,9 @@ use crate::runtime::{Owner, Spawner, Time};
 /// The pause between two reconciliations.
 const RECONCILE_US: u64 = 300_000;
 
+/// How many reconciliations change the number of raft groups, in a run that does so.
+const REGROUP_PERCENT: u64 = 30;
+
 /// The operator of one cluster.
 pub struct Operator {
     /// The cluster.
@@ -47,6 +50,10 @@ impl Operator {
             };
             let Some(state) = endpoint.router.topology().cluster.clone() else { continue };
             if !state.formed {
+                // Some clusters begin with the groups that they need, and the others merge those of their partitions.
+                if self.cluster_id.0.is_multiple_of(2) {
+                    self.finalize_upgrade(machine_id, &endpoint, &state).await;
+                }
                 let change = Change::ConfirmFormed { cluster_id: self.cluster_id };
                 self.request(machine_id, &endpoint, change).await;
                 continue;
@@ -55,6 +62,22 @@ impl Operator {
                 self.finalize_upgrade(machine_id, &endpoint, &state).await;
             }
             self.reconcile_members(machine_id, &endpoint, &state).await;
+            if self.control_plane.regroups()
+                && state.allows(FeatureLevel::THIRD)
+                && self.prng.percent(REGROUP_PERCENT)
+            {
+                let count = self
+                    .prng
+                    .pick(&[
+                        None,
+                        Some(1),
+                        Some(state.partitions.div_ceil(2)),
+                        Some(state.partitions),
+                    ])
+                    .copied()
+                    .flatten();
+                self.request(machine_id, &endpoint, Change::SetRaftGroups { count }).await;
+            }
         }
     }
 

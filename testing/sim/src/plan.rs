@@ -45,6 +45,8 @@ pub struct Plan {
     pub stalls_coordinators: bool,
     /// Whether flushes race with transactions, unless versions are mixed.
     pub flushes: bool,
+    /// Whether the number of raft groups is changed again and again while there are faults.
+    pub regroups: bool,
     /// The faults, ordered by time.
     pub faults: Vec<PlannedFault>,
 }
@@ -101,6 +103,7 @@ impl Plan {
             mixes_versions: Prng::new(!seed).percent(50),
             stalls_coordinators: seed.is_multiple_of(8),
             flushes: seed % 5 == 1,
+            regroups: !seed.is_multiple_of(3),
             faults: Vec::new(),
         };
         let mut at_us = 500_000;

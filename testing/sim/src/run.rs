@@ -238,12 +238,14 @@ impl<'a> Run<'a> {
             spawner.spawn(Owner::External, self.flush_client().run());
         }
         self.simulator.schedule_faults(&self.plan.faults);
+        self.simulator.control_plane.set_regroups(self.plan.regroups);
         let (history, operations) = (self.key_history.clone(), self.plan.operations);
         let faults_end_us = self.simulator.time.now_us() + self.plan.last_fault_us();
         let end_us = faults_end_us + WORKLOAD_US;
         self.simulator.run_until(end_us, |simulator| {
             history.ended() >= operations && simulator.time.now_us() > faults_end_us
         });
+        self.simulator.control_plane.set_regroups(false);
         // Clients finish their last operation, since it may take effect and has to be recorded.
         let activity = self.activity.clone();
         activity.stop();

@@ -203,6 +203,7 @@ impl Simulator {
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let (disk_id, known) = (machine.disk_id, machine.feature_level);
         let Some(process) = &mut machine.process else { return };
+        let has_stepped = self.invariants.check_ownership(machine_id, process.stepper.ownership());
         let committed = process.stepper.take_committed();
         let replicas: Vec<_> = process.stepper.replicas().collect();
         for (group, replica, term, leads) in replicas {
@@ -216,6 +217,9 @@ impl Simulator {
                 self.invariants.check_readable(machine_id, known, group, &entry);
             }
             self.invariants.check_committed((group, entry));
+        }
+        if has_stepped {
+            self.plan_handover_fault(machine_id);
         }
     }
 }

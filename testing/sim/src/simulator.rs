@@ -203,6 +203,7 @@ impl Simulator {
             Event::SnapshotTimeout(process, transfer) => self.abort_transfer(process, transfer),
             Event::Restart(machine) => self.restart(machine),
             Event::InjectFault(index, waited_us) => self.inject_fault(index, waited_us),
+            Event::DisturbHandover(machine_id) => self.disturb_handover(machine_id),
             Event::EndFault(end) => self.end_fault(end),
         }
     }
@@ -236,9 +237,9 @@ impl Simulator {
 
     /// Whether the cluster has formed and every group has a leader.
     pub(crate) fn is_serving(&self) -> bool {
-        let groups = self.genesis.partitions;
-        self.newest_state().is_some_and(|state| state.formed)
-            && (0..=groups).all(|group| self.leader_of(GroupId(group)).is_some())
+        self.newest_state().is_some_and(|state| {
+            state.formed && state.groups().all(|group| self.leader_of(group).is_some())
+        })
     }
 
     /// The newest meta state that any node knows.

@@ -1,6 +1,8 @@
 //! Snapshot transfers between machines, frame by frame.
 
-use flin_groups::snapshot::{StageError, Staging, StagingProgress, read_frames, read_head};
+use flin_groups::snapshot::{
+    SnapshotContent, StageError, Staging, StagingProgress, read_frames, read_head,
+};
 use flin_groups::{Fatal, Input};
 use flin_proto::peer::SnapshotFrame;
 use flin_proto::peer::snapshot_frame::Frame;
@@ -79,8 +81,8 @@ impl Simulator {
         let Some(process) = self.running_process(machine_id) else { return };
         let (node, id) = (process.node, process.id);
         let payload = match staged {
-            Ok(true) => return self.install_snapshot(machine_id, group),
-            Ok(false) => Payload::FrameAck { transfer },
+            Ok(Some(content)) => return self.install_snapshot(machine_id, group, content),
+            Ok(None) => Payload::FrameAck { transfer },
             Err(error) => {
                 process.incoming_snapshots.retain(|_, incoming| incoming.transfer != transfer);
                 if let StageError::Engine(error) = error {
@@ -93,7 +95,7 @@ impl Simulator {
         self.send(id, Packet { from: node, to: from, payload }, self.time.now_us());
     }
 
-    /// Stages a frame; returns whether the snapshot is complete.
+    /// Stages a frame; returns the content of the snapshot once it is complete.
     fn stage_frame(
         &mut self,
         machine_id: MachineId,
@@ -101,7 +103,7 @@ impl Simulator {
         transfer: u64,
         group: GroupId,
         frame: SnapshotFrame,
-    ) -> Result<bool, StageError> {
+    ) -> Result<Option<SnapshotContent>, StageError> {
         let machine = self.machines.get_mut(&machine_id).expect("the machine received a frame");
         let process = machine.process.as_mut().expect("the process received a frame");
         if matches!(frame.frame, Some(Frame::Head(_))) {
@@ -115,7 +117,7 @@ impl Simulator {
             let staging = Some(Staging::begin(&*process.engine, group)?);
             let incoming = IncomingSnapshot { from, transfer, message, staging };
             process.incoming_snapshots.insert(group, incoming);
-            return Ok(false);
+            return Ok(None);
         }
         let incoming = process.incoming_snapshots.get_mut(&group);
         let incoming = incoming.filter(|incoming| incoming.transfer == transfer);
@@ -124,21 +126,26 @@ impl Simulator {
         match staging.take(frame.frame.ok_or(StageError::Malformed)?)? {
             StagingProgress::More(more) => {
                 incoming.staging = Some(more);
-                Ok(false)
+                Ok(None)
             }
-            StagingProgress::Complete => Ok(true),
+            StagingProgress::Complete(content) => Ok(Some(content)),
         }
     }
 
     /// Gives the message of a complete snapshot to raft, and tells the sender once raft has decided.
-    fn install_snapshot(&mut self, machine_id: MachineId, group: GroupId) {
+    fn install_snapshot(
+        &mut self,
+        machine_id: MachineId,
+        group: GroupId,
+        content: SnapshotContent,
+    ) {
         let spawner = self.spawner();
         let Some(process) = self.running_process(machine_id) else { return };
         let Some(incoming) = process.incoming_snapshots.get_mut(&group) else { return };
         let Some(message) = incoming.message.take() else { return };
         let (from, transfer, node) = (incoming.from, incoming.transfer, process.node);
         let (done, decided) = oneshot::channel();
-        process.groups.tell(Input::Staged { message, done });
+        process.groups.tell(Input::Staged { message, content, done });
         let outgoing = process.outgoing.clone();
         spawner.spawn(Owner::Process(machine_id), async move {
             let delivered = decided.await.is_ok();

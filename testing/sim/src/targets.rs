@@ -20,7 +20,9 @@ impl Simulator {
     ) -> Option<(MachineId, Role)> {
         let mut candidates: Vec<MachineId> = match role {
             Role::MetaLeader => self.leader_of(GroupId::META).into_iter().collect(),
-            Role::Leader => self.partitions().filter_map(|group| self.leader_of(group)).collect(),
+            Role::Leader => {
+                self.data_groups().into_iter().filter_map(|group| self.leader_of(group)).collect()
+            }
             Role::Follower => self.followers(),
             Role::Learner => self.learners(),
         };
@@ -43,8 +45,8 @@ impl Simulator {
         Role::ALL.into_iter().filter(|role| self.target(*role, 0, false).is_some()).collect()
     }
 
-    fn partitions(&self) -> impl Iterator<Item = GroupId> + use<> {
-        (1..=self.genesis.partitions).map(GroupId)
+    fn data_groups(&self) -> Vec<GroupId> {
+        self.newest_state().map(|state| state.data_groups().collect()).unwrap_or_default()
     }
 
     fn followers(&self) -> Vec<MachineId> {

@@ -56,8 +56,9 @@ impl Command {
 
     /// Whether it only reads.
     pub(crate) fn is_read_only(&self) -> bool {
-        use cluster::Task::{Members, Partitions, Status};
+        use cluster::Task::{Members, Partitions, RaftGroups, Status};
         match self {
+            Command::Cluster(RaftGroups(options)) => options.count().is_none(),
             Command::Cluster(task) => matches!(task, Status | Members | Partitions),
             Command::Kv(task) => matches!(task, kv::Task::Get { .. } | kv::Task::Scan(_)),
             Command::Queue(task) => {

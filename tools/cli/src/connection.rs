@@ -12,7 +12,7 @@ use flin_proto::admin::catalog_client::CatalogClient;
 use flin_proto::admin::{
     Backlog, Cluster, ConfigureRequest, FinalizeUpgradeRequest, FinalizeUpgradeResponse,
     GetBacklogRequest, GetClusterRequest, ListPartitionsRequest, Partition, RecoverRequest,
-    RecoverResponse, SetDrainingRequest,
+    RecoverResponse, SetDrainingRequest, SetRaftGroupsRequest,
 };
 use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::queues_client::QueuesClient;
@@ -188,6 +188,14 @@ impl Connection {
     /// Changes how replicas are moved.
     pub(crate) async fn configure(&self, request: ConfigureRequest) -> Result<(), Failure> {
         self.answer(self.admin().configure(request).await).map(drop)
+    }
+
+    /// Fixes the number of Raft groups, or lets it follow the nodes.
+    pub(crate) async fn set_raft_groups(
+        &self,
+        request: SetRaftGroupsRequest,
+    ) -> Result<(), Failure> {
+        self.answer(self.admin().set_raft_groups(request).await).map(drop)
     }
 
     /// Does the next step of a recovery, or only returns what is left.

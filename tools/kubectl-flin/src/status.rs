@@ -15,6 +15,7 @@ pub(crate) fn tree(cluster: &Cluster) -> String {
     let mut branches: Vec<(&str, Vec<Row>)> = vec![
         ("conditions", items(object, "/status/conditions").iter().map(condition).collect()),
         ("nodes", items(object, "/status/members").iter().map(|it| node(it, &pods)).collect()),
+        ("hints", hints(object)),
     ];
     for resource in DEPENDENTS {
         let rows = match cluster.dependents(resource) {
@@ -35,11 +36,18 @@ fn summary(cluster: &Value) -> String {
         text(cluster, "/status/phase"),
         labeled(cluster, "/status/ready", "ready"),
         labeled(cluster, "/status/partitions/total", "partitions"),
+        labeled(cluster, "/status/raftGroups/count", "Raft groups"),
         labeled(cluster, "/status/version", "version"),
     ];
     parts.extend(is_stale.then(|| "no operator has seen the current spec yet".to_owned()));
     parts.retain(|part| !part.is_empty());
     parts.join(", ")
+}
+
+/// Splits, merges and too few Raft groups are in the condition Rebalancing.
+fn hints(cluster: &Value) -> Vec<Row> {
+    let hint = text(cluster, "/status/raftGroups/hint");
+    if hint.is_empty() { Vec::new() } else { vec![vec![hint]] }
 }
 
 fn condition(condition: &Value) -> Row {

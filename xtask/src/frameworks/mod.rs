@@ -26,7 +26,7 @@ pub(crate) enum Setup {
     Redis,
     /// Three nodes of Flin
     Flin,
-    /// Three nodes of Flin, of which one is killed during the work
+    /// Three nodes of Flin, of which the leader is killed during the work
     Failover,
 }
 
@@ -60,7 +60,10 @@ pub(crate) fn run(
 ) -> Result<Tests> {
     let data = workspace.cache.join("frameworks/data").join(setup.name());
     std::fs::remove_dir_all(&data).ok();
-    let server = Server::start(workspace, setup.kind(), options, &data)?;
+    let mut server = Server::start(workspace, setup.kind(), options, &data)?;
+    if setup == Setup::Failover {
+        server.use_followers();
+    }
     let stop_file = data.join("stop");
     let start = |framework: &&Framework| {
         // The programs must not starve the nodes, or those elect new leaders without a reason.
@@ -77,7 +80,7 @@ pub(crate) fn run(
     };
     let processes = wait_until_working(frameworks.iter().map(start).collect::<Result<_>>()?);
     if setup == Setup::Failover {
-        server.kill_last_node()?;
+        server.kill_leader()?;
     }
     std::fs::write(&stop_file, "").with_context(|| format!("write {}", stop_file.display()))?;
 

@@ -32,6 +32,7 @@ panels:
     unit: ops
     queries:
       runs: sum(rate(flin_transaction_runs_total{CLUSTER}[$__rate_interval]))
+      spanning Raft groups: sum(rate(flin_spanning_transactions_total{CLUSTER}[$__rate_interval]))
       committed: sum(rate(flin_transactions_committed_total{CLUSTER}[$__rate_interval]))
       aborted: sum(rate(flin_transactions_aborted_total{CLUSTER}[$__rate_interval]))
       unknown: sum(rate(flin_transactions_unknown_total{CLUSTER}[$__rate_interval]))

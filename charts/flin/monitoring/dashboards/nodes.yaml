@@ -17,6 +17,15 @@ panels:
     unit: short
     queries:
       "{{pod}}": flin_raft_replicas{CLUSTER}
+  - title: Raft groups
+    unit: short
+    queries:
+      groups: max(flin_raft_groups{CLUSTER})
+  - title: Splits and merges
+    unit: short
+    queries:
+      running: max(flin_handovers_running{CLUSTER})
+      "{{outcome}}": sum by (outcome) (increase(flin_handovers_total{CLUSTER}[$__rate_interval]))
   - title: Data left to move
     unit: bytes
     queries:

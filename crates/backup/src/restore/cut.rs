@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_data::transaction::{Phase, TransactionId};
 use flin_storage::ids::PartitionId;
 
@@ -40,7 +40,10 @@ pub(super) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
 }
 
 /// Which of the transactions that are prepared in `states`, those of the partitions at the cut, are committed.
-pub(super) fn committed(log: &Log<'_>, states: &[GroupState]) -> Result<BTreeSet<TransactionId>> {
+pub(super) fn committed(
+    log: &Log<'_>,
+    states: &[PartitionState],
+) -> Result<BTreeSet<TransactionId>> {
     let (mut committed, mut undecided) = (BTreeSet::new(), BTreeSet::new());
     let entries = states.iter().flat_map(|state| &state.transactions.entries);
     for (id, entry) in entries.filter(|(_, entry)| entry.phase == Phase::Prepared) {

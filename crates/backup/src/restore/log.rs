@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
 use flin_data::command::Command;
-use flin_data::envelope::{LoggedCommand, UnreadableEntry};
+use flin_data::envelope::Envelope;
 use flin_data::operation::Write;
 use flin_data::restore::RestoreWrite;
 use flin_data::transaction::{TransactionId, TransactionWrite};
@@ -46,7 +46,8 @@ impl<'a> Log<'a> {
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
         let checkpoint = objects.read_log(backup, time_ms, |partition, index, encoded| {
             scratch.put(key(Table::Commands, partition, index).into(), encoded.clone())?;
-            let Some(Command { stamp, writes }) = decode_command(partition, encoded)? else {
+            let Some((Command { stamp, writes }, link)) = decode_command(partition, encoded)?
+            else {
                 return Ok(());
             };
             if stamp.0 <= time_ms {
@@ -57,11 +58,14 @@ impl<'a> Log<'a> {
                 if let Write::Restore { write: RestoreWrite::Begin { index_offset }, .. } = write {
                     offset = offset.max(*index_offset);
                 }
-                if let Some((table, id)) = step(write) {
-                    let id = [id.started.0, id.nonce].map(u64::to_be_bytes).concat();
-                    scratch
-                        .put([key(table, partition, index), id].concat().into(), Bytes::new())?;
-                }
+            }
+            // Linked sections are cut like a transaction that prepares and commits in each of them.
+            let id = TransactionId { started: Timestamp(0), nonce: link };
+            let linked =
+                [(Table::Prepares, id), (Table::Commits, id)].into_iter().filter(|_| link != 0);
+            for (table, id) in writes.iter().filter_map(step).chain(linked) {
+                let id = [id.started.0, id.nonce].map(u64::to_be_bytes).concat();
+                scratch.put([key(table, partition, index), id].concat().into(), Bytes::new())?;
             }
             Ok(())
         })?;
@@ -85,7 +89,8 @@ impl<'a> Log<'a> {
         let [from, to] = [0, self.cut[usize::from(partition.0)] + 1]
             .map(|index| key(Table::Commands, partition, index));
         self.scratch.scan(&from, &to, |_, command| {
-            visit(decode_command(partition, Bytes::copy_from_slice(command))?, command.len())
+            let decoded = decode_command(partition, Bytes::copy_from_slice(command))?;
+            visit(decoded.map(|(command, _)| command), command.len())
         })
     }
 
@@ -111,17 +116,27 @@ impl<'a> Log<'a> {
     }
 }
 
-/// What an entry in the log of `partition` has for it, if anything. Its digest is of no use here: a restore loads only some keys.
-pub(crate) fn decode_command(partition: PartitionId, encoded: Bytes) -> Result<Option<Command>> {
-    if encoded.is_empty() {
-        return Ok(None);
+/// The command in an entry of the log of `partition` with its [link](flin_data::envelope::Section::link), unless the entry is
+/// empty. Its digest is of no use here: a restore loads only some keys.
+pub(crate) fn decode_command(
+    partition: PartitionId,
+    encoded: Bytes,
+) -> Result<Option<(Command, u64)>> {
+    let newer = |error| Error::Refused(format!("the log needs a newer version of Flin: {error}"));
+    if !Envelope::is_envelope(&encoded) {
+        return (!encoded.is_empty())
+            .then(|| Ok((Command::decode(encoded).map_err(newer)?, 0)))
+            .transpose();
     }
-    match LoggedCommand::decode(encoded, partition) {
-        Ok(logged) => Ok(logged.map(|logged| logged.command)),
-        Err(UnreadableEntry::Malformed(error)) => {
-            Err(Error::Refused(format!("the log needs a newer version of Flin: {error}")))
+    let Envelope { stamp, sections, .. } = Envelope::decode(encoded).map_err(newer)?;
+    match &sections[..] {
+        [own] if own.partition == partition => {
+            Ok(Some((Command { stamp, writes: own.writes().map_err(newer)? }, own.link)))
         }
-        Err(error) => Err(Error::damaged(format!("an entry of partition {partition}"), error)),
+        _ => Err(Error::damaged(
+            format!("an entry of partition {partition}"),
+            "it has the section of another one",
+        )),
     }
 }
 
@@ -137,7 +152,7 @@ fn step(write: &Write) -> Option<(Table, TransactionId)> {
     }
 }
 
-/// No key of a group begins with 0xFF.
+/// No key of a partition begins with 0xFF.
 fn key(table: Table, partition: PartitionId, index: u64) -> Vec<u8> {
     [&[0xFF, table as u8][..], &partition.0.to_be_bytes(), &index.to_be_bytes()].concat()
 }

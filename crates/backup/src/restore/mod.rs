@@ -17,7 +17,7 @@ mod users;
 
 use std::path::Path;
 
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_data::transaction::Phase;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -101,7 +101,7 @@ impl Repository {
 
 /// A partition with prepared transactions waits in the scratch engine until all others have been replayed.
 fn send_partitions(replay: &Replay<'_>, snapshots: &[Snapshot]) -> Result<()> {
-    let waits = |state: &GroupState| {
+    let waits = |state: &PartitionState| {
         state.transactions.entries.values().any(|entry| entry.phase == Phase::Prepared)
     };
     let states = parallel::map(snapshots, |snapshot| {
@@ -113,7 +113,7 @@ fn send_partitions(replay: &Replay<'_>, snapshots: &[Snapshot]) -> Result<()> {
     })?;
     let committed = cut::committed(replay.log, &states)?;
     let waiting: Vec<_> = snapshots.iter().zip(&states).filter(|(_, state)| waits(state)).collect();
-    let finish = |(snapshot, state): &(&Snapshot, &GroupState)| {
+    let finish = |(snapshot, state): &(&Snapshot, &PartitionState)| {
         replay.commit(snapshot.partition, (*state).clone(), &committed)?;
         replay.send(snapshot.partition)
     };

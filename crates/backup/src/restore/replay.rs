@@ -5,12 +5,12 @@ use std::mem;
 
 use bytes::Bytes;
 use flin_data::command::Command;
-use flin_data::keys::{EngineKey, GroupState, group_deletion};
+use flin_data::keys::{EngineKey, PartitionState, partition_range};
 use flin_data::operation::Write;
 use flin_data::restore::{RestoreState, RestoreWrite, Row, read_pages};
 use flin_data::transaction::{Phase, TransactionId, TransactionWrite};
-use flin_storage::engine::Engine;
-use flin_storage::ids::{GroupId, PartitionId, Timestamp};
+use flin_storage::engine::{Edit, Engine, WriteBatch};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Snapshot;
@@ -36,8 +36,8 @@ pub(super) struct Replay<'a> {
 
 impl Replay<'_> {
     /// Sends the keys that the log does not touch, and leaves the others in the scratch engine. Returns the state at the cut.
-    pub fn run(&self, snapshot: &Snapshot) -> Result<GroupState> {
-        let group = snapshot.partition.group();
+    pub fn run(&self, snapshot: &Snapshot) -> Result<PartitionState> {
+        let partition = snapshot.partition;
         let (mut touched, mut last_stamp) = (TouchedKeys::new(), Timestamp(0));
         self.log.commands(snapshot.partition, |command, _| {
             if let Some(Command { stamp, writes }) = command {
@@ -53,11 +53,11 @@ impl Replay<'_> {
             run_bytes += bytes;
             if run_bytes >= RUN_BYTES {
                 run_bytes = 0;
-                self.scratch.apply(group, &mut state, mem::take(&mut run))?;
+                self.scratch.apply(partition, &mut state, mem::take(&mut run))?;
             }
             Ok(())
         })?;
-        self.scratch.apply(group, &mut state, run)?;
+        self.scratch.apply(partition, &mut state, run)?;
         if state.restore.is_running {
             return Err(Error::Refused(
                 "at that time the cluster was being restored itself: choose another".into(),
@@ -70,7 +70,7 @@ impl Replay<'_> {
     pub fn commit(
         &self,
         partition: PartitionId,
-        mut state: GroupState,
+        mut state: PartitionState,
         committed: &BTreeSet<TransactionId>,
     ) -> Result<()> {
         // A flush takes several steps, and waits for the transactions before it.
@@ -86,18 +86,20 @@ impl Replay<'_> {
                 return Ok(());
             }
             self.progress.check()?;
-            self.write(partition.group(), &mut state, steps)?;
+            self.write(partition, &mut state, steps)?;
         }
     }
 
     /// Moves the keys of a partition from the scratch engine to the target. Intents and locks stay behind.
     pub fn send(&self, partition: PartitionId) -> Result<()> {
-        read_pages(&self.scratch.engine, partition.group(), |page| {
+        read_pages(&self.scratch.engine, partition, |page| {
             let mut rows = decode("the scratch folder", page)?;
             rows.retain(|row| row.user_key().is_some());
             self.send_rows(rows)
         })??;
-        self.scratch.engine.write(group_deletion(partition.group()))?;
+        self.scratch
+            .engine
+            .write(WriteBatch { edits: vec![Edit::delete_range(partition_range(partition))] })?;
         self.progress.finish_partition();
         Ok(())
     }
@@ -107,20 +109,21 @@ impl Replay<'_> {
         snapshot: &Snapshot,
         mut touched: TouchedKeys,
         last_stamp: Timestamp,
-    ) -> Result<GroupState> {
-        let mut state = GroupState::blank();
+    ) -> Result<PartitionState> {
+        let mut state = PartitionState::blank();
         for number in 0..snapshot.parts {
             let path = part_path(snapshot, number);
             let part: Part = self.objects.get(&path)?;
             if number == 0 {
                 // A copy, because the state would keep the whole part in memory.
                 let record = Bytes::copy_from_slice(&part.state);
-                state = GroupState::decode(record).map_err(|error| Error::damaged(&path, error))?;
+                state =
+                    PartitionState::decode(record).map_err(|error| Error::damaged(&path, error))?;
             }
             for page in part.pages {
                 let (needed, others) =
                     self.split(decode(&path, page)?, &mut touched, &state, last_stamp)?;
-                self.load(snapshot.partition.group(), needed)?;
+                self.load(snapshot.partition, needed)?;
                 self.send_rows(others)?;
             }
         }
@@ -132,7 +135,7 @@ impl Replay<'_> {
         &self,
         rows: Vec<Row>,
         touched: &mut TouchedKeys,
-        state: &GroupState,
+        state: &PartitionState,
         last_stamp: Timestamp,
     ) -> Result<(Vec<Row>, Vec<Row>)> {
         let (mut needed, mut others) = (Vec::new(), Vec::new());
@@ -156,14 +159,23 @@ impl Replay<'_> {
     }
 
     /// Stores rows in the scratch engine as a target does, which builds their indexes.
-    fn load(&self, group: GroupId, rows: Vec<Row>) -> Result<()> {
+    fn load(&self, partition: PartitionId, rows: Vec<Row>) -> Result<()> {
         let restore = RestoreState { id: 1, is_running: true, index_offset: 0 };
         let write = Write::Restore { id: restore.id, write: RestoreWrite::Rows(rows) };
-        self.write(group, &mut GroupState { restore, ..GroupState::blank() }, vec![write])
+        self.write(
+            partition,
+            &mut PartitionState { restore, ..PartitionState::blank() },
+            vec![write],
+        )
     }
 
-    fn write(&self, group: GroupId, state: &mut GroupState, writes: Vec<Write>) -> Result<()> {
-        self.scratch.apply(group, state, [Some(Command { stamp: Timestamp(0), writes })])
+    fn write(
+        &self,
+        partition: PartitionId,
+        state: &mut PartitionState,
+        writes: Vec<Write>,
+    ) -> Result<()> {
+        self.scratch.apply(partition, state, [Some(Command { stamp: Timestamp(0), writes })])
     }
 
     fn send_rows(&self, rows: Vec<Row>) -> Result<()> {

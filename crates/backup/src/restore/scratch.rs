@@ -7,10 +7,10 @@ use std::path::Path;
 use bytes::Bytes;
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 use tempfile::TempDir;
 
 use crate::error::{Error, Result};
@@ -63,18 +63,18 @@ impl<'a> Scratch<'a> {
     /// Applies `commands` as the entries that follow `state`.
     pub fn apply(
         &self,
-        group: GroupId,
-        state: &mut GroupState,
+        partition: PartitionId,
+        state: &mut PartitionState,
         commands: impl IntoIterator<Item = Option<Command>>,
     ) -> Result<()> {
         let (mut index, term, mut batch) =
             (state.applied, state.applied_term, WriteBatch::default());
-        let mut run = Apply::begin(&self.engine, group, state);
+        let mut run = Apply::begin(&self.engine, partition, state.clone());
         for command in commands {
             if run.is_full() {
-                run.finish(&mut batch)?;
+                let state = run.finish(&mut batch)?;
                 self.engine.write(mem::take(&mut batch))?;
-                run = Apply::begin(&self.engine, group, state);
+                run = Apply::begin(&self.engine, partition, state);
             }
             index = index.next();
             run.entry(Committed {
@@ -83,7 +83,7 @@ impl<'a> Scratch<'a> {
                 content: command.map_or(Content::Nothing, Content::Command),
             })?;
         }
-        run.finish(&mut batch)?;
+        *state = run.finish(&mut batch)?;
         Ok(self.engine.write(batch)?)
     }
 }

@@ -10,7 +10,7 @@ use flin_backup::{
 use flin_data::apply::{Digest, apply_partition};
 use flin_data::command::{Command, Committed, Content};
 use flin_data::envelope::{Envelope, Section};
-use flin_data::keys::{GroupState, Kind};
+use flin_data::keys::{Kind, PartitionState};
 use flin_data::operation::{MembersWrite, Read, Reply, Write};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_data::restore::{RestoreWrite, Row, read_pages};
@@ -39,7 +39,7 @@ pub struct State {
     pub compacted: u64,
     /// After so many writes of a restore, all others fail.
     pub restore_writes_left: Option<usize>,
-    pub groups: Vec<(GroupState, Vec<Bytes>)>,
+    pub groups: Vec<(PartitionState, Vec<Bytes>)>,
     /// `None` as in a cluster that cannot tell them.
     pub users: Option<Vec<User>>,
 }
@@ -58,7 +58,7 @@ pub fn user(name: &str, rule: &str) -> User {
 
 impl Cluster {
     pub fn new(partitions: u16) -> Cluster {
-        let groups = vec![(GroupState::blank(), Vec::new()); partitions.into()];
+        let groups = vec![(PartitionState::blank(), Vec::new()); partitions.into()];
         Cluster {
             partitions,
             engine: MemoryEngine::new(),
@@ -107,8 +107,10 @@ impl Cluster {
         let mut state = self.lock();
         let command = Command { stamp: Timestamp(state.now_ms), writes: vec![write] };
         let encoded = if state.entry_level >= FeatureLevel::THIRD {
-            let sections = vec![Section::new(partition, Digest::default(), &command.writes)];
-            Envelope { level: state.entry_level, stamp: command.stamp, sections }.encode()
+            let index = state.groups[usize::from(partition.0)].0.applied.next();
+            let sections = vec![Section::new(partition, index, Digest::default(), &command.writes)];
+            Envelope { level: state.entry_level, stamp: command.stamp, sections, step: None }
+                .encode()
         } else {
             command.encode()
         };
@@ -120,7 +122,7 @@ impl Cluster {
             WriteBatch::default(),
         );
         let mut replies =
-            apply_partition(&self.engine, partition.group(), group, [entry], &mut batch).unwrap();
+            apply_partition(&self.engine, partition, group, [entry], &mut batch).unwrap();
         self.engine.write(batch).unwrap();
         replies.remove(0).remove(0)
     }
@@ -143,7 +145,7 @@ impl Cluster {
         let mut rows = Vec::new();
         for partition in (0..self.partitions).map(PartitionId) {
             let take = |page| Row::decode_page(page).map(|page| rows.extend(page));
-            read_pages(&self.engine, partition.group(), take).unwrap().unwrap();
+            read_pages(&self.engine, partition, take).unwrap().unwrap();
         }
         let mut rows: Vec<_> =
             rows.into_iter().map(|row| (row.key.slice(2..), row.value)).collect();
@@ -188,7 +190,7 @@ impl Source for Cluster {
     ) -> Result<()> {
         let state = self.lock();
         take(state.groups[usize::from(partition.0)].0.encode())?;
-        read_pages(&self.engine, partition.group(), take)?
+        read_pages(&self.engine, partition, take)?
     }
 
     fn log(&self, partition: PartitionId, after: Position, _: u64) -> Result<(Vec<Bytes>, u64)> {
@@ -254,9 +256,7 @@ impl transaction::Source for Cluster {
 
     fn read(&self, partition: PartitionId, read: Read) -> std::result::Result<Reply, Abort> {
         let group = &self.lock().groups[usize::from(partition.0)].0;
-        match read_partition(&self.engine, partition.group(), group, group.last_time, &read)
-            .unwrap()
-        {
+        match read_partition(&self.engine, partition, group, group.last_time, &read).unwrap() {
             ReadOutcome::Reply(reply) => Ok(reply),
             ReadOutcome::ExpireFirst => panic!("the read has the partition's time"),
         }

@@ -13,7 +13,6 @@ use bytes::{Bytes, BytesMut};
 use flin_acl::User;
 use flin_data::database::Database;
 use flin_data::operation::Reply;
-use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests, Topology};
 use flin_proto::peer::{self, ForwardedTransactions};
 use flin_resp::commands::{self, Group};
@@ -23,7 +22,7 @@ use prost::Message as _;
 
 use super::call::Call;
 use super::exec::{Exec, Step};
-use super::jobs::{self, leads};
+use super::jobs;
 use super::request::{Content, TransactionRequest};
 use super::submission::{Origin, Submission};
 use crate::{Mode, Services, errors, mixed_versions};
@@ -69,15 +68,14 @@ pub(super) async fn send(
 /// The partition whose leader should run `requests`, unless that is this node.
 ///
 /// The scripts of a job queue begin with the same key, so they meet on one node and do not conflict. Other requests over several
-/// partitions stay, and share a commit with those of this node's other clients: `MSET` of random keys is a quarter slower otherwise.
+/// groups stay, and share a commit with those of this node's other clients: `MSET` of random keys is a quarter slower otherwise.
 fn destination(topology: &Topology, requests: &[TransactionRequest]) -> Option<PartitionId> {
-    let partitions = topology.cluster.as_ref()?.partitions;
-    let first = partition_of_key(requests.first()?.keys.first()?, partitions);
+    let first = topology.partition_of(requests.first()?.keys.first()?)?;
     let is_script = matches!(&requests[0].content, Content::Call(call) if call.command.group == Group::Scripting);
-    let mut keys = requests.iter().flat_map(|request| &request.keys);
-    let stays = leads(topology, first)
+    let keys = requests.iter().flat_map(|request| &request.keys);
+    let stays = topology.leads(first)
         || requests.iter().any(|request| request.keys.is_empty())
-        || (!is_script && keys.any(|key| partition_of_key(key, partitions) != first));
+        || (!is_script && topology.spans_groups(keys));
     (!stays).then_some(first)
 }
 
@@ -93,9 +91,8 @@ pub async fn serve_forwarded(
     message: Bytes,
 ) -> BatchResult {
     let topology = cluster.topology();
-    if !leads(&topology, partition) {
-        let leader = topology.leaders.get(usize::from(partition.0)).copied().flatten();
-        return Err(RequestError::NotLeader { leader });
+    if !topology.leads(partition) {
+        return Err(RequestError::NotLeader { leader: topology.leader_of(partition) });
     }
     // A newer node may know other commands and rules.
     let Some((user, requests)) = decode(message) else { return Ok(Vec::new()) };

@@ -1,10 +1,9 @@
-//! Runs transactions on this node. If it leads the partition of all their keys, its executor runs them. What that declines, and
+//! Runs transactions on this node. If it leads the raft group of all their keys, its executor runs them. What that declines, and
 //! everything else, runs as an optimistic transaction.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::Job;
 use flin_groups::routing::requests::{JobsResult, RequestError, Requests, Topology};
@@ -36,7 +35,7 @@ pub(super) async fn run_all(
         Arc::new(RequestJob { keys, kind, submission, state })
     };
     let (jobs, services) = (Vec::from_iter(requests.into_iter().map(job)), &submission.services);
-    let JobsResult { mut committed, mut error } = match only_partition(&jobs, topology) {
+    let JobsResult { mut committed, mut error } = match first_partition(&jobs, topology) {
         Some(partition) if !services.declined.skips(jobs[0].kind) => {
             let erased: Vec<_> = jobs.iter().map(|job| job.clone() as Arc<dyn Job>).collect();
             cluster.run_jobs(partition, &erased).await
@@ -49,6 +48,8 @@ pub(super) async fn run_all(
             && !jobs[0].keys.first().is_some_and(|key| leads_key(&cluster.topology(), key))
     };
     if error.is_none() && committed < jobs.len() && !submission.is_handed_back() && !has_moved() {
+        let spanning = jobs[committed..].iter().filter(|job| topology.spans_groups(&job.keys));
+        services.metrics.spanning.inc_by(spanning.count() as u64);
         match run_optimistically(submission, &jobs[committed..]).await {
             Ok(count) => committed += count,
             Err(failure) => error = Some(failure),
@@ -60,24 +61,15 @@ pub(super) async fn run_all(
     (jobs[..committed].iter().map(|job| job.take_reply()).collect(), error)
 }
 
-/// Whether this node leads `partition`.
-pub(super) fn leads(topology: &Topology, partition: PartitionId) -> bool {
-    topology.leaders.get(usize::from(partition.0)) == Some(&Some(topology.node))
-}
-
 fn leads_key(topology: &Topology, key: &[u8]) -> bool {
-    topology
-        .cluster
-        .as_ref()
-        .is_some_and(|it| leads(topology, partition_of_key(key, it.partitions)))
+    topology.partition_of(key).is_some_and(|partition| topology.leads(partition))
 }
 
-/// The partition of all keys, if every request names some.
-fn only_partition(jobs: &[Arc<RequestJob>], topology: &Topology) -> Option<PartitionId> {
-    let partitions = topology.cluster.as_ref()?.partitions;
-    let first = partition_of_key(jobs.first()?.keys.first()?, partitions);
-    let is_there = |key: &Bytes| partitions == 1 || partition_of_key(key, partitions) == first;
-    jobs.iter().all(|job| !job.keys.is_empty() && job.keys.iter().all(is_there)).then_some(first)
+/// The partition of the first key, if every request names keys and one group has all of them.
+fn first_partition(jobs: &[Arc<RequestJob>], topology: &Topology) -> Option<PartitionId> {
+    let is_together = jobs.iter().all(|job| !job.keys.is_empty())
+        && !topology.spans_groups(jobs.iter().flat_map(|job| &job.keys));
+    topology.partition_of(jobs.first()?.keys.first()?).filter(|_| is_together)
 }
 
 /// Runs `jobs` with one commit. Returns how many have committed: all, or none if they are handed back.

@@ -8,6 +8,7 @@ use prometheus_client::registry::Registry;
 #[derive(Clone, Debug, Default)]
 pub struct TransactionMetrics {
     pub(crate) runs: Counter,
+    pub(crate) spanning: Counter,
     committed: Counter,
     aborted: Counter,
     unknown: Counter,
@@ -21,9 +22,19 @@ impl TransactionMetrics {
             ("transactions_committed", "Transactions that committed", &self.committed),
             ("transactions_aborted", "Transactions that failed without an effect", &self.aborted),
             ("transactions_unknown", "Transactions with an unknown outcome", &self.unknown),
+            (
+                "spanning_transactions",
+                "Transactions whose keys lie in several Raft groups",
+                &self.spanning,
+            ),
         ] {
             registry.register(name, help, counter.clone());
         }
+    }
+
+    /// How many transactions have ended so far, and how many have spanned raft groups.
+    pub fn totals(&self) -> (u64, u64) {
+        (self.committed.get() + self.aborted.get() + self.unknown.get(), self.spanning.get())
     }
 
     /// Counts transactions that have `committed`, and so many `others` that have ended in `error`.

@@ -1,7 +1,7 @@
 //! Requests that run as transactions: scripts, `EXEC`, and commands that read some keys to write others.
 //!
 //! The transactions of a pipeline are usually [forwarded](forward), whole, to the node that leads the partition of their first key.
-//! There the executor runs them as [`jobs`]. Those that span partitions or outlast their time slice run as [`optimistic`]
+//! There the executor runs them as [`jobs`]. Those that span raft groups or outlast their time slice run as [`optimistic`]
 //! transactions. In both places a command works with an [`Atomic`](atomic::Atomic).
 
 pub(crate) mod atomic;

@@ -9,7 +9,7 @@ use crate::codec::put_varint;
 use crate::collection::Elements;
 use crate::keys::{Extent, FieldExpiries, Kind, Record, unreadable_record};
 use flin_storage::engine::{Reader, Result, Visit};
-use flin_storage::ids::{GroupId, LogIndex, Timestamp};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
 
 /// About the memory that a changed element takes besides its bytes.
@@ -19,7 +19,7 @@ const CHANGE_BYTES: usize = 96;
 pub(crate) struct Collection<'o> {
     entry: KeyEntry<'o>,
     reader: &'o dyn Reader,
-    group: GroupId,
+    partition: PartitionId,
     key: Bytes,
     kind: Kind,
     pub extent: Extent,
@@ -48,13 +48,13 @@ impl WriteBuffer<'_> {
         kind: Kind,
         now: Timestamp,
     ) -> Result<Option<Collection<'_>>> {
-        let (reader, group, version) = (self.reader(), self.group(), self.version_of(kind));
+        let (reader, partition, version) = (self.reader(), self.partition(), self.version_of(kind));
         let entry = self.entry(key, now)?;
         let (extent, metadata) = match entry.record() {
             None => Default::default(),
             Some(record) if record.kind != kind => return Ok(None),
             Some(record) => {
-                Extent::decode(record.value.clone()).map_err(|_| unreadable_record(group))?
+                Extent::decode(record.value.clone()).map_err(|_| unreadable_record(partition))?
             }
         };
         let key_expiry = entry.record().and_then(Record::key_expiry);
@@ -63,7 +63,7 @@ impl WriteBuffer<'_> {
         let collection = Collection {
             entry,
             reader,
-            group,
+            partition,
             key,
             kind,
             extent,
@@ -146,7 +146,7 @@ impl Collection<'_> {
         let changes = self.entry.element_changes();
         MergedElements {
             reader: self.reader,
-            group: self.group,
+            partition: self.partition,
             key: &self.key,
             changes: Some(changes),
             cleared: changes.is_cleared(),

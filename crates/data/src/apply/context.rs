@@ -8,17 +8,17 @@ use crate::apply::Digest;
 use crate::apply::collection::Collection;
 use crate::apply::unique_ids::UniqueIds;
 use crate::apply::write_buffer::WriteBuffer;
-use crate::keys::{GroupState, Kind, Record};
+use crate::keys::{Kind, PartitionState, Record};
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::queue::state::has_several_shards;
 use crate::transaction::intents::Intents;
 use flin_storage::engine::{Reader, Result};
-use flin_storage::ids::{GroupId, LogIndex, Timestamp};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 /// The partition while a run of entries is applied.
 pub(crate) struct ApplyContext<'a> {
-    pub group: GroupId,
-    pub state: &'a mut GroupState,
+    pub partition: PartitionId,
+    pub state: PartitionState,
     pub buffer: WriteBuffer<'a>,
     pub intents: Intents<'a>,
     /// The keys that transactions have changed.
@@ -38,11 +38,11 @@ pub(crate) struct ApplyContext<'a> {
 }
 
 impl<'a> ApplyContext<'a> {
-    pub fn new(reader: &'a dyn Reader, group: GroupId, state: &'a mut GroupState) -> Self {
-        let buffer = WriteBuffer::new(reader, group, state);
-        let (intents, installed) = (Intents::new(reader, group), Vec::new());
+    pub fn new(reader: &'a dyn Reader, partition: PartitionId, state: PartitionState) -> Self {
+        let buffer = WriteBuffer::new(reader, partition, &state);
+        let (intents, installed) = (Intents::new(reader, partition), Vec::new());
         ApplyContext {
-            group,
+            partition,
             state,
             buffer,
             intents,
@@ -57,11 +57,11 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// Drops all changes, and begins again from `state`.
-    pub fn reset(&mut self, state: &GroupState) {
+    pub fn reset(&mut self, state: &PartitionState) {
         self.state.clone_from(state);
         let reader = self.buffer.reader();
-        self.buffer = WriteBuffer::new(reader, self.group, state);
-        self.intents = Intents::new(reader, self.group);
+        self.buffer = WriteBuffer::new(reader, self.partition, state);
+        self.intents = Intents::new(reader, self.partition);
         self.installed.clear();
         self.has_flushed = false;
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::keys::{EngineKey, element_of, element_range};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 use flin_storage::merge::{Direction, merge};
 
 /// If a removed collection has more elements, they are deleted as one range; every range tombstone slows down later reads a little.
@@ -54,14 +54,14 @@ impl ElementChanges {
         key: &[u8],
         stored: bool,
         reader: &dyn Reader,
-        group: GroupId,
+        partition: PartitionId,
         out: &mut WriteBatch,
     ) -> Result<()> {
         if self.cleared && stored {
-            delete_all(key, reader, group, out)?;
+            delete_all(key, reader, partition, out)?;
         }
         let edits = self.changed.into_iter().map(|(element, value)| {
-            Edit::of(EngineKey::Element(key, &element).to_bytes(group), value)
+            Edit::of(EngineKey::Element(key, &element).to_bytes(partition), value)
         });
         out.edits.extend(edits);
         Ok(())
@@ -69,8 +69,13 @@ impl ElementChanges {
 }
 
 /// Adds the edits that remove every element that the engine holds of the collection at `key`.
-fn delete_all(key: &[u8], reader: &dyn Reader, group: GroupId, out: &mut WriteBatch) -> Result<()> {
-    let (from, to) = element_range(group, key);
+fn delete_all(
+    key: &[u8],
+    reader: &dyn Reader,
+    partition: PartitionId,
+    out: &mut WriteBatch,
+) -> Result<()> {
+    let (from, to) = element_range(partition, key);
     let mut found = Vec::new();
     reader.scan(&from, &to, &mut |engine_key, _| {
         found.push(Edit::Delete { key: Bytes::copy_from_slice(engine_key) });
@@ -87,7 +92,7 @@ fn delete_all(key: &[u8], reader: &dyn Reader, group: GroupId, out: &mut WriteBa
 /// The elements of a key as a run sees them: its changes merged with what the engine holds.
 pub(crate) struct MergedElements<'a> {
     pub reader: &'a dyn Reader,
-    pub group: GroupId,
+    pub partition: PartitionId,
     pub key: &'a [u8],
     /// The changes of the run, if it has any of the key.
     pub changes: Option<&'a ElementChanges>,
@@ -100,7 +105,9 @@ impl MergedElements<'_> {
         match self.changes.and_then(|changes| changes.changed.get(element)) {
             Some(changed) => Ok(changed.clone()),
             None if self.cleared => Ok(None),
-            None => self.reader.get(&EngineKey::Element(self.key, element).to_bytes(self.group)),
+            None => {
+                self.reader.get(&EngineKey::Element(self.key, element).to_bytes(self.partition))
+            }
         }
     }
 
@@ -122,8 +129,9 @@ impl MergedElements<'_> {
             if self.cleared {
                 return Ok(());
             }
-            let engine_key = |element| EngineKey::Element(self.key, element).to_bytes(self.group);
-            let end = || Bytes::from(element_range(self.group, self.key).1);
+            let engine_key =
+                |element| EngineKey::Element(self.key, element).to_bytes(self.partition);
+            let end = || Bytes::from(element_range(self.partition, self.key).1);
             let (from, to) = (engine_key(from), to.map_or_else(end, engine_key));
             direction.scan(self.reader, &from, &to, &mut |key, value| {
                 visit(element_of(key, self.key), value)

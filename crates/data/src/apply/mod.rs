@@ -1,7 +1,7 @@
 //! Applies committed commands to a partition, alike on every replica.
 //!
 //! A run of entries is applied to a write buffer over the engine: later writes see what earlier ones did, and
-//! at the end each key that changed is written once, in the same batch as the [`GroupState`]. Nothing
+//! at the end each key that changed is written once, in the same batch as the [`PartitionState`]. Nothing
 //! depends on where a run begins or ends, on the engine or on the machine: the same entries give the same
 //! state and the same replies everywhere. If the engine fails there is no deterministic reply; the node stops.
 //!
@@ -18,6 +18,7 @@ mod install;
 mod keys;
 pub(crate) mod meter;
 mod open_entry;
+pub(crate) mod open_section;
 mod record_edits;
 pub(crate) mod unique_ids;
 pub(crate) mod write_buffer;
@@ -27,8 +28,9 @@ use flin_mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
 use crate::command::{Command, Committed, Content};
+use crate::envelope::Section;
 use crate::event::{EventLog, of_write};
-use crate::keys::{GroupState, Kind, Record};
+use crate::keys::{Kind, Owner, PartitionState, Record};
 use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_partition};
 use crate::refusal::Refusal;
@@ -36,11 +38,11 @@ use crate::reply::Reply;
 use crate::restore;
 use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
 use flin_storage::engine::{Reader, Result, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex, Term};
+use flin_storage::ids::{LogIndex, PartitionId, Term, Timestamp};
 
 pub use digest::Digest;
 pub use meter::MeteredReader;
-pub use open_entry::{ExecutedEntry, OpenEntry};
+pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
 
 /// A run that keeps more than this in memory is full: finish it and begin another.
 pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -48,7 +50,7 @@ pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The most keys that one `ExpireDue` removes, whatever limit it has.
 pub const EXPIRE_DUE_MAX: u32 = 10_000;
 
-/// Applies all of `entries`, which follow [`GroupState::applied`] without a gap, and adds what makes them
+/// Applies all of `entries`, which follow [`PartitionState::applied`] without a gap, and adds what makes them
 /// durable to `out`. Returns one reply per write for each entry, none for an entry without a command.
 ///
 /// The memory it takes grows with the entries; [`Apply`] lets the caller stop when a run is full.
@@ -57,14 +59,14 @@ pub const EXPIRE_DUE_MAX: u32 = 10_000;
 /// Those of the engine. `state` and `out` are then of no use, and the node stops.
 pub fn apply_partition(
     reader: &dyn Reader,
-    group: GroupId,
-    state: &mut GroupState,
+    partition: PartitionId,
+    state: &mut PartitionState,
     entries: impl IntoIterator<Item = Committed<Command>>,
     out: &mut WriteBatch,
 ) -> Result<Vec<Vec<Reply>>> {
-    let mut apply = Apply::begin(reader, group, state);
+    let mut apply = Apply::begin(reader, partition, state.clone());
     let replies = entries.into_iter().map(|entry| apply.entry(entry)).collect();
-    apply.finish(out)?;
+    *state = apply.finish(out)?;
     replies
 }
 
@@ -76,11 +78,11 @@ pub struct Apply<'a> {
 
 impl<'a> Apply<'a> {
     /// Begins a run on what `reader` holds, of which `state` is the record.
-    pub fn begin(reader: &'a dyn Reader, group: GroupId, state: &'a mut GroupState) -> Self {
-        Apply { context: ApplyContext::new(reader, group, state) }
+    pub fn begin(reader: &'a dyn Reader, partition: PartitionId, state: PartitionState) -> Self {
+        Apply { context: ApplyContext::new(reader, partition, state) }
     }
 
-    /// Applies one entry, the one after [`GroupState::applied`], and returns one reply per write of it.
+    /// Applies one entry, the one after [`PartitionState::applied`], and returns one reply per write of it.
     ///
     /// # Errors
     /// Those of the engine; the run is then of no use.
@@ -88,7 +90,7 @@ impl<'a> Apply<'a> {
         let replies = match entry.content {
             Content::Nothing => Vec::new(),
             Content::Configuration(configuration) => {
-                self.context.state.configuration = configuration;
+                self.context.state.owner = Owner::FirstGroup(configuration);
                 Vec::new()
             }
             Content::Command(command) => {
@@ -102,6 +104,32 @@ impl<'a> Apply<'a> {
         };
         self.end_entry(entry.index, entry.term);
         Ok(replies)
+    }
+
+    /// Applies the partition's next section of an envelope with the time `stamp`.
+    ///
+    /// # Errors
+    /// Those of the engine; the run is then of no use.
+    pub fn section(
+        &mut self,
+        section: &Section,
+        stamp: Timestamp,
+        writes: Vec<Write>,
+    ) -> Result<()> {
+        self.context.begin_command(section.index, stamp);
+        writes.into_iter().try_for_each(|write| self.next_write(write).map(drop))?;
+        self.end_section(section.link != 0);
+        Ok(())
+    }
+
+    /// The partition's record after the entries so far.
+    pub fn state(&self) -> &PartitionState {
+        &self.context.state
+    }
+
+    /// About the memory that the run takes.
+    pub fn memory_bytes(&self) -> usize {
+        self.context.buffer.memory_bytes()
     }
 
     /// The digest of the last command.
@@ -132,18 +160,27 @@ impl<'a> Apply<'a> {
         self.context.buffer.memory_bytes() > RUN_BYTES_MAX || self.context.buffer.ends_run
     }
 
-    /// Adds every effect of the run and the group's record to `out`.
+    /// Adds every effect of the run and the partition's record to `out`, and returns that record.
     ///
     /// # Errors
     /// Those of the engine; `out` is then of no use.
-    pub fn finish(self, out: &mut WriteBatch) -> Result<()> {
-        let ApplyContext { group, state, buffer, intents, .. } = self.context;
+    pub fn finish(self, out: &mut WriteBatch) -> Result<PartitionState> {
+        let ApplyContext { partition, state, buffer, intents, .. } = self.context;
         buffer.finish(out)?;
         intents.finish(out);
         if !(is_active(Bug::LoseAppliedIndex) && state.applied.0.is_multiple_of(2)) {
-            state.save(group, out);
+            state.save(partition, out);
         }
-        Ok(())
+        Ok(state)
+    }
+
+    fn end_section(&mut self, is_linked: bool) {
+        let state = &mut self.context.state;
+        state.separate();
+        // A reader of several partitions learns from this count that it may have seen half of a transaction.
+        state.transactions.commits += u64::from(is_linked && !is_active(Bug::HideLinkedSections));
+        let (index, term) = (state.applied.next(), state.applied_term);
+        self.end_entry(index, term);
     }
 
     fn end_entry(&mut self, index: LogIndex, term: Term) {
@@ -302,7 +339,7 @@ fn obeys_locks(write: &Write) -> bool {
 
 fn read_in_transaction(context: &mut ApplyContext<'_>, read: &Read) -> Result<Reply> {
     let now = context.now();
-    match read_partition(&context.buffer, context.group, context.state, now, read)? {
+    match read_partition(&context.buffer, context.partition, &context.state, now, read)? {
         ReadOutcome::Reply(reply) => {
             context.count_value_bytes(reply.value_bytes());
             Ok(reply)

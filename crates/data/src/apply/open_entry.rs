@@ -1,25 +1,21 @@
-//! The log entry that a leader fills while it executes requests.
-//!
-//! Each write is encoded into the entry, and then takes the way that it takes on a follower which applies the entry. So both
-//! compute the same rows. Reads change nothing and are not logged.
+//! The log entry that a leader fills while it executes requests. It gets a section for each partition that they write.
 
-use std::mem;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
-use crate::apply::Apply;
+use crate::apply::RUN_BYTES_MAX;
 use crate::apply::context::ApplyContext;
 use crate::apply::meter::{MeteredReader, STEP_BYTES};
-use crate::command::{CommandEncoder, EncoderPosition};
+use crate::apply::open_section::{OpenSection, Savepoint};
 use crate::envelope::{Envelope, Section};
-use crate::event::EventLog;
-use crate::keys::GroupState;
+use crate::event::{EventLog, KeyEvent};
+use crate::keys::PartitionState;
 use crate::operation::{Read, Write};
-use crate::read::{ReadOutcome, read_partition};
 use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
-use flin_storage::ids::{FeatureLevel, GroupId, Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Term, Timestamp};
 
 /// An entry is full after so many [steps](MeteredReader), so that its replies do not wait for more than a millisecond of other work.
 const STEPS_MAX: usize = 2_000;
@@ -27,187 +23,243 @@ const STEPS_MAX: usize = 2_000;
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const ROW_BYTES_MAX: usize = 4 << 20;
 
-/// The entry after the last one of a partition's log.
-pub struct OpenEntry<'a> {
-    pub(crate) apply: Apply<'a>,
-    pub(crate) reader: &'a MeteredReader<'a>,
-    /// The partition's record before the entry.
-    before: &'a GroupState,
-    stamp: Timestamp,
-    level: FeatureLevel,
-    command: CommandEncoder,
-    /// Whether the entry has to be logged. Until then the partition has the time of the entry before.
-    is_required: bool,
-    /// Whether it was replayed, which costs as much as all its writes.
-    was_undone: bool,
-    filled: Vec<(Bytes, usize)>,
-}
+/// The record of a partition before an entry; `None` unless the entry's group serves it.
+pub type PartitionStates<'a> = &'a dyn Fn(PartitionId) -> Option<&'a PartitionState>;
 
-/// A moment between two requests of an entry.
-#[derive(Clone, Copy)]
-pub(crate) struct Savepoint {
-    command: EncoderPosition,
-    filled: usize,
+/// The entry after the last one of a group's log. Its methods panic for a partition that it does not [have](OpenEntry::has).
+pub struct OpenEntry<'a> {
+    pub(crate) reader: &'a MeteredReader<'a>,
+    before: PartitionStates<'a>,
+    stamp: Timestamp,
+    sections: BTreeMap<PartitionId, Box<OpenSection<'a>>>,
+    event_log: EventLog,
+    write_bytes: usize,
+    row_bytes: usize,
+    /// Whether it takes no further request, for example because it was replayed, which costs as much as all its writes.
+    is_closed: bool,
 }
 
 /// An entry that is ready to be proposed.
 pub struct ExecutedEntry {
     /// The content of the log entry.
     pub data: Bytes,
-    /// Its rows, without the partition's record.
+    /// Its rows, without the records of the partitions.
     pub batch: WriteBatch,
+    /// By ascending partition.
+    pub sections: Vec<ExecutedSection>,
+}
+
+/// What an entry does in one partition besides its rows.
+pub struct ExecutedSection {
+    /// The partition.
+    pub partition: PartitionId,
+    /// Its record after the entry.
+    pub state: PartitionState,
     /// The keys at which blocked clients may find something, see [`Write::each_filled`].
     pub filled: Vec<(Bytes, usize)>,
-    /// See [`Apply::take_installed`].
+    /// See [`Apply::take_installed`](super::Apply::take_installed).
     pub installed: Vec<Bytes>,
-    /// See [`Apply::take_flushed`].
+    /// See [`Apply::take_flushed`](super::Apply::take_flushed).
     pub has_flushed: bool,
+    /// What has expired, if events were recorded.
+    pub expirations: Vec<KeyEvent>,
 }
 
 impl<'a> OpenEntry<'a> {
-    /// Opens an entry at the time `stamp`, on what `reader` holds, of which `before` is the record. `after` begins as its copy,
-    /// and becomes the record after the entry. `level` is that of the cluster, and decides how the entry is encoded.
+    /// Opens an entry at the time `stamp`, on what `reader` holds, of which `before` has the records.
     pub fn new(
         reader: &'a MeteredReader<'a>,
-        group: GroupId,
-        before: &'a GroupState,
-        after: &'a mut GroupState,
+        before: PartitionStates<'a>,
         stamp: Timestamp,
-        level: FeatureLevel,
     ) -> Self {
         OpenEntry {
-            apply: Apply::begin(reader, group, after),
             reader,
             before,
             stamp,
-            level,
-            command: CommandEncoder::default(),
-            is_required: false,
-            was_undone: false,
-            filled: Vec::new(),
+            sections: BTreeMap::new(),
+            event_log: EventLog::default(),
+            write_bytes: 0,
+            row_bytes: 0,
+            is_closed: false,
         }
+    }
+
+    /// Whether its group serves `partition`.
+    pub fn has(&self, partition: PartitionId) -> bool {
+        self.state(partition).is_some()
     }
 
     /// Whether the next request belongs into another entry.
     pub fn is_full(&self) -> bool {
         self.reader.steps() >= STEPS_MAX
-            || self.command.size_bytes() >= WRITE_BYTES_MAX
-            || self.apply.context.buffer.memory_bytes() >= ROW_BYTES_MAX
-            || self.apply.is_full()
-            || self.apply.context.has_met_lock
-            || self.was_undone
+            || self.write_bytes >= WRITE_BYTES_MAX
+            || self.row_bytes >= ROW_BYTES_MAX
+            || self.is_closed
+    }
+
+    /// Whether not even the running request may go on.
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.reader.is_exceeded() || self.row_bytes > RUN_BYTES_MAX
     }
 
     /// Whether one of `writes` has to wait for a transaction.
-    pub fn has_locked_write(&self, writes: &[Write]) -> bool {
-        writes.iter().any(|write| self.apply.is_locked(write))
+    pub fn has_locked_write(&mut self, partition: PartitionId, writes: &[Write]) -> bool {
+        let section = self.section(partition).0;
+        writes.iter().any(|write| section.apply.is_locked(write))
     }
 
     /// Whether a transaction has locked one of `keys`.
-    pub fn has_locked_key(&self, keys: &[Bytes]) -> bool {
-        let table = &self.apply.context.state.transactions;
-        table.has_locks()
-            && keys.iter().any(|key| table.is_locked(key))
-            && !is_active(Bug::ExecuteThroughLocks)
+    pub(crate) fn has_locked_key(&self, partition: PartitionId, keys: &[Bytes]) -> bool {
+        self.state(partition).is_some_and(|PartitionState { transactions, .. }| {
+            transactions.has_locks()
+                && keys.iter().any(|key| transactions.is_locked(key))
+                && !is_active(Bug::ExecuteThroughLocks)
+        })
     }
 
     /// The keyspace events of the writes.
     pub fn event_log(&mut self) -> &mut EventLog {
-        self.apply.event_log()
+        &mut self.event_log
     }
 
     /// Whether the entry has to be logged.
     pub fn is_required(&self) -> bool {
-        self.is_required
+        self.sections.values().any(|section| section.is_required)
     }
 
-    /// Has the entry logged even without writes. Its commit proves the leadership, and moves the partition's time on.
-    pub fn require(&mut self) {
-        if !mem::replace(&mut self.is_required, true) {
-            self.apply.context.begin_command(self.before.applied.next(), self.stamp);
-        }
+    /// Has the entry logged even without writes. Its commit proves the leadership, and moves the time of `partition` on.
+    pub fn require(&mut self, partition: PartitionId) {
+        self.section(partition).0.require();
     }
 
     /// Executes and logs `writes`, and returns one reply for each.
     ///
     /// # Errors
     /// Those of the engine; the entry is then of no use.
-    pub fn write_all(&mut self, writes: Vec<Write>) -> Result<Vec<Reply>> {
-        self.command.reserve(writes.iter().map(Write::size_bytes).sum());
+    pub fn write_all(&mut self, partition: PartitionId, writes: Vec<Write>) -> Result<Vec<Reply>> {
         self.reader.count(writes.len());
-        writes.into_iter().map(|write| self.write(write)).collect()
+        self.change(partition, |section, event_log| {
+            section.command.reserve(writes.iter().map(Write::size_bytes).sum());
+            writes.into_iter().map(|write| section.write(write, event_log)).collect()
+        })
     }
 
-    pub(crate) fn write(&mut self, write: Write) -> Result<Reply> {
-        self.require();
-        self.command.push(&write);
-        write.each_filled(&mut |key, count| self.filled.push((key.clone(), count)));
-        self.apply.next_write(write)
+    pub(crate) fn write(&mut self, partition: PartitionId, write: Write) -> Result<Reply> {
+        self.change(partition, |section, event_log| section.write(write, event_log))
     }
 
     /// Executes a read that names its keys.
-    pub(crate) fn read(&mut self, read: &Read) -> Result<Reply> {
-        loop {
-            let ApplyContext { buffer, group, state, .. } = &self.apply.context;
-            match read_partition(buffer, *group, state, self.stamp, read)? {
-                ReadOutcome::Reply(reply) => {
-                    self.reader.count(reply.value_bytes() / STEP_BYTES);
-                    return Ok(reply);
-                }
-                // After that the key has expired by the partition's own time, and is absent.
-                ReadOutcome::ExpireFirst => self.require(),
-            }
-        }
+    pub(crate) fn read(&mut self, partition: PartitionId, read: &Read) -> Result<Reply> {
+        let reply = self.section(partition).0.read(read)?;
+        self.reader.count(reply.value_bytes() / STEP_BYTES);
+        Ok(reply)
     }
 
-    /// The time of all its requests.
-    pub(crate) fn now(&self) -> Timestamp {
-        self.stamp.max(self.before.last_time)
+    /// The time of the requests in `partition`.
+    pub(crate) fn now(&self, partition: PartitionId) -> Timestamp {
+        self.state(partition).map_or(self.stamp, |state| self.stamp.max(state.last_time))
     }
 
-    pub(crate) fn savepoint(&self) -> Savepoint {
-        Savepoint { command: self.command.position(), filled: self.filled.len() }
+    pub(crate) fn savepoint(&mut self, partition: PartitionId) -> Savepoint {
+        self.section(partition).0.savepoint()
     }
 
-    /// Undoes the writes after `savepoint`, by applying those before it again. Events are lost.
-    pub(crate) fn undo(&mut self, savepoint: Savepoint) -> Result<()> {
-        if self.command.position() == savepoint.command {
-            return Ok(());
-        }
-        self.was_undone = true;
-        self.filled.truncate(savepoint.filled);
-        let kept = self.command.writes_before(savepoint.command);
-        if !is_active(Bug::LogUndoneWrites) {
-            self.command.truncate(savepoint.command);
-        }
-
-        self.apply.context.reset(self.before);
-        self.apply.context.begin_command(self.before.applied.next(), self.stamp);
-        kept.into_iter().try_for_each(|write| self.apply.next_write(write).map(drop))
+    /// Undoes the writes in `partition` after `savepoint`.
+    pub(crate) fn undo(&mut self, partition: PartitionId, savepoint: Savepoint) -> Result<()> {
+        self.is_closed = true;
+        self.section(partition).0.undo(savepoint)
     }
 
-    /// Closes the entry, which a leader of `term` proposes; `None` if there is nothing to log.
+    /// Notes that a transaction has written `partition` and others.
+    pub(crate) fn link(&mut self, partition: PartitionId) {
+        self.section(partition).0.is_linked = true;
+    }
+
+    /// Closes the entry, which the leader of `group` proposes at `index` in `term`; `None` if there is nothing to log. Below
+    /// `level` 3 it has one partition.
     ///
     /// # Errors
     /// Those of the engine.
-    pub fn finish(mut self, term: Term) -> Result<Option<ExecutedEntry>> {
-        if !self.is_required {
-            return Ok(None);
+    pub fn finish(
+        self,
+        group: GroupId,
+        index: LogIndex,
+        term: Term,
+        level: FeatureLevel,
+    ) -> Result<Option<ExecutedEntry>> {
+        let count = self.sections.len();
+        let (mut logged, mut sections) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        let (mut batch, mut bare) = (WriteBatch::default(), None);
+        for (partition, section) in self.sections.into_iter().filter(|(_, it)| it.is_required) {
+            let OpenSection { mut apply, command, is_linked, filled, expirations, .. } = *section;
+            if level >= FeatureLevel::THIRD {
+                apply.end_section(is_linked);
+                let link = if is_linked { index.0 << 16 | u64::from(group.0) } else { 0 };
+                let (index, digest) = (apply.state().applied, apply.digest());
+                logged.push(Section {
+                    partition,
+                    index,
+                    link,
+                    digest,
+                    writes: command.into_writes(),
+                });
+            } else {
+                apply.end_entry(index, term);
+                bare = Some(command.into_entry(self.stamp));
+            }
+            let ApplyContext { state, buffer, intents, installed, has_flushed, .. } = apply.context;
+            buffer.finish(&mut batch)?;
+            intents.finish(&mut batch);
+            sections.push(ExecutedSection {
+                partition,
+                state,
+                filled,
+                installed,
+                has_flushed,
+                expirations,
+            });
         }
-        self.apply.end_entry(self.before.applied.next(), term);
-        let data = if self.level >= FeatureLevel::THIRD {
-            let partition = self.apply.context.group.partition().expect("it is not the meta group");
-            let (digest, writes) = (self.apply.digest(), self.command.into_writes());
-            let sections = vec![Section { partition, digest, writes }];
-            Envelope { level: self.level, stamp: self.stamp, sections }.encode()
-        } else {
-            self.command.into_entry(self.stamp)
-        };
+        let envelope =
+            || Envelope { level, stamp: self.stamp, sections: logged, step: None }.encode();
+        Ok((!sections.is_empty()).then(|| ExecutedEntry {
+            data: bare.unwrap_or_else(envelope),
+            batch,
+            sections,
+        }))
+    }
 
-        let ApplyContext { buffer, intents, installed, has_flushed, .. } = self.apply.context;
-        let mut batch = WriteBatch::default();
-        buffer.finish(&mut batch)?;
-        intents.finish(&mut batch);
-        Ok(Some(ExecutedEntry { data, batch, filled: self.filled, installed, has_flushed }))
+    fn state(&self, partition: PartitionId) -> Option<&PartitionState> {
+        self.sections
+            .get(&partition)
+            .map(|it| it.apply.state())
+            .or_else(|| (self.before)(partition))
+    }
+
+    fn section(&mut self, partition: PartitionId) -> (&mut OpenSection<'a>, &mut EventLog) {
+        let section = self.sections.entry(partition).or_insert_with(|| {
+            let before = (self.before)(partition).expect("the caller has checked the partition");
+            Box::new(OpenSection::new(self.reader, partition, before, self.stamp))
+        });
+        (section, &mut self.event_log)
+    }
+
+    /// Counts what `work` adds to a section.
+    fn change<T>(
+        &mut self,
+        partition: PartitionId,
+        work: impl FnOnce(&mut OpenSection<'a>, &mut EventLog) -> T,
+    ) -> T {
+        let (section, event_log) = self.section(partition);
+        let sizes = |section: &OpenSection<'_>| {
+            (section.command.size_bytes(), section.apply.memory_bytes())
+        };
+        let before = sizes(section);
+        let result = work(section, event_log);
+        let (after, is_full) =
+            (sizes(section), section.apply.is_full() || section.apply.context.has_met_lock);
+        self.write_bytes += after.0 - before.0;
+        self.row_bytes += after.1.saturating_sub(before.1);
+        self.is_closed |= is_full;
+        result
     }
 }

@@ -4,19 +4,19 @@ use bytes::{Bytes, BytesMut};
 
 use crate::keys::{EngineKey, Record};
 use flin_storage::engine::{Edit, WriteBatch};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 
 /// Adds edits whose keys and values share one allocation.
 pub(super) struct RecordEdits<'o> {
-    group: GroupId,
+    partition: PartitionId,
     buffer: BytesMut,
     out: &'o mut WriteBatch,
 }
 
 impl<'o> RecordEdits<'o> {
     /// Reserves `bytes` for keys and values.
-    pub fn new(group: GroupId, bytes: usize, out: &'o mut WriteBatch) -> Self {
-        RecordEdits { group, buffer: BytesMut::with_capacity(bytes), out }
+    pub fn new(partition: PartitionId, bytes: usize, out: &'o mut WriteBatch) -> Self {
+        RecordEdits { partition, buffer: BytesMut::with_capacity(bytes), out }
     }
 
     /// Puts a record, or an empty value for an index entry.
@@ -35,7 +35,7 @@ impl<'o> RecordEdits<'o> {
     }
 
     fn key(&mut self, key: &EngineKey<'_>) -> Bytes {
-        key.write(self.group, &mut self.buffer);
+        key.write(self.partition, &mut self.buffer);
         self.buffer.split().freeze()
     }
 }

@@ -16,13 +16,13 @@ use crate::database::Database;
 use crate::event::EventLog;
 use crate::key_map::KeyMap;
 use crate::keys::{
-    EngineKey, GroupState, Kind, Record, RecordHeader, Space, expiry_range, field_expiry_range,
+    EngineKey, Kind, PartitionState, Record, RecordHeader, Space, expiry_range, field_expiry_range,
     hash_of, space_range, unreadable_record,
 };
 use crate::transaction::change::KeyChange;
 use crate::transaction::table::TransactionTable;
 use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex, Timestamp};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 /// About the memory that a buffered key takes besides its key and value.
 const KEY_OVERHEAD_BYTES: usize = 160;
@@ -30,7 +30,7 @@ const KEY_OVERHEAD_BYTES: usize = 160;
 /// The keys that a run has read or written, each with what the engine holds and what the run makes of it.
 pub(crate) struct WriteBuffer<'a> {
     reader: &'a dyn Reader,
-    group: GroupId,
+    partition: PartitionId,
     keys: KeyMap<BufferedKey>,
     /// The number of records of each database, including this run's changes.
     key_counts: BTreeMap<Database, u64>,
@@ -86,12 +86,12 @@ impl BufferedKeys {
 }
 
 impl<'a> WriteBuffer<'a> {
-    pub fn new(reader: &'a dyn Reader, group: GroupId, state: &GroupState) -> Self {
+    pub fn new(reader: &'a dyn Reader, partition: PartitionId, state: &PartitionState) -> Self {
         let mut key_counts = state.database_keys.clone();
         key_counts.insert(Database::DEFAULT, state.keys_in(Database::DEFAULT));
         WriteBuffer {
             reader,
-            group,
+            partition,
             keys: KeyMap::default(),
             key_counts,
             has_stored_rows: state.keys > 0,
@@ -131,7 +131,7 @@ impl<'a> WriteBuffer<'a> {
 
     /// Stores an element of a collection that has no record yet.
     pub fn put_orphan(&mut self, element: &EngineKey<'_>, value: Bytes) {
-        self.orphans.push(Edit::Put { key: element.to_bytes(self.group), value });
+        self.orphans.push(Edit::Put { key: element.to_bytes(self.partition), value });
     }
 
     /// Removes every key, and also the elements without a record.
@@ -167,7 +167,7 @@ impl<'a> WriteBuffer<'a> {
     }
 
     /// Brings the numbers of records in `state` up to date.
-    pub fn save_key_counts(&self, state: &mut GroupState) {
+    pub fn save_key_counts(&self, state: &mut PartitionState) {
         state.keys = self.key_counts.values().sum();
         state.database_keys =
             self.key_counts().filter(|(database, _)| *database != Database::DEFAULT).collect();
@@ -177,8 +177,8 @@ impl<'a> WriteBuffer<'a> {
         self.memory_bytes
     }
 
-    pub fn group(&self) -> GroupId {
-        self.group
+    pub fn partition(&self) -> PartitionId {
+        self.partition
     }
 
     /// The engine, without the changes of the run.
@@ -207,7 +207,7 @@ impl<'a> WriteBuffer<'a> {
             Entry::Occupied(entry) => {
                 let buffered = entry.into_mut();
                 if with_value && buffered.without_value {
-                    buffered.current = load(self.reader, self.group, key, &mut self.scratch)?;
+                    buffered.current = load(self.reader, self.partition, key, &mut self.scratch)?;
                     buffered.without_value = false;
                     self.memory_bytes += buffered.value_bytes();
                 }
@@ -217,9 +217,9 @@ impl<'a> WriteBuffer<'a> {
                 let (current, without_value) = if self.flushed {
                     (None, false)
                 } else if with_value {
-                    (load(self.reader, self.group, key, &mut self.scratch)?, false)
+                    (load(self.reader, self.partition, key, &mut self.scratch)?, false)
                 } else {
-                    load_header(self.reader, self.group, key, &mut self.scratch)?
+                    load_header(self.reader, self.partition, key, &mut self.scratch)?
                 };
                 let stored = current.as_ref().map(Record::header);
                 // Without a record there are no elements. The engine may still hold some that are about to be removed.
@@ -313,7 +313,7 @@ impl<'a> WriteBuffer<'a> {
         limit: usize,
         due: &mut Vec<(Timestamp, Bytes, Kind)>,
     ) -> Result<()> {
-        let (from, to) = expiry_range(self.group, from, now);
+        let (from, to) = expiry_range(self.partition, from, now);
         let end = due.len().saturating_add(limit);
         self.reader.scan(&from, &to, &mut |engine_key, header| {
             if due.len() >= end {
@@ -340,7 +340,7 @@ impl<'a> WriteBuffer<'a> {
     ) -> Result<Vec<(Timestamp, Bytes)>> {
         let mut due = Vec::new();
         if !self.flushed && from <= now {
-            let (from, to) = field_expiry_range(self.group, from, now);
+            let (from, to) = field_expiry_range(self.partition, from, now);
             self.reader.scan(&from, &to, &mut |row, _| {
                 if let Some((_, EngineKey::FieldExpiry(first, key))) = EngineKey::parse(row)
                     && !self.keys.contains_key(key)
@@ -404,7 +404,7 @@ impl<'a> WriteBuffer<'a> {
                 Space::Expiry,
                 Space::FieldExpiry,
             ] {
-                let (from, to) = space_range(self.group, space);
+                let (from, to) = space_range(self.partition, space);
                 out.edits.push(Edit::DeleteRange { from: from.into(), to: to.into() });
             }
         }
@@ -412,11 +412,11 @@ impl<'a> WriteBuffer<'a> {
         let changed = || self.keys.iter().filter(|(_, buffered)| buffered.changed);
         let capacity = changed().map(|(key, buffered)| buffered.edit_bytes_max(key)).sum();
         out.edits.reserve(2 * changed().count() + 1);
-        let mut edits = RecordEdits::new(self.group, capacity, out);
+        let mut edits = RecordEdits::new(self.partition, capacity, out);
         changed().for_each(|(key, buffered)| buffered.write(key, &mut edits));
         for (key, buffered) in self.keys {
             let stored = buffered.stored.is_some_and(|header| header.kind.is_collection());
-            buffered.element_changes.write(&key, stored, self.reader, self.group, out)?;
+            buffered.element_changes.write(&key, stored, self.reader, self.partition, out)?;
         }
         Ok(())
     }
@@ -424,38 +424,38 @@ impl<'a> WriteBuffer<'a> {
 
 fn load(
     reader: &dyn Reader,
-    group: GroupId,
+    partition: PartitionId,
     key: &[u8],
     scratch: &mut Vec<u8>,
 ) -> Result<Option<Record>> {
     scratch.clear();
-    EngineKey::Data(key).write(group, scratch);
-    parse(group, reader.get(scratch)?)
+    EngineKey::Data(key).write(partition, scratch);
+    parse(partition, reader.get(scratch)?)
 }
 
 /// The record of `key` if the engine has it in memory, or else a record without its value from the hash index; the flag says
 /// whether the value is missing.
 fn load_header(
     reader: &dyn Reader,
-    group: GroupId,
+    partition: PartitionId,
     key: &[u8],
     scratch: &mut Vec<u8>,
 ) -> Result<(Option<Record>, bool)> {
     scratch.clear();
-    EngineKey::Data(key).write(group, scratch);
+    EngineKey::Data(key).write(partition, scratch);
     if let Some(found) = reader.peek(scratch) {
-        return Ok((parse(group, found)?, false));
+        return Ok((parse(partition, found)?, false));
     }
     scratch.clear();
-    EngineKey::Hash(hash_of(key), key).write(group, scratch);
+    EngineKey::Hash(hash_of(key), key).write(partition, scratch);
     match reader.get(scratch)? {
         // Earlier builds left the values of the index empty.
-        Some(header) if header.is_empty() => Ok((load(reader, group, key, scratch)?, false)),
+        Some(header) if header.is_empty() => Ok((load(reader, partition, key, scratch)?, false)),
         header => {
-            let record = parse(group, header)?;
+            let record = parse(partition, header)?;
             // The value of a hash is short, and has the expiries of its fields.
             if record.as_ref().is_some_and(|record| record.kind == Kind::Hash) {
-                return Ok((load(reader, group, key, scratch)?, false));
+                return Ok((load(reader, partition, key, scratch)?, false));
             }
             let without_value = record.is_some();
             Ok((record, without_value))
@@ -463,7 +463,7 @@ fn load_header(
     }
 }
 
-fn parse(group: GroupId, found: Option<Bytes>) -> Result<Option<Record>> {
+fn parse(partition: PartitionId, found: Option<Bytes>) -> Result<Option<Record>> {
     let Some(bytes) = found else { return Ok(None) };
-    Record::parse(&bytes).map(Some).ok_or_else(|| unreadable_record(group))
+    Record::parse(&bytes).map(Some).ok_or_else(|| unreadable_record(partition))
 }

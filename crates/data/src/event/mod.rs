@@ -16,6 +16,13 @@ pub struct KeyEvent {
     pub name: &'static str,
 }
 
+impl KeyEvent {
+    /// Whether the key or one of its fields has expired. No write names such a key.
+    pub fn is_expiration(&self) -> bool {
+        matches!(self.name, "expired" | "hexpired")
+    }
+}
+
 /// The events of a run or a transaction; nothing is recorded unless it is enabled.
 #[derive(Debug, Default)]
 pub struct EventLog {

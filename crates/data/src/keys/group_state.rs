@@ -1,70 +1,71 @@
-//! The record of a group: its applied index, configuration and time, and the number of its keys.
+//! The record of a raft group: its applied index, its configuration, and the partitions that it owns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_varint};
-use crate::database::Database;
-use crate::keys::{EngineKey, group_range};
-use crate::restore::state::RestoreState;
-use crate::transaction::table::TransactionTable;
+use crate::codec::{Decoder, Malformed, put_configuration, put_varint};
+use crate::handover::Ownership;
+use crate::keys::{Owner, PartitionState, group_key, group_range};
 use flin_storage::engine::{Edit, Engine, EngineError, Reader, Result, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term, Timestamp};
+use flin_storage::ids::{GroupId, HandoverId, LogIndex, PartitionId, Term};
 use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM};
 use flin_storage::membership::Configuration;
 
-/// The newest version of the record. Version 1 has no [`GroupState::due_from`]. Version 2 is that of feature level 1, and is
-/// written as long as it can hold everything.
-const VERSION: u8 = 3;
+/// The first byte of a separate record. Lower ones begin a [`PartitionState`].
+const VERSION: u8 = 64;
 
-/// The persisted state of a group besides its data. It is written in the same batch as the effects of the applied entries, so
-/// that a crash keeps both or neither.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The persisted state of a group besides its partitions. It is written in the same batch as the effects of the applied entries,
+/// so that a crash keeps both or neither.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupState {
-    /// The index of the last applied entry.
+    /// The index of the last applied entry; zero while the replica waits for its first snapshot.
     pub applied: LogIndex,
     /// Its term.
     pub applied_term: Term,
     /// The members as of that entry.
     pub configuration: Configuration,
-    /// The partition's time: the latest timestamp of a command.
-    pub last_time: Timestamp,
-    /// The number of records in the data space, including expired ones that are not removed yet.
-    pub keys: u64,
-    /// How many of them are in each database but the first; empty databases are left out.
-    pub database_keys: BTreeMap<Database, u64>,
-    /// No key expires before this time, so that a search for expired keys can skip the tombstones of removed ones.
-    pub due_from: Timestamp,
-    /// The transactions that the partition takes part in.
-    pub transactions: TransactionTable,
-    /// Its last restore.
-    pub restore: RestoreState,
+    /// Its partitions as of that entry.
+    pub ownership: Ownership,
+    /// Whether it is stored apart from its partitions. Until its first entry of feature level 3, a
+    /// [first group](PartitionId::first_group) is stored in the record of its partition, where older versions look for it. The
+    /// meta group keeps that form.
+    pub is_separate: bool,
 }
 
 impl GroupState {
     /// A new group with its first members.
     pub fn initial(configuration: Configuration) -> Self {
-        GroupState {
-            applied: INITIAL_INDEX,
-            applied_term: INITIAL_TERM,
-            configuration,
-            last_time: Timestamp(0),
-            keys: 0,
-            database_keys: BTreeMap::new(),
-            due_from: Timestamp(0),
-            restore: RestoreState::default(),
-            transactions: TransactionTable::default(),
-        }
+        let (applied, applied_term) = (INITIAL_INDEX, INITIAL_TERM);
+        GroupState { applied, applied_term, configuration, ..GroupState::default() }
     }
 
-    /// A replica that joins a group and waits for its first snapshot.
-    pub fn blank() -> Self {
-        GroupState {
-            applied: LogIndex(0),
-            applied_term: Term(0),
-            ..GroupState::initial(Configuration::default())
-        }
+    /// Adds the records of a new group and of its empty `partitions` to `out`.
+    pub fn create(
+        group: GroupId,
+        configuration: Configuration,
+        partitions: BTreeSet<PartitionId>,
+        out: &mut WriteBatch,
+    ) -> Self {
+        let is_separate = group != GroupId::META && group.first_partition().is_none();
+        let record = match is_separate {
+            // The term tells a backup that these are not the partitions of an earlier group.
+            true => PartitionState {
+                owner: Owner::Listed { epoch: HandoverId(0) },
+                applied_term: Term(u64::from(group.0) << 32),
+                ..PartitionState::initial()
+            },
+            false => PartitionState {
+                owner: Owner::FirstGroup(configuration.clone()),
+                ..PartitionState::initial()
+            },
+        };
+        partitions.iter().for_each(|partition| record.save(*partition, out));
+        let ownership = Ownership { partitions, ..Ownership::default() };
+        let state = GroupState { ownership, is_separate, ..GroupState::initial(configuration) };
+        state.save(group, out);
+        state
     }
 
     /// Reads the record of `group`; `None` if there is none.
@@ -72,7 +73,7 @@ impl GroupState {
     /// # Errors
     /// Those of the reader, and a record that this build cannot read.
     pub fn load(reader: &dyn Reader, group: GroupId) -> Result<Option<GroupState>> {
-        GroupState::found(group, reader.get(&GroupState::key(group))?)
+        GroupState::find(group, |key| reader.get(key))
     }
 
     /// Reads the record that would survive a power failure now. Log entries up to its applied index are not needed any more.
@@ -80,198 +81,99 @@ impl GroupState {
     /// # Errors
     /// As [`GroupState::load`].
     pub fn load_persisted(engine: &dyn Engine, group: GroupId) -> Result<Option<GroupState>> {
-        GroupState::found(group, engine.get_persisted(&GroupState::key(group))?)
+        GroupState::find(group, |key| engine.get_persisted(key))
     }
 
-    fn found(group: GroupId, record: Option<Bytes>) -> Result<Option<GroupState>> {
-        record
-            .map(GroupState::decode)
-            .transpose()
-            .map_err(|error| EngineError::new(format!("read the record of group {group}"), error))
+    /// Reads all separate records.
+    ///
+    /// # Errors
+    /// As [`GroupState::load`].
+    pub fn load_separate(reader: &dyn Reader) -> Result<Vec<(GroupId, GroupState)>> {
+        let mut records = Vec::new();
+        reader.scan(
+            &group_key(GroupId(1)),
+            &group_range(GroupId(u16::MAX)).1,
+            &mut |key, record| {
+                records.extend(
+                    key.last_chunk().map(|id| {
+                        (GroupId(u16::from_be_bytes(*id)), Bytes::copy_from_slice(record))
+                    }),
+                );
+                ControlFlow::Continue(())
+            },
+        )?;
+        let decode =
+            |(group, record)| Ok((group, GroupState::decode(record).map_err(unreadable(group))?));
+        records.into_iter().map(decode).collect()
     }
 
-    /// The number of records of `database`.
-    pub(crate) fn keys_in(&self, database: Database) -> u64 {
-        match database {
-            Database::DEFAULT => {
-                self.database_keys.values().fold(self.keys, |rest, keys| rest.saturating_sub(*keys))
-            }
-            database => self.database_keys.get(&database).copied().unwrap_or(0),
+    /// The partition's record is read first: the group may get its own meanwhile, but never loses it.
+    fn find(group: GroupId, get: impl Fn(&[u8]) -> Result<Option<Bytes>>) -> Result<Option<Self>> {
+        if let Some(partition) = group.first_partition()
+            && let Some(record) = get(&PartitionState::key(partition))?
+            && let Some(mut state) =
+                GroupState::within(PartitionState::decode(record).map_err(unreadable(group))?)
+        {
+            state.ownership.partitions.insert(partition);
+            return Ok(Some(state));
         }
+        get(&group_key(group))?.map(GroupState::decode).transpose().map_err(unreadable(group))
     }
 
-    /// The engine key of the record.
-    pub fn key(group: GroupId) -> Bytes {
-        EngineKey::Meta.to_bytes(group)
+    fn within(record: PartitionState) -> Option<GroupState> {
+        let PartitionState {
+            applied, applied_term, owner: Owner::FirstGroup(configuration), ..
+        } = record
+        else {
+            return None;
+        };
+        Some(GroupState { applied, applied_term, configuration, ..GroupState::default() })
     }
 
-    /// Adds the record to `out`.
+    /// Adds the record to `out`, unless it is within that of a partition.
     pub fn save(&self, group: GroupId, out: &mut WriteBatch) {
-        out.edits.push(Edit::Put { key: GroupState::key(group), value: self.encode() });
+        if self.is_separate || group == GroupId::META {
+            out.edits.push(Edit::Put { key: group_key(group), value: self.encode() });
+        }
     }
 
     /// The persisted form.
     pub fn encode(&self) -> Bytes {
+        let (applied, applied_term) = (self.applied, self.applied_term);
+        if !self.is_separate {
+            let owner = Owner::FirstGroup(self.configuration.clone());
+            return PartitionState { applied, applied_term, owner, ..PartitionState::blank() }
+                .encode();
+        }
         let mut out = Vec::with_capacity(64);
-        let is_first_level = self.transactions == TransactionTable::default()
-            && self.database_keys.is_empty()
-            && self.restore == RestoreState::default();
-        let version = if is_first_level { 2 } else { VERSION };
-        out.push(version);
-        for number in [self.applied.0, self.applied_term.0, self.last_time.0, self.keys] {
-            put_varint(&mut out, number);
-        }
-        let configuration = &self.configuration;
-        put_replicas(&mut out, &configuration.voters);
-        put_replicas(&mut out, &configuration.learners);
-        put_replicas(&mut out, &configuration.voters_outgoing);
-        put_replicas(&mut out, &configuration.learners_next);
-        out.push(u8::from(configuration.auto_leave));
-        put_varint(&mut out, configuration.nodes.len() as u64);
-        for (replica, node) in &configuration.nodes {
-            put_varint(&mut out, replica.0);
-            put_varint(&mut out, node.0);
-        }
-        put_varint(&mut out, self.due_from.0);
-        if version >= 3 {
-            self.transactions.put(&mut out);
-            put_varint(&mut out, self.database_keys.len() as u64);
-            for (database, keys) in &self.database_keys {
-                out.push(database.number());
-                put_varint(&mut out, *keys);
-            }
-            self.restore.put(&mut out);
-        }
-        Bytes::from(out)
+        out.push(VERSION);
+        put_varint(&mut out, applied.0);
+        put_varint(&mut out, applied_term.0);
+        put_configuration(&mut out, &self.configuration);
+        self.ownership.put(&mut out);
+        out.into()
     }
 
-    /// The inverse of [`GroupState::encode`].
+    /// The inverse of [`GroupState::encode`]. A record that is not separate does not name its partition.
     ///
     /// # Errors
     /// [`Malformed`] for anything that it does not produce, and for a later version.
     pub fn decode(bytes: Bytes) -> std::result::Result<GroupState, Malformed> {
-        let mut input = Decoder::new(bytes);
-        let error = input.expected("version");
-        let version = input.byte()?;
-        if !(1..=VERSION).contains(&version) {
-            return Err(error);
+        let mut input = Decoder::new(bytes.clone());
+        if let Err(error) = input.version(VERSION) {
+            return GroupState::within(PartitionState::decode(bytes)?).ok_or(error);
         }
-        let applied = LogIndex(input.varint()?);
-        let applied_term = Term(input.varint()?);
-        let last_time = Timestamp(input.varint()?);
-        let keys = input.varint()?;
-        let configuration = Configuration {
-            voters: take_replicas(&mut input)?,
-            learners: take_replicas(&mut input)?,
-            voters_outgoing: take_replicas(&mut input)?,
-            learners_next: take_replicas(&mut input)?,
-            auto_leave: input.flag()?,
-            nodes: input
-                .items(|input| Ok((ReplicaId(input.varint()?), NodeId(input.varint()?))))?
-                .into_iter()
-                .collect::<BTreeMap<_, _>>(),
+        let state = GroupState {
+            applied: LogIndex(input.varint()?),
+            applied_term: Term(input.varint()?),
+            configuration: input.configuration()?,
+            ownership: Ownership::take(&mut input)?,
+            is_separate: true,
         };
-        let due_from = Timestamp(if version >= 2 { input.varint()? } else { 0 });
-        let (transactions, database_keys) = if version >= 3 {
-            let count = |input: &mut Decoder| Ok((Database::take(input)?, input.varint()?));
-            (TransactionTable::take(&mut input)?, input.items(count)?.into_iter().collect())
-        } else {
-            Default::default()
-        };
-        let restore =
-            if version >= 3 { RestoreState::take(&mut input)? } else { Default::default() };
-        input.end()?;
-        Ok(GroupState {
-            applied,
-            applied_term,
-            configuration,
-            last_time,
-            keys,
-            database_keys,
-            due_from,
-            transactions,
-            restore,
-        })
+        input.end().map(|()| state)
     }
 }
 
-fn put_replicas(out: &mut Vec<u8>, replicas: &BTreeSet<ReplicaId>) {
-    put_varint(out, replicas.len() as u64);
-    replicas.iter().for_each(|replica| put_varint(out, replica.0));
-}
-
-fn take_replicas(input: &mut Decoder) -> std::result::Result<BTreeSet<ReplicaId>, Malformed> {
-    Ok(input.items(|input| Ok(ReplicaId(input.varint()?)))?.into_iter().collect())
-}
-
-/// The batch that deletes everything of a group.
-pub fn group_deletion(group: GroupId) -> WriteBatch {
-    let (from, to) = group_range(group);
-    WriteBatch { edits: vec![Edit::DeleteRange { from: from.into(), to: to.into() }] }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn replicas() -> impl Strategy<Value = BTreeSet<ReplicaId>> {
-        prop::collection::btree_set(any::<u64>().prop_map(ReplicaId), 0..5)
-    }
-
-    prop_compose! {
-        fn states()(
-            numbers: [u64; 5],
-            voters in replicas(),
-            learners in replicas(),
-            voters_outgoing in replicas(),
-            learners_next in replicas(),
-            auto_leave: bool,
-            database_keys in prop::collection::btree_map(
-                (1..16_i64).prop_map(|number| Database::new(number).unwrap()), any::<u64>(), 0..3),
-            nodes in prop::collection::btree_map(
-                any::<u64>().prop_map(ReplicaId), any::<u64>().prop_map(NodeId), 0..5),
-        ) -> GroupState {
-            GroupState {
-                applied: LogIndex(numbers[0]),
-                applied_term: Term(numbers[1]),
-                last_time: Timestamp(numbers[2]),
-                keys: numbers[3],
-                database_keys,
-                due_from: Timestamp(numbers[4]),
-                restore: RestoreState::default(),
-                transactions: TransactionTable::default(),
-                configuration: Configuration {
-                    voters, learners, voters_outgoing, learners_next, auto_leave, nodes,
-                },
-            }
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn group_states_round_trip(state in states()) {
-            prop_assert_eq!(GroupState::decode(state.encode()), Ok(state));
-        }
-
-        #[test]
-        fn group_states_of_the_build_before_are_read(state in states()) {
-            let state = GroupState { due_from: Timestamp(0), database_keys: BTreeMap::new(), ..state };
-            let mut bytes = state.encode().to_vec();
-            (bytes[0], _) = (1, bytes.pop());
-            prop_assert_eq!(GroupState::decode(bytes.into()), Ok(state));
-        }
-
-        #[test]
-        fn a_cut_group_state_is_refused(state in states(), cut in any::<prop::sample::Index>()) {
-            let bytes = state.encode();
-            prop_assert!(GroupState::decode(bytes.slice(..cut.index(bytes.len()))).is_err());
-        }
-
-        #[test]
-        fn any_bytes_decode_or_are_refused(bytes: Vec<u8>) {
-            let _ = GroupState::decode(bytes.into());
-        }
-    }
+fn unreadable(group: GroupId) -> impl Fn(Malformed) -> EngineError {
+    move |error| EngineError::new(format!("read the record of group {group}"), error)
 }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::database::Database;
-use flin_storage::ids::{GroupId, Timestamp};
+use flin_storage::engine::KeyRange;
+use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId, Timestamp};
 
 /// The number of bits of a key's hash, which is the position of a SCAN inside a partition. The node keeps the partition in the
 /// upper bits of the cursor.
@@ -14,7 +15,7 @@ const HASH_BYTES: usize = 6;
 const MOMENT_BYTES: usize = 8;
 /// The user key of an element is preceded by its length, so that the elements of different collections are never mixed.
 const LENGTH_BYTES: usize = 3;
-/// Group and space.
+/// Partition and space.
 const PREFIX_BYTES: usize = 3;
 
 /// The position of `key` in hash order, below 2^48: the upper bits of its XXH3-64 with seed 0.
@@ -25,12 +26,10 @@ pub fn hash_of(key: &[u8]) -> u64 {
     xxh3_64(key) >> (64 - HASH_BITS)
 }
 
-/// The key spaces of a group.
+/// The key spaces of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Space {
-    /// The cluster's state, in the meta group.
-    Cluster = b'C',
     /// User keys and their records.
     Data = b'D',
     /// The elements of collections.
@@ -39,7 +38,7 @@ pub enum Space {
     Hash = b'H',
     /// Other user keys by database and hash.
     DatabaseHash = b'I',
-    /// The group's own record.
+    /// The partition's own record.
     Meta = b'M',
     /// The changes of prepared transactions.
     Intent = b'P',
@@ -52,15 +51,13 @@ pub enum Space {
 /// An engine key, parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EngineKey<'a> {
-    /// The cluster's state.
-    Cluster,
     /// The record of a user key.
     Data(&'a [u8]),
     /// A user key and one of the elements of its collection.
     Element(&'a [u8], &'a [u8]),
     /// The hash of a user key, and the key.
     Hash(u64, &'a [u8]),
-    /// The group's own record.
+    /// The partition's own record.
     Meta,
     /// A row with changes of a prepared transaction.
     Intent(&'a [u8]),
@@ -72,10 +69,9 @@ pub enum EngineKey<'a> {
 
 impl<'a> EngineKey<'a> {
     /// Reads a whole engine key; `None` if it is not of this layout.
-    pub fn parse(bytes: &'a [u8]) -> Option<(GroupId, EngineKey<'a>)> {
+    pub fn parse(bytes: &'a [u8]) -> Option<(PartitionId, EngineKey<'a>)> {
         let (prefix, rest) = bytes.split_first_chunk::<PREFIX_BYTES>()?;
         let key = match prefix[2] {
-            b'C' if rest.is_empty() => EngineKey::Cluster,
             b'D' => EngineKey::Data(rest),
             b'E' => {
                 let (length, rest) = rest.split_first_chunk::<LENGTH_BYTES>()?;
@@ -104,14 +100,13 @@ impl<'a> EngineKey<'a> {
             }
             _ => return None,
         };
-        Some((GroupId(u16::from_be_bytes([prefix[0], prefix[1]])), key))
+        Some((partition_of_row(bytes)?, key))
     }
 
     /// Appends the whole engine key to `out`.
-    pub fn write(&self, group: GroupId, out: &mut impl bytes::BufMut) {
-        out.put_u16(group.0);
+    pub fn write(&self, partition: PartitionId, out: &mut impl bytes::BufMut) {
+        out.put_slice(&prefix_of(partition));
         match self {
-            EngineKey::Cluster => out.put_u8(Space::Cluster as u8),
             EngineKey::Data(key) => {
                 out.put_u8(Space::Data as u8);
                 out.put_slice(key);
@@ -152,7 +147,7 @@ impl<'a> EngineKey<'a> {
     pub fn size_bytes(&self) -> usize {
         PREFIX_BYTES
             + match self {
-                EngineKey::Cluster | EngineKey::Meta => 0,
+                EngineKey::Meta => 0,
                 EngineKey::Data(key) | EngineKey::Intent(key) => key.len(),
                 EngineKey::Element(key, element) => LENGTH_BYTES + key.len() + element.len(),
                 EngineKey::Hash(_, key) => {
@@ -165,64 +160,98 @@ impl<'a> EngineKey<'a> {
     }
 
     /// The whole engine key.
-    pub fn to_bytes(&self, group: GroupId) -> Bytes {
+    pub fn to_bytes(&self, partition: PartitionId) -> Bytes {
         let mut out = Vec::with_capacity(self.size_bytes());
-        self.write(group, &mut out);
+        self.write(partition, &mut out);
         Bytes::from(out)
     }
 }
 
-/// The range of all keys of `group`, which is the content of a snapshot; the end is excluded.
-pub fn group_range(group: GroupId) -> (Vec<u8>, Vec<u8>) {
-    let to = match group.0.checked_add(1) {
-        Some(next) => next.to_be_bytes().to_vec(),
-        None => vec![0xFF, 0xFF, 0xFF],
-    };
-    (group.0.to_be_bytes().to_vec(), to)
+/// What all engine keys of `partition` begin with. Zero is left for the meta group.
+pub(crate) fn prefix_of(partition: PartitionId) -> [u8; 2] {
+    (partition.0 + 1).to_be_bytes()
 }
 
-/// The range of one key space of `group`; the end is excluded.
-pub fn space_range(group: GroupId, space: Space) -> (Vec<u8>, Vec<u8>) {
-    let [high, low] = group.0.to_be_bytes();
+/// The partition that has this engine key, if any has.
+pub fn partition_of_row(engine_key: &[u8]) -> Option<PartitionId> {
+    let number = u16::from_be_bytes(*engine_key.first_chunk()?).checked_sub(1)?;
+    (number < PARTITIONS_MAX).then_some(PartitionId(number))
+}
+
+/// The range of all keys of `partition`.
+pub fn partition_range(partition: PartitionId) -> KeyRange {
+    (prefix_of(partition).into(), prefix_of(PartitionId(partition.0 + 1)).into())
+}
+
+/// The key of the cluster's state.
+pub const CLUSTER_KEY: &[u8] = b"\0\0C";
+
+/// The key of a group's own record.
+pub fn group_key(group: GroupId) -> Bytes {
+    match group {
+        GroupId::META => Bytes::from_static(b"\0\0M"),
+        GroupId(number) => [&b"\xFF\xFFG"[..], &number.to_be_bytes()].concat().into(),
+    }
+}
+
+/// The range of the keys that belong to `group` and to none of its partitions.
+pub fn group_range(group: GroupId) -> KeyRange {
+    match group {
+        GroupId::META => (vec![0, 0], vec![0, 1]),
+        group => (group_key(group).into(), [&group_key(group)[..], b"\0"].concat()),
+    }
+}
+
+/// The range of one key space of `partition`; the end is excluded.
+pub fn space_range(partition: PartitionId, space: Space) -> (Vec<u8>, Vec<u8>) {
+    let [high, low] = prefix_of(partition);
     (vec![high, low, space as u8], vec![high, low, space as u8 + 1])
 }
 
 /// The range of the hash index of `database` from `position` on; the end is excluded.
-pub(crate) fn hash_range(group: GroupId, database: Database, position: u64) -> (Bytes, Vec<u8>) {
+pub(crate) fn hash_range(
+    partition: PartitionId,
+    database: Database,
+    position: u64,
+) -> (Bytes, Vec<u8>) {
     let prefix = database.key(&Bytes::new());
-    let from = EngineKey::Hash(position, &prefix).to_bytes(group);
+    let from = EngineKey::Hash(position, &prefix).to_bytes(partition);
     let to = prefix_end(&from[..from.len() - prefix.len() - HASH_BYTES]);
     (from, to.expect("the key space is a letter, not 0xFF"))
 }
 
 /// The range of the expiry index with `first <= expiry <= last`.
-pub fn expiry_range(group: GroupId, first: Timestamp, last: Timestamp) -> (Vec<u8>, Vec<u8>) {
-    time_range(group, Space::Expiry, first, last)
+pub fn expiry_range(
+    partition: PartitionId,
+    first: Timestamp,
+    last: Timestamp,
+) -> (Vec<u8>, Vec<u8>) {
+    time_range(partition, Space::Expiry, first, last)
 }
 
 /// As [`expiry_range`], for the index of fields.
 pub(crate) fn field_expiry_range(
-    group: GroupId,
+    partition: PartitionId,
     first: Timestamp,
     last: Timestamp,
 ) -> (Vec<u8>, Vec<u8>) {
-    time_range(group, Space::FieldExpiry, first, last)
+    time_range(partition, Space::FieldExpiry, first, last)
 }
 
 fn time_range(
-    group: GroupId,
+    partition: PartitionId,
     space: Space,
     first: Timestamp,
     last: Timestamp,
 ) -> (Vec<u8>, Vec<u8>) {
-    let (start, end) = space_range(group, space);
+    let (start, end) = space_range(partition, space);
     let from = |ms: u64| [&start[..], &ms.to_be_bytes()].concat();
     (from(first.0), last.0.checked_add(1).map_or(end, from))
 }
 
 /// The range of the elements of the collection at `key`; the end is excluded.
-pub(crate) fn element_range(group: GroupId, key: &[u8]) -> (Vec<u8>, Vec<u8>) {
-    let from = EngineKey::Element(key, &[]).to_bytes(group).to_vec();
+pub(crate) fn element_range(partition: PartitionId, key: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    let from = EngineKey::Element(key, &[]).to_bytes(partition).to_vec();
     let to = prefix_end(&from).expect("the key space is a letter, not 0xFF");
     (from, to)
 }
@@ -281,21 +310,20 @@ mod tests {
     proptest! {
         #[test]
         fn engine_keys_round_trip(
-            group in any::<u16>(), user in any_key(), element in any_key(),
+            partition in 0..PARTITIONS_MAX, user in any_key(), element in any_key(),
             hash in 0..1_u64 << HASH_BITS, moment: u64,
         ) {
-            let group = GroupId(group);
+            let partition = PartitionId(partition);
             for key in [
-                EngineKey::Cluster,
                 EngineKey::Data(&user),
                 EngineKey::Element(&user, &element),
                 EngineKey::Hash(hash, &user),
                 EngineKey::Meta,
                 EngineKey::Expiry(Timestamp(moment), &user),
             ] {
-                let bytes = key.to_bytes(group);
+                let bytes = key.to_bytes(partition);
                 prop_assert_eq!(bytes.len(), key.size_bytes());
-                prop_assert_eq!(EngineKey::parse(&bytes), Some((group, key)));
+                prop_assert_eq!(EngineKey::parse(&bytes), Some((partition, key)));
             }
         }
 
@@ -303,14 +331,14 @@ mod tests {
         fn any_bytes_parse_to_what_writes_them_or_not_at_all(
             bytes in prop::collection::vec(any::<u8>(), 0..16),
         ) {
-            if let Some((group, key)) = EngineKey::parse(&bytes) {
-                prop_assert_eq!(key.to_bytes(group), bytes);
+            if let Some((partition, key)) = EngineKey::parse(&bytes) {
+                prop_assert_eq!(key.to_bytes(partition), bytes);
             }
         }
 
         #[test]
         fn data_keeps_the_order_of_user_keys(a in any_key(), b in any_key()) {
-            let key = |user: &[u8]| EngineKey::Data(user).to_bytes(GroupId(7));
+            let key = |user: &[u8]| EngineKey::Data(user).to_bytes(PartitionId(7));
             prop_assert_eq!(key(&a).cmp(&key(&b)), a.cmp(&b));
         }
 
@@ -318,10 +346,10 @@ mod tests {
         fn indexes_order_by_number_before_key(
             a in (0..1_u64 << HASH_BITS, any_key()), b in (0..1_u64 << HASH_BITS, any_key()),
         ) {
-            let hash = |(h, k): &(u64, Vec<u8>)| EngineKey::Hash(*h, k).to_bytes(GroupId(7));
+            let hash = |(h, k): &(u64, Vec<u8>)| EngineKey::Hash(*h, k).to_bytes(PartitionId(7));
             prop_assert_eq!(hash(&a).cmp(&hash(&b)), a.cmp(&b));
             let moment =
-                |(m, k): &(u64, Vec<u8>)| EngineKey::Expiry(Timestamp(*m), k).to_bytes(GroupId(7));
+                |(m, k): &(u64, Vec<u8>)| EngineKey::Expiry(Timestamp(*m), k).to_bytes(PartitionId(7));
             prop_assert_eq!(moment(&a).cmp(&moment(&b)), a.cmp(&b));
         }
 
@@ -329,24 +357,24 @@ mod tests {
         fn the_elements_of_a_collection_are_one_range_without_others(
             key in any_key(), other in any_key(), element in any_key(),
         ) {
-            let (from, to) = element_range(GroupId(7), &key);
-            let engine_key = EngineKey::Element(&other, &element).to_bytes(GroupId(7));
+            let (from, to) = element_range(PartitionId(7), &key);
+            let engine_key = EngineKey::Element(&other, &element).to_bytes(PartitionId(7));
             prop_assert_eq!(from[..] <= engine_key[..] && engine_key[..] < to[..], key == other);
             prop_assert_eq!(element_of(&engine_key, &other), &element[..]);
             prop_assert!(!may_hold_user_records(&from, &to));
-            let (from, to) = space_range(GroupId(7), Space::Data);
+            let (from, to) = space_range(PartitionId(7), Space::Data);
             prop_assert!(may_hold_user_records(&from, &to));
         }
 
         #[test]
-        fn a_group_is_one_range_and_each_space_a_range_in_it(
-            group in any::<u16>(), other in any::<u16>(), user in any_key(),
+        fn a_partition_is_one_range_and_each_space_a_range_in_it(
+            partition in 0..PARTITIONS_MAX, other in 0..PARTITIONS_MAX, user in any_key(),
         ) {
-            let (from, to) = group_range(GroupId(group));
-            let (data_from, data_to) = space_range(GroupId(group), Space::Data);
-            let key = EngineKey::Data(&user).to_bytes(GroupId(other));
-            prop_assert_eq!(from[..] <= key[..] && key[..] < to[..], group == other);
-            prop_assert_eq!(data_from[..] <= key[..] && key[..] < data_to[..], group == other);
+            let (from, to) = partition_range(PartitionId(partition));
+            let (data_from, data_to) = space_range(PartitionId(partition), Space::Data);
+            let key = EngineKey::Data(&user).to_bytes(PartitionId(other));
+            prop_assert_eq!(from[..] <= key[..] && key[..] < to[..], partition == other);
+            prop_assert_eq!(data_from[..] <= key[..] && key[..] < data_to[..], partition == other);
         }
     }
 

@@ -1,39 +1,44 @@
-//! The layout of a group's data in the engine. It is persisted, so later builds have to read it.
+//! The layout of the data in the engine. It is persisted, so later builds have to read it.
 //!
 //! ```text
-//! group (2 bytes, big endian) | space (1 byte) | rest
-//!   C  the cluster's state, JSON; only in the meta group
+//! partition + 1 (2 bytes, big endian) | space (1 byte) | rest
 //!   D  data:          user key                            -> record (tag, expiry, value)
 //!   E  elements:      length (3 bytes, big endian) user key element -> value; only of collections
 //!   H  hash index:    hash (6 bytes, big endian) user key -> record without value; in the order of SCAN
 //!   I  as `H` for other databases than 0, with the number of the database (1 byte) before the hash
-//!   M  the group's own record                             -> GroupState
+//!   M  the partition's own record                         -> PartitionState
 //!   P  intents:       transaction, number of the row      -> a part of its changes, while it is prepared
 //!   T  expiry index:  expiry (8 bytes, big endian) user key -> nothing; for a collection as `H`
 //!   X  field expiry index: first expiry of a field (as in `T`) user key -> nothing
+//! 00 00 C                                                 -> the cluster's state, JSON
+//! 00 00 M                                                 -> GroupState of the meta group
+//! FF FF G | group (2 bytes, big endian)                   -> GroupState
 //! ```
 //!
 //! The elements of hashes and sets are ordered by hash too: hash (6 bytes, big endian) and member. Those of lists are
 //! positions (8 bytes, big endian).
 //!
-//! Every `D` has exactly one `H` or `I`, and one `T` if and only if it has an expiry. A group is one contiguous range,
-//! so that a snapshot is a range too.
+//! Every `D` has exactly one `H` or `I`, and one `T` if and only if it has an expiry. A partition is one contiguous range,
+//! whichever group owns it.
 
 mod extent;
 mod field_expiries;
 mod group_state;
 mod layout;
+mod partition_state;
 mod record;
 
 pub use extent::{Extent, element_bytes};
 pub(crate) use field_expiries::FieldExpiries;
-pub use group_state::{GroupState, group_deletion};
+pub use group_state::GroupState;
 pub use layout::{
-    EngineKey, HASH_BITS, Space, expiry_range, group_range, hash_of, is_user_record,
-    may_hold_user_records, prefix_end, space_range,
+    CLUSTER_KEY, EngineKey, HASH_BITS, Space, expiry_range, group_key, group_range, hash_of,
+    is_user_record, may_hold_user_records, partition_of_row, partition_range, prefix_end,
+    space_range,
 };
 pub(crate) use layout::{
-    element_of, element_range, field_expiry_range, hash_range, user_key_of_data,
+    element_of, element_range, field_expiry_range, hash_range, prefix_of, user_key_of_data,
 };
+pub use partition_state::{Owner, PartitionState, PartitionVersion};
 pub(crate) use record::unreadable_record;
 pub use record::{Kind, Record, RecordHeader};

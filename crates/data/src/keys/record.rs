@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decoder, Malformed};
 use flin_storage::engine::EngineError;
-use flin_storage::ids::{GroupId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 /// The data type of a user key's value. The numbers are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -204,8 +204,8 @@ impl Record {
 }
 
 /// The error of a record that no build has written, or only a newer one.
-pub(crate) fn unreadable_record(group: GroupId) -> EngineError {
-    EngineError::new(format!("read a record of group {group}"), "its form is unknown")
+pub(crate) fn unreadable_record(partition: PartitionId) -> EngineError {
+    EngineError::new(format!("read a record of partition {partition}"), "its form is unknown")
 }
 
 #[cfg(test)]

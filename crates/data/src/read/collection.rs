@@ -6,12 +6,12 @@ use crate::collection::Elements;
 use crate::keys::{EngineKey, Extent, Kind, element_of, element_range, unreadable_record};
 use crate::read::view::{PartitionView, ReadResult};
 use flin_storage::engine::{Reader, Result, Visit};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 
 /// The collection at a key, to be read.
 pub(crate) struct StoredCollection<'a> {
     reader: &'a dyn Reader,
-    group: GroupId,
+    partition: PartitionId,
     key: &'a [u8],
     extent: Extent,
     /// What the data type keeps in the record, behind the extent.
@@ -24,17 +24,23 @@ impl PartitionView<'_> {
         let (extent, metadata) = match self.record_of_kind(key, kind)? {
             None => Default::default(),
             Some(record) => {
-                Extent::decode(record.value).map_err(|_| unreadable_record(self.group))?
+                Extent::decode(record.value).map_err(|_| unreadable_record(self.partition))?
             }
         };
-        Ok(StoredCollection { reader: self.reader, group: self.group, key, extent, metadata })
+        Ok(StoredCollection {
+            reader: self.reader,
+            partition: self.partition,
+            key,
+            extent,
+            metadata,
+        })
     }
 }
 
 impl StoredCollection<'_> {
     /// Visits the elements with `from <= element <= to` and their values in descending order.
     pub fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        let key = |element| EngineKey::Element(self.key, element).to_bytes(self.group);
+        let key = |element| EngineKey::Element(self.key, element).to_bytes(self.partition);
         let end = [&key(to)[..], b"\0"].concat();
         self.reader
             .scan_back(&key(from), &end, &mut |key, value| visit(element_of(key, self.key), value))
@@ -50,15 +56,15 @@ impl Elements for StoredCollection<'_> {
         if self.extent.count == 0 {
             return Ok(None);
         }
-        self.reader.get(&EngineKey::Element(self.key, element).to_bytes(self.group))
+        self.reader.get(&EngineKey::Element(self.key, element).to_bytes(self.partition))
     }
 
     fn visit_range(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()> {
         if self.extent.count == 0 {
             return Ok(());
         }
-        let engine_key = |element| EngineKey::Element(self.key, element).to_bytes(self.group);
-        let end = || Bytes::from(element_range(self.group, self.key).1);
+        let engine_key = |element| EngineKey::Element(self.key, element).to_bytes(self.partition);
+        let end = || Bytes::from(element_range(self.partition, self.key).1);
         let (from, to) = (engine_key(from), to.map_or_else(end, engine_key));
         self.reader.scan(&from, &to, &mut |key, value| visit(element_of(key, self.key), value))
     }

@@ -14,7 +14,7 @@ pub use crate::glob::{matches, matches_all_under};
 
 use crate::database::Database;
 use crate::event::Changes;
-use crate::keys::{GroupState, Kind, Record};
+use crate::keys::{Kind, PartitionState, Record};
 use crate::limits::RUN_REPLY_BYTES;
 use crate::operation::{Read, TtlUnit, WaitFor};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
@@ -22,7 +22,7 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
 use flin_storage::engine::{EngineError, Reader, Result};
-use flin_storage::ids::{GroupId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 /// The outcome of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,19 +35,19 @@ pub enum ReadOutcome<T = Reply> {
     ExpireFirst,
 }
 
-/// Serves `read` at `now`, the reader's clock, from what `reader` holds of `group`; `state` is the
-/// group's record there. For a read of several keys `reader` must not change meanwhile.
+/// Serves `read` at `now`, the reader's clock, from what `reader` holds of `partition`; `state` is the
+/// partition's record there. For a read of several keys `reader` must not change meanwhile.
 ///
 /// # Errors
 /// Those of the engine; the node stops on them.
 pub fn read_partition(
     reader: &dyn Reader,
-    group: GroupId,
-    state: &GroupState,
+    partition: PartitionId,
+    state: &PartitionState,
     now: Timestamp,
     read: &Read,
 ) -> Result<ReadOutcome> {
-    outcome(reply_to(&PartitionView::new(reader, group, state, now), read))
+    outcome(reply_to(&PartitionView::new(reader, partition, state, now), read))
 }
 
 /// Serves all of `reads` at one moment; see [`read_partition`]. Once their replies hold more than
@@ -57,12 +57,12 @@ pub fn read_partition(
 /// Those of the engine; the node stops on them.
 pub fn read_all(
     reader: &dyn Reader,
-    group: GroupId,
-    state: &GroupState,
+    partition: PartitionId,
+    state: &PartitionState,
     now: Timestamp,
     reads: &[Read],
 ) -> Result<ReadOutcome<Vec<Reply>>> {
-    let view = PartitionView::new(reader, group, state, now);
+    let view = PartitionView::new(reader, partition, state, now);
     let mut bytes = 0;
     let replies = reads.iter().map(|read| {
         if bytes > RUN_REPLY_BYTES {

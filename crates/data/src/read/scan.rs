@@ -19,7 +19,7 @@ use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
 use crate::reply::{KeyPage, PairPage, Reply};
 use flin_storage::engine::{Reader, Result, Visit};
-use flin_storage::ids::{GroupId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 /// A count subtracts at most this many keys that have expired and are not yet removed; if there
 /// are more, they are counted.
@@ -28,19 +28,19 @@ const DUE_COUNTED_MAX: usize = 10_000;
 /// From how many keys of a database its statistics are estimated.
 const SAMPLE_KEYS: u64 = 32;
 
-/// When the first key or field of `group` expires, which is not before `from`: from then on there is something for
+/// When the first key or field of `partition` expires, which is not before `from`: from then on there is something for
 /// [`crate::operation::Write::ExpireDue`] to remove.
 ///
 /// # Errors
 /// Those of the engine.
 pub fn first_due(
     reader: &dyn Reader,
-    group: GroupId,
+    partition: PartitionId,
     from: Timestamp,
 ) -> Result<Option<Timestamp>> {
     let mut firsts = Vec::new();
     for range in [expiry_range, field_expiry_range] {
-        let (from, to) = range(group, from, Timestamp(u64::MAX));
+        let (from, to) = range(partition, from, Timestamp(u64::MAX));
         reader.scan(&from, &to, &mut |key, _| {
             if let Some((_, EngineKey::Expiry(at, _) | EngineKey::FieldExpiry(at, _))) =
                 EngineKey::parse(key)
@@ -89,7 +89,7 @@ fn statistics(view: &PartitionView<'_>, database: Database) -> Result<[u64; 3]> 
     let keys = view.state.keys_in(database);
     let (mut sampled, mut expiring, mut ttl_ms) = (0, 0, 0_u64);
     if keys > 0 {
-        let (from, to) = hash_range(view.group, database, 0);
+        let (from, to) = hash_range(view.partition, database, 0);
         view.reader.scan(&from, &to, &mut |_, header| {
             if let Some((RecordHeader { expires: Some(expires), .. }, _)) =
                 RecordHeader::parse(header)
@@ -119,7 +119,7 @@ pub(super) fn by_hash(
 ) -> ReadResult<KeyPage> {
     let Some(mut page) = PageBuilder::new(position, count) else { return Ok(KeyPage::default()) };
     refuse_newly_due(view)?;
-    let (from, to) = hash_range(view.group, database, position);
+    let (from, to) = hash_range(view.partition, database, position);
     let prefix_bytes = database.key(&Bytes::new()).len();
     view.reader.scan(&from, &to, &mut |engine_key, header| {
         let Some((_, EngineKey::Hash(hash, key))) = EngineKey::parse(engine_key) else {
@@ -183,8 +183,8 @@ fn scan_default_database(
     to: Option<&[u8]>,
     visit: Visit<'_>,
 ) -> Result<()> {
-    let data = |key: &[u8]| EngineKey::Data(key).to_bytes(view.group);
-    let to = to.map_or_else(|| space_range(view.group, Space::Data).1.into(), data);
+    let data = |key: &[u8]| EngineKey::Data(key).to_bytes(view.partition);
+    let to = to.map_or_else(|| space_range(view.partition, Space::Data).1.into(), data);
     let gaps = Database::prefixed_ranges().map(|gap| gap.map(|key| data(&key)));
     let (mut from, mut flow) = (data(from), ControlFlow::Continue(()));
     for [start, end] in gaps.into_iter().chain([[to.clone(), to.clone()]]) {
@@ -203,7 +203,7 @@ fn scan_default_database(
 /// The value of a record; `None` if it is not a string or has expired.
 fn string_value<'r>(view: &PartitionView<'_>, record: &'r [u8]) -> ReadResult<Option<&'r [u8]>> {
     let (header, start) =
-        RecordHeader::parse(record).ok_or_else(|| unreadable_record(view.group))?;
+        RecordHeader::parse(record).ok_or_else(|| unreadable_record(view.partition))?;
     let wanted = header.kind == Kind::String && !view.has_expired(header.expires)?;
     Ok(if wanted { Some(&record[start..]) } else { None })
 }
@@ -242,7 +242,7 @@ fn due_between(
     last: Timestamp,
     limit: usize,
 ) -> ReadResult<Vec<Database>> {
-    let (from, to) = expiry_range(view.group, first, last);
+    let (from, to) = expiry_range(view.partition, first, last);
     let mut found = Vec::new();
     if from < to {
         view.reader.scan(&from, &to, &mut |engine_key, _| {

@@ -1,9 +1,9 @@
 //! What the reads of every data type get to see of a partition.
 
-use crate::keys::{EngineKey, GroupState, Kind, Record, unreadable_record};
+use crate::keys::{EngineKey, Kind, PartitionState, Record, unreadable_record};
 use crate::refusal::Refusal;
 use flin_storage::engine::{EngineError, Reader};
-use flin_storage::ids::{GroupId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 /// Why a read has no reply yet.
 pub(crate) enum ReadError {
@@ -30,8 +30,8 @@ pub(crate) type ReadResult<T> = Result<T, ReadError>;
 /// A partition at one moment.
 pub(crate) struct PartitionView<'a> {
     pub reader: &'a dyn Reader,
-    pub group: GroupId,
-    pub state: &'a GroupState,
+    pub partition: PartitionId,
+    pub state: &'a PartitionState,
     /// The reader's clock, or the partition's time if that is later.
     pub now: Timestamp,
 }
@@ -39,19 +39,19 @@ pub(crate) struct PartitionView<'a> {
 impl<'a> PartitionView<'a> {
     pub fn new(
         reader: &'a dyn Reader,
-        group: GroupId,
-        state: &'a GroupState,
+        partition: PartitionId,
+        state: &'a PartitionState,
         now: Timestamp,
     ) -> Self {
-        PartitionView { reader, group, state, now: now.max(state.last_time) }
+        PartitionView { reader, partition, state, now: now.max(state.last_time) }
     }
 
     /// The record of a key; `None` if there is none or it has expired.
     pub fn record(&self, key: &[u8]) -> ReadResult<Option<Record>> {
-        let Some(bytes) = self.reader.get(&EngineKey::Data(key).to_bytes(self.group))? else {
+        let Some(bytes) = self.reader.get(&EngineKey::Data(key).to_bytes(self.partition))? else {
             return Ok(None);
         };
-        let record = Record::parse(&bytes).ok_or_else(|| unreadable_record(self.group))?;
+        let record = Record::parse(&bytes).ok_or_else(|| unreadable_record(self.partition))?;
         Ok(if self.has_expired(record.expires)? { None } else { Some(record) })
     }
 

@@ -9,12 +9,12 @@ use crate::codec::{Decoder, Malformed, put_bytes};
 use crate::keys::{EngineKey, Space, space_range};
 use crate::limits::PAGE_BYTES_MAX;
 use flin_storage::engine::{self, Reader};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 
 /// A key of the engine with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The whole engine key, with the group that it was read from.
+    /// The whole engine key, with the partition that it was read from.
     pub key: Bytes,
     /// Its value.
     pub value: Bytes,
@@ -63,12 +63,12 @@ impl Row {
 /// The outer one is that of the engine, the inner one that of `take`.
 pub fn read_pages<E>(
     reader: &dyn Reader,
-    group: GroupId,
+    partition: PartitionId,
     mut take: impl FnMut(Bytes) -> Result<(), E>,
 ) -> engine::Result<Result<(), E>> {
     let (mut page, mut taken) = (Vec::new(), Ok(()));
     for space in [Space::Expiry, Space::FieldExpiry, Space::Intent, Space::Element, Space::Data] {
-        let (from, to) = space_range(group, space);
+        let (from, to) = space_range(partition, space);
         reader.scan(&from, &to, &mut |key, value| {
             Row::put(&mut page, key, value);
             if page.len() >= PAGE_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! What a partition keeps of its last restore. It is persisted in the group's record.
+//! What a partition keeps of its last restore. It is persisted in the partition's record.
 
 use crate::codec::{Decoder, Malformed, put_varint};
 

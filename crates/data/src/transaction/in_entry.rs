@@ -1,6 +1,6 @@
-//! A transaction that a leader runs in its open entry. Its operations are function calls on the rows of one partition.
+//! A transaction that a leader runs in its open entry. Its operations are function calls on the rows of the group's partitions.
 
-use std::mem;
+use std::{mem, slice};
 
 use bytes::Bytes;
 use flin_storage::engine::{self, EngineError};
@@ -8,6 +8,7 @@ use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
 use crate::apply::OpenEntry;
 use crate::apply::meter::STEP_BYTES;
+use crate::apply::open_section::Savepoint;
 use crate::key_map::KeyMap;
 use crate::operation::{Read, Write};
 use crate::refusal::Refusal;
@@ -33,56 +34,65 @@ pub struct ClusterFacts {
 struct InEntry<'e, 'a> {
     entry: &'e mut OpenEntry<'a>,
     cluster: ClusterFacts,
-    used: KeyMap<()>,
+    now: Timestamp,
+    used: KeyMap<PartitionId>,
+    /// The partitions that it has written, each with the moment before that.
+    written: Vec<(PartitionId, Savepoint)>,
     /// The engine has failed.
     failure: Option<EngineError>,
 }
 
 impl OpenEntry<'_> {
-    /// Runs `body` as a transaction; if that aborts, the entry is as before. `source` serves its reads of other partitions.
-    /// The events that were recorded before have to be taken.
+    /// Runs `body`, which names `keys`, as a transaction at the time of `partition`; if that aborts, the entry is as before.
+    /// `source` serves its reads of other groups.
     ///
     /// # Errors
     /// Those of the engine; the entry is then of no use.
     pub fn run(
         &mut self,
         cluster: ClusterFacts,
+        (partition, keys): (PartitionId, &[Bytes]),
         source: &dyn Source,
         body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
     ) -> engine::Result<Result<(), Abort>> {
-        let savepoint = self.savepoint();
+        let is_locked = |key: &Bytes| {
+            self.has_locked_key(partition_of_key(key, cluster.partitions), slice::from_ref(key))
+        };
+        if keys.iter().any(is_locked) {
+            return Ok(Err(Abort::Locked));
+        }
         self.reader.limit(STEPS_MAX);
-        let mut scope = InEntry { entry: self, cluster, used: KeyMap::default(), failure: None };
+        let (now, used, written) = (self.now(partition), KeyMap::default(), Vec::new());
+        let mut scope = InEntry { entry: self, cluster, now, used, written, failure: None };
         let result = body(&mut Transaction::new(&mut scope, source));
-        let failure = scope.failure;
+        let InEntry { written, failure, .. } = scope;
         self.reader.limit(usize::MAX);
         failure.map_or(Ok(()), Err)?;
         if result.is_err() {
-            self.undo(savepoint)?;
+            self.event_log().events.clear();
+            written.into_iter().try_for_each(|(partition, before)| self.undo(partition, before))?;
+        } else if written.len() > 1 {
+            written.into_iter().for_each(|(partition, _)| self.link(partition));
         }
         Ok(result)
     }
 }
 
 impl InEntry<'_, '_> {
-    fn is_here(&self, partition: PartitionId) -> bool {
-        partition.group() == self.entry.apply.context.group
-    }
-
-    /// Admits an operation of so many `bytes` on `keys`.
-    fn admit(&mut self, keys: &[Bytes], bytes: usize) -> Result<(), Abort> {
+    /// Admits an operation of so many `bytes` on `keys`, and returns their partition.
+    fn admit(&mut self, keys: &[Bytes], bytes: usize) -> Result<PartitionId, Abort> {
         self.entry.reader.count(OPERATION_STEPS + keys.len() + bytes / STEP_BYTES);
         let partition = partition_of_key(&keys[0], self.cluster.partitions);
-        if self.entry.reader.is_exceeded() || !self.is_here(partition) {
+        if self.entry.is_overfull() || !self.entry.has(partition) {
             return Err(Abort::Declined);
         }
-        if self.entry.has_locked_key(keys) { Err(Abort::Locked) } else { Ok(()) }
+        if self.entry.has_locked_key(partition, keys) { Err(Abort::Locked) } else { Ok(partition) }
     }
 
-    fn note_used(&mut self, keys: &[Bytes]) {
+    fn note_used(&mut self, partition: PartitionId, keys: &[Bytes]) {
         for key in keys {
             if !self.used.contains_key(key) {
-                self.used.insert(key.clone(), ());
+                self.used.insert(key.clone(), partition);
             }
         }
     }
@@ -100,10 +110,10 @@ impl InEntry<'_, '_> {
         }
     }
 
-    fn read_here(&mut self, read: &Read) -> Result<Reply, Abort> {
-        self.admit(read.keys(), 0)?;
-        let result = self.entry.read(read);
-        self.checked(result)
+    fn read_here(&mut self, read: &Read) -> Result<(PartitionId, Reply), Abort> {
+        let partition = self.admit(read.keys(), 0)?;
+        let result = self.entry.read(partition, read);
+        Ok((partition, self.checked(result)?))
     }
 }
 
@@ -113,20 +123,23 @@ impl Scope for InEntry<'_, '_> {
     }
 
     fn now(&self) -> Timestamp {
-        self.entry.now()
+        self.now
     }
 
     fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort> {
         if write.feature_level() > self.cluster.feature_level {
             return Err(Abort::Declined);
         }
-        self.admit(keys, write.size_bytes())?;
-        self.note_used(keys);
+        let partition = self.admit(keys, write.size_bytes())?;
+        self.note_used(partition, keys);
+        if self.written.iter().all(|(other, _)| *other != partition) {
+            self.written.push((partition, self.entry.savepoint(partition)));
+        }
 
         let log = self.entry.event_log();
         let (earlier, is_enabled) = (log.events.len(), log.is_enabled || call.event_log.is_enabled);
         let was_enabled = mem::replace(&mut log.is_enabled, is_enabled);
-        let result = self.entry.write(write);
+        let result = self.entry.write(partition, write);
         let log = self.entry.event_log();
         log.is_enabled = was_enabled;
         // The partition itself reports what has expired.
@@ -137,8 +150,8 @@ impl Scope for InEntry<'_, '_> {
     }
 
     fn read(&mut self, read: Read, _: Call<'_>) -> Result<Reply, Abort> {
-        let reply = self.read_here(&read)?;
-        self.note_used(read.keys());
+        let (partition, reply) = self.read_here(&read)?;
+        self.note_used(partition, read.keys());
         Ok(reply)
     }
 
@@ -148,10 +161,10 @@ impl Scope for InEntry<'_, '_> {
         read: Read,
         call: Call<'_>,
     ) -> Result<Reply, Abort> {
-        match (self.is_here(partition), read.names_its_keys() && !read.keys().is_empty()) {
+        match (self.entry.has(partition), read.names_its_keys() && !read.keys().is_empty()) {
             (false, _) => call.source.read(partition, read),
             // It has to see the earlier requests of the same client, which are not committed yet.
-            (true, true) => self.read_here(&read),
+            (true, true) => Ok(self.read_here(&read)?.1),
             (true, false) => Err(Abort::Declined),
         }
     }
@@ -166,7 +179,7 @@ impl Scope for InEntry<'_, '_> {
     }
 
     fn used_keys(&self, partition: PartitionId) -> Vec<Bytes> {
-        self.used.keys().filter(|_| self.is_here(partition)).cloned().collect()
+        self.used.iter().filter(|(_, of)| **of == partition).map(|(key, _)| key.clone()).collect()
     }
 
     fn expect(&mut self, _: Vec<Bytes>) {}

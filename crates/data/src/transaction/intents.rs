@@ -9,7 +9,7 @@ use crate::keys::{EngineKey, unreadable_record};
 use crate::transaction::change::KeyChange;
 use crate::transaction::table::TransactionId;
 use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 
 /// The most bytes of one row, so that each fits into a frame of a snapshot.
 const ROW_BYTES_MAX: usize = 1 << 20;
@@ -17,14 +17,14 @@ const ROW_BYTES_MAX: usize = 1 << 20;
 /// The intents of a partition while a run of entries is applied.
 pub(crate) struct Intents<'a> {
     reader: &'a dyn Reader,
-    group: GroupId,
+    partition: PartitionId,
     /// The rows that the run has put (`Some`) or removed (`None`).
     changed: BTreeMap<Bytes, Option<Bytes>>,
 }
 
 impl<'a> Intents<'a> {
-    pub fn new(reader: &'a dyn Reader, group: GroupId) -> Self {
-        Intents { reader, group, changed: BTreeMap::new() }
+    pub fn new(reader: &'a dyn Reader, partition: PartitionId) -> Self {
+        Intents { reader, partition, changed: BTreeMap::new() }
     }
 
     /// Stores the changes of a transaction; returns the number of rows.
@@ -54,10 +54,10 @@ impl<'a> Intents<'a> {
                 Some(value) => value,
                 None => self.reader.get(&key)?,
             };
-            bytes.extend_from_slice(&value.ok_or_else(|| unreadable_record(self.group))?);
+            bytes.extend_from_slice(&value.ok_or_else(|| unreadable_record(self.partition))?);
         }
         KeyChange::take_all(&mut Decoder::new(bytes.into()))
-            .map_err(|_| unreadable_record(self.group))
+            .map_err(|_| unreadable_record(self.partition))
     }
 
     /// Adds the edits that bring the engine up to date.
@@ -69,6 +69,6 @@ impl<'a> Intents<'a> {
         let mut name = Vec::new();
         id.put(&mut name);
         put_varint(&mut name, row.into());
-        EngineKey::Intent(&name).to_bytes(self.group)
+        EngineKey::Intent(&name).to_bytes(self.partition)
     }
 }

@@ -1,4 +1,4 @@
-//! Transactions. A short one in one partition runs in its leader's [open entry](crate::apply::OpenEntry::run). All others use
+//! Transactions. A short one in one raft group runs in its leader's [open entry](crate::apply::OpenEntry::run). All others use
 //! optimistic concurrency control with a parallel commit (ADR-0035).
 //!
 //! Their coordinator, which is any node, runs a [`Transaction`] on a [`Workspace`]: the state machine executes its operations there

@@ -61,8 +61,8 @@ pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResu
 }
 
 fn elements(view: &PartitionView<'_>, key: &[u8], fetch: &Fetch) -> Result<PairPage> {
-    let PartitionView { reader, group, .. } = *view;
-    let stored = MergedElements { reader, group, key, changes: None, cleared: false };
+    let PartitionView { reader, partition, .. } = *view;
+    let stored = MergedElements { reader, partition, key, changes: None, cleared: false };
     let mut page = PairPage::default();
     match fetch {
         Fetch::Record => {}

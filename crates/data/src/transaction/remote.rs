@@ -153,17 +153,17 @@ impl<'a> RemoteReader<'a> {
         direction: Direction,
         visit: Visit<'_>,
     ) -> engine::Result<()> {
-        let Some((group, EngineKey::Element(key, first))) = EngineKey::parse(from) else {
+        let Some((partition, EngineKey::Element(key, first))) = EngineKey::parse(from) else {
             return Err(self.fail(Abort::Unavailable));
         };
-        let is_bounded = *to < element_range(group, key).1[..];
+        let is_bounded = *to < element_range(partition, key).1[..];
         let mut to = is_bounded.then(|| Bytes::copy_from_slice(element_of(to, key)));
         let (mut from, mut limit) = (Bytes::copy_from_slice(first), PAGE_ELEMENTS);
         loop {
             let page = self
                 .page(key, Fetch::Range { from: from.clone(), to: to.clone(), direction, limit })?;
             let flow = page.pairs.iter().try_for_each(|(element, value)| {
-                visit(&EngineKey::Element(key, element).to_bytes(group), value)
+                visit(&EngineKey::Element(key, element).to_bytes(partition), value)
             });
             let Some(last) = page.next.filter(|_| flow.is_continue()) else { return Ok(()) };
             match direction {

@@ -1,4 +1,4 @@
-//! The transactions that a partition takes part in, and their locks. The table is persisted in the group's record.
+//! The transactions that a partition takes part in, and their locks. The table is persisted in the partition's record.
 
 use std::collections::BTreeMap;
 

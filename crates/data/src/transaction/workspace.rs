@@ -9,7 +9,7 @@ use crate::apply::Apply;
 use crate::apply::write_buffer::BufferedKeys;
 use crate::collection::Elements;
 use crate::key_map::KeyMap;
-use crate::keys::{GroupState, Record};
+use crate::keys::{PartitionState, Record};
 use crate::limits::{PREPARE_BYTES_MAX, TRANSACTION_BYTES_MAX};
 use crate::operation::{Read, Write};
 use crate::reply::Reply;
@@ -264,10 +264,10 @@ impl Workspace {
         share.grows |= grows;
         // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that these keys have.
         let (index, time) = (share.read_set.indexes.1.next(), share.read_set.time);
-        let mut state = GroupState::blank();
+        let mut state = PartitionState::blank();
         state.restore.index_offset = share.read_set.index_offset;
         let reader = RemoteReader::new(source, &mut share.read_set);
-        let mut apply = Apply::begin(&reader, partition.group(), &mut state);
+        let mut apply = Apply::begin(&reader, partition, state);
         let context = &mut apply.context;
         context.begin_command(index, time);
         context.ids_given = share.ids_given;

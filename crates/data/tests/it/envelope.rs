@@ -2,12 +2,16 @@
 
 use bytes::Bytes;
 use flin_data::apply::{Apply, Digest, MeteredReader, OpenEntry};
-use flin_data::command::{Command, Committed, Content};
-use flin_data::envelope::{Envelope, LoggedCommand, Section, UnreadableEntry};
+use flin_data::command::Command;
+use flin_data::envelope::{Envelope, Section};
+use flin_data::handover::{HandoverStep, Outcome};
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
 use flin_data::transaction::{Abort, ClusterFacts, Fetch, Rows, Source};
 use flin_storage::engine::{Reader, Result, Visit};
-use flin_storage::ids::{FeatureLevel, GroupId, PartitionId, Term, Timestamp};
+use flin_storage::ids::{
+    FeatureLevel, GroupId, HandoverId, LogIndex, PARTITIONS_MAX, PartitionId, ReplicaId, Term,
+    Timestamp,
+};
 use proptest::prelude::*;
 
 use crate::partition::{Partition, Store};
@@ -19,13 +23,13 @@ const LEVEL: FeatureLevel = FeatureLevel::THIRD;
 
 fn envelope() -> impl Strategy<Value = (Envelope, Vec<Vec<Write>>)> {
     let section = (any::<u64>(), prop::collection::vec(any_write(), 0..4));
-    let sections = prop::collection::btree_map(any::<u16>(), section, 0..4);
-    (any::<u64>(), sections).prop_map(|(stamp, sections)| {
+    let sections = prop::collection::btree_map(0..PARTITIONS_MAX, section, 0..4);
+    (1..u64::MAX, sections).prop_map(|(stamp, sections)| {
         let section = |(id, (digest, writes)): (u16, (u64, Vec<Write>))| {
-            (Section::new(PartitionId(id), Digest(digest), &writes), writes)
+            (Section::new(PartitionId(id), LogIndex(digest >> 9), Digest(digest), &writes), writes)
         };
         let (sections, writes) = sections.into_iter().map(section).unzip();
-        (Envelope { level: LEVEL, stamp: Timestamp(stamp), sections }, writes)
+        (Envelope { level: LEVEL, stamp: Timestamp(stamp), sections, step: None }, writes)
     })
 }
 
@@ -45,18 +49,21 @@ fn lead(
     level: FeatureLevel,
     fill: impl FnOnce(&mut OpenEntry<'_>),
 ) -> Bytes {
-    let (reader, before) = (MeteredReader::new(&leader.store), leader.state.clone());
-    let mut entry = OpenEntry::new(&reader, GROUP, &before, &mut leader.state, stamp, level);
-    entry.require();
+    let (reader, state) = (MeteredReader::new(&leader.store), &leader.state);
+    let before = |partition| (partition == PARTITION).then_some(state);
+    let mut entry = OpenEntry::new(&reader, &before, stamp);
+    entry.require(PARTITION);
     fill(&mut entry);
-    let executed = entry.finish(Term(6)).expect("the store does not fail").expect("it is required");
+    let executed = entry.finish(GROUP, state.applied.next(), Term(6), level);
+    let mut executed = executed.expect("the store does not fail").expect("it is required");
     leader.store.write(executed.batch);
+    leader.state = executed.sections.remove(0).state;
     executed.data
 }
 
 fn lead_command(leader: &mut Partition, level: FeatureLevel, command: Command) -> Bytes {
     lead(leader, command.stamp, level, |entry| {
-        drop(entry.write_all(command.writes).expect("the store does not fail"))
+        drop(entry.write_all(PARTITION, command.writes).expect("the store does not fail"))
     })
 }
 
@@ -83,18 +90,16 @@ impl Reader for Cached<'_> {
 
 /// Lets a follower apply entries as one run. Returns for each whether it has the leader's digest.
 fn follow(follower: &mut Partition, entries: &[Bytes]) -> Vec<bool> {
-    let (reader, mut index) = (Cached(&follower.store), follower.state.applied);
-    let mut apply = Apply::begin(&reader, GROUP, &mut follower.state);
+    let reader = Cached(&follower.store);
+    let mut apply = Apply::begin(&reader, PARTITION, follower.state.clone());
     let agrees = entries.iter().map(|entry| {
-        let logged =
-            LoggedCommand::decode(entry.clone(), PARTITION).expect("decodable").expect("a section");
-        index = index.next();
-        let content = Content::Command(logged.command);
-        apply.entry(Committed { index, term: Term(6), content }).expect("the store does not fail");
-        logged.digest == Some(apply.digest())
+        let Envelope { stamp, sections, .. } = Envelope::decode(entry.clone()).expect("decodable");
+        let writes = sections[0].writes().expect("decodable");
+        apply.section(&sections[0], stamp, writes).expect("the store does not fail");
+        sections[0].digest == apply.digest()
     });
     let (agrees, mut batch) = (agrees.collect(), Default::default());
-    apply.finish(&mut batch).expect("the store does not fail");
+    follower.state = apply.finish(&mut batch).expect("the store does not fail");
     follower.store.write(batch);
     agrees
 }
@@ -105,9 +110,7 @@ proptest! {
         let decoded = Envelope::decode(envelope.encode()).unwrap();
         prop_assert_eq!(&decoded, &envelope);
         for (section, writes) in envelope.sections.iter().zip(writes) {
-            let command = Command { stamp: envelope.stamp, writes };
-            let expected = LoggedCommand { command, digest: Some(section.digest) };
-            prop_assert_eq!(decoded.command(section.partition), Ok(Some(expected)));
+            prop_assert_eq!(decoded.section(section.partition).map(Section::writes), Some(Ok(writes)));
         }
     }
 
@@ -150,16 +153,21 @@ proptest! {
 
 /// Persisted since level 3: a change here is a change of format.
 const TWO_SECTIONS: &[u8] = b"\x03\xac\x02\x02\
-    \x00\x08\x07\x06\x05\x04\x03\x02\x01\x05\x06\x01n\x01\x0d\
-    \x80\x01\x09\x00\x00\x00\x00\x00\x00\x00\x01\x0d";
+    \x00\x06\x00\x08\x07\x06\x05\x04\x03\x02\x01\x05\x06\x01n\x01\x0d\
+    \x80\x01\x07\x00\x09\x00\x00\x00\x00\x00\x00\x00\x01\x0d";
 
 #[test]
 fn form_of_an_envelope_stays_what_it_is() {
     let sections = vec![
-        Section::new(PARTITION, Digest(0x0102_0304_0506_0708), &[increment("n"), Write::Flush]),
-        Section::new(PartitionId(128), Digest(9), &[Write::Flush]),
+        Section::new(
+            PARTITION,
+            LogIndex(6),
+            Digest(0x0102_0304_0506_0708),
+            &[increment("n"), Write::Flush],
+        ),
+        Section::new(PartitionId(128), LogIndex(7), Digest(9), &[Write::Flush]),
     ];
-    let envelope = Envelope { level: LEVEL, stamp: Timestamp(300), sections };
+    let envelope = Envelope { level: LEVEL, stamp: Timestamp(300), sections, step: None };
     assert_eq!(envelope.encode(), TWO_SECTIONS);
 }
 
@@ -183,27 +191,40 @@ fn section_is_read_although_another_is_damaged() {
     let mut bytes = TWO_SECTIONS.to_vec();
     *bytes.last_mut().unwrap() = 99;
     let envelope = Envelope::decode(bytes.into()).unwrap();
-    assert!(envelope.command(PARTITION).unwrap().is_some());
-    assert!(envelope.command(PartitionId(128)).is_err());
-    assert_eq!(envelope.command(PartitionId(1)), Ok(None));
+    assert!(envelope.section(PARTITION).unwrap().writes().is_ok());
+    assert!(envelope.section(PartitionId(128)).unwrap().writes().is_err());
+    assert_eq!(envelope.section(PartitionId(1)), None);
 }
 
 #[test]
-fn section_of_another_partition_is_refused() {
-    let decoded = LoggedCommand::decode(TWO_SECTIONS.into(), PARTITION);
-    assert_eq!(decoded, Err(UnreadableEntry::ForeignSection(PartitionId(128))));
+fn steps_of_a_hand_over_are_read_back() {
+    let (id, partitions) = (HandoverId(300), [0, 9, PARTITIONS_MAX - 1].map(PartitionId));
+    for step in [
+        HandoverStep::Freeze { id, target: GroupId(2_000), partitions: partitions.into() },
+        HandoverStep::TakeOver {
+            id,
+            partitions: partitions.into(),
+            confirmed: [ReplicaId(7)].into(),
+        },
+        HandoverStep::CallOff { id },
+        HandoverStep::Resolve(Outcome { id, is_taken: true }),
+    ] {
+        let entry = Envelope::of_step(step.clone()).encode();
+        assert!(Envelope::is_step(&entry) && !Envelope::is_step(TWO_SECTIONS));
+        assert_eq!(Envelope::decode(entry).unwrap().step, Some(step));
+    }
 }
 
 #[test]
 fn two_sections_of_one_partition_are_malformed() {
-    let twice = [&[3, 0, 2][..], &[0; 20]].concat();
+    let twice = [&[3, 0, 2][..], &[0; 24]].concat();
     assert_eq!(Envelope::decode(twice.into()).unwrap_err().what, "order of sections");
 }
 
 #[test]
 fn unknown_level_is_refused_as_such() {
     for level in [0, 2, FeatureLevel::NEWEST.0 as u8 + 1] {
-        let error = LoggedCommand::decode(vec![level, 0, 0].into(), PARTITION).unwrap_err();
+        let error = Envelope::decode(vec![level, 0, 0].into()).unwrap_err();
         assert_eq!(error.to_string(), "malformed feature level at byte 0");
     }
 }
@@ -242,9 +263,9 @@ impl Source for NoOtherPartition {
 #[test]
 fn digest_has_nothing_of_an_undone_transaction() {
     let entry = lead(&mut Partition::default(), Timestamp(1), LEVEL, |entry| {
-        entry.write_all(vec![increment("kept")]).unwrap();
+        entry.write_all(PARTITION, vec![increment("kept")]).unwrap();
         let cluster = ClusterFacts { partitions: 1, feature_level: LEVEL };
-        let undone = entry.run(cluster, &NoOtherPartition, |transaction| {
+        let undone = entry.run(cluster, (PARTITION, &[]), &NoOtherPartition, |transaction| {
             assert_eq!(transaction.write(increment("kept")), Ok(Reply::Int(-2)));
             assert_eq!(transaction.write(increment("undone")), Ok(Reply::Int(-1)));
             Err(Abort::Declined)

@@ -13,7 +13,7 @@ use flin_storage::ids::Timestamp;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::partition::{GROUP, Partition};
+use crate::partition::{PARTITION, Partition};
 
 const KEY: Bytes = Bytes::from_static(b"h");
 const FIELDS: u8 = 12;
@@ -145,7 +145,7 @@ proptest! {
         commands.chunks(run).for_each(|run| drop(other.run(run.to_vec())));
         prop_assert_eq!(&other.store, &partition.store);
         partition.write(now + 100, Write::ExpireDue { limit: 100 });
-        prop_assert_eq!(first_due(&partition.store, GROUP, Timestamp(0)).unwrap(), None);
+        prop_assert_eq!(first_due(&partition.store, PARTITION, Timestamp(0)).unwrap(), None);
     }
 }
 
@@ -154,7 +154,7 @@ fn field_that_has_expired_only_by_the_readers_clock_is_expired_first() {
     let mut partition = Partition::default();
     partition.write(1, put(fields(0..2), false));
     partition.write(1, expire(fields([0]), 9));
-    assert_eq!(first_due(&partition.store, GROUP, Timestamp(0)).unwrap(), Some(Timestamp(10)));
+    assert_eq!(first_due(&partition.store, PARTITION, Timestamp(0)).unwrap(), Some(Timestamp(10)));
     for operation in [MembersRead::Count, MembersRead::Has { members: fields([0]) }] {
         assert_eq!(partition.try_read(10, &read(operation)), ReadOutcome::ExpireFirst);
     }

@@ -10,7 +10,7 @@ use flin_data::read::{ReadOutcome, read_all};
 use flin_storage::ids::{NodeId, ReplicaId, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
-use crate::partition::{GROUP, Partition};
+use crate::partition::{PARTITION, Partition};
 
 fn largest_value() -> Bytes {
     Bytes::from(vec![b'x'; VALUE_BYTES_MAX])
@@ -76,9 +76,9 @@ fn deleting_and_overwriting_large_values_is_never_too_much() {
 #[test]
 fn a_run_says_when_it_is_full() {
     let partition = Partition::default();
-    let mut state = partition.state.clone();
+    let state = partition.state.clone();
     let mut index = state.applied;
-    let mut apply = Apply::begin(&partition.store, GROUP, &mut state);
+    let mut apply = Apply::begin(&partition.store, PARTITION, state);
     let mut kept = 0;
     while !apply.is_full() {
         index = index.next();
@@ -106,7 +106,7 @@ fn an_answer_of_too_many_bytes_is_refused() {
     let read = Read::GetMany { keys: vec!["a".into(); 5] };
     assert_eq!(partition.read(1, &read), Reply::Refused(Refusal::ReplyTooLarge));
     let reads = vec![Read::Get { key: "a".into() }; 2];
-    let outcome = read_all(&partition.store, GROUP, &partition.state, Timestamp(1), &reads);
+    let outcome = read_all(&partition.store, PARTITION, &partition.state, Timestamp(1), &reads);
     let ReadOutcome::Reply(replies) = outcome.expect("reads") else { panic!("nothing expires") };
     assert!(matches!(replies[0], Reply::Bytes(_)));
     assert_eq!(replies[1], Reply::Refused(Refusal::ReplyTooLarge));
@@ -142,5 +142,5 @@ fn entries_without_a_command_still_count_as_applied() {
         partition.run_contents(vec![Content::Nothing, Content::Configuration(members.clone())]);
     assert_eq!(replies, [vec![], vec![]]);
     assert_eq!(partition.state.applied.0, before.0 + 2);
-    assert_eq!(partition.state.configuration, members);
+    assert_eq!(partition.state.owner, flin_data::keys::Owner::FirstGroup(members));
 }

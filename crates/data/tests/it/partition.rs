@@ -1,4 +1,4 @@
-//! A partition under test: a sorted map as its engine, and the record of the group beside it.
+//! A partition under test: a sorted map as its engine, and its record beside it.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -6,15 +6,14 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
-use flin_data::keys::{EngineKey, Extent, GroupState, Record, hash_of};
+use flin_data::keys::{EngineKey, Extent, PartitionState, Record, hash_of};
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
-use flin_storage::ids::{GroupId, NodeId, ReplicaId, Term, Timestamp};
-use flin_storage::membership::Configuration;
+use flin_storage::ids::{PartitionId, Term, Timestamp};
 
-/// The group that all tests use; its neighbours hold a key each that must stay.
-pub const GROUP: GroupId = GroupId(7);
+/// The partition that all tests use; its neighbours hold a key each that must stay.
+pub const PARTITION: PartitionId = PartitionId(7);
 
 /// Sorted pairs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,18 +60,17 @@ impl Reader for Store {
 
 pub struct Partition {
     pub store: Store,
-    pub state: GroupState,
+    pub state: PartitionState,
 }
 
 impl Default for Partition {
     fn default() -> Self {
         let mut store = Store::default();
-        for neighbour in [GroupId(6), GroupId(8)] {
+        for neighbour in [PartitionId(6), PartitionId(8)] {
             let key = EngineKey::Data(b"neighbour").to_bytes(neighbour);
             store.0.insert(key.to_vec(), Bytes::from_static(b"\x01untouched"));
         }
-        let configuration = Configuration::of_voters([(ReplicaId(1), NodeId(1))]);
-        Partition { store, state: GroupState::initial(configuration) }
+        Partition { store, state: PartitionState::initial() }
     }
 }
 
@@ -93,7 +91,7 @@ impl Partition {
 
     pub fn run_contents(&mut self, contents: Vec<Content<Command>>) -> Vec<Vec<Reply>> {
         let mut index = self.state.applied;
-        let mut apply = Apply::begin(&self.store, GROUP, &mut self.state);
+        let mut apply = Apply::begin(&self.store, PARTITION, self.state.clone());
         let mut replies = Vec::new();
         for content in contents {
             index = index.next();
@@ -102,10 +100,10 @@ impl Partition {
             replies.push(forwarded(entry_replies));
         }
         let mut batch = WriteBatch::default();
-        apply.finish(&mut batch).expect("the store does not fail");
+        self.state = apply.finish(&mut batch).expect("the store does not fail");
         self.store.write(batch);
         assert_eq!(self.state.applied, index);
-        let loaded = GroupState::load(&self.store, GROUP).expect("readable");
+        let loaded = PartitionState::load(&self.store, PARTITION).expect("readable");
         assert_eq!(loaded.as_ref(), Some(&self.state));
         replies
     }
@@ -117,7 +115,7 @@ impl Partition {
     }
 
     pub fn try_read(&self, now: u64, read: &Read) -> ReadOutcome {
-        let outcome = read_partition(&self.store, GROUP, &self.state, Timestamp(now), read)
+        let outcome = read_partition(&self.store, PARTITION, &self.state, Timestamp(now), read)
             .expect("the store does not fail");
         match outcome {
             ReadOutcome::Reply(reply) => ReadOutcome::Reply(forwarded(vec![reply]).remove(0)),
@@ -144,22 +142,22 @@ impl Partition {
         let mut extents: BTreeMap<Vec<u8>, (u64, u64)> = BTreeMap::new();
         for (engine_key, value) in &self.store.0 {
             match EngineKey::parse(engine_key).expect("a key of the layout") {
-                (GROUP, EngineKey::Data(key)) => {
+                (PARTITION, EngineKey::Data(key)) => {
                     records.insert(key.to_vec(), Record::parse(value).expect("a record"));
                 }
-                (GROUP, EngineKey::Element(key, element)) => {
+                (PARTITION, EngineKey::Element(key, element)) => {
                     let (count, bytes) = extents.entry(key.to_vec()).or_default();
                     *count += 1;
                     *bytes += (element.len() + value.len()) as u64;
                 }
-                (GROUP, EngineKey::Hash(hash, key)) => {
+                (PARTITION, EngineKey::Hash(hash, key)) => {
                     hashes.push((hash, key.to_vec(), Record::parse(value).expect("an outline")));
                 }
-                (GROUP, EngineKey::Expiry(at, key)) => expiries.push((at, key.to_vec())),
-                (GROUP, EngineKey::FieldExpiry(at, key)) => {
+                (PARTITION, EngineKey::Expiry(at, key)) => expiries.push((at, key.to_vec())),
+                (PARTITION, EngineKey::FieldExpiry(at, key)) => {
                     assert_eq!(field_expiries.insert(key, at), None)
                 }
-                (GROUP, EngineKey::Meta) => {}
+                (PARTITION, EngineKey::Meta) => {}
                 (_, EngineKey::Data(b"neighbour")) => {}
                 other => panic!("{other:?} does not belong here"),
             }

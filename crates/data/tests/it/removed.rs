@@ -8,16 +8,15 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_data::operation::{
     Condition, ConsumerGroupWrite, End, EntryId, Expiry, ListWrite, Message, QueueWrite, Receipt,
     Reply, StartPosition, StreamWrite, Write,
 };
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
-use flin_storage::ids::{NodeId, ReplicaId, Term, Timestamp};
-use flin_storage::membership::Configuration;
+use flin_storage::ids::{Term, Timestamp};
 
-use crate::partition::{GROUP, Store};
+use crate::partition::{PARTITION, Store};
 
 /// How many messages and entries are worked on.
 const ROUNDS: u64 = 300;
@@ -72,13 +71,12 @@ impl Reader for Marked {
 /// Does `round` again and again, its commands in one run as on a follower that has something to catch up on. It is told the number of
 /// its first entry in the log.
 fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
-    let (mut engine, configuration) =
-        (Marked::default(), Configuration::of_voters([(ReplicaId(1), NodeId(1))]));
-    let mut state = GroupState::initial(configuration);
+    let mut engine = Marked::default();
+    let mut state = PartitionState::initial();
     for number in 1..=ROUNDS {
         engine.passed.set(0);
         let mut index = state.applied;
-        let mut apply = Apply::begin(&engine, GROUP, &mut state);
+        let mut apply = Apply::begin(&engine, PARTITION, state);
         for write in round(index.next().0) {
             index = index.next();
             let command = Command { stamp: Timestamp(1_000 + number), writes: vec![write] };
@@ -88,7 +86,7 @@ fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
             assert!(is_done, "{replies:?} in round {number}");
         }
         let mut batch = WriteBatch::default();
-        apply.finish(&mut batch).expect("the store does not fail");
+        state = apply.finish(&mut batch).expect("the store does not fail");
         let passed = engine.passed.get();
         engine.write(batch);
         assert!(passed <= PASSED_MAX, "{passed} marks in round {number}");

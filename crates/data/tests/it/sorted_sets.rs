@@ -16,7 +16,7 @@ use flin_storage::merge::Direction::{Ascending, Descending};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::partition::{GROUP, Partition, Store};
+use crate::partition::{PARTITION, Partition, Store};
 
 const KEY: Bytes = Bytes::from_static(b"z");
 
@@ -153,7 +153,7 @@ fn ranks_counts_and_ranges_take_a_few_point_reads() {
         ] {
             let (reader, read) =
                 (PointReads(&partition.store, Cell::new(0)), Read::SortedSet { key: KEY, read });
-            read_partition(&reader, GROUP, &partition.state, Timestamp(1), &read)
+            read_partition(&reader, PARTITION, &partition.state, Timestamp(1), &read)
                 .expect("a valid reply");
             assert!(reader.1.get() <= reads_max, "{} reads for {read:?}", reader.1.get());
         }

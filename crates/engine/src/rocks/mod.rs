@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_storage::engine::{
-    Edit, Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch as Batch,
+    Edit, Engine, EngineError, KeyRange, Reader, Result, Stage, Visit, WriteBatch as Batch,
 };
 use flin_storage::merge::Direction;
 use rocksdb::{
@@ -414,8 +414,8 @@ impl Engine for RocksEngine {
         self.begin_stage(name)
     }
 
-    fn install(&self, name: &str, from: &[u8], to: &[u8]) -> Result<()> {
-        self.install_stage(name, from, to)
+    fn install(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
+        self.install_stage(name, ranges)
     }
 
     fn discard_stage(&self, name: &str) -> Result<()> {

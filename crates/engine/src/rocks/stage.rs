@@ -1,13 +1,13 @@
-//! Staged ranges: pairs that are written to SST files beside the database, and then replace a range
+//! Staged ranges: pairs that are written to SST files beside the database, and then replace ranges
 //! of it atomically.
 //!
 //! ```text
 //! stages/<name>/000001.sst ...  the pairs
 //! stages/<name>/finished        exists once the stage is complete: the number of its files
-//! stages/<name>/installing      exists while the stage is being installed: the range that it replaces
+//! stages/<name>/installing      exists while the stage is being installed: the ranges that it replaces
 //! stages/<name>.gone/           a stage that is being removed
 //! ```
-//! The files, and one that deletes the old range, are ingested in a single call, which RocksDB
+//! The files, and one that deletes the old ranges, are ingested in a single call, which RocksDB
 //! makes atomic and durable through its MANIFEST. The ingestion takes hard links, so the stage
 //! stays complete until it is known to be installed. An install that a crash interrupts is repeated
 //! when the engine is opened, which does no harm if it had been finished.
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
-use flin_storage::engine::{EngineError, Result, Stage};
+use flin_storage::engine::{EngineError, KeyRange, Result, Stage};
 use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
 
 use super::RocksEngine;
@@ -66,8 +66,8 @@ impl RocksEngine {
         }))
     }
 
-    pub(super) fn install_stage(&self, name: &str, from: &[u8], to: &[u8]) -> Result<()> {
-        self.install_until(name, from, to, Step::Cleared)
+    pub(super) fn install_stage(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
+        self.install_until(name, ranges, Step::Cleared)
     }
 
     pub(super) fn remove_stage(&self, name: &str) -> Result<()> {
@@ -84,11 +84,11 @@ impl RocksEngine {
         for dir in list().map_err(&recover)? {
             if dir.extension().is_some_and(|extension| extension == GONE) {
                 fs::remove_dir_all(&dir).map_err(&recover)?;
-            } else if let Some(range) = read_optional(&dir.join(INSTALLING)).map_err(&recover)? {
+            } else if let Some(marker) = read_optional(&dir.join(INSTALLING)).map_err(&recover)? {
                 let act = || format!("complete the install of the stage {}", dir.display());
-                let (from, to) = decode_range(&range)
+                let ranges = decode_ranges(&marker)
                     .ok_or_else(|| EngineError::new(act(), "its marker is damaged"))?;
-                self.ingest(&dir, &from, &to).map_err(|e| EngineError::new(act(), e))?;
+                self.ingest(&dir, &ranges).map_err(|e| EngineError::new(act(), e))?;
                 self.clear(&dir).map_err(|e| EngineError::new(act(), e))?;
             } else if !dir.join(FINISHED).try_exists().map_err(&recover)? {
                 self.clear(&dir).map_err(&recover)?;
@@ -98,22 +98,22 @@ impl RocksEngine {
     }
 
     /// Installs a stage up to and including `step`. Tests stop early, as a crash does.
-    fn install_until(&self, name: &str, from: &[u8], to: &[u8], step: Step) -> Result<()> {
+    fn install_until(&self, name: &str, ranges: &[KeyRange], step: Step) -> Result<()> {
         let dir = self.stage_dir(name)?;
         let failed = failed("install the stage", name);
-        if from >= to {
-            return Err(failed(io::Error::other("the range is empty")));
+        if ranges.is_empty() || ranges.iter().any(|(from, to)| from >= to) {
+            return Err(failed(io::Error::other("a range is empty")));
         }
         if read_optional(&dir.join(FINISHED)).map_err(&failed)?.is_none() {
             return Err(failed(io::Error::other("it is not finished")));
         }
         // If the install survives a crash, all batches before it must survive too.
         self.db.flush().map_err(|e| failed(io::Error::other(e)))?;
-        write_durably(&dir, INSTALLING, &encode_range(from, to)).map_err(&failed)?;
+        write_durably(&dir, INSTALLING, &encode_ranges(ranges)).map_err(&failed)?;
         if step == Step::Marked {
             return Ok(());
         }
-        let files = self.prepare(&dir, from, to).map_err(&failed)?;
+        let files = self.prepare(&dir, ranges).map_err(&failed)?;
         if step == Step::Prepared {
             return Ok(());
         }
@@ -124,13 +124,13 @@ impl RocksEngine {
         self.clear(&dir).map_err(&failed)
     }
 
-    fn ingest(&self, dir: &Path, from: &[u8], to: &[u8]) -> io::Result<()> {
-        let files = self.prepare(dir, from, to)?;
+    fn ingest(&self, dir: &Path, ranges: &[KeyRange]) -> io::Result<()> {
+        let files = self.prepare(dir, ranges)?;
         self.ingest_files(files)
     }
 
-    /// Creates the files for the ingestion. The first one deletes the range.
-    fn prepare(&self, dir: &Path, from: &[u8], to: &[u8]) -> io::Result<Vec<PathBuf>> {
+    /// Creates the files for the ingestion. The first one deletes the ranges.
+    fn prepare(&self, dir: &Path, ranges: &[KeyRange]) -> io::Result<Vec<PathBuf>> {
         let finished = fs::read(dir.join(FINISHED))?;
         let count = decode_finished(&finished)
             .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the stage is damaged"))?;
@@ -138,7 +138,9 @@ impl RocksEngine {
         remove_if_exists(&range)?;
         let mut writer = SstFileWriter::create(&self.options);
         writer.open(&range).map_err(io::Error::other)?;
-        writer.delete_range(from, to).map_err(io::Error::other)?;
+        for (from, to) in ranges {
+            writer.delete_range(from, to).map_err(io::Error::other)?;
+        }
         writer.finish().map_err(io::Error::other)?;
         let mut files = vec![range];
         for number in 1..=count {
@@ -285,19 +287,32 @@ fn decode_finished(bytes: &[u8]) -> Option<u32> {
     verify(bytes)?.try_get_u32_le().ok()
 }
 
-fn encode_range(from: &[u8], to: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    bytes.put_u64_le(from.len() as u64);
-    bytes.extend_from_slice(from);
-    bytes.extend_from_slice(to);
+/// Each key follows its length and the number of further ranges. The last key has neither, so that one range has the form that 0.2.0 reads.
+fn encode_ranges(ranges: &[KeyRange]) -> Vec<u8> {
+    let (mut bytes, mut keys) =
+        (Vec::new(), Vec::from_iter(ranges.iter().flat_map(|(from, to)| [from, to])));
+    let last = keys.pop();
+    for key in keys {
+        bytes.put_u32_le(key.len() as u32);
+        bytes.put_u32_le(ranges.len() as u32 - 1);
+        bytes.extend_from_slice(key);
+    }
+    bytes.extend(last.into_iter().flatten());
     with_checksum(bytes)
 }
 
-fn decode_range(bytes: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let mut bytes = verify(bytes)?;
-    let from_length = usize::try_from(bytes.try_get_u64_le().ok()?).ok()?;
-    let (from, to) = bytes.split_at_checked(from_length)?;
-    Some((from.to_vec(), to.to_vec()))
+fn decode_ranges(bytes: &[u8]) -> Option<Vec<KeyRange>> {
+    let (mut bytes, mut keys) = (verify(bytes)?, Vec::new());
+    loop {
+        let (length, further) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
+        keys.push(bytes.split_off(..length as usize)?.to_vec());
+        if keys.len() as u64 > 2 * u64::from(further) {
+            keys.push(bytes.to_vec());
+            return Some(
+                keys.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect(),
+            );
+        }
+    }
 }
 
 #[cfg(test)]
@@ -355,7 +370,7 @@ mod tests {
             stage.put(b"b2", b"new").expect("put");
             stage.put(b"b3", b"new").expect("put");
             stage.finish().expect("finish");
-            engine.install_until("b", b"b", b"c", step).expect("install");
+            engine.install_until("b", &[(b"b".into(), b"c".into())], step).expect("install");
             put(&engine, "z", "after, and not flushed");
 
             // What a process that is killed here leaves behind.
@@ -384,20 +399,27 @@ mod tests {
         drop(engine);
 
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
-        assert!(engine.install("unfinished", b"a", b"b").is_err());
-        engine.install("finished", b"b", b"c").expect("install");
+        assert!(engine.install("unfinished", &[(b"a".into(), b"b".into())]).is_err());
+        engine.install("finished", &[(b"b".into(), b"c".into())]).expect("install");
         assert_eq!(content(&engine), ["b=2"]);
     }
 
     #[test]
     fn markers_read_back_and_damage_is_noticed() {
         assert_eq!(decode_finished(&encode_finished(7)), Some(7));
-        let range = encode_range(b"from", b"to");
-        assert_eq!(decode_range(&range), Some((b"from".to_vec(), b"to".to_vec())));
+        let ranges = [(b"from".into(), b"to".into()), (b"u".into(), b"v".into())];
+        assert_eq!(
+            encode_ranges(&ranges[..1])[4..],
+            *b"\x04\0\0\0\0\0\0\0fromto",
+            "as 0.2.0 has it"
+        );
+        assert_eq!(decode_ranges(&encode_ranges(&ranges[..1])), Some(ranges[..1].into()));
+        let range = encode_ranges(&ranges);
+        assert_eq!(decode_ranges(&range), Some(ranges.into()));
         for byte in 0..range.len() {
             let mut bad = range.clone();
             bad[byte] ^= 1;
-            assert_eq!(decode_range(&bad), None, "byte {byte}");
+            assert_eq!(decode_ranges(&bad), None, "byte {byte}");
         }
     }
 }

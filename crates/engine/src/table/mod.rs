@@ -48,7 +48,9 @@ use std::{io, mem};
 use bytes::Bytes;
 use flin_data::keys::{is_user_record, may_hold_user_records};
 use flin_mutant::{Bug, is_active};
-use flin_storage::engine::{Edit, Engine, EngineError, Reader, Result, Stage, Visit, WriteBatch};
+use flin_storage::engine::{
+    Edit, Engine, EngineError, KeyRange, Reader, Result, Stage, Visit, WriteBatch,
+};
 use flin_storage::merge::Direction;
 
 use self::dirty::DirtyRows;
@@ -395,12 +397,12 @@ impl<E: Engine> Engine for Table<E> {
         self.shared.engine.stage(name)
     }
 
-    fn install(&self, name: &str, from: &[u8], to: &[u8]) -> Result<()> {
+    fn install(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
         let shared = &*self.shared;
         let draining = shared.begin_drain();
         shared.drain(&draining)?;
         shared.index.bypass(|| {
-            let result = shared.engine.install(name, from, to);
+            let result = shared.engine.install(name, ranges);
             // It counts as an edit, so that earlier snapshots ignore what is cached from now on.
             let _no_batch = shared.dirty_mut();
             shared.published.fetch_add(1, Ordering::AcqRel);

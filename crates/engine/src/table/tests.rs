@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use flin_data::keys::EngineKey;
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 use proptest::prelude::*;
 
 use super::index::SHARDS;
@@ -201,7 +201,7 @@ fn table_with_room() -> Table<MemoryEngine> {
 }
 
 fn key(name: &str) -> Bytes {
-    EngineKey::Data(name.as_bytes()).to_bytes(GroupId(1))
+    EngineKey::Data(name.as_bytes()).to_bytes(PartitionId(0))
 }
 
 fn put(name: &str, value: &str) -> Edit {
@@ -352,7 +352,7 @@ fn installed_range_replaces_cached_records_but_not_those_of_a_snapshot() {
         let mut stage = engine.stage("group-1")?;
         stage.put(&key("a"), b"new")?;
         stage.finish()?;
-        engine.install("group-1", &key(""), &key("z"))?;
+        engine.install("group-1", &[(key("").into(), key("z").into())])?;
         assert_eq!(get(&engine, "a"), text("new"));
         assert_eq!(engine.peek(&key("a")), Some(text("new")));
         assert_eq!(view.get(&key("a"))?, text("old"));
@@ -365,7 +365,7 @@ fn installed_range_replaces_cached_records_but_not_those_of_a_snapshot() {
 #[test]
 fn elements_cannot_be_read_without_a_snapshot_by_peeking() {
     let engine = table_with_room();
-    let element = EngineKey::Element(b"a", b"field").to_bytes(GroupId(1));
+    let element = EngineKey::Element(b"a", b"field").to_bytes(PartitionId(0));
     write(&engine, vec![Edit::Put { key: element.clone(), value: "1".into() }]);
     assert_eq!((engine.peek(&element), engine.get(&element).unwrap()), (None, text("1")));
 }

@@ -112,23 +112,23 @@ fn install_replaces_exactly_its_range(engine: &dyn Engine) {
     assert!(stage.put(b"b4", b"again").is_err(), "keys ascend");
     stage.finish().expect("finish");
     assert_eq!(content(engine), ["a=old", "b1=old", "b2=old", "b3=old", "c=old"]);
-    engine.install("group-7", b"b", b"c").expect("install");
+    engine.install("group-7", &[(b"b".into(), b"c".into())]).expect("install");
     assert_eq!(content(engine), ["a=old", "b2=new", "b4=new", "c=old"]);
     assert_eq!(persisted(engine, "b4").as_deref(), Some(&b"new"[..]));
     assert_eq!(persisted(engine, "b3"), None);
     write(engine, &[put("b1", "later")]);
     assert_eq!(get(engine, "b1").as_deref(), Some(&b"later"[..]));
-    assert!(engine.install("group-7", b"b", b"c").is_err(), "it was used up");
+    assert!(engine.install("group-7", &[(b"b".into(), b"c".into())]).is_err(), "it was used up");
 }
 
 fn stage_can_be_empty_discarded_and_replaced(engine: &dyn Engine) {
     write(engine, &[put("a", "1"), put("b", "1")]);
     engine.stage("empty").expect("stage").finish().expect("finish");
-    engine.install("empty", b"a", b"b").expect("install");
+    engine.install("empty", &[(b"a".into(), b"b".into())]).expect("install");
     assert_eq!(content(engine), ["b=1"]);
 
     let unfinished = engine.stage("x").expect("stage");
-    assert!(engine.install("x", b"a", b"z").is_err(), "it is not finished");
+    assert!(engine.install("x", &[(b"a".into(), b"z".into())]).is_err(), "it is not finished");
     drop(unfinished);
     engine.discard_stage("x").expect("discard");
     engine.discard_stage("x").expect("an absent one is no error");
@@ -139,7 +139,7 @@ fn stage_can_be_empty_discarded_and_replaced(engine: &dyn Engine) {
     let mut second = engine.stage("y").expect("stage");
     second.put(b"c", b"second").expect("put");
     second.finish().expect("finish");
-    engine.install("y", b"a", b"z").expect("install");
+    engine.install("y", &[(b"a".into(), b"z".into())]).expect("install");
     assert_eq!(content(engine), ["c=second"]);
 }
 

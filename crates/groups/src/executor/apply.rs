@@ -1,37 +1,36 @@
 //! Committed entries reach the engine, and their replies leave.
 //!
-//! A leader has the rows of its own entries already. A follower computes them from the writes, and compares its digest with the
-//! leader's. Entries of all groups that wait are written in one batch.
+//! A leader has the rows of its own entries already. A [follower](super::follower) computes them from the writes.
+//! Entries of all groups that wait are written in one batch.
 
 use std::collections::BTreeMap;
-use std::mem;
 
 use bytes::Bytes;
-use flin_data::apply::Apply;
 use flin_data::command::{Committed, Content};
-use flin_data::envelope::LoggedCommand;
+use flin_data::envelope::Envelope;
 use flin_data::keys::GroupState;
-use flin_data::operation::Write;
 use flin_meta::{Change, ClusterState, apply_cluster};
 use flin_mutant::{Bug, is_active};
-use flin_storage::engine::{Engine, WriteBatch};
+use flin_storage::engine::WriteBatch;
 use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use flin_storage::log::{Entry, EntryKind};
 use tracing::error;
 
-use super::change_feed::{ChangeFeed, written_keys};
-use super::decoding::{AppliedConfigurations, decode_entry, decode_partition_entry};
-use super::leader::ExecutedRequest;
+use super::change_feed::ChangeFeeds;
+use super::decoding::{AppliedConfigurations, Logged, decode_entry};
+use super::effects::Effects;
+use super::follower::Follower;
 use super::progress::GroupProgress;
 use super::task::ChangeSender;
 use super::uncommitted::UncommittedEntry;
 use super::{Executor, StateMachine};
+use crate::clock::Clock;
 use crate::error::Fatal;
 use crate::mailbox::Input;
 use crate::routing::requests::RequestError;
 use crate::wait::key_notifier::AddedItems;
 
-/// How often a replica logs that it differs from its leader, which every later entry may show again.
+/// How often an executor logs that a replica differs from its leader, which every later entry may show again.
 const MISMATCH_LOG_INTERVAL_MS: u64 = 60_000;
 
 /// The committed entries of one group that are applied together.
@@ -41,58 +40,79 @@ pub(super) struct Commits {
     pub(super) waiters: Vec<(LogIndex, Vec<ChangeSender>)>,
 }
 
-/// What applying entries leads to, in the order in which it is carried out.
-#[derive(Default)]
-struct Effects {
-    batch: WriteBatch,
-    /// Keys that blocked clients may wait for.
-    added: Vec<AddedItems>,
-    requests: Vec<ExecutedRequest>,
-    changes: Vec<(ChangeSender, Result<(), RequestError>)>,
-    /// The entries that had another result here than on their leader.
-    mismatches: Vec<(PartitionId, LogIndex)>,
+/// Whether a log entry is a step of a hand-over.
+pub(crate) fn is_step(group: GroupId, entry: &Entry) -> bool {
+    group != GroupId::META && entry.kind == EntryKind::Command && Envelope::is_step(&entry.data)
 }
 
 impl Executor {
-    /// Applies committed entries of any number of groups with one engine write, then sends the replies.
-    pub(super) fn apply(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<(), Fatal> {
-        if commits.is_empty() {
-            return Ok(());
+    /// Applies committed entries of any number of groups, and sends their replies. A step of a hand-over is written by itself.
+    pub(super) fn apply(&mut self, mut commits: BTreeMap<GroupId, Commits>) -> Result<(), Fatal> {
+        while !commits.is_empty() {
+            let groups = Vec::from_iter(commits.keys().copied());
+            self.apply_until_steps(std::mem::take(&mut commits))?;
+            for group in groups {
+                if let Some(entries) = self.apply_step(group)? {
+                    commits.insert(group, Commits { entries, waiters: Vec::new() });
+                }
+            }
         }
+        Ok(())
+    }
+
+    /// Applies the entries before the first step of each group with one engine write, and defers the others.
+    fn apply_until_steps(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<(), Fatal> {
         let (mut effects, mut has_published) = (Effects::default(), false);
         let mut progress = Vec::with_capacity(commits.len());
-        for (group, commits) in commits {
+        for (group, mut commits) in commits {
             let Some(machine) = self.groups.get_mut(&group) else { continue };
+            machine.defer_steps(group, &mut commits.entries);
             self.metrics.entries_applied.inc_by(commits.entries.len() as u64);
             machine.decide(&commits.entries, &mut effects);
-            let feed = self.worker.change_feeds.get(group, &*self.clock);
-            let (state, feed) = (&mut machine.state, feed.as_deref());
-            let configurations = match group.partition() {
-                None => apply_changes(state, &mut self.cluster, commits, &mut effects)?.applied,
-                Some(partition) if machine.leader.uncommitted.len() == 0 => {
-                    let engine = &*self.engine;
-                    apply_writes(engine, partition, state, commits.entries, feed, &mut effects)?
-                        .applied
-                }
-                Some(partition) => {
-                    machine.publish(partition, commits.entries, feed, &mut effects)?;
-                    has_published = true;
-                    Vec::new()
-                }
+            let feeds = (&*self.worker.change_feeds, &*self.clock);
+            let configurations = if commits.entries.is_empty() {
+                continue;
+            } else if group == GroupId::META {
+                apply_changes(&mut machine.state, &mut self.cluster, commits, &mut effects)?.applied
+            } else if machine.leader.uncommitted.len() == 0 {
+                let StateMachine { state, partitions, .. } = machine;
+                let (engine, effects, runs) = (&*self.engine, &mut effects, BTreeMap::new());
+                let follower = Follower {
+                    engine,
+                    readers: &self.worker.partitions,
+                    feeds,
+                    group,
+                    state,
+                    partitions,
+                    effects,
+                    runs,
+                    run_bytes: 0,
+                };
+                follower.apply(commits.entries)?.applied
+            } else {
+                machine.publish(group, commits.entries, feeds, &mut effects)?;
+                has_published = true;
+                Vec::new()
             };
-            self.worker.leases.of(group).announce(&machine.state);
-            progress
-                .push((group, GroupProgress { applied: machine.state.applied, configurations }));
+            let applied = machine.state.applied;
+            progress.push((group, GroupProgress { applied, configurations, ownership: None }));
         }
-        let Effects { batch, added, requests, changes, mismatches } = effects;
+        let Effects { mismatches, batch, changed, added, requests, changes } = effects;
         mismatches
             .into_iter()
             .for_each(|(partition, index)| self.report_mismatch(partition, index));
+        let changed = changed
+            .into_iter()
+            .map(|(group, partition)| (partition, &self.groups[&group].partitions[&partition]));
+        let changed = Vec::from_iter(changed);
+        changed
+            .iter()
+            .for_each(|(partition, state)| self.worker.partitions.of(*partition).announce(state));
         self.write(batch)?;
-        for (group, _) in &progress {
-            self.worker.leases.of(*group).publish(&self.groups[group].state);
-            if let Some(feed) = self.worker.change_feeds.get(*group, &*self.clock) {
-                feed.applied.send_replace(self.groups[group].state.applied);
+        for (partition, state) in changed {
+            self.worker.partitions.of(partition).publish(state);
+            if let Some(feed) = self.worker.change_feeds.get(partition, &*self.clock) {
+                feed.applied.send_replace(state.applied);
             }
         }
         self.publish_cluster();
@@ -117,15 +137,16 @@ impl Executor {
     fn report_mismatch(&mut self, partition: PartitionId, index: LogIndex) {
         self.metrics.digest_mismatches.inc();
         let now_ms = self.clock.monotonic_ms();
-        if let Some(machine) = self.groups.get_mut(&partition.group())
-            && now_ms >= machine.next_mismatch_log_ms
-        {
-            machine.next_mismatch_log_ms = now_ms + MISMATCH_LOG_INTERVAL_MS;
+        if now_ms >= self.next_mismatch_log_ms {
+            self.next_mismatch_log_ms = now_ms + MISMATCH_LOG_INTERVAL_MS;
             error!(%partition, %index, "this replica has computed another result than its leader");
         }
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), Fatal> {
+        if batch.edits.is_empty() {
+            return Ok(());
+        }
         if is_active(Bug::SplitApplyBatch) {
             let mut batches = batch.edits.into_iter().map(|edit| WriteBatch { edits: vec![edit] });
             return Ok(batches.try_for_each(|batch| self.engine.write(batch))?);
@@ -135,8 +156,15 @@ impl Executor {
 }
 
 impl StateMachine {
+    /// Moves the first step of a hand-over among `entries`, and all that follows a step, to the deferred ones.
+    fn defer_steps(&mut self, group: GroupId, entries: &mut Vec<Entry>) {
+        let first =
+            entries.iter().position(|entry| !self.deferred.is_empty() || is_step(group, entry));
+        self.deferred.extend(entries.drain(first.unwrap_or(entries.len())..));
+    }
+
     /// Decides the requests that wait for these indexes. One whose entry another leader has replaced is surely not done.
-    fn decide(&mut self, entries: &[Entry], effects: &mut Effects) {
+    pub(super) fn decide(&mut self, entries: &[Entry], effects: &mut Effects) {
         if self.leader.executed.is_empty() {
             return;
         }
@@ -151,83 +179,61 @@ impl StateMachine {
     /// Takes over the rows of entries that this executor has made.
     fn publish(
         &mut self,
-        partition: PartitionId,
+        group: GroupId,
         entries: Vec<Entry>,
-        feed: Option<&ChangeFeed>,
+        (feeds, clock): (&ChangeFeeds, &dyn Clock),
         effects: &mut Effects,
     ) -> Result<(), Fatal> {
-        let group = partition.group();
+        let mut changed = Vec::new();
         for entry in entries {
             let is_this = |own: &UncommittedEntry| {
-                let executed =
-                    (own.state.applied, own.state.applied_term, own.data_bytes, EntryKind::Command);
-                executed == (entry.index, entry.term, entry.data.len(), entry.kind)
+                (own.index, own.term, own.data_bytes, EntryKind::Command)
+                    == (entry.index, entry.term, entry.data.len(), entry.kind)
             };
             let Some(mut own) = self.leader.uncommitted.pop().filter(is_this) else {
                 let what = "the leader has executed another one in its place".to_owned();
                 return Err(Fatal::Entry { group, index: entry.index, what });
             };
-            if let Some((feed, events)) = feed.zip(own.events) {
-                let logged = LoggedCommand::decode(entry.data, partition).ok().flatten();
-                let logged = logged.filter(|_| !own.has_flushed);
-                let written = logged.and_then(|it| Write::written_keys(&it.command.writes));
-                feed.record(entry.index, written, &own.installed, &events);
+            let logged = (own.has_events && feeds.is_used())
+                .then(|| Logged::decode(entry.data).ok())
+                .flatten();
+            for section in own.sections {
+                let partition = section.partition;
+                if let Some((logged, feed)) =
+                    logged.as_ref().and_then(|it| Some((it, feeds.get(partition, clock)?)))
+                {
+                    let written = logged.written_keys(partition).filter(|_| !section.has_flushed);
+                    feed.record(
+                        section.state.applied,
+                        written,
+                        &section.installed,
+                        &section.expirations,
+                    );
+                }
+                let installed = section.installed.into_iter().map(|key| (key, usize::MAX));
+                let filled = section.filled.into_iter().chain(installed);
+                effects.added.extend(filled.map(|(key, count)| AddedItems {
+                    partition,
+                    key,
+                    count,
+                }));
+                self.state.is_separate = section.state.is_separate();
+                self.partitions.insert(partition, section.state);
+                changed.push(partition);
             }
-            let installed = own.installed.into_iter().map(|key| (key, usize::MAX));
-            let filled = own.filled.into_iter().chain(installed);
-            effects.added.extend(filled.map(|(key, count)| AddedItems { group, key, count }));
             effects.batch.edits.append(&mut own.batch.edits);
-            self.state = own.state;
+            (self.state.applied, self.state.applied_term) = (own.index, own.term);
+        }
+        changed.sort_unstable();
+        changed.dedup();
+        for partition in changed {
+            self.partitions[&partition].save(partition, &mut effects.batch);
+            effects.changed.push((group, partition));
         }
         self.state.save(group, &mut effects.batch);
         self.leader.uncommitted.release(self.state.applied);
         Ok(())
     }
-}
-
-/// Computes the rows of a partition's entries.
-fn apply_writes(
-    engine: &dyn Engine,
-    partition: PartitionId,
-    state: &mut GroupState,
-    entries: Vec<Entry>,
-    feed: Option<&ChangeFeed>,
-    Effects { batch, added, mismatches, .. }: &mut Effects,
-) -> Result<AppliedConfigurations, Fatal> {
-    let group = partition.group();
-    let mut configurations = AppliedConfigurations::after(&state.configuration);
-    let mut apply = Apply::begin(engine, group, state);
-    for entry in entries {
-        let (entry, digest) = decode_partition_entry(partition, entry, &mut configurations)?;
-        let index = entry.index;
-        if let Content::Command(command) = &entry.content {
-            let mut note = |key: &Bytes, count| {
-                added.push(AddedItems { group, key: key.clone(), count });
-            };
-            command.writes.iter().for_each(|write| write.each_filled(&mut note));
-        }
-        let written = feed.and_then(|_| written_keys(&entry.content));
-        apply.event_log().is_enabled = feed.is_some();
-        apply.entry(entry)?;
-        if digest.is_some_and(|digest| digest != apply.digest()) {
-            mismatches.push((partition, index));
-        }
-        let (events, installed) =
-            (mem::take(&mut apply.event_log().events), apply.take_installed());
-        let has_flushed = apply.take_flushed();
-        if let Some(feed) = feed {
-            feed.record(index, written.filter(|_| !has_flushed), &installed, &events);
-        }
-        added.extend(installed.into_iter().map(|key| AddedItems { group, key, count: usize::MAX }));
-        if apply.is_full() {
-            // Each part of a large batch has its own applied index, and no reply was sent yet.
-            apply.finish(batch)?;
-            engine.write(mem::take(batch))?;
-            apply = Apply::begin(engine, group, state);
-        }
-    }
-    apply.finish(batch)?;
-    Ok(configurations)
 }
 
 /// Applies entries of the meta group.

@@ -8,10 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use flin_data::command::{Command, Content};
 use flin_data::event::KeyEvent;
-use flin_data::operation::Write;
-use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::ids::{LogIndex, PartitionId};
 use tokio::sync::watch;
 
 use crate::clock::Clock;
@@ -27,7 +25,7 @@ const IDLE_MS: u64 = 10_000;
 /// The feeds of all partitions.
 #[derive(Debug, Default)]
 pub(crate) struct ChangeFeeds {
-    feeds: Mutex<BTreeMap<GroupId, Arc<ChangeFeed>>>,
+    feeds: Mutex<BTreeMap<PartitionId, Arc<ChangeFeed>>>,
     /// Whether there is any feed, so that the executor need not take the lock otherwise.
     is_used: AtomicBool,
 }
@@ -52,10 +50,10 @@ struct Window {
 }
 
 impl ChangeFeeds {
-    /// Begins the feed of `group`, or keeps it for longer.
-    pub(crate) fn request(&self, group: GroupId, now_ms: u64) -> Arc<ChangeFeed> {
+    /// Begins the feed of `partition`, or keeps it for longer.
+    pub(crate) fn request(&self, partition: PartitionId, now_ms: u64) -> Arc<ChangeFeed> {
         let mut feeds = lock(&self.feeds);
-        let feed = feeds.entry(group).or_default().clone();
+        let feed = feeds.entry(partition).or_default().clone();
         self.is_used.store(true, Relaxed);
         let mut window = lock(&feed.window);
         window.requested_ms = now_ms;
@@ -64,21 +62,26 @@ impl ChangeFeeds {
         feed
     }
 
-    /// The feed of `group`, if somebody still asks for it.
-    pub(crate) fn get(&self, group: GroupId, clock: &dyn Clock) -> Option<Arc<ChangeFeed>> {
+    /// Whether any partition has a feed.
+    pub(crate) fn is_used(&self) -> bool {
+        self.is_used.load(Relaxed)
+    }
+
+    /// The feed of `partition`, if somebody still asks for it.
+    pub(crate) fn get(&self, partition: PartitionId, clock: &dyn Clock) -> Option<Arc<ChangeFeed>> {
         let mut feeds = self.is_used.load(Relaxed).then(|| lock(&self.feeds))?;
         let now_ms = clock.monotonic_ms();
         let is_wanted = |feed: &ChangeFeed| now_ms < lock(&feed.window).requested_ms + IDLE_MS;
-        if !is_wanted(feeds.get(&group)?) {
+        if !is_wanted(feeds.get(&partition)?) {
             feeds.retain(|_, feed| is_wanted(feed));
             self.is_used.store(!feeds.is_empty(), Relaxed);
         }
-        feeds.get(&group).cloned()
+        feeds.get(&partition).cloned()
     }
 }
 
 impl ChangeFeed {
-    /// Adds an entry: its [`written_keys`], those that transactions have `installed`, and what has expired.
+    /// Adds an entry: the keys that its writes name unless one changes the whole partition, those that transactions have `installed`, and what has expired.
     pub(crate) fn record(
         &self,
         index: LogIndex,
@@ -93,7 +96,7 @@ impl ChangeFeed {
             window.bytes = 0;
         }
         window.last = index;
-        let expired = events.iter().filter(|event| matches!(event.name, "expired" | "hexpired"));
+        let expired = events.iter().filter(|event| event.is_expiration());
         for key in written.iter().flatten().chain(installed).chain(expired.map(|event| &event.key))
         {
             window.push(index, key);
@@ -126,12 +129,6 @@ impl Window {
     }
 }
 
-/// The keys that the writes of an entry name; `None` if one of them changes the whole partition.
-pub(crate) fn written_keys(content: &Content<Command>) -> Option<Vec<Bytes>> {
-    let Content::Command(command) = content else { return Some(Vec::new()) };
-    Write::written_keys(&command.writes)
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -142,7 +139,7 @@ mod tests {
 
     /// The number of keys after entry 4, in a feed that has seen entries with a key of so many bytes, or with a flush.
     fn known_keys(entries: &[(u64, Option<usize>)], last: u64) -> Option<usize> {
-        let feed = ChangeFeeds::default().request(GroupId(1), 0);
+        let feed = ChangeFeeds::default().request(PartitionId(1), 0);
         for (index, bytes) in entries {
             feed.record(LogIndex(*index), bytes.map(|bytes| vec![vec![0; bytes].into()]), &[], &[]);
         }

@@ -1,9 +1,10 @@
 //! Decodes committed log entries into what the state machines apply.
 
 use bytes::Bytes;
-use flin_data::apply::Digest;
+use flin_data::Malformed;
 use flin_data::command::{Command, Committed, Content};
-use flin_data::envelope::LoggedCommand;
+use flin_data::envelope::Envelope;
+use flin_data::operation::Write;
 use flin_replica::configuration_change;
 use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use flin_storage::log::{Entry, EntryKind};
@@ -60,20 +61,28 @@ pub(crate) fn decode_entry<C>(
     Ok(Committed { index, term, content })
 }
 
-/// Decodes what a committed entry has for `partition`, and the leader's digest of it if the entry has one.
-///
-/// # Errors
-/// Those of [`decode_entry`], also for the section of a partition that the group does not own.
-pub(crate) fn decode_partition_entry(
-    partition: PartitionId,
-    entry: Entry,
-    configurations: &mut AppliedConfigurations,
-) -> Result<(Committed<Command>, Option<Digest>), Fatal> {
-    let mut digest = None;
-    let entry = decode_entry(partition.group(), entry, configurations, |data| {
-        let logged = LoggedCommand::decode(data, partition).map_err(|error| error.to_string())?;
-        digest = logged.as_ref().and_then(|logged| logged.digest);
-        Ok(logged.map_or(Content::Nothing, |logged| Content::Command(logged.command)))
-    })?;
-    Ok((entry, digest))
+/// A command of a group that owns partitions.
+pub(super) enum Logged {
+    /// Below feature level 3.
+    Bare(Command),
+    Envelope(Envelope),
+}
+
+impl Logged {
+    pub(super) fn decode(data: Bytes) -> Result<Logged, Malformed> {
+        match Envelope::is_envelope(&data) {
+            true => Envelope::decode(data).map(Logged::Envelope),
+            false => Command::decode(data).map(Logged::Bare),
+        }
+    }
+
+    /// The keys that it names in `partition`; `None` if it may change any.
+    pub(super) fn written_keys(&self, partition: PartitionId) -> Option<Vec<Bytes>> {
+        match self {
+            Logged::Bare(command) => Write::written_keys(&command.writes),
+            Logged::Envelope(envelope) => {
+                Write::written_keys(&envelope.section(partition)?.writes().ok()?)
+            }
+        }
+    }
 }

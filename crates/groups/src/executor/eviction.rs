@@ -2,7 +2,7 @@
 //! `volatile-ttl`).
 //!
 //! Only keys with a time to live are evicted, those first that would expire soonest; but a key that was read
-//! recently is passed over once. The leader of a group chooses the keys and removes them with a command. That
+//! recently is passed over once. The leader of a partition chooses the keys and removes them with a command. That
 //! command is "expire now if you have a time to live" (`EXPIREAT key 0 XX LT`), so a key that was meanwhile set
 //! without one stays.
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use flin_data::keys::{EngineKey, expiry_range};
 use flin_data::operation::{ExpireCondition, ExpireTime, Write};
 use flin_storage::engine::Engine;
-use flin_storage::ids::{GroupId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 use crate::error::Fatal;
 use crate::executor::Executor;
@@ -26,24 +26,24 @@ const KEY_BYTES_MAX: usize = 256 << 10;
 const CANDIDATES_PER_EVICTION: usize = 4;
 
 impl Executor {
-    /// Evicts keys of a group that is led here if it holds more than its share of the cluster's limit. `keys`
+    /// Evicts keys of a partition that is led here if it holds more than its share of the cluster's limit. `keys`
     /// is how many it has, and none of them expires before `due_from`.
     pub(crate) fn evict(
         &self,
-        group: GroupId,
+        partition: PartitionId,
         keys: u64,
         due_from: Timestamp,
     ) -> Result<(), Fatal> {
         let Some(bytes_max) = self.evict_above_bytes else { return Ok(()) };
         let partitions =
             self.cluster_view.topology().cluster.as_ref().map_or(1, |state| state.partitions);
-        let bytes = estimate_bytes(&*self.engine, group, keys)?;
+        let bytes = estimate_bytes(&*self.engine, partition, keys)?;
         let Some(excess) = bytes.checked_sub(bytes_max / u64::from(partitions.max(1)) + 1) else {
             return Ok(());
         };
         let count = excess / (bytes / keys.max(1)).max(1) + 1;
         let count = count.min(EVICTED_MAX) as usize;
-        let evicted = keys_to_evict(&*self.engine, group, due_from, count)?;
+        let evicted = keys_to_evict(&*self.engine, partition, due_from, count)?;
         if evicted.is_empty() {
             return Ok(());
         }
@@ -53,25 +53,25 @@ impl Executor {
             at: ExpireTime::At(0),
             condition: ExpireCondition::XxLt,
         });
-        self.propose(group, writes.collect());
+        self.propose(partition, writes.collect());
         self.metrics.keys_evicted.inc_by(evicted_count);
         Ok(())
     }
 }
 
-/// Chooses up to `count` keys of `group` that have a time to live.
+/// Chooses up to `count` keys of `partition` that have a time to live.
 fn keys_to_evict(
     engine: &dyn Engine,
-    group: GroupId,
+    partition: PartitionId,
     due_from: Timestamp,
     count: usize,
 ) -> Result<Vec<Bytes>, Fatal> {
-    let (from, to) = expiry_range(group, due_from, Timestamp(u64::MAX));
+    let (from, to) = expiry_range(partition, due_from, Timestamp(u64::MAX));
     let (mut idle, mut recently_read) = (Vec::new(), Vec::new());
     let (mut candidates, mut key_bytes) = (0, 0);
     engine.scan(&from, &to, &mut |entry, _| {
         if let Some((_, EngineKey::Expiry(_, key))) = EngineKey::parse(entry) {
-            let was_read = engine.was_read(&EngineKey::Data(key).to_bytes(group));
+            let was_read = engine.was_read(&EngineKey::Data(key).to_bytes(partition));
             let keys = if was_read { &mut recently_read } else { &mut idle };
             keys.push(Bytes::copy_from_slice(key));
             key_bytes += key.len();

@@ -7,11 +7,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 
 use flin_data::apply::{ExecutedEntry, MeteredReader, OpenEntry};
-use flin_data::keys::GroupState;
 use flin_data::operation::Write;
 use flin_data::transaction::{Abort, Transaction};
 use flin_mutant::{Bug, is_active};
-use flin_storage::ids::{FeatureLevel, GroupId};
+use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 
 use super::job::{JobContext, JobOutcome, OtherPartitions, SubmittedJob};
 use super::leader::{ExecutedRequest, HeldReply, Leader, WaitingRequest};
@@ -21,6 +20,7 @@ use super::uncommitted::UncommittedEntry;
 use super::{Executor, StateMachine};
 use crate::error::Fatal;
 use crate::mailbox::Input;
+use crate::read::partitions::is_leased;
 use crate::routing::completion::ReplySender;
 use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::RequestError;
@@ -28,9 +28,7 @@ use crate::routing::requests::RequestError;
 /// An entry while requests run in it.
 struct Execution<'a> {
     executor: &'a Executor,
-    group: GroupId,
-    /// The group's record before the entry.
-    before: &'a GroupState,
+    machine: &'a StateMachine,
     entry: OpenEntry<'a>,
     waiting: &'a mut VecDeque<WaitingRequest>,
     parked: &'a mut Vec<WaitingRequest>,
@@ -95,9 +93,12 @@ impl Executor {
     }
 
     /// The level of new entries. This node may learn late that it has risen, and every replica can read the older entries.
-    fn feature_level(&self) -> FeatureLevel {
+    /// But a group that has had an envelope takes nothing else.
+    fn feature_level(&self, machine: &StateMachine) -> FeatureLevel {
         let level = self.cluster_view.topology().cluster.as_ref().map(|it| it.feature_level);
-        level.unwrap_or(FeatureLevel::FIRST).min(FeatureLevel::NEWEST)
+        let least =
+            if machine.state.is_separate { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
+        level.unwrap_or(least).clamp(least, FeatureLevel::NEWEST)
     }
 
     /// Runs requests until an entry is full. Returns whether more of them could run.
@@ -108,23 +109,22 @@ impl Executor {
         permit: Permit,
         is_out_of_room: &Cell<bool>,
     ) -> Result<bool, Fatal> {
-        let StateMachine { state: committed, .. } = &self.groups[&group];
+        let machine = &self.groups[&group];
         let Leader { waiting, parked, uncommitted, .. } = leader;
         uncommitted.index();
         let overlay = uncommitted.over(&*self.engine);
         let reader = MeteredReader::new(&overlay);
-        let before = uncommitted.state().unwrap_or(committed);
-        let mut state = before.clone();
-        let (stamp, level) = (self.clock.now(), self.feature_level());
-        let mut entry = OpenEntry::new(&reader, group, before, &mut state, stamp, level);
-        let has_feed = self.worker.change_feeds.get(group, &*self.clock).is_some();
-        entry.event_log().is_enabled = has_feed || self.worker.event_sink().is_some();
+        let before =
+            |partition| uncommitted.state(partition).or_else(|| machine.partitions.get(&partition));
+        let index = uncommitted.last_index().unwrap_or(machine.state.applied).next();
+        let mut entry = OpenEntry::new(&reader, &before, self.clock.now());
+        let has_events = self.worker.change_feeds.is_used() || self.worker.event_sink().is_some();
+        entry.event_log().is_enabled = has_events;
 
         let (executed, step) = (Vec::new(), TransactionStep::None);
         let mut execution = Execution {
             executor: self,
-            group,
-            before,
+            machine,
             entry,
             waiting,
             parked,
@@ -135,24 +135,22 @@ impl Executor {
         let has_more = self.queue.while_executing(|| execution.fill())?;
         let Execution { entry, executed, step, .. } = execution;
 
-        if let Some(entry) = entry.finish(permit.term)? {
-            let ExecutedEntry { data, batch, filled, installed, has_flushed } = entry;
+        let term = permit.term;
+        if let Some(entry) = entry.finish(group, index, term, self.feature_level(machine))? {
+            let ExecutedEntry { data, batch, sections } = entry;
             if is_active(Bug::PublishBeforeCommit) {
                 self.engine.write(batch.clone())?;
             }
-            let (index, data_bytes) = (state.applied, data.len());
+            let data_bytes = data.len();
             self.progress.propose(Proposal { group, permit: permit.id, index, data, step });
-            let events = executed.iter().flat_map(|request| &request.events).cloned();
-            let events = has_feed.then(|| events.collect());
             let entry = UncommittedEntry {
-                state,
+                index,
+                term,
+                sections,
                 batch,
                 data_bytes,
                 held_bytes: 0,
-                filled,
-                installed,
-                has_flushed,
-                events,
+                has_events,
             };
             leader.uncommitted.push(entry);
         } else if is_active(Bug::ReplyBeforeCommit) {
@@ -160,8 +158,8 @@ impl Executor {
             return Ok(has_more);
         }
         leader.uncommitted.hold(executed.iter().map(ExecutedRequest::size_bytes).sum());
-        match leader.uncommitted.state() {
-            Some(last) => leader.executed.insert(last.applied, permit.term, executed),
+        match leader.uncommitted.last_index() {
+            Some(last) => leader.executed.insert(last, term, executed),
             // They have written nothing, and have seen only what is committed.
             None => executed.into_iter().for_each(|request| request.complete(None)),
         }
@@ -177,8 +175,12 @@ impl Execution<'_> {
                 break;
             };
             match request {
-                Request::Writes { writes, answer } => {
-                    if !self.run_writes(writes, answer, since_ms)? {
+                // It was routed before a hand-over.
+                _ if !self.entry.has(request.partition()) => {
+                    request.fail(&RequestError::NotLeader { leader: None })
+                }
+                Request::Writes { partition, writes, answer } => {
+                    if !self.run_writes(partition, writes, answer, since_ms)? {
                         return Ok(false);
                     }
                 }
@@ -191,12 +193,13 @@ impl Execution<'_> {
     /// Returns false if the writes are large, and have to wait until other large ones are committed.
     fn run_writes(
         &mut self,
+        partition: PartitionId,
         writes: Vec<Write>,
         answer: ReplySender,
         since_ms: u64,
     ) -> Result<bool, Fatal> {
-        if self.entry.has_locked_write(&writes) {
-            self.park(Request::Writes { writes, answer }, since_ms);
+        if self.entry.has_locked_write(partition, &writes) {
+            self.park(Request::Writes { partition, writes, answer }, since_ms);
             return Ok(true);
         }
         if let Err(error) = self.check_space(&writes) {
@@ -209,14 +212,14 @@ impl Execution<'_> {
             may_reserve.then(|| self.executor.uncommitted_writes.reserve(bytes)).flatten()
         else {
             self.is_out_of_room.set(true);
-            let request = Request::Writes { writes, answer };
+            let request = Request::Writes { partition, writes, answer };
             self.waiting.push_front(WaitingRequest { request, since_ms });
             return Ok(false);
         };
         let step = TransactionStep::of(&writes);
         let count = writes.len();
-        let replies = self.entry.write_all(writes)?;
-        self.hold(HeldReply::Writes { answer, replies, _bytes: bytes }, count);
+        let replies = self.entry.write_all(partition, writes)?;
+        self.hold(HeldReply::Writes { answer, replies, _bytes: bytes }, partition, count);
         if step != TransactionStep::None {
             self.step = step;
             // It may have released their locks.
@@ -238,23 +241,20 @@ impl Execution<'_> {
                 self.waiting.push_front(WaitingRequest { request, since_ms });
                 break;
             }
-            let leases = &self.executor.worker.leases;
-            let others = OtherPartitions { context: &context, leases, needed: OnceLock::new() };
+            let partitions = &self.executor.worker.partitions;
+            let others = OtherPartitions { context: &context, partitions, needed: OnceLock::new() };
             // A job that panics does so again on a thread of its own, where it fails alone.
             let run = |transaction: &mut Transaction<'_>| {
                 catch_unwind(AssertUnwindSafe(|| submitted.job.run(transaction)))
                     .unwrap_or(Err(Abort::Declined))
             };
-            let result = match self.entry.has_locked_key(submitted.job.keys()) {
-                true => Err(Abort::Locked),
-                false => self.entry.run(context.cluster, &others, run)?,
-            };
+            let named = (context.partition, submitted.job.keys());
+            let result = self.entry.run(context.cluster, named, &others, run)?;
             let needed = others.needed.into_inner();
-            if result.is_err() {
-                self.entry.event_log().events.clear();
-            }
             match result {
-                Ok(()) => self.hold_job(jobs.pop_front().expect("it has just run")),
+                Ok(()) => {
+                    self.hold_job(jobs.pop_front().expect("it has just run"), context.partition)
+                }
                 Err(Abort::Restart) => {}
                 Err(Abort::Locked) => {
                     self.park(Request::Jobs { jobs, context }, since_ms);
@@ -271,19 +271,21 @@ impl Execution<'_> {
         Ok(())
     }
 
-    fn hold_job(&mut self, submitted: SubmittedJob) {
+    fn hold_job(&mut self, submitted: SubmittedJob, partition: PartitionId) {
         // If it has only read, the lease proves that no other leader has written. Otherwise the commit of an entry has to.
-        if !self.entry.is_required() && !self.executor.worker.leases.is_held(self.group) {
-            self.entry.require();
+        if !self.entry.is_required()
+            && !is_leased(&self.machine.lease, self.executor.clock.boot_us())
+        {
+            self.entry.require(partition);
         }
         if is_active(Bug::NotifyBeforeCommit) {
             submitted.job.committed();
         }
-        self.hold(HeldReply::Job(submitted), 1);
+        self.hold(HeldReply::Job(submitted), partition, 1);
     }
 
-    fn hold(&mut self, reply: HeldReply, writes: usize) {
-        self.executor.worker.leases.of(self.group).traffic.count_writes(writes);
+    fn hold(&mut self, reply: HeldReply, partition: PartitionId, writes: usize) {
+        self.executor.worker.partitions.of(partition).traffic.count_writes(writes);
         self.executor.metrics.proposals.inc();
         let events = mem::take(&mut self.entry.event_log().events);
         self.executed.push(ExecutedRequest { events, reply });
@@ -301,7 +303,7 @@ impl Execution<'_> {
         if !cluster_view.space_is_short() || !writes.iter().any(Write::grows) {
             return Ok(());
         }
-        let nodes = self.before.configuration.nodes.values().copied();
+        let nodes = self.machine.state.configuration.nodes.values().copied();
         cluster_view.short_of_space(nodes, clock.monotonic_ms()).map_or(Ok(()), |node| {
             Err(RequestError::NoSpace(format!(
                 "the disk of node {} is nearly full; delete keys, or give the nodes larger disks",

@@ -7,7 +7,7 @@ use flin_data::operation::{Read, Reply};
 use flin_data::transaction::{Abort, ClusterFacts, Fetch, Rows, Source};
 use flin_storage::ids::PartitionId;
 
-use crate::read::lease::Leases;
+use crate::read::partitions::Partitions;
 use crate::routing::completion::ReplySender;
 use crate::routing::requests::{Job, RequestError};
 
@@ -31,15 +31,16 @@ pub(crate) enum JobOutcome {
 /// What the jobs of a request share.
 #[derive(Clone)]
 pub(crate) struct JobContext {
+    pub(crate) partition: PartitionId,
     pub(crate) cluster: ClusterFacts,
     /// The replies to reads that they have needed before.
     pub(crate) fetched: Vec<(PartitionId, Read, Reply)>,
 }
 
-/// The other partitions as a job reads them, without waiting.
+/// The partitions of other groups as a job reads them, without waiting.
 pub(super) struct OtherPartitions<'a> {
     pub(super) context: &'a JobContext,
-    pub(super) leases: &'a Leases,
+    pub(super) partitions: &'a Partitions,
     /// The read for which it would have had to wait.
     pub(super) needed: OnceLock<(PartitionId, Read)>,
 }
@@ -60,7 +61,7 @@ impl Source for OtherPartitions<'_> {
         if let Some((.., reply)) = fetched.find(|known| (known.0, &known.1) == (partition, &read)) {
             return Ok(reply.clone());
         }
-        let under_lease = self.leases.read(partition.group(), std::slice::from_ref(&read));
+        let under_lease = self.partitions.read(partition, std::slice::from_ref(&read));
         under_lease.and_then(|replies| replies.ok()?.pop()).ok_or_else(|| {
             let _ = self.needed.set((partition, read));
             Abort::Unavailable

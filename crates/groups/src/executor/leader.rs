@@ -1,4 +1,4 @@
-//! What an executor keeps of a partition that this node leads or has led: requests before they run, and replies after that.
+//! What an executor keeps of a group that this node leads or has led: requests before they run, and replies after that.
 
 use std::collections::VecDeque;
 use std::mem;

@@ -17,7 +17,7 @@
 //! Each turn it takes the [tasks](task) of the worker, [applies](apply) what is committed, answers [reads], and then
 //! [executes](execute) waiting requests into one more entry for each group that it leads.
 //!
-//! Versions and ids are made of an entry's index, so the executor has to know it in advance. The worker gives it a
+//! The rows of an entry rest on those of the entries before it, so the executor has to know its place in the log. The worker gives it a
 //! [`Permit`](task::Permit) for the entries after the last one of the log, and revokes it when the leadership ends or another entry
 //! takes that place. Requests whose entries were not proposed by then are not done, and are sent again.
 //!
@@ -29,15 +29,18 @@
 //!   is one. If the two could part in a crash, an `INCR` would be counted twice or never.
 //! - **A client gets its reply after that batch is written**, so it may read its write at once.
 
-mod apply;
+pub(crate) mod apply;
 pub(crate) mod change_feed;
 mod decoding;
+mod effects;
 mod estimate;
 pub(crate) mod event_sink;
 mod eviction;
 mod execute;
+mod follower;
 pub(crate) mod job;
 mod leader;
+mod ownership;
 pub(crate) mod progress;
 pub(crate) mod queue;
 mod reads;
@@ -52,10 +55,11 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use flin_data::keys::{GroupState, group_deletion, group_range};
+use flin_data::keys::{GroupState, PartitionState};
 use flin_meta::ClusterState;
 use flin_storage::engine::Engine;
-use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::ids::{GroupId, PartitionId};
+use flin_storage::log::Entry;
 
 use self::apply::Commits;
 use self::leader::Leader;
@@ -67,10 +71,9 @@ use crate::clock::Clock;
 use crate::error::Fatal;
 use crate::mailbox::{Groups, Input};
 use crate::metrics::RaftMetrics;
-use crate::raft::pending::{UNKNOWN_AFTER_REMOVAL, UNKNOWN_AFTER_SNAPSHOT};
+use crate::read::lease::Lease;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::in_flight::InFlightBytes;
-use crate::snapshot::stage_name;
 
 /// The most tasks whose entries are written in one batch.
 const TASKS_PER_TURN: usize = 256;
@@ -92,8 +95,10 @@ pub(crate) struct Executor {
     pub(crate) groups: BTreeMap<GroupId, StateMachine>,
     /// The groups with requests that wait.
     pub(crate) busy: BTreeSet<GroupId>,
-    /// Where among the groups the next estimates of sizes begin.
+    /// Where among the partitions the next estimates of sizes begin.
     pub(crate) next_estimate: usize,
+    /// No digest mismatch is logged before this time of the monotonic clock.
+    pub(crate) next_mismatch_log_ms: u64,
     /// The live data of all partitions together, in bytes, above which keys are evicted.
     pub(crate) evict_above_bytes: Option<u64>,
     /// The bytes of values that were read and not sent to clients yet.
@@ -106,21 +111,14 @@ pub(crate) struct Executor {
 pub(crate) struct StateMachine {
     /// The group's record as of the last committed entry that the engine has.
     state: GroupState,
+    /// The records of the partitions that it serves, as of that entry.
+    partitions: BTreeMap<PartitionId, PartitionState>,
+    lease: Arc<Lease>,
+    /// A step of a hand-over that has to wait, and the entries after it. Members wait only while a snapshot is installed; a replica
+    /// that waits for good was removed from its group, and gets no more entries.
+    deferred: Vec<Entry>,
     waiting_reads: Vec<WaitingReads>,
     leader: Leader,
-    /// No digest mismatch is logged before this time of the monotonic clock.
-    next_mismatch_log_ms: u64,
-}
-
-impl StateMachine {
-    pub(crate) fn new(state: GroupState) -> Self {
-        StateMachine {
-            state,
-            waiting_reads: Vec::new(),
-            leader: Leader::default(),
-            next_mismatch_log_ms: 0,
-        }
-    }
 }
 
 impl Executor {
@@ -159,7 +157,7 @@ impl Executor {
                     commits.waiters.extend(waiters);
                 }
                 Task::Read { group, index, batches, is_leader } => {
-                    reads.push((group, WaitingReads { index, batches, is_leader }));
+                    reads.push((group, WaitingReads::new(index, batches, is_leader)));
                 }
                 Task::Permit { group, permit } => {
                     if let Some(machine) = self.groups.get_mut(&group) {
@@ -171,15 +169,14 @@ impl Executor {
                         machine.leader.revoke(proposed, &error);
                     }
                 }
-                Task::InstallSnapshot { group, done } => {
+                Task::InstallSnapshot { group, partitions, done } => {
                     self.apply_and_read(mem::take(&mut commits))?;
-                    let state = self.install_snapshot(group)?;
+                    let state = self.install_snapshot(group, &partitions)?;
                     let _ = done.send(state);
                     self.worker.tell(Input::Progress);
                 }
-                Task::AddGroup { group, state } => {
-                    self.groups.insert(group, StateMachine::new(*state));
-                }
+                Task::AddGroup { group, state, lease } => self.add_group(group, *state, lease)?,
+                Task::Resume { group } => _ = commits.entry(group).or_default(),
                 Task::RemoveGroup { group, done } => {
                     self.apply_and_read(mem::take(&mut commits))?;
                     self.remove_group(group)?;
@@ -201,38 +198,6 @@ impl Executor {
         let groups: Vec<GroupId> = commits.keys().copied().collect();
         self.apply(commits)?;
         groups.into_iter().try_for_each(|group| self.answer_waiting_reads(group))
-    }
-
-    fn remove_group(&mut self, group: GroupId) -> Result<(), Fatal> {
-        if let Some(mut machine) = self.groups.remove(&group) {
-            machine.leader.give_up(LogIndex(u64::MAX - 1), UNKNOWN_AFTER_REMOVAL);
-        }
-        self.progress.clear(group);
-        self.engine.write(group_deletion(group))?;
-        if group == GroupId::META {
-            // From now on this node gets the meta state from members of the meta group.
-            self.cluster = None;
-        }
-        Ok(())
-    }
-
-    fn install_snapshot(&mut self, group: GroupId) -> Result<GroupState, Fatal> {
-        self.progress.clear(group);
-        let (from, to) = group_range(group);
-        self.engine.install(&stage_name(group), &from, &to)?;
-        let state = GroupState::load(&*self.engine, group)?.ok_or_else(|| {
-            let what = "the snapshot carries no state of the group".to_owned();
-            Fatal::Entry { group, index: LogIndex(0), what }
-        })?;
-        if group == GroupId::META {
-            self.cluster = ClusterState::load(&*self.engine)?;
-            self.publish_cluster();
-        }
-        self.worker.leases.of(group).publish(&state);
-        let mut leader = self.groups.remove(&group).map(|old| old.leader).unwrap_or_default();
-        leader.give_up(state.applied, UNKNOWN_AFTER_SNAPSHOT);
-        self.groups.insert(group, StateMachine { leader, ..StateMachine::new(state.clone()) });
-        Ok(state)
     }
 
     fn publish_cluster(&self) {

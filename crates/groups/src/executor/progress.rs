@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
 use bytes::Bytes;
+use flin_data::handover::Ownership;
 use flin_data::operation::Write;
 use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::membership::Configuration;
@@ -64,6 +65,8 @@ pub(crate) struct GroupProgress {
     pub(crate) applied: LogIndex,
     /// The configuration changes among the applied entries, in order, each with the configuration it led to.
     pub(crate) configurations: Vec<(LogIndex, Configuration)>,
+    /// The last step of a hand-over among them, with what it led to.
+    pub(crate) ownership: Option<(LogIndex, Ownership)>,
 }
 
 impl ExecutorProgress {
@@ -96,10 +99,11 @@ impl ExecutorProgress {
     /// Adds the progress of some groups.
     pub(crate) fn record(&self, progress: impl IntoIterator<Item = (GroupId, GroupProgress)>) {
         let mut groups = self.groups.lock().expect(POISON);
-        for (group, GroupProgress { applied, configurations }) in progress {
+        for (group, GroupProgress { applied, configurations, ownership }) in progress {
             let recorded = groups.entry(group).or_default();
             recorded.applied = applied;
             recorded.configurations.extend(configurations);
+            recorded.ownership = ownership.or(recorded.ownership.take());
         }
         drop(groups);
         self.is_changed.store(true, Release);

@@ -1,21 +1,28 @@
 //! Reads that no lease could answer. Each waits until its group has applied the read index that raft confirmed for it (Ongaro's
 //! thesis, 6.4), and sees committed rows only.
 
-use flin_data::operation::Read;
 use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::is_locked;
 use flin_storage::ids::{GroupId, LogIndex};
 
 use super::Executor;
+use super::task::Reads;
 use crate::error::Fatal;
-use crate::routing::completion::ReplySender;
 use crate::routing::requests::RequestError;
 
 pub(super) struct WaitingReads {
-    /// What has to be applied first.
-    pub(super) index: LogIndex,
-    pub(super) batches: Vec<(Vec<Read>, ReplySender)>,
-    pub(super) is_leader: bool,
+    /// What the group has to apply first.
+    index: LogIndex,
+    batches: Vec<Reads>,
+    is_leader: bool,
+    /// For one batch that waits for a lock: the index of its partition when it first met that.
+    arrived: Option<LogIndex>,
+}
+
+impl WaitingReads {
+    pub(super) fn new(index: LogIndex, batches: Vec<Reads>, is_leader: bool) -> Self {
+        WaitingReads { index, batches, is_leader, arrived: None }
+    }
 }
 
 impl Executor {
@@ -26,17 +33,8 @@ impl Executor {
             machine.waiting_reads.push(reads);
             return Ok(());
         }
-        let WaitingReads { index, mut batches, is_leader } = reads;
-        let locked = batches
-            .extract_if(.., |(batch, _)| is_locked(&machine.state.transactions, batch, index));
-        let locked: Vec<_> = locked.filter(|(_, answer)| !answer.is_closed()).collect();
-        if !locked.is_empty() {
-            machine.waiting_reads.push(WaitingReads { index, batches: locked, is_leader });
-        }
-        for (batch, answer) in batches {
-            self.answer(group, batch, answer, is_leader)?;
-        }
-        Ok(())
+        let WaitingReads { batches, is_leader, arrived, .. } = reads;
+        batches.into_iter().try_for_each(|batch| self.answer(group, batch, is_leader, arrived))
     }
 
     pub(super) fn answer_waiting_reads(&mut self, group: GroupId) -> Result<(), Fatal> {
@@ -55,25 +53,35 @@ impl Executor {
     fn answer(
         &mut self,
         group: GroupId,
-        reads: Vec<Read>,
-        answer: ReplySender,
+        batch: Reads,
         is_leader: bool,
+        arrived: Option<LogIndex>,
     ) -> Result<(), Fatal> {
-        let Some(machine) = self.groups.get_mut(&group) else { return Ok(()) };
-        match read_all(&*self.engine, group, &machine.state, self.clock.now(), &reads)? {
+        let Some(machine) = self.groups.get_mut(&group).filter(|_| !batch.answer.is_closed())
+        else {
+            return Ok(());
+        };
+        let (partition, not_leader) = (batch.partition, RequestError::NotLeader { leader: None });
+        let Some(state) = machine.partitions.get(&partition) else {
+            drop(batch.answer.send(Err(not_leader)));
+            return Ok(());
+        };
+        let (arrived, index) = (arrived.unwrap_or(state.applied), machine.state.applied.next());
+        let later =
+            |batch| WaitingReads { index, batches: vec![batch], is_leader, arrived: Some(arrived) };
+        if is_locked(&state.transactions, &batch.reads, arrived) {
+            machine.waiting_reads.push(later(batch));
+            return Ok(());
+        }
+        match read_all(&*self.engine, partition, state, self.clock.now(), &batch.reads)? {
             ReadOutcome::Reply(replies) => {
-                drop(answer.send(self.unsent_replies.track_replies(replies)));
+                drop(batch.answer.send(self.unsent_replies.track_replies(replies)))
             }
-            ReadOutcome::ExpireFirst if !is_leader => {
-                drop(answer.send(Err(RequestError::NotLeader { leader: None })));
+            ReadOutcome::ExpireFirst if !is_leader => drop(batch.answer.send(Err(not_leader))),
+            ReadOutcome::ExpireFirst => {
+                machine.waiting_reads.push(later(batch));
+                self.propose_expiration(partition);
             }
-            ReadOutcome::ExpireFirst if !answer.is_closed() => {
-                let index = machine.state.applied.next();
-                let batches = vec![(reads, answer)];
-                machine.waiting_reads.push(WaitingReads { index, batches, is_leader });
-                self.propose_expiration(group);
-            }
-            ReadOutcome::ExpireFirst => {}
         }
         Ok(())
     }

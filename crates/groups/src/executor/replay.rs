@@ -1,4 +1,4 @@
-//! Applies a group's log while the node does not run raft, for a recovery after a lost quorum.
+//! Applies logs while the node does not run raft: at its start, and for a recovery after a lost quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use std::time::Duration;
 use flin_data::keys::GroupState;
 use flin_meta::ClusterState;
 use flin_storage::engine::Engine;
-use flin_storage::ids::{GroupId, NodeId, Timestamp};
-use flin_storage::log::Log;
+use flin_storage::ids::{GroupId, LogIndex, NodeId, Timestamp};
+use flin_storage::log::{Entry, Log};
 
 use crate::clock::{Clock, Sleep};
 use crate::error::Fatal;
-use crate::executor::apply::Commits;
+use crate::executor::Executor;
+use crate::executor::apply::{Commits, is_step};
 use crate::executor::progress::ExecutorProgress;
-use crate::executor::{Executor, StateMachine};
 use crate::mailbox::Groups;
 use crate::metrics::RaftMetrics;
 use crate::routing::cluster_view::ClusterView;
@@ -23,8 +23,42 @@ use crate::routing::in_flight::InFlightBytes;
 /// Entries are read in pages of this size.
 const PAGE_BYTES: u64 = 4 << 20;
 
-/// Applies every entry of the log after the applied index of `state`, committed or not, and returns the
-/// resulting state. The configuration stays as it was. Nothing is durable before the engine is flushed.
+/// Applies the steps of hand-overs that the log knows as committed and the engine has lost, with the entries before them. Other
+/// nodes rely on them, and a snapshot or a removal would drop them with the log.
+pub(crate) fn replay_handovers(
+    engine: &Arc<dyn Engine>,
+    log: &dyn Log,
+    states: &mut BTreeMap<GroupId, GroupState>,
+) -> Result<(), Fatal> {
+    let mut ends = BTreeMap::new();
+    for (group, state) in &*states {
+        let committed = log.hard_state(*group).commit.min(log.last_index(*group));
+        ends.extend(steps(log, *group, state.applied, committed)?.last().map(|end| (*group, *end)));
+    }
+    if ends.is_empty() {
+        return Ok(());
+    }
+    let mut executor = offline_executor(engine, states.clone())?;
+    // A take-over waits for the freeze in another log.
+    let mut has_advanced = true;
+    while has_advanced {
+        has_advanced = false;
+        for (group, end) in &ends {
+            has_advanced |= executor.replay(log, *group, *end)?;
+        }
+    }
+    *states = std::mem::take(&mut executor.groups)
+        .into_iter()
+        .map(|(group, machine)| (group, machine.state))
+        .collect();
+    Ok(())
+}
+
+/// Applies the entries of the log after the applied index of `state`, committed or not, and returns the resulting state. The
+/// configuration stays as it was. Nothing is durable before the engine is flushed.
+///
+/// It stops at a step of a hand-over. [Opening the states](crate::membership::hosting::open_states) has applied the committed
+/// ones. Another leader may have committed the opposite of any other, and no write follows a step before it is committed.
 ///
 /// # Errors
 /// Those of the log and the engine, and an entry that this version cannot read.
@@ -34,26 +68,53 @@ pub fn replay(
     group: GroupId,
     state: GroupState,
 ) -> Result<GroupState, Fatal> {
-    let configuration = state.configuration.clone();
-    let (mut from, end) = (state.applied.next(), log.last_index(group).next());
-    let mut executor = offline_executor(engine, group, state)?;
-    while from < end {
-        let entries = log.entries(group, from, end, PAGE_BYTES)?;
-        let Some(last) = entries.last() else { break };
-        from = last.index.next();
-        executor.apply(BTreeMap::from([(group, Commits { entries, waiters: Vec::new() })]))?;
-    }
+    let (configuration, last) = (state.configuration.clone(), log.last_index(group));
+    let end =
+        steps(log, group, state.applied, last)?.first().map_or(last, |step| LogIndex(step.0 - 1));
+    let mut executor = offline_executor(engine, BTreeMap::from([(group, state)]))?;
+    executor.replay(log, group, end)?;
     let applied = executor.groups.remove(&group).expect("the executor has this group");
     Ok(GroupState { configuration, ..applied.state })
 }
 
-/// An executor of one group, without a worker.
+impl Executor {
+    /// Applies the log of `group` up to `end`, or to a step that has to wait. Returns whether it has applied anything.
+    fn replay(&mut self, log: &dyn Log, group: GroupId, end: LogIndex) -> Result<bool, Fatal> {
+        let before = self.groups[&group].state.applied;
+        let mut entries = Vec::new();
+        loop {
+            self.apply(BTreeMap::from([(group, Commits { entries, waiters: Vec::new() })]))?;
+            let machine = &self.groups[&group];
+            if machine.state.applied >= end || !machine.deferred.is_empty() {
+                return Ok(machine.state.applied > before);
+            }
+            entries = log.entries(group, machine.state.applied.next(), end.next(), PAGE_BYTES)?;
+        }
+    }
+}
+
+/// The indexes of the steps with `after < index <= last`.
+fn steps(
+    log: &dyn Log,
+    group: GroupId,
+    mut after: LogIndex,
+    last: LogIndex,
+) -> Result<Vec<LogIndex>, Fatal> {
+    let mut steps = Vec::new();
+    while after < last {
+        let entries: Vec<Entry> = log.entries(group, after.next(), last.next(), PAGE_BYTES)?;
+        after = entries.last().map_or(last, |entry| entry.index);
+        steps.extend(entries.iter().filter(|entry| is_step(group, entry)).map(|entry| entry.index));
+    }
+    Ok(steps)
+}
+
+/// An executor of some groups, without a worker.
 fn offline_executor(
     engine: &Arc<dyn Engine>,
-    group: GroupId,
-    state: GroupState,
+    states: BTreeMap<GroupId, GroupState>,
 ) -> Result<Executor, Fatal> {
-    Ok(Executor {
+    let mut executor = Executor {
         engine: engine.clone(),
         clock: Arc::new(StoppedClock),
         cluster_view: ClusterView::new(NodeId(0)),
@@ -61,14 +122,20 @@ fn offline_executor(
         worker: Groups::disconnected(),
         metrics: RaftMetrics::unregistered(),
         cluster: ClusterState::load(&**engine)?,
-        groups: BTreeMap::from([(group, StateMachine::new(state))]),
+        groups: BTreeMap::new(),
         queue: Arc::default(),
         busy: BTreeSet::new(),
         uncommitted_writes: InFlightBytes::new(0),
         next_estimate: 0,
+        next_mismatch_log_ms: 0,
         evict_above_bytes: None,
         unsent_replies: InFlightBytes::new(0),
-    })
+    };
+    executor.worker.ownership.lock().add_all(&states);
+    states
+        .into_iter()
+        .try_for_each(|(group, state)| executor.add_group(group, state, Arc::default()))?;
+    Ok(executor)
 }
 
 /// Entries carry the time at which they were proposed, so nothing here needs a clock.

@@ -1,15 +1,17 @@
 //! What an executor is told: tasks by the raft worker, and requests by clients.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
 use flin_data::keys::GroupState;
 use flin_data::operation::{Read, Write};
-use flin_storage::ids::{GroupId, LogIndex, Term};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId, Term};
 use flin_storage::log::Entry;
 use tokio::sync::oneshot;
 
 use crate::executor::job::{JobContext, JobOutcome, SubmittedJob};
+use crate::read::lease::Lease;
 use crate::routing::completion::ReplySender;
 use crate::routing::requests::RequestError;
 
@@ -20,29 +22,37 @@ pub(crate) type ChangeSender = oneshot::Sender<Result<(), RequestError>>;
 pub(crate) enum Task {
     /// Apply committed entries, the next ones of their group. Only the meta group has `waiters`.
     Commit { group: GroupId, entries: Vec<Entry>, waiters: Vec<(LogIndex, Vec<ChangeSender>)> },
+    /// Try again to apply a step of a hand-over that had to wait.
+    Resume { group: GroupId },
     /// Answer reads once the group has applied `index`.
-    Read {
-        group: GroupId,
-        index: LogIndex,
-        batches: Vec<(Vec<Read>, ReplySender)>,
-        is_leader: bool,
-    },
+    Read { group: GroupId, index: LogIndex, batches: Vec<Reads>, is_leader: bool },
     /// Begin to execute requests.
     Permit { group: GroupId, permit: Permit },
     /// Stop that. No entry after `proposed` is in the log, and their requests end in `error`. This comes before the commit of
     /// any entry that has taken the place of one of the executor's.
     Revoke { group: GroupId, proposed: LogIndex, error: RequestError },
-    /// Replace the group's state by the staged snapshot, and return the new state.
-    InstallSnapshot { group: GroupId, done: SyncSender<GroupState> },
+    /// Replace the group's state by the staged snapshot, which has these `partitions`, and return the new state.
+    InstallSnapshot {
+        group: GroupId,
+        partitions: BTreeSet<PartitionId>,
+        done: SyncSender<GroupState>,
+    },
     /// Begin to apply entries of a group whose replica was just created here.
-    AddGroup { group: GroupId, state: Box<GroupState> },
+    AddGroup { group: GroupId, state: Box<GroupState>, lease: Arc<Lease> },
     /// Delete the state of a group whose replica was removed from this node.
     RemoveGroup { group: GroupId, done: SyncSender<()> },
     /// Look for expired keys in groups that are led here, evict, and estimate sizes.
     Sweep { groups: Vec<GroupId> },
 }
 
-/// Allows an executor to make the next entries of a partition that this node leads.
+/// Reads of one partition, to be answered at one moment.
+pub(crate) struct Reads {
+    pub(crate) partition: PartitionId,
+    pub(crate) reads: Vec<Read>,
+    pub(crate) answer: ReplySender,
+}
+
+/// Allows an executor to make the next entries of a group that this node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Permit {
     /// No two permits of a process have the same.
@@ -55,12 +65,20 @@ pub(crate) struct Permit {
 /// A request to the leader of a partition.
 pub(crate) enum Request {
     /// Writes that go into one entry.
-    Writes { writes: Vec<Write>, answer: ReplySender },
+    Writes { partition: PartitionId, writes: Vec<Write>, answer: ReplySender },
     /// The transactions of one client, which run in their order.
     Jobs { jobs: VecDeque<SubmittedJob>, context: JobContext },
 }
 
 impl Request {
+    /// The partition of its writes, or of the first key of its transactions.
+    pub(crate) fn partition(&self) -> PartitionId {
+        match self {
+            Request::Writes { partition, .. }
+            | Request::Jobs { context: JobContext { partition, .. }, .. } => *partition,
+        }
+    }
+
     /// Ends a request that was not executed.
     pub(crate) fn fail(self, error: &RequestError) {
         match self {

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, Range};
 
 use bytes::Bytes;
-use flin_data::event::KeyEvent;
-use flin_data::keys::GroupState;
+use flin_data::apply::ExecutedSection;
+use flin_data::keys::PartitionState;
 use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
-use flin_storage::ids::LogIndex;
+use flin_storage::ids::{LogIndex, PartitionId, Term};
 use flin_storage::merge::{Direction, merge, scan_around};
 
 /// With so many bytes of uncommitted writes, rows and replies, a group executes nothing more.
@@ -32,17 +32,15 @@ pub(super) struct Uncommitted {
 
 /// An entry, and what its commit makes visible.
 pub(super) struct UncommittedEntry {
-    /// The group's record after the entry, which has its index and term.
-    pub(super) state: GroupState,
+    pub(super) index: LogIndex,
+    pub(super) term: Term,
+    pub(super) sections: Vec<ExecutedSection>,
     pub(super) batch: WriteBatch,
     pub(super) data_bytes: usize,
     /// The memory of the requests that wait for its commit.
     pub(super) held_bytes: usize,
-    pub(super) filled: Vec<(Bytes, usize)>,
-    pub(super) installed: Vec<Bytes>,
-    pub(super) has_flushed: bool,
-    /// Its keyspace events, if a change feed wanted them.
-    pub(super) events: Option<Vec<KeyEvent>>,
+    /// Whether its sections know what has expired, as change feeds need it.
+    pub(super) has_events: bool,
 }
 
 /// The uncommitted rows on top of the engine.
@@ -54,7 +52,11 @@ pub(super) struct Overlay<'a> {
 impl UncommittedEntry {
     fn size_bytes(&self) -> usize {
         let rows: usize = self.batch.edits.iter().map(Edit::size_bytes).sum();
-        ENTRY_OVERHEAD_BYTES + self.data_bytes + self.held_bytes + rows
+        ENTRY_OVERHEAD_BYTES
+            + size_of_val(&self.sections[..])
+            + self.data_bytes
+            + self.held_bytes
+            + rows
     }
 }
 
@@ -67,9 +69,17 @@ impl Uncommitted {
         self.bytes >= BYTES_MAX
     }
 
-    /// The group's record after the last entry.
-    pub(super) fn state(&self) -> Option<&GroupState> {
-        self.entries.back().map(|entry| &entry.state)
+    /// The index of the last entry.
+    pub(super) fn last_index(&self) -> Option<LogIndex> {
+        self.entries.back().map(|entry| entry.index)
+    }
+
+    /// The record of `partition` after the last entry that has changed it.
+    pub(super) fn state(&self, partition: PartitionId) -> Option<&PartitionState> {
+        self.entries.iter().rev().find_map(|UncommittedEntry { sections, .. }| {
+            let position = sections.binary_search_by_key(&partition, |section| section.partition);
+            Some(&sections[position.ok()?].state)
+        })
     }
 
     pub(super) fn push(&mut self, entry: UncommittedEntry) {
@@ -111,7 +121,7 @@ impl Uncommitted {
     /// Makes the rows of all entries readable.
     pub(super) fn index(&mut self) {
         for entry in self.entries.range(self.indexed..) {
-            let index = entry.state.applied;
+            let index = entry.index;
             for edit in &entry.batch.edits {
                 match edit {
                     Edit::Put { key, value } => {

@@ -1,26 +1,27 @@
 //! Creates the replicas that the meta state places on this node, and restores them when the node starts.
 //!
 //! A replica has its log and vote in the shared log, and its state in the engine. These are written one after
-//! the other, so a crash may come in between. The order of the writes is such that [`restore`] recognizes and
+//! the other, so a crash may come in between. The order of the writes is such that [`open_states`] recognizes and
 //! repairs every such case.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flin_data::keys::{GroupState, group_deletion};
-use flin_meta::ClusterState;
-use flin_replica::{CatchUpWindow, Options, Replica, repair_log};
-use flin_storage::engine::{Engine, WriteBatch};
+use flin_data::keys::{GroupState, PartitionState, group_range, partition_range};
+use flin_meta::{Birth, ClusterState};
+use flin_replica::{Options, Replica, repair_log};
+use flin_storage::engine::{Edit, Engine, WriteBatch};
 use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
 use flin_storage::log::{GroupRecord, HardState, Log, LogEdit};
-use flin_storage::membership::Configuration;
+use tracing::info;
 
-use crate::dependencies::{Dependencies, Timing};
+use crate::dependencies::Dependencies;
 use crate::error::{Fatal, HostError};
-use crate::executor::queue::Executors;
+use crate::executor::replay::replay_handovers;
 use crate::executor::task::Task;
+use crate::handover::local::OwnershipTable;
 use crate::raft::group::{CatchUp, Group};
-use crate::read::lease::Leases;
+use crate::raft::worker::Worker;
 
 /// A replica to create on this node.
 pub struct NewReplica {
@@ -28,14 +29,14 @@ pub struct NewReplica {
     pub group: GroupId,
     /// The replica's id.
     pub replica: ReplicaId,
-    /// The first configuration of a new group. `None` if the group exists already: then the replica has neither
+    /// What a new group begins with. `None` if the group exists already: then the replica has neither
     /// configuration nor state before its first snapshot.
-    pub configuration: Option<Configuration>,
+    pub birth: Option<Birth>,
 }
 
 /// The replicas that `state` places on `node` and that are not there yet. One that the log knows as removed is
 /// never created again, even if an old `state` still names it.
-pub(crate) fn missing_replicas(
+fn missing_replicas(
     state: &ClusterState,
     node: NodeId,
     hosted: &BTreeMap<GroupId, Group>,
@@ -57,11 +58,7 @@ pub(crate) fn missing_replicas(
     placed
         .into_iter()
         .filter(|(group, replica)| removed.get(group).is_none_or(|removed| replica > removed))
-        .map(|(group, replica)| NewReplica {
-            group,
-            replica,
-            configuration: state.birth_configuration(group, replica),
-        })
+        .map(|(group, replica)| NewReplica { group, replica, birth: state.birth(group, replica) })
         .collect()
 }
 
@@ -71,15 +68,10 @@ pub(crate) fn is_stale(state: &ClusterState, group: GroupId, replica: ReplicaId)
     replica < state.next_replica_id && !state.names_replica(group, replica)
 }
 
-/// The replica that the placement prefers as leader.
-pub(crate) fn preferred_leader(state: &ClusterState, group: GroupId) -> Option<ReplicaId> {
-    state.replicas_of(group).first().map(|placement| placement.replica)
-}
-
 /// Writes the first state of new replicas.
 ///
 /// The state of a new group is durable in the engine before the log has the replica; after a crash in between
-/// it is written again. A replica that joins an existing group has no state that could be lost: [`restore`]
+/// it is written again. A replica that joins an existing group has no state that could be lost: [`open_states`]
 /// recognizes it by its empty log. For such replicas the engine is not flushed, which would delay the other
 /// groups.
 ///
@@ -93,15 +85,22 @@ pub fn create_replicas(
     let mut batch = WriteBatch::default();
     let mut states = Vec::with_capacity(new_replicas.len());
     let mut edits = Vec::with_capacity(2 * new_replicas.len());
-    for NewReplica { group, replica, configuration } in new_replicas {
+    let mut must_flush = false;
+    for NewReplica { group, replica, birth } in new_replicas {
         let (group, replica) = (*group, *replica);
-        let state = match configuration {
-            Some(configuration) => GroupState::initial(configuration.clone()),
-            None => GroupState::blank(),
-        };
         // A crash may have interrupted the removal of an earlier replica of the group.
-        batch.edits.append(&mut group_deletion(group).edits);
-        state.save(group, &mut batch);
+        batch.edits.push(Edit::delete_range(group_range(group)));
+        let state = birth.clone().map_or_else(
+            GroupState::default,
+            |Birth { configuration, partitions }| {
+                batch.edits.extend(
+                    partitions.iter().copied().map(partition_range).map(Edit::delete_range),
+                );
+                GroupState::create(group, configuration, partitions, &mut batch)
+            },
+        );
+        must_flush |=
+            birth.is_some() && GroupState::load_persisted(engine, group)?.as_ref() != Some(&state);
         edits.push(LogEdit::Create {
             group,
             replica,
@@ -114,7 +113,7 @@ pub fn create_replicas(
         states.push(state);
     }
     engine.write(batch)?;
-    if new_replicas.iter().any(|new_replica| new_replica.configuration.is_some()) {
+    if must_flush {
         engine.flush()?;
     }
     log.write(&edits)?;
@@ -122,80 +121,127 @@ pub fn create_replicas(
     Ok(states)
 }
 
-/// Creates replicas while the node runs, and hands their state to the executor.
-pub(crate) fn add_replicas(
-    deps: &Dependencies,
-    leases: &Leases,
-    executors: &Executors,
-    new_replicas: &[NewReplica],
-) -> Result<Vec<(GroupId, Group)>, Fatal> {
-    let states = create_replicas(&*deps.engine, &*deps.log, new_replicas)?;
-    let Dependencies { log, timing, seed, catch_up_window, .. } = deps;
-    let factory = ReplicaFactory { log, timing: *timing, seed: *seed, leases, catch_up_window };
-    let mut created = Vec::with_capacity(new_replicas.len());
-    for (new_replica, state) in new_replicas.iter().zip(states) {
-        let mut group = factory.restore(new_replica.group, new_replica.replica, &state)?;
-        if new_replica.configuration.is_none() {
-            // It does not delay the node's readiness: it gets a vote only after it has caught up.
-            group.catch_up = CatchUp::Done;
+impl Worker {
+    /// Creates the replicas that the meta state places on this node, and hands their state to the executors.
+    pub(crate) fn add_missing_replicas(&mut self) -> Result<(), Fatal> {
+        let Some(cluster) = self.cluster.clone() else { return Ok(()) };
+        let node = self.deps.cluster_view.node();
+        let mut ready = Vec::new();
+        self.unborn = (0, 0);
+        for new_replica in missing_replicas(&cluster, node, &self.groups, &*self.deps.log) {
+            let group = new_replica.group;
+            if self.suspended.contains_key(&group) || self.retired.contains_key(&group) {
+                continue;
+            }
+            match &new_replica.birth {
+                Some(birth) if !self.prepare_birth(group, birth)? => {
+                    self.unborn = (self.unborn.0 + 1, self.unborn.1 + birth.partitions.len());
+                }
+                _ => ready.push(new_replica),
+            }
         }
-        executors.push(
-            new_replica.group,
-            Task::AddGroup { group: new_replica.group, state: state.into() },
-        )?;
-        created.push((new_replica.group, group));
+        if ready.is_empty() {
+            return Ok(());
+        }
+
+        let local = self.ownership.clone();
+        let mut table = local.lock();
+        let states = create_replicas(&*self.deps.engine, &*self.deps.log, &ready)?;
+        table.add_all(
+            &ready.iter().map(|new_replica| new_replica.group).zip(states.clone()).collect(),
+        );
+        drop(table);
+        info!(groups = ready.len(), "hosting the replicas placed on this node");
+        for (NewReplica { group, replica, birth }, state) in ready.into_iter().zip(states) {
+            let mut hosted = start_replica(&self.deps, group, replica, &state)?;
+            if birth.is_none_or(|birth| birth.partitions.is_empty() && group != GroupId::META) {
+                // It does not delay the node's readiness: it gets a vote or partitions only after it has caught up.
+                hosted.catch_up = CatchUp::Done;
+            }
+            let lease = hosted.lease.clone();
+            self.executors.push(group, Task::AddGroup { group, state: state.into(), lease })?;
+            hosted.preferred_leader = cluster.preferred_replica(group);
+            hosted.campaign_if_new();
+            self.dirty.insert(group);
+            self.groups.insert(group, hosted);
+        }
+        Ok(())
     }
-    Ok(created)
+
+    /// Returns whether the first replica of `group` can be created now.
+    fn prepare_birth(&self, group: GroupId, birth: &Birth) -> Result<bool, Fatal> {
+        let engine = &*self.deps.engine;
+        for partition in &birth.partitions {
+            // Those rows are of a replica that is about to be removed, unless the meta state is out of date.
+            if !self.ownership.lock().is_free(*partition, group)
+                || PartitionState::load(engine, *partition)?.is_some()
+            {
+                return Ok(false);
+            }
+        }
+        if group == GroupId::META || !birth.partitions.is_empty() {
+            return Ok(true);
+        }
+        // A split happens under load, so the flush is left to another thread.
+        if GroupState::load(engine, group)?.is_none() {
+            let mut batch = WriteBatch::default();
+            GroupState::create(
+                group,
+                birth.configuration.clone(),
+                birth.partitions.clone(),
+                &mut batch,
+            );
+            engine.write(batch)?;
+        }
+        Ok(GroupState::load_persisted(engine, group)?.is_some())
+    }
 }
 
-/// The groups of a node as they were found on its disk.
-pub(crate) struct RestoredGroups {
-    /// For the worker.
-    pub(crate) groups: BTreeMap<GroupId, Group>,
-    /// For the executor.
-    pub(crate) states: BTreeMap<GroupId, GroupState>,
-}
-
-/// Restores the replicas that the log has on this node.
+/// Reads the states of the replicas that the log has on this node, and brings their partitions up to date.
 ///
 /// A crash while a snapshot was installed may leave the engine ahead of the log, which is repaired; any other
 /// disagreement is an error. The state of replicas that were removed, or that wait for their first snapshot, is
 /// left over from earlier ones and is deleted.
-pub(crate) fn restore(
-    engine: &dyn Engine,
-    log: &Arc<dyn Log>,
-    timing: Timing,
-    seed: u64,
-    leases: &Leases,
-    catch_up_window: &CatchUpWindow,
-) -> Result<RestoredGroups, HostError> {
-    let factory = ReplicaFactory { log, timing, seed, leases, catch_up_window };
-    let mut restored = RestoredGroups { groups: BTreeMap::new(), states: BTreeMap::new() };
+///
+/// # Errors
+/// [`Fatal`]: log and engine do not fit together, or cannot be read.
+pub fn open_states(
+    engine: &Arc<dyn Engine>,
+    log: &dyn Log,
+) -> Result<BTreeMap<GroupId, GroupState>, Fatal> {
+    let mut states = BTreeMap::new();
     for (group, record) in log.groups() {
-        let GroupRecord::Hosted(replica) = record else {
-            if GroupState::load(engine, group)?.is_some() {
-                engine.write(group_deletion(group))?;
-            }
-            continue;
+        let GroupRecord::Hosted(replica) = record else { continue };
+        let state = match is_uninitialized(log, group) {
+            true => GroupState::default(),
+            false => GroupState::load(&**engine, group)?
+                .ok_or(HostError::StateMissing { group, replica })?,
         };
-        let state = if is_uninitialized(&**log, group) {
-            let mut batch = group_deletion(group);
-            GroupState::blank().save(group, &mut batch);
-            engine.write(batch)?;
-            GroupState::blank()
-        } else {
-            GroupState::load(engine, group)?.ok_or(HostError::StateMissing { group, replica })?
-        };
-        let repair = repair_log(&**log, group, state.applied, state.applied_term)
+        let repair = repair_log(log, group, state.applied, state.applied_term)
             .map_err(|source| HostError::Replica { group, source })?;
         if let Some(edit) = repair {
             log.write(&[edit])?;
             log.sync()?;
         }
-        restored.groups.insert(group, factory.restore(group, replica, &state)?);
-        restored.states.insert(group, state);
+        states.insert(group, state);
     }
-    Ok(restored)
+    delete_leftovers(&**engine, &states)?;
+    replay_handovers(engine, log, &mut states)?;
+    Ok(states)
+}
+
+fn delete_leftovers(
+    engine: &dyn Engine,
+    states: &BTreeMap<GroupId, GroupState>,
+) -> Result<(), Fatal> {
+    let (mut table, mut batch) = (OwnershipTable::default(), WriteBatch::default());
+    table.add_all(states);
+    let separate = GroupState::load_separate(engine)?.into_iter().map(|(group, _)| group);
+    let meta = GroupState::load(engine, GroupId::META)?.map(|_| GroupId::META);
+    let left = separate.chain(meta).filter(|group| !table.groups.contains_key(group));
+    batch.edits.extend(left.map(group_range).map(Edit::delete_range));
+    table.collect_garbage(engine, &mut batch)?;
+    if batch.edits.is_empty() { Ok(()) } else { Ok(engine.write(batch)?) }
 }
 
 /// Whether a replica waits for its first snapshot. Only such a one has an empty log: the log of a new group
@@ -204,38 +250,27 @@ fn is_uninitialized(log: &dyn Log, group: GroupId) -> bool {
     log.last_index(group) == LogIndex(0)
 }
 
-/// What all replicas of a node are restored with.
-struct ReplicaFactory<'a> {
-    log: &'a Arc<dyn Log>,
-    timing: Timing,
-    seed: u64,
-    leases: &'a Leases,
-    catch_up_window: &'a CatchUpWindow,
-}
-
-impl ReplicaFactory<'_> {
-    /// Starts raft for a replica from its log and the state that it has applied.
-    fn restore(
-        &self,
-        group: GroupId,
-        replica: ReplicaId,
-        state: &GroupState,
-    ) -> Result<Group, HostError> {
-        let options = Options {
-            election_ticks: self.timing.election_ticks,
-            heartbeat_ticks: self.timing.heartbeat_ticks,
-            catch_up_window: self.catch_up_window.clone(),
-            ..Options::new(
-                group,
-                replica,
-                self.seed ^ replica.0.wrapping_mul(0x9e37_79b9_7f4a_7c15),
-            )
-        };
-        let (configuration, applied) = (state.configuration.clone(), state.applied);
-        let restored = Replica::restore(options, self.log.clone(), configuration.clone(), applied)
+/// Starts raft for a replica from its log and the state that it has applied.
+pub(crate) fn start_replica(
+    deps: &Dependencies,
+    group: GroupId,
+    replica: ReplicaId,
+    state: &GroupState,
+) -> Result<Group, HostError> {
+    let options = Options {
+        election_ticks: deps.timing.election_ticks,
+        heartbeat_ticks: deps.timing.heartbeat_ticks,
+        catch_up_window: deps.catch_up_window.clone(),
+        ..Options::new(group, replica, deps.seed ^ replica.0.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    };
+    let restored =
+        Replica::restore(options, deps.log.clone(), state.configuration.clone(), state.applied)
             .map_err(|source| HostError::Replica { group, source })?;
-        Ok(Group::new(replica, restored, configuration, applied, self.leases.of(group).clone()))
+    let mut hosted = Group::new(replica, restored, state);
+    if state.is_separate {
+        hosted.set_ownership(state.applied, state.ownership.clone());
     }
+    Ok(hosted)
 }
 
 #[cfg(test)]
@@ -245,75 +280,72 @@ mod tests {
     use flin_engine::disk::MemoryDisk;
     use flin_engine::log::{LogOptions, SharedLog};
     use flin_engine::memory::MemoryEngine;
-    use flin_storage::engine::Reader as _;
-    use flin_storage::ids::Term;
+    use flin_storage::ids::PartitionId;
+    use flin_storage::membership::Configuration;
 
     use super::*;
 
     const GROUP: GroupId = GroupId(3);
-    const TIMING: Timing = Timing {
-        tick: std::time::Duration::from_millis(100),
-        election_ticks: 8,
-        heartbeat_ticks: 2,
-    };
+    const PARTITION: PartitionId = PartitionId(2);
 
     fn log() -> Arc<dyn Log> {
         let options = LogOptions::default();
         Arc::new(SharedLog::open(MemoryDisk::new(), Path::new("/log"), options).unwrap())
     }
 
-    fn new_replica(replica: u64, configuration: Option<Configuration>) -> NewReplica {
-        NewReplica { group: GROUP, replica: ReplicaId(replica), configuration }
+    fn born(replica: u64) -> NewReplica {
+        let configuration = Configuration::of_voters([(ReplicaId(replica), NodeId(1))]);
+        let birth = Birth { configuration, partitions: [PARTITION].into() };
+        NewReplica { group: GROUP, replica: ReplicaId(replica), birth: Some(birth) }
     }
 
-    fn restored(engine: &MemoryEngine, log: &Arc<dyn Log>) -> Option<GroupState> {
-        restore(engine, log, TIMING, 7, &Leases::new(), &CatchUpWindow::new(u64::MAX))
-            .unwrap()
-            .states
-            .remove(&GROUP)
+    fn restored(engine: &Arc<MemoryEngine>, log: &dyn Log) -> Option<GroupState> {
+        open_states(&(engine.clone() as Arc<dyn Engine>), log).unwrap().remove(&GROUP)
+    }
+
+    /// The log after the removal of the first replica, which the engine still has.
+    fn interrupted_removal(engine: &MemoryEngine) -> Arc<dyn Log> {
+        let log = log();
+        create_replicas(engine, &*log, &[born(1)]).unwrap();
+        log.write(&[LogEdit::Remove { group: GROUP, replica: ReplicaId(1) }]).unwrap();
+        log
     }
 
     #[test]
     fn first_state_of_a_group_survives_a_crash_right_after_it() {
-        let (engine, log) = (MemoryEngine::new(), log());
-        let configuration = Configuration::of_voters([(ReplicaId(1), NodeId(1))]);
-        create_replicas(&engine, &*log, &[new_replica(1, Some(configuration.clone()))]).unwrap();
+        let (engine, log) = (Arc::new(MemoryEngine::new()), log());
+        let created = create_replicas(&*engine, &*log, &[born(1)]).unwrap().pop();
         engine.crash(0);
-        assert_eq!(restored(&engine, &log), Some(GroupState::initial(configuration)));
+        assert_eq!(restored(&engine, &*log), created);
+        assert_eq!(created.unwrap().ownership.partitions, [PARTITION].into());
     }
 
     #[test]
     fn new_replica_without_a_snapshot_starts_empty_after_a_crash_whatever_an_earlier_one_left() {
-        let (engine, log) = (MemoryEngine::new(), log());
-        let configuration = Configuration::of_voters([(ReplicaId(1), NodeId(1))]);
-        let left = GroupState {
-            applied: LogIndex(90),
-            applied_term: Term(9),
-            ..GroupState::initial(configuration.clone())
-        };
-        create_replicas(&engine, &*log, &[new_replica(1, Some(configuration))]).unwrap();
-        let mut batch = WriteBatch::default();
-        left.save(GROUP, &mut batch);
-        engine.write(batch).unwrap();
-        engine.flush().unwrap();
-        log.write(&[LogEdit::Remove { group: GROUP, replica: ReplicaId(1) }]).unwrap();
-        engine.write(group_deletion(GROUP)).unwrap();
-        create_replicas(&engine, &*log, &[new_replica(9, None)]).unwrap();
-        // The crash undoes both the deletion of the earlier state and the first state of the new replica.
+        let engine = Arc::new(MemoryEngine::new());
+        let log = interrupted_removal(&engine);
+        create_replicas(&*engine, &*log, &[NewReplica { birth: None, ..born(9) }]).unwrap();
         engine.crash(0);
-        assert_eq!(GroupState::load(&engine, GROUP).unwrap(), Some(left));
-        assert_eq!(restored(&engine, &log), Some(GroupState::blank()));
+        assert!(GroupState::load(&*engine, GROUP).unwrap().is_some());
+        assert_eq!(restored(&engine, &*log), Some(GroupState::default()));
+        assert_eq!(PartitionState::load(&*engine, PARTITION).unwrap(), None);
     }
 
     #[test]
     fn removed_replica_leaves_no_state_even_if_a_crash_interrupted_its_removal() {
-        let (engine, log) = (MemoryEngine::new(), log());
-        let configuration = Configuration::of_voters([(ReplicaId(1), NodeId(1))]);
-        create_replicas(&engine, &*log, &[new_replica(1, Some(configuration))]).unwrap();
-        log.write(&[LogEdit::Remove { group: GROUP, replica: ReplicaId(1) }]).unwrap();
-        engine.write(group_deletion(GROUP)).unwrap();
-        engine.crash(0);
-        assert_eq!(restored(&engine, &log), None);
-        assert_eq!(engine.get(&GroupState::key(GROUP)).unwrap(), None);
+        let engine = Arc::new(MemoryEngine::new());
+        assert_eq!(restored(&engine, &*interrupted_removal(&engine)), None);
+        assert_eq!(PartitionState::load(&*engine, PARTITION).unwrap(), None);
+    }
+
+    #[test]
+    fn empty_replica_of_a_first_group_leaves_its_former_partition_to_the_new_owner() {
+        let (engine, log) = (Arc::new(MemoryEngine::new()), log());
+        let owner = NewReplica { group: GroupId(2_000), ..born(1) };
+        create_replicas(&*engine, &*log, &[owner]).unwrap();
+        let before = PartitionState::load(&*engine, PARTITION).unwrap();
+        create_replicas(&*engine, &*log, &[NewReplica { birth: None, ..born(9) }]).unwrap();
+        assert_eq!(restored(&engine, &*log), Some(GroupState::default()));
+        assert!(before.is_some() && PartitionState::load(&*engine, PARTITION).unwrap() == before);
     }
 }

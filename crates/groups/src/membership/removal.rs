@@ -7,27 +7,34 @@
 //!   to apply the change that removed it, and need its log or vote until then.
 //! - Its group does not need it: it never had a snapshot, it has applied its own removal, or the group's leader
 //!   reports settled members without it. The meta state alone is not enough, because a leader with an older one
-//!   may have given the replica a vote.
+//!   may have given the replica a vote. A dissolved group needs no replica.
+//!
+//! The engine must also have its hand-overs durably: the group that got its partitions may still have to find them frozen.
 //!
 //! A tombstone in the log, durable before the state is deleted, keeps the replica from ever coming back: a
-//! replica that had forgotten its vote could vote twice. After a crash in between, [`hosting::restore`] finds
+//! replica that had forgotten its vote could vote twice. After a crash in between, [`hosting::open_states`] finds
 //! the tombstone and deletes the rest.
 
+use flin_data::keys::GroupState;
 use flin_mutant::{Bug, is_active};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::{GroupId, ReplicaId};
 use flin_storage::log::LogEdit;
 use tracing::info;
 
 use crate::error::Fatal;
 use crate::membership::hosting;
 use crate::raft::group::Group;
+use crate::raft::log_compaction::is_ownership_durable;
 use crate::raft::worker::Worker;
 use crate::routing::requests::RequestError;
+
+/// How long the log of a group stays after a merge: two minutes, in which the archive of the log reads its end.
+const RETIRED_TICKS: u64 = 1_200;
 
 impl Worker {
     /// Removes the replicas that the meta state no longer has, as far as their groups do not need them.
     pub(crate) fn remove_stale_replicas(&mut self) -> Result<(), Fatal> {
-        let Some(state) = &self.cluster else { return Ok(()) };
+        let Some(state) = self.cluster.clone() else { return Ok(()) };
         let now_ms = self.deps.clock.monotonic_ms();
         let is_unneeded = |group: GroupId, hosted: &Group| {
             // The report has to be of a leader that has every entry which made this replica a member, so of the
@@ -41,39 +48,64 @@ impl Worker {
                     members.iter().all(|member| member.replica != hosted.id.0)
                 })
             };
-            hosted.is_uninitialized() || hosted.is_removed() || is_reported_without()
+            hosted.is_uninitialized()
+                || hosted.is_removed()
+                || state.is_dissolved(group)
+                || is_reported_without()
         };
         let stale: Vec<GroupId> = self
             .groups
             .iter()
-            .filter(|(group, hosted)| hosting::is_stale(state, **group, hosted.id))
+            .filter(|(group, hosted)| hosting::is_stale(&state, **group, hosted.id))
             .filter(|(group, hosted)| is_unneeded(**group, hosted))
             .map(|(group, _)| *group)
             .collect();
-        self.remove_replicas(&stale)
+        for group in stale {
+            self.retire(group, state.is_dissolved(group))?;
+        }
+        let mut removed = Vec::new();
+        for (group, (replica, _)) in self.retired.iter().filter(|(_, (_, tick))| *tick <= self.tick)
+        {
+            removed.extend(self.is_durable(*group)?.then_some((*group, *replica)));
+        }
+        self.remove_replicas(&removed)
     }
 
-    fn remove_replicas(&mut self, groups: &[GroupId]) -> Result<(), Fatal> {
-        let mut tombstones = Vec::with_capacity(groups.len());
-        for group in groups {
-            let Some(hosted) = self.groups.remove(group) else { continue };
-            self.dirty.remove(group);
-            tombstones.push(LogEdit::Remove { group: *group, replica: hosted.id });
-            info!(%group, replica = %hosted.id, "this node's replica is removed");
-            hosted.fail_requests(&RequestError::NotLeader { leader: None });
-        }
-        if tombstones.is_empty() {
+    /// Stops raft for a replica that is to be removed.
+    fn retire(&mut self, group: GroupId, is_dissolved: bool) -> Result<(), Fatal> {
+        let Some(mut hosted) = self.groups.remove(&group) else { return Ok(()) };
+        self.dirty.remove(&group);
+        let is_merged =
+            is_dissolved && hosted.ownership.partitions.is_empty() && hosted.ownership_index.0 > 0;
+        self.retired
+            .insert(group, (hosted.id, self.tick + if is_merged { RETIRED_TICKS } else { 0 }));
+        info!(%group, replica = %hosted.id, "this node's replica is removed");
+        let revoked = hosted.revoke_permit();
+        hosted.fail_requests(&RequestError::NotLeader { leader: None });
+        self.report_due = true;
+        revoked.map_or(Ok(()), |task| self.executors.push(group, task))
+    }
+
+    fn is_durable(&self, group: GroupId) -> Result<bool, Fatal> {
+        let engine = &*self.deps.engine;
+        let state = GroupState::load(engine, group)?.filter(|state| state.is_separate);
+        let state = state.filter(|_| !is_active(Bug::RemoveBeforeFlush));
+        Ok(state.map_or(Ok(true), |state| is_ownership_durable(engine, group, &state.ownership))?)
+    }
+
+    fn remove_replicas(&mut self, replicas: &[(GroupId, ReplicaId)]) -> Result<(), Fatal> {
+        if replicas.is_empty() {
             return Ok(());
         }
         if !is_active(Bug::LeaveNoTombstone) {
-            self.deps.log.write(&tombstones)?;
+            let tombstone = |&(group, replica)| LogEdit::Remove { group, replica };
+            self.deps.log.write(&Vec::from_iter(replicas.iter().map(tombstone)))?;
         }
         self.deps.log.sync()?;
-        for tombstone in tombstones {
-            let LogEdit::Remove { group, .. } = tombstone else { continue };
-            self.begin_deletion(group)?;
+        for (group, _) in replicas {
+            self.retired.remove(group);
+            self.begin_deletion(*group)?;
         }
-        self.report_due = true;
         Ok(())
     }
 }

@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
+use flin_data::handover::Ownership;
 use flin_data::keys::GroupState;
-use flin_data::operation::Read;
 use flin_meta::Change;
+use flin_mutant::{Bug, is_active};
 use flin_proto::peer::{GroupMember, JobReport};
 use flin_replica::{Ready, Replica, Status};
-use flin_storage::ids::{LogIndex, NodeId, ReplicaId, Timestamp};
+use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Timestamp};
+use flin_storage::log::INITIAL_TERM;
 use flin_storage::membership::Configuration;
 use tokio::sync::oneshot;
 
 use crate::executor::progress::Proposal;
-use crate::executor::task::{ChangeSender, Permit};
+use crate::executor::task::{ChangeSender, Permit, Reads};
 use crate::raft::pending::{Pending, UNKNOWN_AFTER_REMOVAL};
 use crate::read::lease::Lease;
-use crate::routing::completion::ReplySender;
 use crate::routing::requests::RequestError;
 
 /// A raft group that has a replica on this node.
@@ -31,6 +32,14 @@ pub(crate) struct Group {
     pub(crate) preferred_leader: Option<ReplicaId>,
     /// The last index that the executor has applied.
     pub(crate) applied: LogIndex,
+    /// The group's partitions as of `applied`.
+    pub(crate) ownership: Ownership,
+    /// An entry at or after their last change.
+    pub(crate) ownership_index: LogIndex,
+    /// The last step of a hand-over that this replica has proposed in its term.
+    pub(crate) proposed_step: LogIndex,
+    /// The last step that it has given to the executor.
+    pub(crate) committed_step: LogIndex,
     /// What `applied` was at the last two ticks, the earlier one first.
     pub(crate) applied_at_ticks: [LogIndex; 2],
     /// When a step of a transaction was last proposed.
@@ -93,8 +102,7 @@ pub(crate) struct LeadershipCheck {
 
 /// Reads of one request, to be answered at one moment.
 pub(crate) struct ReadBatch {
-    pub(crate) reads: Vec<Read>,
-    pub(crate) answer: ReplySender,
+    pub(crate) reads: Reads,
     /// The worker's tick at which it came.
     pub(crate) since: u64,
 }
@@ -137,19 +145,18 @@ pub(crate) enum FreshnessCheck {
 }
 
 impl Group {
-    pub(crate) fn new(
-        id: ReplicaId,
-        replica: Replica,
-        configuration: Configuration,
-        applied: LogIndex,
-        lease: Arc<Lease>,
-    ) -> Self {
+    pub(crate) fn new(id: ReplicaId, replica: Replica, state: &GroupState) -> Self {
+        let GroupState { applied, configuration, ownership, .. } = state.clone();
         Group {
             id,
             replica,
             configuration,
             preferred_leader: None,
             applied,
+            ownership,
+            ownership_index: LogIndex(0),
+            proposed_step: LogIndex(0),
+            committed_step: LogIndex(0),
             applied_at_ticks: [applied; 2],
             last_transaction: None,
             permit: None,
@@ -158,7 +165,7 @@ impl Group {
             changes: Vec::new(),
             reads: Vec::new(),
             read_index_requests: BTreeMap::new(),
-            lease,
+            lease: Arc::default(),
             freshness_check: FreshnessCheck::default(),
             pending: Pending::default(),
             pending_since_us: 0,
@@ -207,10 +214,31 @@ impl Group {
         }
     }
 
+    /// The state machine has applied a step of a hand-over at `index`, or a snapshot.
+    pub(crate) fn set_ownership(&mut self, index: LogIndex, ownership: Ownership) {
+        (self.ownership, self.ownership_index) = (ownership, index);
+        if !is_active(Bug::ConfirmBeforeSync) {
+            self.replica.persist_commit(index);
+        }
+    }
+
+    /// What it counts as in the numbers of replicas and leaders that people see: its partitions, or one for the meta group.
+    pub(crate) fn weight(&self) -> usize {
+        self.ownership.partitions.len() + usize::from(self.replica.group() == GroupId::META)
+    }
+
     /// Begins to transfer the leadership to another replica.
     pub(crate) fn transfer_leader(&mut self, to: ReplicaId) {
         self.lease.revoke();
         self.replica.transfer_leader(to);
+    }
+
+    /// The preferred leader of a group that never had one need not wait for an election timeout. It asks again at every tick,
+    /// since the other replicas may not exist yet.
+    pub(crate) fn campaign_if_new(&mut self) {
+        if self.preferred_leader == Some(self.id) && self.replica.term() == INITIAL_TERM {
+            self.replica.campaign();
+        }
     }
 
     /// Whether the configuration no longer has this replica.
@@ -246,7 +274,7 @@ impl Group {
         let requests = std::mem::take(&mut self.read_index_requests);
         let waiting = requests.into_values().flat_map(|request| request.batches);
         for batch in self.reads.drain(..).chain(waiting) {
-            let _ = batch.answer.send(Err(not_done.clone()));
+            let _ = batch.reads.answer.send(Err(not_done.clone()));
         }
         for answer in self.pending.skip(LogIndex(u64::MAX - 1)) {
             let _ = answer.send(Err(RequestError::Unknown(UNKNOWN_AFTER_REMOVAL.into())));

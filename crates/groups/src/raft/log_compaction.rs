@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 
+use flin_data::handover::Ownership;
 use flin_data::keys::GroupState;
 use flin_mutant::{Bug, is_active};
 use flin_replica::PeerProgress;
@@ -37,7 +38,7 @@ enum Lagging {
     CatchingUp,
 }
 
-/// Flushes the engine if old entries are applied and not durable, and returns the applied index of each group that is
+/// Flushes the engine if old entries or steps of hand-overs are applied and not durable, and returns the applied index of each group that is
 /// durable then, for [`Input::Durable`](crate::mailbox::Input::Durable); `None` while the log is within its budget.
 ///
 /// # Errors
@@ -58,6 +59,11 @@ pub fn flush(
             break;
         }
     }
+    for (group, state) in GroupState::load_separate(engine)? {
+        if !is_ownership_durable(engine, group, &state.ownership)? {
+            engine.flush()?;
+        }
+    }
     if log.size_bytes() <= budget_bytes {
         return Ok(None);
     }
@@ -67,6 +73,16 @@ pub fn flush(
         durable.extend(persisted(group)?.map(|index| (group, index)));
     }
     Ok(Some(durable))
+}
+
+/// Whether `group` would have this `ownership` after a power failure. Its replica is created and removed only then.
+pub(crate) fn is_ownership_durable(
+    engine: &dyn Engine,
+    group: GroupId,
+    ownership: &Ownership,
+) -> Result<bool, EngineError> {
+    Ok(GroupState::load_persisted(engine, group)?
+        .is_some_and(|state| state.ownership == *ownership))
 }
 
 impl Worker {
@@ -88,7 +104,8 @@ impl Worker {
         let old = if limit == budget { old } else { log.older_than(kept_bytes(limit)) };
         let edits = old.into_iter().filter_map(|(group, old)| {
             let index = old.min(*durable.get(&group)?);
-            let is_there = self.groups.contains_key(&group) && index >= log.first_index(group);
+            let is_hosted = self.groups.contains_key(&group) || self.retired.contains_key(&group);
+            let is_there = is_hosted && index >= log.first_index(group);
             is_there.then_some(LogEdit::Compact { group, index })
         });
         log.write(&edits.collect::<Vec<_>>())?;

@@ -47,7 +47,7 @@ impl Group {
         if holds { None } else { self.revoke_permit() }
     }
 
-    fn revoke_permit(&mut self) -> Option<Task> {
+    pub(crate) fn revoke_permit(&mut self) -> Option<Task> {
         let proposed = self.permit.take()?.after;
         self.proposals.clear();
         self.uncommitted = None;
@@ -118,7 +118,7 @@ impl Group {
         if !self.is_leader() {
             let error = self.not_leader();
             for batch in self.reads.drain(..) {
-                let _ = batch.answer.send(Err(error.clone()));
+                let _ = batch.reads.answer.send(Err(error.clone()));
             }
             return;
         }
@@ -163,7 +163,7 @@ impl Group {
             expired.extend(request.into_iter().flat_map(|request| request.batches));
         }
         for batch in expired {
-            let _ = batch.answer.send(Err(RequestError::NotLeader { leader: None }));
+            let _ = batch.reads.answer.send(Err(RequestError::NotLeader { leader: None }));
         }
     }
 }

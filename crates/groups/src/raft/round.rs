@@ -23,6 +23,7 @@ use flin_storage::log::{Entry, EntryKind, LogEdit};
 use tracing::debug;
 
 use crate::error::Fatal;
+use crate::executor::apply::is_step;
 use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
 use crate::raft::worker::Worker;
@@ -105,7 +106,7 @@ impl Worker {
             hosted.propose_changes();
         }
         if has_reads && is_active(Bug::ReadWithoutQuorum) {
-            let batches = hosted.reads.drain(..).map(|batch| (batch.reads, batch.answer)).collect();
+            let batches = hosted.reads.drain(..).map(|batch| batch.reads).collect();
             let read = Task::Read { group, index: LogIndex(0), batches, is_leader: true };
             return self.executors.push(group, read);
         }
@@ -193,8 +194,10 @@ impl Worker {
         }
         self.deps.metrics.entries_committed.inc_by(entries.len() as u64);
         self.progress.backlog.add(&entries);
+        let step = entries.iter().rfind(|entry| is_step(group, entry)).map(|entry| entry.index);
+        hosted.committed_step = step.unwrap_or(hosted.committed_step);
         let task = Task::Commit { group, entries, waiters };
-        match may_wait && !self.progress.backlog.is_full() {
+        match may_wait && step.is_none() && !self.progress.backlog.is_full() {
             true => self.executors.push_lazily(group, task, self.deps.clock.monotonic_ms()),
             false => self.executors.push(group, task),
         }
@@ -227,14 +230,14 @@ impl Worker {
         if request.batches.is_empty() {
             return Ok(());
         }
-        let batches = request.batches.into_iter().map(|batch| (batch.reads, batch.answer));
+        let batches = request.batches.into_iter().map(|batch| batch.reads);
         let (batches, is_leader) = (batches.collect(), hosted.is_leader());
         self.executors.push(group, Task::Read { group, index, batches, is_leader })
     }
 
     fn on_role_change(&mut self, group: GroupId, change: RoleChange) {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
-        (hosted.job, hosted.leadership_check) = (None, None);
+        (hosted.job, hosted.leadership_check, hosted.proposed_step) = (None, None, LogIndex(0));
         // Raft drops the read index requests of its old role without an answer.
         hosted.expire_reads(u64::MAX);
         debug!(%group, term = %change.term, role = %change.role, "role changed");

@@ -14,12 +14,11 @@ use tracing::info;
 
 use crate::error::Fatal;
 use crate::executor::task::Task;
-use crate::membership::hosting;
 use crate::raft::group::{Installation, Suspended};
 use crate::raft::pending::UNKNOWN_AFTER_SNAPSHOT;
 use crate::raft::worker::Worker;
 use crate::routing::requests::RequestError;
-use crate::snapshot::stage_name;
+use crate::snapshot::{SnapshotContent, stage_name};
 
 impl Worker {
     /// Gives raft the message of a snapshot whose content is staged in the engine. Raft may ignore it, for
@@ -27,10 +26,16 @@ impl Worker {
     pub(crate) fn step_snapshot(
         &mut self,
         message: Message,
+        content: &SnapshotContent,
         done: oneshot::Sender<()>,
     ) -> Result<(), Fatal> {
         let group = message.group;
-        if let Some(hosted) = self.groups.get_mut(&group) {
+        if self.groups.contains_key(&group)
+            && !self.ownership.lock().reserve(&*self.deps.engine, group, &content.partitions)?
+        {
+            info!(%group, "ignored a snapshot: another replica of this node has some of its partitions");
+        } else if let Some(hosted) = self.groups.get_mut(&group) {
+            self.staged.insert(group, content.partitions.keys().copied().collect());
             if let Err(error) = hosted.replica.step(message) {
                 info!(%group, %error, "ignored a snapshot");
             }
@@ -40,6 +45,8 @@ impl Worker {
         if let Some(Suspended::Installing(installation)) = self.suspended.get_mut(&group) {
             installation.done = Some(done);
         } else {
+            self.staged.remove(&group);
+            self.ownership.lock().reserved.remove(&group);
             self.deps.engine.discard_stage(&stage_name(group))?;
             let _ = done.send(());
         }
@@ -54,7 +61,8 @@ impl Worker {
         let (done, installed) = sync_channel(1);
         let installation = Installation { hosted, ready, installed, done: None };
         self.suspended.insert(group, Suspended::Installing(Box::new(installation)));
-        self.executors.push(group, Task::InstallSnapshot { group, done })
+        let partitions = self.staged.remove(&group).unwrap_or_default();
+        self.executors.push(group, Task::InstallSnapshot { group, partitions, done })
     }
 
     /// Begins to delete the state of a group whose replica was removed.
@@ -97,8 +105,9 @@ impl Worker {
         self.deps.metrics.snapshots_installed.inc();
         hosted.set_applied(state.applied);
         hosted.configuration = state.configuration.clone();
+        hosted.set_ownership(state.applied, state.ownership.clone());
         hosted.preferred_leader =
-            self.cluster.as_ref().and_then(|cluster| hosting::preferred_leader(cluster, group));
+            self.cluster.as_ref().and_then(|cluster| cluster.preferred_replica(group));
         for answer in hosted.pending.skip(state.applied) {
             let _ = answer.send(Err(RequestError::Unknown(UNKNOWN_AFTER_SNAPSHOT.into())));
         }

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flin_proto::peer::{LeaderReport, LedGroup};
-use flin_storage::ids::{GroupId, NodeId};
+use flin_data::handover::Outcome;
+use flin_proto::peer::{HandoverOutcome, LeaderReport, LedGroup, PartitionLoad};
+use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use tracing::warn;
 
 use crate::error::Fatal;
@@ -31,6 +32,11 @@ impl Worker {
             hosted.applied_at_ticks = [hosted.applied_at_ticks[1], hosted.applied];
             hosted.expire_reads(self.tick);
             hosted.request_catch_up(context, self.tick);
+            hosted.campaign_if_new();
+            if hosted.applied < hosted.committed_step {
+                let group = hosted.replica.group();
+                self.executors.try_push(group, Task::Resume { group });
+            }
         }
         self.catch_up_pace.tick(&mut self.groups, self.deps.clock.monotonic_us());
         self.renew_leases();
@@ -41,16 +47,22 @@ impl Worker {
         let busy = self.groups.iter().filter(|(_, hosted)| hosted.has_work());
         self.dirty.extend(busy.map(|(group, _)| *group));
         self.publish_readiness();
+        self.drive_handovers();
         self.drive_moves();
         self.check_executors();
         if self.stepping_down {
             self.transfer_all_leaders();
         }
-        if self.tick.is_multiple_of(REPORT_TICKS) {
+        if self.tick.is_multiple_of(REPORT_TICKS) || self.unborn.0 > 0 {
             self.sync_placement()?;
-            let now_ms = self.deps.clock.monotonic_ms();
-            self.groups.values().for_each(|hosted| hosted.lease.traffic.measure(now_ms));
         }
+        if self.tick.is_multiple_of(REPORT_TICKS) {
+            let now_ms = self.deps.clock.monotonic_ms();
+            let served = self.groups.values().flat_map(|hosted| &hosted.ownership.partitions);
+            served.for_each(|partition| self.partitions.of(*partition).traffic.measure(now_ms));
+        }
+        // A hand-over begins once the leaders of its groups have reported them as healthy.
+        self.report_due |= self.has_handovers();
         let is_short = self.deps.cluster_view.disk(self.deps.cluster_view.node()).is_short;
         self.report_due |= is_short != std::mem::replace(&mut self.reported_short, is_short);
         if self.report_due || self.tick.is_multiple_of(REPORT_TICKS) {
@@ -69,7 +81,7 @@ impl Worker {
     fn request_sweeps(&self) {
         let mut led: BTreeMap<usize, Vec<GroupId>> = BTreeMap::new();
         for (group, hosted) in &self.groups {
-            if group.partition().is_some() && hosted.is_leader() {
+            if *group != GroupId::META && hosted.is_leader() {
                 led.entry(self.executors.number_of(*group)).or_default().push(*group);
             }
         }
@@ -147,13 +159,15 @@ impl Worker {
     /// Publishes whether this node is ready, which Kubernetes asks, or why not.
     fn publish_readiness(&self) {
         let is_behind = |hosted: &&Group| !hosted.is_removed() && hosted.catch_up != CatchUp::Done;
-        let behind = self.replicas().map(|(_, hosted)| hosted).filter(is_behind).count();
-        let replicas = self.replicas().count();
+        let hosted = || self.replicas().map(|(_, hosted)| hosted);
+        let behind =
+            hosted().filter(is_behind).map(|it| it.weight().max(1)).sum::<usize>() + self.unborn.1;
+        let replicas = hosted().map(Group::weight).sum();
         let reason = match &self.cluster {
             None => Some("the cluster's state is not known here yet".to_owned()),
             Some(state) if !state.formed => Some("the cluster is still forming".to_owned()),
             Some(_) if behind > 0 => {
-                Some(format!("{behind} of {replicas} replicas have yet to catch up"))
+                Some(format!("{behind} of {} replicas have yet to catch up", behind.max(replicas)))
             }
             Some(_) if self.stepping_down => Some("leaderships are being handed over".to_owned()),
             Some(_) => None,
@@ -170,8 +184,11 @@ impl Worker {
         let led: Vec<LedGroup> =
             led.map(|(group, hosted)| self.led_group(*group, hosted, &live)).collect();
         let metrics = &self.deps.metrics;
-        metrics.leaders.set(i64::try_from(led.len()).unwrap_or(i64::MAX));
-        metrics.replicas.set(i64::try_from(self.replicas().count()).unwrap_or(i64::MAX));
+        let hosted = || self.replicas().map(|(_, hosted)| hosted);
+        metrics
+            .leaders
+            .set(hosted().filter(|it| it.is_leader()).map(Group::weight).sum::<usize>() as i64);
+        metrics.replicas.set(hosted().map(Group::weight).sum::<usize>() as i64);
         metrics.log_bytes.set(i64::try_from(self.deps.log.size_bytes()).unwrap_or(i64::MAX));
         let disk = cluster_view.disk(cluster_view.node());
         let report = LeaderReport {
@@ -186,6 +203,7 @@ impl Worker {
             feature_level: self.deps.build.feature_level.0,
             lease_us: lease::length_us(self.deps.timing),
             load: cluster_view.load(cluster_view.node()),
+            confirmations: self.confirmations.clone(),
         };
         cluster_view.report(report, self.deps.clock.monotonic_ms());
     }
@@ -202,19 +220,38 @@ impl Worker {
                 && node.is_some_and(|node| live.contains(node))
         });
         let healthy = healthy.count() + usize::from(voters.contains(&hosted.id));
-        let (reads_per_second, writes_per_second) = hosted.lease.traffic.rates();
+        let partitions =
+            Vec::from_iter(hosted.ownership.partitions.iter().map(|it| self.load(*it)));
+        let outcome = |Outcome { id, is_taken }| {
+            Some(HandoverOutcome { handover: id.0, is_taken }).filter(|_| id.0 > 0)
+        };
         LedGroup {
             group: u32::from(group.0),
             term: status.term.0,
             healthy: u32::try_from(healthy).unwrap_or(u32::MAX),
             replicas: u32::try_from(voters.len()).unwrap_or(u32::MAX),
-            bytes: self.deps.cluster_view.estimated_bytes(group),
+            bytes: partitions.iter().map(|load| load.bytes).sum(),
             job: hosted.job,
             members: hosted.members(&status),
             applied: hosted.applied.0,
-            reads_per_second,
-            writes_per_second,
+            reads_per_second: partitions
+                .iter()
+                .map(|load| load.reads_per_second)
+                .fold(0, u32::saturating_add),
+            writes_per_second: partitions
+                .iter()
+                .map(|load| load.writes_per_second)
+                .fold(0, u32::saturating_add),
+            partitions,
+            resolved: outcome(hosted.ownership.resolved),
+            decided: outcome(hosted.ownership.decided),
         }
+    }
+
+    fn load(&self, partition: PartitionId) -> PartitionLoad {
+        let (reads_per_second, writes_per_second) = self.partitions.of(partition).traffic.rates();
+        let bytes = self.deps.cluster_view.estimated_bytes(partition);
+        PartitionLoad { partition: partition.0.into(), bytes, reads_per_second, writes_per_second }
     }
 
     /// The nodes with replicas of groups that are hosted here, as far as they were heard from recently.

@@ -24,7 +24,11 @@ impl Traffic {
     /// Counts the reads of keys. Scans are left out, so that an open console does not make a partition look busy.
     pub(crate) fn count_reads(&self, reads: &[Read]) {
         let count = reads.iter().filter(|read| !read.keys().is_empty()).count();
-        self.reads.count.fetch_add(count as u64, Relaxed);
+        self.add_reads(count as u64);
+    }
+
+    pub(crate) fn add_reads(&self, count: u64) {
+        self.reads.count.fetch_add(count, Relaxed);
     }
 
     pub(crate) fn count_writes(&self, count: usize) {

@@ -21,20 +21,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flin_meta::ClusterState;
+use flin_proto::peer::FreezeConfirmation;
 use flin_replica::{Message, StepError};
-use flin_storage::ids::{GroupId, NodeId, ReplicaId};
-use tracing::{debug, info};
+use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
+use tracing::debug;
 
 use crate::dependencies::{Dependencies, Timing};
 use crate::error::Fatal;
 use crate::executor::progress::{ExecutorProgress, GroupProgress};
 use crate::executor::queue::Executors;
-use crate::mailbox::Input;
-use crate::membership::hosting;
+use crate::executor::task::Reads;
+use crate::handover::local::LocalOwnership;
+use crate::mailbox::{Groups, Input};
 use crate::raft::catch_up_pace::CatchUpPace;
 use crate::raft::flow_control::DeferredAppends;
 use crate::raft::group::{Group, ReadBatch, Suspended};
-use crate::read::lease::Leases;
+use crate::read::partitions::Partitions;
 use crate::routing::requests::RequestError;
 
 /// All raft groups of a node, and the thread's state.
@@ -44,10 +46,21 @@ pub(crate) struct Worker {
     pub(crate) executors: Executors,
     /// One for each executor.
     pub(crate) executor_watches: Vec<ExecutorWatch>,
-    leases: Arc<Leases>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) ownership: Arc<LocalOwnership>,
     pub(crate) groups: BTreeMap<GroupId, Group>,
     /// Groups that wait for the executor; they are not in `groups` meanwhile.
     pub(crate) suspended: BTreeMap<GroupId, Suspended>,
+    /// Replicas of dissolved groups, each with the tick at which it is removed. Until then backups can read its log.
+    pub(crate) retired: BTreeMap<GroupId, (ReplicaId, u64)>,
+    /// The partitions of the snapshots that raft may take.
+    pub(crate) staged: BTreeMap<GroupId, BTreeSet<PartitionId>>,
+    /// How many replicas of new groups cannot be created yet, and how many partitions these have.
+    pub(crate) unborn: (usize, usize),
+    /// What this node's reports confirm.
+    pub(crate) confirmations: Vec<FreezeConfirmation>,
+    /// When each open hand-over is overdue, by the monotonic clock.
+    pub(crate) handover_deadlines: BTreeMap<HandoverId, u64>,
     deferred: DeferredAppends,
     pub(crate) catch_up_pace: CatchUpPace,
     /// Groups that may have requests or a raft `Ready` for the next round.
@@ -87,10 +100,10 @@ impl Worker {
     pub(crate) fn new(
         deps: Dependencies,
         progress: Arc<ExecutorProgress>,
-        executors: Executors,
-        leases: Arc<Leases>,
+        handle: &Groups,
         groups: BTreeMap<GroupId, Group>,
     ) -> Self {
+        let Groups { executors, partitions, ownership, .. } = handle.clone();
         let dirty = groups.keys().copied().collect();
         let next_tick_ms = deps.clock.monotonic_ms() + tick_ms(deps.timing);
         Worker {
@@ -98,7 +111,13 @@ impl Worker {
             progress,
             executor_watches: vec![ExecutorWatch::default(); executors.queues().len()],
             executors,
-            leases,
+            partitions,
+            ownership,
+            retired: BTreeMap::new(),
+            staged: BTreeMap::new(),
+            unborn: (0, 0),
+            confirmations: Vec::new(),
+            handover_deadlines: BTreeMap::new(),
             groups,
             suspended: BTreeMap::new(),
             deferred: DeferredAppends::default(),
@@ -133,8 +152,15 @@ impl Worker {
         }
         self.deferred.end_round();
         self.round()?;
+        if self.has_handovers() {
+            self.drive_handovers();
+        }
         self.wake_executors();
         Ok(())
+    }
+
+    pub(crate) fn has_handovers(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| !cluster.handovers.is_empty())
     }
 
     pub(crate) fn wake_executors(&self) {
@@ -161,24 +187,21 @@ impl Worker {
             Input::Batches(inputs) => {
                 inputs.into_iter().try_for_each(|input| self.handle(input))?
             }
-            Input::Read { group, reads, answer } => {
-                let since = self.tick;
-                match self.require_leader(group) {
-                    Ok(hosted) => {
-                        hosted.lease.traffic.count_reads(&reads);
-                        hosted.reads.push(ReadBatch { reads, answer, since });
-                    }
-                    Err(error) => drop(answer.send(Err(error))),
-                }
+            Input::Read { partition, reads, answer } => {
+                self.read(Reads { partition, reads, answer })
             }
-            Input::ReadReplica { group, reads, answer } => self.read_replica(group, reads, answer),
+            Input::ReadReplica { partition, reads, answer } => {
+                self.read_replica(Reads { partition, reads, answer })
+            }
             Input::Change { change, answer } => match self.require_leader(GroupId::META) {
                 Ok(hosted) => hosted.changes.push((change, answer)),
                 Err(error) => drop(answer.send(Err(error))),
             },
             // Every turn takes over what was applied.
             Input::Progress => self.dirty.append(&mut self.throttled),
-            Input::Staged { message, done } => self.step_snapshot(message, done)?,
+            Input::Staged { message, content, done } => {
+                self.step_snapshot(message, &content, done)?
+            }
             Input::SnapshotSent { group, to, delivered } => {
                 if delivered {
                     self.deps.metrics.snapshots_sent.inc();
@@ -197,6 +220,19 @@ impl Worker {
             Input::Stop => self.is_stopped = true,
         }
         Ok(())
+    }
+
+    fn read(&mut self, reads: Reads) {
+        let (since, partitions) = (self.tick, self.partitions.clone());
+        let group =
+            partitions.group_of(reads.partition).ok_or(RequestError::NotLeader { leader: None });
+        match group.and_then(|group| self.require_leader(group)) {
+            Ok(hosted) => {
+                partitions.of(reads.partition).traffic.count_reads(&reads.reads);
+                hosted.reads.push(ReadBatch { reads, since });
+            }
+            Err(error) => drop(reads.answer.send(Err(error))),
+        }
     }
 
     fn receive(&mut self, message: Message) -> Result<(), Fatal> {
@@ -280,20 +316,28 @@ impl Worker {
 
     /// Tells raft what the executor has applied since the last turn.
     fn take_progress(&mut self) {
-        let progress = self.progress.take();
+        let (progress, mut has_stepped) = (self.progress.take(), false);
         if !progress.is_empty() {
             self.dirty.append(&mut self.throttled);
         }
-        for (group, GroupProgress { applied, configurations }) in progress {
+        for (group, GroupProgress { applied, configurations, ownership }) in progress {
             let Some(hosted) = self.groups.get_mut(&group) else { continue };
             for (index, configuration) in configurations {
                 hosted.apply_configuration(index, configuration);
             }
             hosted.set_applied(applied);
             hosted.replica.applied(applied);
+            if let Some((index, ownership)) = ownership {
+                hosted.set_ownership(index, ownership);
+                has_stepped |= hosted.is_leader();
+            }
             if hosted.has_work() {
                 self.dirty.insert(group);
             }
+        }
+        // Partitions wait until the other nodes know.
+        if has_stepped {
+            self.report();
         }
     }
 
@@ -311,7 +355,7 @@ impl Worker {
 
     fn update_cluster(&mut self, state: Arc<ClusterState>) -> Result<(), Fatal> {
         for (group, hosted) in &mut self.groups {
-            hosted.preferred_leader = hosting::preferred_leader(&state, *group);
+            hosted.preferred_leader = state.preferred_replica(*group);
         }
         self.cluster = Some(state);
         self.sync_placement()
@@ -325,32 +369,14 @@ impl Worker {
     /// group, so the next one is created after that.
     pub(crate) fn sync_placement(&mut self) -> Result<(), Fatal> {
         self.remove_stale_replicas()?;
-        let Some(state) = self.cluster.clone() else { return Ok(()) };
-        let node = self.deps.cluster_view.node();
-        let mut missing = hosting::missing_replicas(&state, node, &self.groups, &*self.deps.log);
-        missing.retain(|replica| !self.suspended.contains_key(&replica.group));
-        if missing.is_empty() {
-            return Ok(());
-        }
-        let added = hosting::add_replicas(&self.deps, &self.leases, &self.executors, &missing)?;
-        info!(groups = added.len(), "hosting the replicas placed on this node");
-        for (group, mut hosted) in added {
-            hosted.preferred_leader = hosting::preferred_leader(&state, group);
-            // The preferred leader need not wait for an election timeout.
-            if hosted.preferred_leader == Some(hosted.id) {
-                hosted.replica.campaign();
-            }
-            self.dirty.insert(group);
-            self.groups.insert(group, hosted);
-        }
-        Ok(())
+        self.add_missing_replicas()
     }
 }
 
 /// However the worker ends, nobody on this node may read under a lease from then on.
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.leases.invalidate_all();
+        self.replicas().for_each(|(_, hosted)| hosted.lease.invalidate());
         self.executors.close();
     }
 }

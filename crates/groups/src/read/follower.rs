@@ -11,14 +11,12 @@
 //!
 //! [`STALENESS_MAX`]: crate::STALENESS_MAX
 
-use flin_data::operation::Read;
-use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::ids::LogIndex;
 
-use crate::executor::task::Task;
+use crate::executor::task::{Reads, Task};
 use crate::raft::group::{FreshnessCheck, Group, ReadBatch, ReadIndexRequest};
 use crate::raft::worker::Worker;
 use crate::read::freshness::oldest_allowed_us;
-use crate::routing::completion::ReplySender;
 
 /// How a follower answers a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,9 +48,10 @@ fn read_path(is_fresh: bool, check: FreshnessCheck, oldest_allowed_us: u64) -> R
 }
 
 impl Worker {
-    /// Answers reads from this node's replica of `group` if it follows. `answer` is dropped if it leads or is
+    /// Answers reads from this node's replica of their partition if it follows. They are dropped if it leads or is
     /// too stale; the caller then asks the leader.
-    pub(crate) fn read_replica(&mut self, group: GroupId, reads: Vec<Read>, answer: ReplySender) {
+    pub(crate) fn read_replica(&mut self, reads: Reads) {
+        let Some(group) = self.partitions.group_of(reads.partition) else { return };
         let (context, tick) = (self.next_context(), self.tick);
         let now_us = self.deps.clock.boot_us();
         let Some(hosted) = self.groups.get_mut(&group).filter(|hosted| !hosted.is_leader()) else {
@@ -62,7 +61,7 @@ impl Worker {
         let check = hosted.running_freshness_check();
         let context = match read_path(is_fresh, check, oldest_allowed_us(now_us)) {
             ReadPath::Local => {
-                let (index, batches) = (LogIndex(0), vec![(reads, answer)]);
+                let (index, batches) = (LogIndex(0), vec![reads]);
                 let read = Task::Read { group, index, batches, is_leader: false };
                 return self.executors.try_push(group, read);
             }
@@ -75,7 +74,7 @@ impl Worker {
             ReadPath::Leader => return,
         };
         if let Some(request) = hosted.read_index_requests.get_mut(&context) {
-            request.batches.push(ReadBatch { reads, answer, since: tick });
+            request.batches.push(ReadBatch { reads, since: tick });
         }
     }
 

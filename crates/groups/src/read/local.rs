@@ -7,12 +7,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply, VALUE_BYTES_MAX};
 use flin_data::read::{ReadOutcome, read_all, read_partition};
 use flin_data::transaction::is_locked;
 use flin_storage::engine::{Engine, EngineError, Reader, Result as EngineResult, Visit};
-use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::ids::{LogIndex, PartitionId};
+use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 
 use crate::clock::Clock;
@@ -33,15 +34,19 @@ pub(crate) struct LocalReader {
     pub(crate) blocking: Blocking,
     /// One permit for each read that may wait for a disk at a time, see [`disk_read_permits`].
     pub(crate) disk_reads: Semaphore,
+    /// Whether keys are evicted. A leader spares those that were read, so it has to see the reads.
+    pub(crate) evicts: bool,
+    /// Counts the linearizable reads that followers answer.
+    pub(crate) follower_reads: Counter,
 }
 
 impl LocalReader {
-    /// Answers reads of keys, from disk if need be. `None` if they are for the executor. Without a `state` the group's record
+    /// Answers reads of keys, from disk if need be. `None` if they are for the executor. Without a `state` the partition's record
     /// is read with them.
     pub(crate) fn read(
         &self,
-        group: GroupId,
-        state: Option<&GroupState>,
+        partition: PartitionId,
+        state: Option<&PartitionState>,
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         let keys = count_keys(reads).filter(|keys| *keys <= KEYS_MAX)?;
@@ -51,11 +56,13 @@ impl LocalReader {
         });
         let mut outcome = None;
         let mut read = |reader: &dyn Reader| -> EngineResult<()> {
-            let stored = if state.is_none() { GroupState::load(reader, group)? } else { None };
+            let stored =
+                if state.is_none() { PartitionState::load(reader, partition)? } else { None };
             let state = state
                 .or(stored.as_ref())
                 .filter(|state| !is_locked(&state.transactions, reads, LogIndex(u64::MAX)));
-            outcome = state.map(|state| read_all(reader, group, state, now, reads)).transpose()?;
+            outcome =
+                state.map(|state| read_all(reader, partition, state, now, reads)).transpose()?;
             Ok(())
         };
         // Several keys have to be read as of one moment, which takes a consistent view of the engine.
@@ -78,15 +85,15 @@ impl LocalReader {
     /// Answers a read of one key if the engine has its record in memory. Never blocks.
     pub(crate) fn read_from_memory(
         &self,
-        group: GroupId,
-        state: &GroupState,
+        partition: PartitionId,
+        state: &PartitionState,
         read: &Read,
     ) -> Option<Reply> {
         if count_keys(std::slice::from_ref(read)) != Some(1) {
             return None;
         }
         let engine = MemoryReader(&*self.engine);
-        match read_partition(&engine, group, state, self.clock.now(), read) {
+        match read_partition(&engine, partition, state, self.clock.now(), read) {
             Ok(ReadOutcome::Reply(reply)) => Some(reply),
             Ok(ReadOutcome::ExpireFirst) | Err(_) => None,
         }
@@ -120,6 +127,11 @@ impl Reader for MemoryReader<'_> {
 
 fn not_in_memory() -> EngineError {
     EngineError::new("read from memory", "the record is not there")
+}
+
+/// Whether `reads` concern a few keys and nothing else.
+pub(crate) fn are_few_keys(reads: &[Read]) -> bool {
+    reads.iter().all(Read::names_its_keys) && count_keys(reads).is_some_and(|keys| keys <= KEYS_MAX)
 }
 
 /// How many keys are read; `None` if anything but keys is.

@@ -4,3 +4,5 @@ pub(crate) mod follower;
 pub(crate) mod freshness;
 pub(crate) mod lease;
 pub(crate) mod local;
+pub(crate) mod partitions;
+pub(crate) mod position;

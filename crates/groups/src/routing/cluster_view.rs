@@ -5,133 +5,32 @@
 //! What requests need is published as an immutable [`Topology`], which readers take without waiting for each
 //! other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, RwLock};
 
+use flin_data::handover::Outcome;
 use flin_meta::{ClusterState, Position};
-use flin_proto::peer::{GroupMember, JobReport, LeaderReport, NodeLoad};
+use flin_proto::peer::{GroupMember, HandoverOutcome, LeaderReport, NodeLoad, PartitionLoad};
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{GroupId, LogIndex, NodeId, Term};
-use tokio::sync::watch;
+use flin_storage::ids::{GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
+use tokio::sync::{Notify, watch};
 
+use super::observed::Observed;
+pub use super::observed::{DiskSpace, LIVENESS_TIMEOUT_MS, Leadership};
 use crate::membership::build::Build;
 use crate::routing::requests::Topology;
-
-/// A node that has not reported for this long counts as down, in reports and for health checks. Nothing is
-/// moved because of it.
-pub const LIVENESS_TIMEOUT_MS: u64 = 3_000;
-
-/// A group's leader, and what it last reported.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Leadership {
-    /// The latest term that this node knows of.
-    pub term: Term,
-    /// The node that leads in it, if known.
-    pub leader: Option<NodeId>,
-    /// The number of voters that are up and caught up, as reported by the leader.
-    pub healthy: u32,
-    /// When the leader reported, by the monotonic clock; `None` if it has not yet.
-    pub reported_ms: Option<u64>,
-    /// The number of voters.
-    pub replicas: u32,
-    /// The estimated bytes of live data.
-    pub bytes: u64,
-    /// How far the group's job is.
-    pub job: Option<JobReport>,
-    /// The term and applied index of the leader at the time of the report.
-    pub as_of: Position,
-    /// The reads that the leader serves.
-    pub reads_per_second: u32,
-    /// The writes that it serves.
-    pub writes_per_second: u32,
-}
-
-/// The space of a node's data volume, in bytes; zeros if it is not known.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DiskSpace {
-    /// The size of the volume.
-    pub total: u64,
-    /// What is free of it.
-    pub free: u64,
-    /// Whether that is so little that writes which add data are refused.
-    pub is_short: bool,
-}
 
 /// What a node knows of the cluster. There is one for each node, which lives as long as it.
 pub struct ClusterView {
     node: NodeId,
     observed: RwLock<Observed>,
     topology: RwLock<Arc<Topology>>,
+    topology_changed: Notify,
     /// The same as in `topology`, for the worker, which asks for every write.
     space_is_short: AtomicBool,
     cluster: watch::Sender<Option<Arc<ClusterState>>>,
     report: watch::Sender<LeaderReport>,
-}
-
-#[derive(Default)]
-struct Observed {
-    groups: BTreeMap<GroupId, Leadership>,
-    /// When each peer reported last, by the monotonic clock.
-    reported_ms: BTreeMap<NodeId, u64>,
-    /// Peers that shut down and transfer their leaderships away.
-    leaving: BTreeSet<NodeId>,
-    /// Why this node is not ready; `None` if it is.
-    not_ready: Option<String>,
-    /// The number of replicas on this node.
-    replicas: usize,
-    disks: BTreeMap<NodeId, DiskSpace>,
-    /// The members of each group, by the latest report.
-    members: BTreeMap<GroupId, ReportedMembers>,
-    /// The estimated live data of groups that have a replica here.
-    bytes: BTreeMap<GroupId, u64>,
-    builds: BTreeMap<NodeId, Build>,
-    loads: BTreeMap<NodeId, NodeLoad>,
-    /// The longest lease that each node allows.
-    lease_us: BTreeMap<NodeId, u64>,
-}
-
-/// The members of a group, as its leader reported them.
-struct ReportedMembers {
-    as_of: Position,
-    reported_ms: u64,
-    /// Empty while a configuration change was not settled.
-    members: Arc<[GroupMember]>,
-}
-
-impl ReportedMembers {
-    /// The members, if they were settled and the report is recent.
-    fn settled(&self, now_ms: u64) -> Option<Arc<[GroupMember]>> {
-        let is_recent = now_ms.saturating_sub(self.reported_ms) <= LIVENESS_TIMEOUT_MS;
-        (is_recent && !self.members.is_empty()).then(|| self.members.clone())
-    }
-}
-
-impl Observed {
-    /// Sets the space of a node's volume; returns whether `is_short` changed.
-    fn set_disk(&mut self, node: NodeId, disk: DiskSpace) -> bool {
-        let before = self.disks.insert(node, disk).unwrap_or_default();
-        before.is_short != disk.is_short
-    }
-
-    /// Sets the members of a group; returns false if a later report is known already.
-    fn update_members(
-        &mut self,
-        group: GroupId,
-        as_of: Position,
-        members: &[GroupMember],
-        reported_ms: u64,
-    ) -> bool {
-        let known = self.members.get(&group);
-        if known.is_some_and(|known| known.as_of > as_of) {
-            return false;
-        }
-        let same =
-            known.filter(|known| *known.members == *members).map(|known| known.members.clone());
-        let members = same.unwrap_or_else(|| members.into());
-        self.members.insert(group, ReportedMembers { as_of, reported_ms, members });
-        true
-    }
 }
 
 impl ClusterView {
@@ -140,6 +39,7 @@ impl ClusterView {
         let topology = Topology {
             node,
             cluster: None,
+            groups: Vec::new(),
             leaders: Vec::new(),
             serving: Err(FORMING.into()),
             space_is_short: false,
@@ -151,6 +51,7 @@ impl ClusterView {
                 ..Observed::default()
             }),
             topology: RwLock::new(Arc::new(topology)),
+            topology_changed: Notify::new(),
             space_is_short: AtomicBool::new(false),
             cluster: watch::Sender::new(None),
             report: watch::Sender::new(LeaderReport::default()),
@@ -185,6 +86,11 @@ impl ClusterView {
         self.topology.read().expect(POISON).clone()
     }
 
+    /// Returns when the topology has changed.
+    pub(crate) async fn topology_changed(&self) {
+        self.topology_changed.notified().await;
+    }
+
     /// The meta state, the current one and all that follow.
     pub fn cluster(&self) -> watch::Receiver<Option<Arc<ClusterState>>> {
         self.cluster.subscribe()
@@ -196,11 +102,15 @@ impl ClusterView {
         let is_new = self.cluster.send_if_modified(|current| {
             let is_new = current.as_ref().is_none_or(|known| known.revision < state.revision);
             if is_new {
-                *current = Some(state);
+                *current = Some(state.clone());
             }
             is_new
         });
         if is_new {
+            let mut observed = self.observed.write().expect(POISON);
+            observed.groups.retain(|group, _| !state.is_dissolved(*group));
+            observed.members.retain(|group, _| !state.is_dissolved(*group));
+            drop(observed);
             self.refresh_topology();
         }
         is_new
@@ -247,6 +157,7 @@ impl ClusterView {
             observed.builds.insert(node, build);
         }
         observed.loads.extend(report.load.map(|load| (node, load)));
+        observed.confirmations.insert(node, report.confirmations.clone());
         if report.lease_us > 0 {
             observed.lease_us.insert(node, report.lease_us);
         }
@@ -263,7 +174,9 @@ impl ClusterView {
             if !latest || as_of.term < known.term {
                 continue;
             }
-            changed |= known.leader != Some(node);
+            let (resolved, decided) = (outcome(led.resolved), outcome(led.decided));
+            changed |=
+                (known.leader, known.resolved, known.decided) != (Some(node), resolved, decided);
             *known = Leadership {
                 term: as_of.term,
                 leader: Some(node),
@@ -275,7 +188,10 @@ impl ClusterView {
                 as_of,
                 reads_per_second: led.reads_per_second,
                 writes_per_second: led.writes_per_second,
+                resolved,
+                decided,
             };
+            observed.set_loads(GroupId(group), led);
         }
         drop(observed);
         if changed {
@@ -296,7 +212,7 @@ impl ClusterView {
         self.observed.write().expect(POISON).not_ready = not_ready;
     }
 
-    /// The number of replicas on this node, that of the meta group included.
+    /// The number of partitions on this node, and one more for a replica of the meta group.
     pub fn replicas(&self) -> usize {
         self.observed.read().expect(POISON).replicas
     }
@@ -310,10 +226,27 @@ impl ClusterView {
         self.observed.read().expect(POISON).groups.get(&group).copied().unwrap_or_default()
     }
 
-    /// The number of groups that this node leads.
-    pub fn led_groups(&self) -> usize {
+    /// The leader of a partition's group, with the size and the load of that partition alone.
+    pub fn partition_leadership(&self, partition: PartitionId) -> Leadership {
+        let known = self.topology().group_of(partition).map(|group| self.leadership(group));
+        let load = self.observed.read().expect(POISON).partitions.get(&partition).copied();
+        let PartitionLoad { bytes, reads_per_second, writes_per_second, .. } =
+            load.unwrap_or_default();
+        Leadership { bytes, reads_per_second, writes_per_second, ..known.unwrap_or_default() }
+    }
+
+    /// The number of partitions that this node leads, and one more if it leads the meta group.
+    pub fn leaderships(&self) -> usize {
+        let (topology, meta) = (self.topology(), self.leadership(GroupId::META).leader);
+        topology.leaders.iter().chain([&meta]).filter(|leader| **leader == Some(self.node)).count()
+    }
+
+    /// The replicas whose nodes have confirmed the freeze of a hand-over.
+    pub(crate) fn confirmed(&self, id: HandoverId) -> BTreeSet<ReplicaId> {
         let observed = self.observed.read().expect(POISON);
-        observed.groups.values().filter(|known| known.leader == Some(self.node)).count()
+        let confirmations =
+            observed.confirmations.values().flatten().filter(|it| it.handover == id.0);
+        confirmations.flat_map(|it| [it.source_replica, it.target_replica]).map(ReplicaId).collect()
     }
 
     /// Whether there is another node that is up and does not shut down, so that it could take leaderships over.
@@ -411,20 +344,19 @@ impl ClusterView {
         nodes.find(|node| self.disk(*node).is_short && self.is_alive(*node, now_ms))
     }
 
-    /// The estimated live data of a group: by this node's replica, or else as its leader reported.
-    pub fn estimated_bytes(&self, group: GroupId) -> u64 {
+    /// The estimated live data of a partition: by this node's replica, or else as its leader reported.
+    pub(crate) fn estimated_bytes(&self, partition: PartitionId) -> u64 {
         let observed = self.observed.read().expect(POISON);
-        let reported = || observed.groups.get(&group).map(|known| known.bytes);
-        observed.bytes.get(&group).copied().or_else(reported).unwrap_or_default()
+        let reported = || observed.partitions.get(&partition).map(|load| load.bytes);
+        observed.bytes.get(&partition).copied().or_else(reported).unwrap_or_default()
     }
 
-    pub(crate) fn set_estimated_bytes(&self, group: GroupId, bytes: u64) {
-        self.observed.write().expect(POISON).bytes.insert(group, bytes);
+    pub(crate) fn set_estimated_bytes(&self, partition: PartitionId, bytes: u64) {
+        self.observed.write().expect(POISON).bytes.insert(partition, bytes);
     }
 
     fn refresh_topology(&self) {
         let cluster = self.cluster.borrow().clone();
-        let partitions = cluster.as_ref().map_or(0, |state| state.partitions);
         let serving = match &cluster {
             Some(state) if state.formed => Ok(()),
             _ => Err(FORMING.to_owned()),
@@ -433,14 +365,26 @@ impl ClusterView {
         // one never publishes older data.
         let mut topology = self.topology.write().expect(POISON);
         let observed = self.observed.read().expect(POISON);
-        let leader =
-            |partition: u16| observed.groups.get(&GroupId(partition + 1)).and_then(|f| f.leader);
-        let leaders = (0..partitions).map(leader).collect();
+        let groups = cluster.as_ref().map_or_else(Vec::new, |state| observed.owners(state));
+        let leaders = groups.iter().map(|group| observed.groups.get(group)?.leader).collect();
         let space_is_short = observed.disks.values().any(|disk| disk.is_short);
         self.space_is_short.store(space_is_short, Relaxed);
-        *topology =
-            Arc::new(Topology { node: self.node, cluster, leaders, serving, space_is_short });
+        *topology = Arc::new(Topology {
+            node: self.node,
+            cluster,
+            groups,
+            leaders,
+            serving,
+            space_is_short,
+        });
+        drop((observed, topology));
+        self.topology_changed.notify_waiters();
     }
+}
+
+fn outcome(reported: Option<HandoverOutcome>) -> Outcome {
+    let HandoverOutcome { handover, is_taken } = reported.unwrap_or_default();
+    Outcome { id: HandoverId(handover), is_taken }
 }
 
 const FORMING: &str = "the cluster is still forming; try again in a moment";

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
+use flin_proto::peer::PositionsQuestion;
 use flin_proto::peer::forward_request::Request as Body;
 use flin_proto::peer::forward_result::Result as Outcome;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
@@ -13,7 +14,7 @@ use crate::routing::requests::{BatchResult, RequestError};
 
 /// A run of operations on its way to a peer.
 pub struct Forwarded {
-    /// Whose operations.
+    /// The meta group, or the [first group](PartitionId::first_group) of the partition, whichever group has that now.
     pub group: GroupId,
     /// The operations.
     pub run: Run,
@@ -32,6 +33,8 @@ pub enum Run {
     Change(Bytes),
     /// Commands that run as transactions.
     Transactions(Bytes),
+    /// How far partitions are, for reads on a follower.
+    Positions(PositionsQuestion),
 }
 
 impl Run {
@@ -42,6 +45,7 @@ impl Run {
             | Run::Reads(bytes)
             | Run::Change(bytes)
             | Run::Transactions(bytes) => bytes.len(),
+            Run::Positions(question) => 2 * size_of_val(&question.partitions[..]),
         }
     }
 
@@ -52,6 +56,7 @@ impl Run {
             Run::Reads(bytes) => Body::Read(bytes),
             Run::Change(bytes) => Body::Change(bytes),
             Run::Transactions(bytes) => Body::Transactions(bytes),
+            Run::Positions(question) => Body::Positions(question),
         }
     }
 }
@@ -80,23 +85,28 @@ pub async fn serve<F: Future<Output = BatchResult>>(
     run_transactions: impl FnOnce(PartitionId, Bytes) -> F,
 ) -> Outcome {
     let malformed = |what: String| Outcome::Refused(format!("malformed forwarded request: {what}"));
-    match (u16::try_from(group).map(GroupId), body) {
-        (Ok(group), Some(Body::Write(bytes))) => match Write::decode_all(bytes) {
-            Ok(writes) => outcome(groups.write(group, writes).await),
+    let group = u16::try_from(group).ok().map(GroupId);
+    match (group.and_then(GroupId::first_partition), body) {
+        (Some(partition), Some(Body::Write(bytes))) => match Write::decode_all(bytes) {
+            Ok(writes) => outcome(groups.write(partition, writes).await),
             Err(error) => malformed(error.to_string()),
         },
-        (Ok(group), Some(Body::Read(bytes))) => match Read::decode_all(bytes) {
-            Ok(reads) => outcome(groups.read(group, reads).await),
+        (Some(partition), Some(Body::Read(bytes))) => match Read::decode_all(bytes) {
+            Ok(reads) => outcome(groups.read(partition, reads).await),
             Err(error) => malformed(error.to_string()),
         },
-        (Ok(GroupId::META), Some(Body::Change(json))) => match serde_json::from_slice(&json) {
-            Ok(change) => outcome(groups.change(change).await.map(|()| vec![Reply::Ok])),
-            Err(error) => malformed(error.to_string()),
-        },
-        (Ok(group), Some(Body::Transactions(bytes))) => match group.partition() {
-            Some(partition) => outcome(run_transactions(partition, bytes).await),
-            None => malformed("the meta group runs no transactions".into()),
-        },
+        (Some(partition), Some(Body::Transactions(bytes))) => {
+            outcome(run_transactions(partition, bytes).await)
+        }
+        (_, Some(Body::Positions(question))) => {
+            outcome(Ok(groups.partitions.answer_positions(&question)))
+        }
+        (None, Some(Body::Change(json))) if group == Some(GroupId::META) => {
+            match serde_json::from_slice(&json) {
+                Ok(change) => outcome(groups.change(change).await.map(|()| vec![Reply::Ok])),
+                Err(error) => malformed(error.to_string()),
+            }
+        }
         _ => malformed("no operation of a known kind".into()),
     }
 }

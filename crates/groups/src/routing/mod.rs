@@ -6,5 +6,6 @@ pub mod cluster_view;
 pub mod completion;
 pub mod forward;
 pub mod in_flight;
+mod observed;
 pub mod requests;
 pub mod router;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
+use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Transaction};
 use flin_meta::ClusterState;
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{NodeId, PartitionId};
+use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use futures::future::join_all;
 
 /// Why a request was not answered with a reply, split by what the caller can do.
@@ -41,6 +42,8 @@ pub struct Topology {
     pub node: NodeId,
     /// The meta state; `None` until this node has heard of it.
     pub cluster: Option<Arc<ClusterState>>,
+    /// The group that owns each partition. At the end of a hand-over this is ahead of the meta state.
+    pub groups: Vec<GroupId>,
     /// The leading node of each partition, as far as known.
     pub leaders: Vec<Option<NodeId>>,
     /// Whether clients are served, or why not in words for them.
@@ -50,6 +53,32 @@ pub struct Topology {
 }
 
 impl Topology {
+    /// The group that owns `partition`.
+    pub fn group_of(&self, partition: PartitionId) -> Option<GroupId> {
+        self.groups.get(usize::from(partition.0)).copied()
+    }
+
+    /// The partition of `key`, once the cluster is known.
+    pub fn partition_of(&self, key: &[u8]) -> Option<PartitionId> {
+        Some(partition_of_key(key, self.cluster.as_ref()?.partitions))
+    }
+
+    /// Whether `keys` lie in more than one group.
+    pub fn spans_groups<'a>(&self, keys: impl IntoIterator<Item = &'a Bytes>) -> bool {
+        let mut groups = keys.into_iter().map(|key| self.group_of(self.partition_of(key)?));
+        groups.next().is_some_and(|first| groups.any(|group| group != first))
+    }
+
+    /// Whether this node leads `partition`.
+    pub fn leads(&self, partition: PartitionId) -> bool {
+        self.leader_of(partition) == Some(self.node)
+    }
+
+    /// The node that leads `partition`, if one is known.
+    pub fn leader_of(&self, partition: PartitionId) -> Option<NodeId> {
+        self.leaders.get(usize::from(partition.0)).copied().flatten()
+    }
+
     /// Whether the cluster is known to have reached this feature level.
     pub fn allows(&self, level: FeatureLevel) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.allows(level))
@@ -172,7 +201,7 @@ pub trait Requests: Clone + Send + Sync + 'static {
         join_all(batches.into_iter().map(run))
     }
 
-    /// Runs transactions in their order in the executor of `partition`, as far as this node leads it and they stay within it.
+    /// Runs transactions in their order in the executor of `partition`, as far as this node leads it and they stay within its group.
     fn run_jobs(
         &self,
         _partition: PartitionId,

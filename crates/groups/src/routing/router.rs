@@ -4,9 +4,10 @@
 //! connection was not there. Reads are retried whatever happened. A write that may have been proposed and
 //! whose outcome is lost ends in [`RequestError::Unknown`], once, and is never sent again.
 
+mod follower_reads;
 mod jobs;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use futures::future::{join, join_all};
 use tokio::sync::oneshot;
 
+use self::follower_reads::FollowerReads;
 use crate::clock::{Clock, within};
 use crate::mailbox::{Groups, stopped};
 use crate::routing::cluster_view::ClusterView;
@@ -35,7 +37,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(5);
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
 /// How long a request may take once a leader has taken it.
 const OUTCOME_TIME: Duration = Duration::from_secs(10);
-/// How long a read waits for a replica that does not lead to learn how old it is; then the leader is asked.
+/// How long a read waits for a follower to learn how far the leader is; then the read is forwarded.
 const REPLICA_TIME: Duration = Duration::from_millis(500);
 /// The pause before a leader is looked for again, doubled each time up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -48,6 +50,7 @@ pub struct Router {
     cluster_view: Arc<ClusterView>,
     peers: Arc<dyn Forward>,
     clock: Arc<dyn Clock>,
+    follower_reads: Arc<Mutex<FollowerReads>>,
 }
 
 /// One attempt's end.
@@ -57,7 +60,14 @@ enum Attempt {
     Retry(String),
 }
 
-/// A request that the leader of a group executes, here or on another node.
+/// Whose leader executes a request.
+#[derive(Clone, Copy)]
+enum Destination {
+    Meta,
+    Partition(PartitionId),
+}
+
+/// A request that a leader executes, here or on another node.
 trait Execute: Clone + Send + Sync + 'static {
     /// Whether executing it twice does no harm.
     fn is_idempotent(&self) -> bool;
@@ -66,7 +76,7 @@ trait Execute: Clone + Send + Sync + 'static {
     fn encode(&self) -> Run;
 
     /// Executes it if this node leads the group.
-    fn execute(self, groups: &Groups, group: GroupId) -> impl Future<Output = BatchResult> + Send;
+    fn execute(self, groups: &Groups, to: Destination) -> impl Future<Output = BatchResult> + Send;
 }
 
 impl Execute for Operations {
@@ -81,10 +91,13 @@ impl Execute for Operations {
         }
     }
 
-    async fn execute(self, groups: &Groups, group: GroupId) -> BatchResult {
+    async fn execute(self, groups: &Groups, to: Destination) -> BatchResult {
+        let Destination::Partition(partition) = to else {
+            unreachable!("operations have a partition")
+        };
         match self {
-            Operations::Writes(writes) => groups.write(group, writes).await,
-            Operations::Reads(reads) => groups.read(group, reads).await,
+            Operations::Writes(writes) => groups.write(partition, writes).await,
+            Operations::Reads(reads) => groups.read(partition, reads).await,
         }
     }
 }
@@ -100,7 +113,7 @@ impl Execute for Change {
         Run::Change(json.into())
     }
 
-    async fn execute(self, groups: &Groups, _meta: GroupId) -> BatchResult {
+    async fn execute(self, groups: &Groups, _: Destination) -> BatchResult {
         groups.change(self).await.map(|()| vec![Reply::Ok])
     }
 }
@@ -115,7 +128,7 @@ impl Execute for Bytes {
         Run::Transactions(self.clone())
     }
 
-    async fn execute(self, _: &Groups, _: GroupId) -> BatchResult {
+    async fn execute(self, _: &Groups, _: Destination) -> BatchResult {
         Ok(Vec::new())
     }
 }
@@ -129,27 +142,32 @@ impl Requests for Router {
     ) -> BatchResult {
         self.check_serving()?;
         self.check_feature_level(&operations)?;
-        let group = partition.group();
         if let Operations::Reads(reads) = &operations {
             if route.stale_reads
                 && let Some(result) = self.read_replica(partition, reads).await
             {
                 return result;
             }
-            if let Some(result) = self.groups.read_at_once(group, reads) {
+            if let Some(result) = self.groups.read_at_once(partition, reads) {
+                return result;
+            }
+            if route.forward
+                && let Some(result) = self.read_follower(partition, reads).await
+            {
                 return result;
             }
         }
-        self.execute(group, operations, route).await
+        self.execute(Destination::Partition(partition), operations, route).await
     }
 
     async fn run_all(&self, batches: Vec<Batch>) -> Vec<BatchResult> {
+        let topology = self.cluster_view.topology();
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             batches.into_iter().enumerate().partition(|(_, batch)| {
                 !batch.route.stale_reads
                     && !self.needs_handoff(batch)
                     && self.check_feature_level(&batch.operations).is_ok()
-                    && self.leader_of(batch.partition.group()) == Some(self.cluster_view.node())
+                    && topology.leads(batch.partition)
             });
         let run = |numbered| self.run_numbered(numbered);
         let (mut results, others) =
@@ -169,17 +187,17 @@ impl Requests for Router {
         transactions: Bytes,
     ) -> BatchResult {
         self.check_serving()?;
-        self.execute(partition.group(), transactions, Route::LEADER).await
+        self.execute(Destination::Partition(partition), transactions, Route::LEADER).await
     }
 
     fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
-        self.groups.read_now(partition.group(), read)
+        self.groups.read_now(partition, read)
     }
 
     fn read_stale_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
         let reads = std::slice::from_ref(read);
         self.follows(partition)
-            .then(|| self.groups.leases.read_replica(partition.group(), reads)?.ok()?.pop())?
+            .then(|| self.groups.partitions.read_replica(partition, reads)?.ok()?.pop())?
     }
 
     fn topology(&self) -> Arc<Topology> {
@@ -195,7 +213,7 @@ impl Router {
         peers: Arc<dyn Forward>,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        Router { groups, cluster_view, peers, clock }
+        Router { groups, cluster_view, peers, clock, follower_reads: Arc::default() }
     }
 
     /// Brings a change of the meta state to the meta group's leader.
@@ -203,7 +221,7 @@ impl Router {
     /// # Errors
     /// [`RequestError::Refused`] with the reason; everything else is worth another try.
     pub async fn change(&self, change: Change) -> Result<(), RequestError> {
-        self.execute(GroupId::META, change, Route::LEADER).await.map(|_| ())
+        self.execute(Destination::Meta, change, Route::LEADER).await.map(|_| ())
     }
 
     /// Executes `reads` on this node's replica although another node leads; `None` if the leader has to be asked, because
@@ -217,7 +235,7 @@ impl Router {
         if !self.follows(partition) {
             return None;
         }
-        let work = self.groups.read_replica(partition.group(), reads);
+        let work = self.groups.read_replica(partition, reads);
         within(&*self.clock, REPLICA_TIME, work).await?
     }
 
@@ -229,7 +247,7 @@ impl Router {
             .zip(&topology.leaders)
             .filter(|(_, leader)| **leader == Some(topology.node));
         led.filter_map(|(partition, _)| {
-            Some((partition, self.groups.leases.transactions(partition.group())?))
+            Some((partition, self.groups.partitions.transactions(partition)?))
         })
         .collect()
     }
@@ -247,9 +265,7 @@ impl Router {
         let (mut results, mut sent) = (Vec::with_capacity(batches.len()), Vec::new());
         for (position, batch) in batches {
             let at_once = match &batch.operations {
-                Operations::Reads(reads) => {
-                    self.groups.read_at_once(batch.partition.group(), reads)
-                }
+                Operations::Reads(reads) => self.groups.read_at_once(batch.partition, reads),
                 Operations::Writes(_) => None,
             };
             match at_once {
@@ -260,8 +276,7 @@ impl Router {
         if sent.is_empty() {
             return results;
         }
-        let operations =
-            sent.iter().map(|(_, batch)| (batch.partition.group(), batch.operations.clone()));
+        let operations = sent.iter().map(|(_, batch)| (batch.partition, batch.operations.clone()));
         let mut completion = self.groups.submit(operations.collect());
         let is_complete = within(&*self.clock, OUTCOME_TIME, &mut completion).await.is_some();
         let mut unfinished = Vec::new();
@@ -284,7 +299,7 @@ impl Router {
 
     fn needs_handoff(&self, batch: &Batch) -> bool {
         let Operations::Writes(writes) = &batch.operations else { return false };
-        self.groups.needs_handoff(batch.partition.group(), writes)
+        self.groups.needs_handoff(batch.partition, writes)
     }
 
     fn check_serving(&self) -> Result<(), RequestError> {
@@ -310,39 +325,35 @@ impl Router {
     /// Whether clients are served, and this node has a replica of a partition that another one leads, if any does.
     fn follows(&self, partition: PartitionId) -> bool {
         let (topology, node) = (self.cluster_view.topology(), self.cluster_view.node());
-        let leader = topology.leaders.get(usize::from(partition.0)).copied().flatten();
+        let leader = topology.leader_of(partition);
         let placed = topology.cluster.as_ref().is_some_and(|cluster| {
-            cluster.replicas_of(partition.group()).iter().any(|placed| placed.node == node)
+            let replicas =
+                topology.group_of(partition).map_or(&[][..], |group| cluster.replicas_of(group));
+            replicas.iter().any(|placed| placed.node == node)
         });
         topology.serving.is_ok() && leader != Some(node) && placed
     }
 
-    fn leader_of(&self, group: GroupId) -> Option<NodeId> {
-        match group.partition() {
-            Some(partition) => self
-                .cluster_view
-                .topology()
-                .leaders
-                .get(usize::from(partition.0))
-                .copied()
-                .flatten(),
-            None => self.cluster_view.leadership(group).leader,
+    fn leader_of(&self, destination: Destination) -> Option<NodeId> {
+        match destination {
+            Destination::Partition(partition) => self.cluster_view.topology().leader_of(partition),
+            Destination::Meta => self.cluster_view.leadership(GroupId::META).leader,
         }
     }
 
     /// Brings a request to the leader of its group, and looks for another one while it was surely not executed.
-    async fn execute(&self, group: GroupId, request: impl Execute, route: Route) -> BatchResult {
+    async fn execute(&self, to: Destination, request: impl Execute, route: Route) -> BatchResult {
         let begun_us = self.clock.monotonic_us();
         let mut pause = PAUSE_MIN;
         loop {
-            let attempt = match self.leader_of(group) {
+            let attempt = match self.leader_of(to) {
                 Some(leader) if leader == self.cluster_view.node() => {
-                    self.settle(self.on_this_node(group, request.clone()).await)
+                    self.settle(self.on_this_node(to, request.clone()).await)
                 }
                 leader @ Some(_) if !route.forward => {
                     return Err(RequestError::NotLeader { leader });
                 }
-                Some(leader) => self.on_peer(leader, group, &request).await,
+                Some(leader) => self.on_peer(leader, to, &request).await,
                 None => Attempt::Retry("no leader is known".into()),
             };
             let reason = match attempt {
@@ -357,24 +368,28 @@ impl Router {
             if searched + pause > SEARCH_TIME {
                 return Err(RequestError::TryLater(format!(
                     "{} could not be reached within {} s: {reason}",
-                    name(group),
+                    name(to),
                     SEARCH_TIME.as_secs()
                 )));
             }
-            self.clock.sleep(pause).await;
+            within(&*self.clock, pause, self.cluster_view.topology_changed()).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 
-    async fn on_this_node(&self, group: GroupId, request: impl Execute) -> BatchResult {
+    async fn on_this_node(&self, to: Destination, request: impl Execute) -> BatchResult {
         let is_idempotent = request.is_idempotent();
-        let work = request.execute(&self.groups, group);
+        let work = request.execute(&self.groups, to);
         within(&*self.clock, OUTCOME_TIME, work)
             .await
             .unwrap_or_else(|| Err(lost(is_idempotent, TOO_LATE)))
     }
 
-    async fn on_peer(&self, leader: NodeId, group: GroupId, request: &impl Execute) -> Attempt {
+    async fn on_peer(&self, leader: NodeId, to: Destination, request: &impl Execute) -> Attempt {
+        let group = match to {
+            Destination::Meta => GroupId::META,
+            Destination::Partition(partition) => partition.first_group(),
+        };
         let (answer, outcome) = oneshot::channel();
         let forwarded = Forwarded { group, run: request.encode(), answer };
         if self.peers.forward(leader, forwarded).is_err() {
@@ -425,10 +440,10 @@ impl Router {
 
 const TOO_LATE: &str = "no majority confirmed it within 10 s";
 
-fn name(group: GroupId) -> String {
-    match group.partition() {
-        Some(partition) => format!("partition {partition}"),
-        None => "the meta group".into(),
+fn name(to: Destination) -> String {
+    match to {
+        Destination::Partition(partition) => format!("partition {partition}"),
+        Destination::Meta => "the meta group".into(),
     }
 }
 

@@ -6,6 +6,7 @@ use flin_replica::Message;
 use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, NodeId};
 
+use super::content::SnapshotContent;
 use super::outgoing::TransferId;
 use super::staging::{StageError, Staging, StagingProgress, read_head, stage_name};
 
@@ -58,7 +59,7 @@ pub enum TransferProgress {
     /// More frames have to come.
     More(Incoming),
     /// It is complete and durable in the staging area.
-    Complete(TransferIdentity),
+    Complete(TransferIdentity, SnapshotContent),
 }
 
 impl Incoming {
@@ -95,7 +96,7 @@ impl Incoming {
             StagingProgress::More(staging) => {
                 TransferProgress::More(Incoming { identity, staging, taken: wanted })
             }
-            StagingProgress::Complete => TransferProgress::Complete(identity),
+            StagingProgress::Complete(content) => TransferProgress::Complete(identity, content),
         })
     }
 }
@@ -110,11 +111,11 @@ pub fn discard(engine: &dyn Engine, group: GroupId) -> Result<(), StageError> {
 
 #[cfg(test)]
 mod tests {
-    use flin_data::keys::group_range;
+    use flin_data::keys::partition_range;
     use flin_engine::memory::MemoryEngine;
     use flin_storage::engine::Reader;
 
-    use super::super::tests::{GROUP, frames, key, message};
+    use super::super::tests::{GROUP, PARTITION, frames, key, message};
     use super::*;
 
     fn identity() -> TransferIdentity {
@@ -129,17 +130,14 @@ mod tests {
         for frame in frames {
             match incoming.take(frame.clone())? {
                 TransferProgress::More(more) => incoming = more,
-                TransferProgress::Complete(identity) => {
-                    return Ok(TransferProgress::Complete(identity));
-                }
+                complete => return Ok(complete),
             }
         }
         Ok(TransferProgress::More(incoming))
     }
 
     fn install(engine: &MemoryEngine) -> flin_storage::engine::Result<()> {
-        let (from, to) = group_range(GROUP);
-        engine.install(&stage_name(GROUP), &from, &to)
+        engine.install(&stage_name(GROUP), &[partition_range(PARTITION)])
     }
 
     #[test]
@@ -151,7 +149,7 @@ mod tests {
             panic!("half of it")
         };
         assert_eq!((half.taken(), half.identity()), (2, &identity()));
-        let Ok(TransferProgress::Complete(whole)) = take_all(half, &frames[3..]) else {
+        let Ok(TransferProgress::Complete(whole, _)) = take_all(half, &frames[3..]) else {
             panic!("all of it")
         };
         assert_eq!(whole, identity());

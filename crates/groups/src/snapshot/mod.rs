@@ -26,12 +26,14 @@
 //!                            <───────────────  taken 3, 4, 5; decided, once raft has decided
 //! ```
 
+mod content;
 mod incoming;
 mod outgoing;
 mod progress_timeout;
 mod read;
 mod staging;
 
+pub use content::SnapshotContent;
 pub use incoming::{
     Handshake, Incoming, TransferIdentity, TransferProgress, discard, read_handshake,
 };
@@ -50,15 +52,16 @@ mod tests {
     //! Messages and frames for the tests of both ends.
 
     use bytes::Bytes;
-    use flin_data::keys::group_range;
+    use flin_data::keys::partition_range;
     use flin_proto::peer::SnapshotFrame;
     use flin_replica::Message;
-    use flin_storage::ids::{GroupId, ReplicaId};
+    use flin_storage::ids::{GroupId, PartitionId, ReplicaId};
 
     use super::read::FrameEncoder;
 
     /// The group whose state is sent.
     pub(super) const GROUP: GroupId = GroupId(3);
+    pub(super) const PARTITION: PartitionId = PartitionId(2);
 
     /// A message that announces a snapshot; `mark` tells it from others.
     pub(super) fn message(mark: u8) -> Message {
@@ -82,7 +85,7 @@ mod tests {
 
     /// A key of the group.
     pub(super) fn key(i: u8) -> Vec<u8> {
-        let (mut key, _) = group_range(GROUP);
+        let (mut key, _) = partition_range(PARTITION);
         key.push(i);
         key
     }

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use flin_data::keys::{GroupState, group_range};
+use flin_data::keys::GroupState;
 use flin_proto::peer::snapshot_frame::Frame;
 use flin_proto::peer::{SnapshotEnd, SnapshotFrame, SnapshotHead, SnapshotPairs};
 use flin_replica::{Message, snapshot_message};
@@ -11,6 +11,7 @@ use flin_storage::engine::{Engine, EngineError, Reader};
 use flin_storage::ids::GroupId;
 
 use super::FORMAT;
+use super::content::ranges;
 use super::staging::Checksum;
 use crate::raft::wire::wire;
 
@@ -56,6 +57,7 @@ fn read_view(
 ) -> Result<(), ReadError> {
     let group = message.group;
     let state = GroupState::load(reader, group)?.ok_or(ReadError::NoState(group))?;
+    let ranges = ranges(reader, group, &state)?;
     let head = flin_replica::SnapshotHead {
         index: state.applied,
         term: state.applied_term,
@@ -67,18 +69,20 @@ fn read_view(
     if !take(head) {
         return Ok(());
     }
-    let (from, to) = group_range(group);
-    let mut is_stopped = false;
-    reader.scan(&from, &to, &mut |key, value| {
-        if let Some(frame) = encoder.add(key, value) {
-            is_stopped = !take(frame);
+    for (from, to) in ranges {
+        let mut is_stopped = false;
+        reader.scan(&from, &to, &mut |key, value| {
+            if let Some(frame) = encoder.add(key, value) {
+                is_stopped = !take(frame);
+            }
+            if is_stopped { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        if is_stopped {
+            return Ok(());
         }
-        if is_stopped { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
-    if !is_stopped {
-        // If `take` returns false for the first of the two, the second is left out.
-        let _ = encoder.end().into_iter().all(take);
     }
+    // If `take` returns false for the first of the two, the second is left out.
+    let _ = encoder.end().into_iter().all(take);
     Ok(())
 }
 

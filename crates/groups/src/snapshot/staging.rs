@@ -1,7 +1,6 @@
 //! Writes a received snapshot to a staging area of the engine. It can only be installed when it is complete,
 //! checked and durable.
 
-use flin_data::keys::group_range;
 use flin_mutant::{Bug, is_active};
 use flin_proto::peer::snapshot_frame::Frame;
 use flin_proto::peer::{SnapshotEnd, SnapshotFrame, SnapshotPairs};
@@ -10,6 +9,7 @@ use flin_storage::engine::{Engine, EngineError, Stage};
 use flin_storage::ids::GroupId;
 
 use super::FORMAT;
+use super::content::{ContentReader, SnapshotContent};
 use crate::raft::wire::unwire;
 
 /// Why a snapshot could not be staged.
@@ -62,8 +62,7 @@ pub fn read_head(first: Option<SnapshotFrame>) -> Result<Message, StageError> {
 
 /// A snapshot that is being staged. If it is dropped before the last frame, nothing can be installed.
 pub struct Staging {
-    /// The group's first key, and the first one after the group.
-    range: (Vec<u8>, Vec<u8>),
+    content: ContentReader,
     stage: Box<dyn Stage + Send>,
     count: u64,
     checksum: Checksum,
@@ -74,7 +73,7 @@ pub enum StagingProgress {
     /// More frames have to come.
     More(Staging),
     /// It is complete and durable.
-    Complete,
+    Complete(SnapshotContent),
 }
 
 impl Staging {
@@ -84,7 +83,12 @@ impl Staging {
     /// That of the engine.
     pub fn begin(engine: &dyn Engine, group: GroupId) -> Result<Staging, StageError> {
         let stage = engine.stage(&stage_name(group))?;
-        Ok(Staging { range: group_range(group), stage, count: 0, checksum: Checksum::default() })
+        Ok(Staging {
+            content: ContentReader::new(group),
+            stage,
+            count: 0,
+            checksum: Checksum::default(),
+        })
     }
 
     /// Stages the next frame after the head.
@@ -94,9 +98,8 @@ impl Staging {
     pub fn take(mut self, frame: Frame) -> Result<StagingProgress, StageError> {
         match frame {
             Frame::Pairs(SnapshotPairs { keys, values }) if keys.len() == values.len() => {
-                let (from, to) = &self.range;
                 for (key, value) in keys.iter().zip(&values) {
-                    if **key < from[..] || **key >= to[..] {
+                    if !self.content.add(key, value) {
                         return Err(StageError::Foreign);
                     }
                     self.checksum.add(key, value);
@@ -106,8 +109,9 @@ impl Staging {
                 Ok(StagingProgress::More(self))
             }
             Frame::End(end) if self.is_complete(&end) || is_active(Bug::TrustSnapshots) => {
+                let content = self.content.finish().ok_or(StageError::Foreign)?;
                 self.stage.finish()?;
-                Ok(StagingProgress::Complete)
+                Ok(StagingProgress::Complete(content))
             }
             Frame::End(_) => Err(StageError::Damaged),
             Frame::Pairs(_) | Frame::Head(_) => Err(StageError::Malformed),

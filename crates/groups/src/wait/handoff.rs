@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Refusal, Reply, WaiterRequest, WaiterStep, Write};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 
 use crate::clock::within;
 use crate::mailbox::Groups;
@@ -21,25 +21,25 @@ impl Groups {
     /// Executes the request of a blocked client.
     pub(crate) async fn serve_waiter(
         &self,
-        group: GroupId,
+        partition: PartitionId,
         request: &WaiterRequest,
     ) -> BatchResult {
         let leave = |has_taken| {
             self.key_notifier
                 .queues
-                .with(group, &request.key, |queue| queue.leave(request.id, has_taken));
+                .with(partition, &request.key, |queue| queue.leave(request.id, has_taken));
         };
         match request.step {
             WaiterStep::Wait { ms } => {
-                self.wait_for_turn(group, request, ms).await.inspect_err(|_| leave(false))
+                self.wait_for_turn(partition, request, ms).await.inspect_err(|_| leave(false))
             }
             WaiterStep::Yield => {
                 // A read of the executor follows the transactions that have pushed, and the turns that they have given.
                 let (queues, key) = (&self.key_notifier.queues, request.key.clone());
-                if queues.has_waiters(group, &key) {
-                    self.run(group, Operations::Reads(vec![Read::Type { key: key.clone() }]))
+                if queues.has_waiters(partition, &key) {
+                    self.run(partition, Operations::Reads(vec![Read::Type { key: key.clone() }]))
                         .await?;
-                    self.hand_off(group, &BTreeSet::from([key]), 0..queues.next_push()).await;
+                    self.hand_off(partition, &BTreeSet::from([key]), 0..queues.next_push()).await;
                 }
                 Ok(vec![Reply::Ok])
             }
@@ -50,28 +50,33 @@ impl Groups {
         }
     }
 
-    async fn wait_for_turn(&self, group: GroupId, request: &WaiterRequest, ms: u32) -> BatchResult {
-        let Some(clock) = self.leases.clock() else {
+    async fn wait_for_turn(
+        &self,
+        partition: PartitionId,
+        request: &WaiterRequest,
+        ms: u32,
+    ) -> BatchResult {
+        let Some(clock) = self.partitions.clock() else {
             return Err(RequestError::TryLater("the node is starting".into()));
         };
         let (queues, WaiterRequest { key, id, what, .. }) = (&self.key_notifier.queues, request);
         queues.sweep(clock.monotonic_ms());
         let until_ms = clock.monotonic_ms() + u64::from(ms);
-        let wake = queues.with(group, key, |queue| queue.join(*id, what, until_ms + TURN_MS));
+        let wake = queues.with(partition, key, |queue| queue.join(*id, what, until_ms + TURN_MS));
         while let Some(last_push) =
-            queues.with(group, key, |queue| queue.contains(*id).then_some(queue.last_push))
+            queues.with(partition, key, |queue| queue.contains(*id).then_some(queue.last_push))
         {
             let look = Read::Await { key: key.clone(), what: what.clone(), ms: 0 };
-            let found = self.look(group, vec![look]).await?;
+            let found = self.look(partition, vec![look]).await?;
             match found[..] {
                 [Reply::Nil] => {}
                 [Reply::Refused(Refusal::WrongType)] if what.outlasts_other_types() => {}
                 _ => {
-                    queues.with(group, key, |queue| queue.accept(*id));
+                    queues.with(partition, key, |queue| queue.accept(*id));
                     return Ok(found);
                 }
             }
-            let is_idle = queues.with(group, key, |queue| queue.decline(*id, last_push));
+            let is_idle = queues.with(partition, key, |queue| queue.decline(*id, last_push));
             let left = Duration::from_millis(until_ms.saturating_sub(clock.monotonic_ms()));
             if left.is_zero() || (is_idle && within(&*clock, left, wake.notified()).await.is_none())
             {
@@ -82,18 +87,23 @@ impl Groups {
     }
 
     /// Whether one of `writes` pushes to a key that has waiters.
-    pub(crate) fn needs_handoff(&self, group: GroupId, writes: &[Write]) -> bool {
+    pub(crate) fn needs_handoff(&self, partition: PartitionId, writes: &[Write]) -> bool {
         self.key_notifier.queues.is_used()
-            && writes.iter().any(|write| !self.awaited_keys(group, write).is_empty())
+            && writes.iter().any(|write| !self.awaited_keys(partition, write).is_empty())
     }
 
     /// Applies writes in parts, and lets waiters take what each part has pushed.
-    pub(crate) async fn write_with_handoff(&self, group: GroupId, writes: &[Write]) -> BatchResult {
+    pub(crate) async fn write_with_handoff(
+        &self,
+        partition: PartitionId,
+        writes: &[Write],
+    ) -> BatchResult {
         let (queues, mut replies) = (&self.key_notifier.queues, Vec::new());
         for cuts in 0..=CUTS_MAX {
-            let (part, keys) = self.first_part(group, &writes[replies.len()..], cuts < CUTS_MAX);
+            let (part, keys) =
+                self.first_part(partition, &writes[replies.len()..], cuts < CUTS_MAX);
             let first_push = queues.next_push();
-            match self.run(group, Operations::Writes(part.to_vec())).await {
+            match self.run(partition, Operations::Writes(part.to_vec())).await {
                 Ok(done) => replies.extend(done),
                 Err(error) if cuts == 0 || matches!(error, RequestError::Unknown(_)) => {
                     return Err(error);
@@ -101,7 +111,7 @@ impl Groups {
                 // The error would say that nothing was done.
                 Err(_) => break,
             }
-            self.hand_off(group, &keys, first_push..queues.next_push()).await;
+            self.hand_off(partition, &keys, first_push..queues.next_push()).await;
             if replies.len() >= writes.len() {
                 break;
             }
@@ -113,13 +123,13 @@ impl Groups {
     /// The writes before the first that would overtake a waiter, and the keys with waiters that they push to.
     fn first_part<'a>(
         &self,
-        group: GroupId,
+        partition: PartitionId,
         writes: &'a [Write],
         may_cut: bool,
     ) -> (&'a [Write], BTreeSet<Bytes>) {
         let mut pushed = BTreeSet::new();
         for (position, write) in writes.iter().enumerate() {
-            let awaited = self.awaited_keys(group, write);
+            let awaited = self.awaited_keys(partition, write);
             if may_cut
                 && write.keys().iter().any(|key| pushed.contains(key) && !awaited.contains(key))
             {
@@ -131,10 +141,10 @@ impl Groups {
     }
 
     /// The keys with waiters that `write` pushes to.
-    fn awaited_keys(&self, group: GroupId, write: &Write) -> Vec<Bytes> {
+    fn awaited_keys(&self, partition: PartitionId, write: &Write) -> Vec<Bytes> {
         let mut keys = Vec::new();
         write.each_filled(&mut |key, _| {
-            if self.key_notifier.queues.has_waiters(group, key) {
+            if self.key_notifier.queues.has_waiters(partition, key) {
                 keys.push(key.clone());
             }
         });
@@ -142,26 +152,26 @@ impl Groups {
     }
 
     /// Waits for the turns from `pushes`. Earlier ones do not count: the writer may be a waiter that moves a value in its turn.
-    async fn hand_off(&self, group: GroupId, keys: &BTreeSet<Bytes>, pushes: Range<u64>) {
-        let (queues, Some(clock)) = (&self.key_notifier.queues, self.leases.clock()) else {
+    async fn hand_off(&self, partition: PartitionId, keys: &BTreeSet<Bytes>, pushes: Range<u64>) {
+        let (queues, Some(clock)) = (&self.key_notifier.queues, self.partitions.clock()) else {
             return;
         };
         queues.sweep(clock.monotonic_ms());
         let until_ms = clock.monotonic_ms() + TURN_MS;
         for key in keys {
             let left = Duration::from_millis(until_ms.saturating_sub(clock.monotonic_ms()));
-            if within(&*clock, left, self.turns_ended(group, key, &pushes)).await.is_none() {
-                queues.with(group, key, |queue| queue.evict(&pushes));
+            if within(&*clock, left, self.turns_ended(partition, key, &pushes)).await.is_none() {
+                queues.with(partition, key, |queue| queue.evict(&pushes));
             }
         }
     }
 
-    async fn turns_ended(&self, group: GroupId, key: &Bytes, pushes: &Range<u64>) {
+    async fn turns_ended(&self, partition: PartitionId, key: &Bytes, pushes: &Range<u64>) {
         let queues = &self.key_notifier.queues;
-        let turn_ended = queues.with(group, key, |queue| queue.turn_ended.clone());
+        let turn_ended = queues.with(partition, key, |queue| queue.turn_ended.clone());
         loop {
             let notified = turn_ended.notified();
-            if queues.with(group, key, |queue| queue.in_turn(pushes).is_empty()) {
+            if queues.with(partition, key, |queue| queue.in_turn(pushes).is_empty()) {
                 return;
             }
             notified.await;

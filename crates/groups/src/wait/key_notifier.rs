@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 use tokio::sync::Notify;
 
 use crate::wait::queue::WaitQueues;
@@ -17,7 +17,7 @@ use crate::wait::queue::WaitQueues;
 /// The keys that clients are blocked on.
 #[derive(Debug, Default)]
 pub(crate) struct KeyNotifier {
-    keys: Mutex<HashMap<(GroupId, Bytes), KeyWaiters>>,
+    keys: Mutex<HashMap<(PartitionId, Bytes), KeyWaiters>>,
     /// The number of waiters of all keys, so that the executor need not take the lock when there are none.
     waiters: AtomicUsize,
     /// The clients that take turns.
@@ -35,7 +35,7 @@ struct KeyWaiters {
 #[derive(Debug)]
 pub(crate) struct KeyWaiter {
     key_notifier: Arc<KeyNotifier>,
-    key: (GroupId, Bytes),
+    key: (PartitionId, Bytes),
     /// Notified when an item was added for this client.
     pub(crate) notify: Arc<Notify>,
 }
@@ -43,21 +43,21 @@ pub(crate) struct KeyWaiter {
 /// Items that a write has added to a key.
 #[derive(Debug)]
 pub(crate) struct AddedItems {
-    pub(crate) group: GroupId,
+    pub(crate) partition: PartitionId,
     pub(crate) key: Bytes,
     /// The most clients that may find something.
     pub(crate) count: usize,
 }
 
 impl KeyNotifier {
-    fn keys(&self) -> MutexGuard<'_, HashMap<(GroupId, Bytes), KeyWaiters>> {
+    fn keys(&self) -> MutexGuard<'_, HashMap<(PartitionId, Bytes), KeyWaiters>> {
         self.keys.lock().expect("no thread panics while it holds the waiters")
     }
 
     /// Begins to wait for a key. Items that are added after this call notify the waiter; whoever calls this
     /// looks for earlier ones afterwards.
-    pub(crate) fn wait_for(self: &Arc<Self>, group: GroupId, key: &Bytes) -> KeyWaiter {
-        let key = (group, key.clone());
+    pub(crate) fn wait_for(self: &Arc<Self>, partition: PartitionId, key: &Bytes) -> KeyWaiter {
+        let key = (partition, key.clone());
         let notify = {
             let mut keys = self.keys();
             let waiters = keys.entry(key.clone()).or_default();
@@ -76,15 +76,15 @@ impl KeyNotifier {
             return;
         }
         fence(Ordering::SeqCst);
-        for AddedItems { group, key, count } in &added {
-            self.queues.pushed(*group, key, *count);
+        for AddedItems { partition, key, count } in &added {
+            self.queues.pushed(*partition, key, *count);
         }
         if self.waiters.load(Ordering::Relaxed) == 0 {
             return;
         }
         let keys = self.keys();
-        for AddedItems { group, key, count } in added {
-            let Some(waiters) = keys.get(&(group, key)) else { continue };
+        for AddedItems { partition, key, count } in added {
+            let Some(waiters) = keys.get(&(partition, key)) else { continue };
             (0..count.min(waiters.count)).for_each(|_| waiters.notify.notify_one());
         }
     }
@@ -113,8 +113,8 @@ mod tests {
     #[test]
     fn each_added_item_wakes_one_client_that_waits_for_its_key() {
         let key_notifier = Arc::new(KeyNotifier::default());
-        let (group, key) = (GroupId(1), Bytes::from("jobs"));
-        let waiters: Vec<_> = (0..3).map(|_| key_notifier.wait_for(group, &key)).collect();
+        let (partition, key) = (PartitionId(1), Bytes::from("jobs"));
+        let waiters: Vec<_> = (0..3).map(|_| key_notifier.wait_for(partition, &key)).collect();
         let mut waits: Vec<_> =
             waiters.iter().map(|waiter| Box::pin(waiter.notify.notified())).collect();
         let mut woken = || {
@@ -122,12 +122,15 @@ mod tests {
             waits.retain_mut(|wait| wait.as_mut().poll(&mut context).is_pending());
             3 - waits.len()
         };
-        let added = |group, key: &Bytes, count| AddedItems { group, key: key.clone(), count };
+        let added =
+            |partition, key: &Bytes, count| AddedItems { partition, key: key.clone(), count };
         assert_eq!(woken(), 0);
-        key_notifier
-            .notify_added(vec![added(group, &"others".into(), 5), added(GroupId(2), &key, 5)]);
+        key_notifier.notify_added(vec![
+            added(partition, &"others".into(), 5),
+            added(PartitionId(2), &key, 5),
+        ]);
         assert_eq!(woken(), 0);
-        key_notifier.notify_added(vec![added(group, &key, 2)]);
+        key_notifier.notify_added(vec![added(partition, &key, 2)]);
         assert_eq!(woken(), 2);
         drop(waits);
         drop(waiters);

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use flin_data::operation::{WaitFor, WaiterId};
-use flin_storage::ids::GroupId;
+use flin_storage::ids::PartitionId;
 use tokio::sync::Notify;
 
 /// How often the waiters of failed nodes are looked for.
@@ -18,7 +18,7 @@ const SWEEP_INTERVAL_MS: u64 = 1_000;
 /// The wait queues of all keys.
 #[derive(Debug, Default)]
 pub(crate) struct WaitQueues {
-    queues: Mutex<BTreeMap<(GroupId, Bytes), WaitQueue>>,
+    queues: Mutex<BTreeMap<(PartitionId, Bytes), WaitQueue>>,
     /// Whether there is any queue, so that writes need not take the lock otherwise.
     is_used: AtomicBool,
     next_push: AtomicU64,
@@ -55,7 +55,7 @@ struct Turn {
 }
 
 impl WaitQueues {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(GroupId, Bytes), WaitQueue>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, Bytes), WaitQueue>> {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -64,8 +64,8 @@ impl WaitQueues {
         self.is_used.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn has_waiters(&self, group: GroupId, key: &Bytes) -> bool {
-        self.lock().contains_key(&(group, key.clone()))
+    pub(crate) fn has_waiters(&self, partition: PartitionId, key: &Bytes) -> bool {
+        self.lock().contains_key(&(partition, key.clone()))
     }
 
     /// Pushes are numbered as they are applied; this is the number of the next one.
@@ -76,11 +76,11 @@ impl WaitQueues {
     /// Works on the queue of a key, which is kept only while it has waiters.
     pub(crate) fn with<T>(
         &self,
-        group: GroupId,
+        partition: PartitionId,
         key: &Bytes,
         work: impl FnOnce(&mut WaitQueue) -> T,
     ) -> T {
-        let (mut queues, key) = (self.lock(), (group, key.clone()));
+        let (mut queues, key) = (self.lock(), (partition, key.clone()));
         let queue = queues.entry(key.clone()).or_default();
         let output = work(queue);
         if queue.waiters.is_empty() {
@@ -93,9 +93,9 @@ impl WaitQueues {
     }
 
     /// Gives turns for `count` new items; `usize::MAX` if their number is not known.
-    pub(crate) fn pushed(&self, group: GroupId, key: &Bytes, count: usize) {
+    pub(crate) fn pushed(&self, partition: PartitionId, key: &Bytes, count: usize) {
         if self.is_used()
-            && let Some(queue) = self.lock().get_mut(&(group, key.clone()))
+            && let Some(queue) = self.lock().get_mut(&(partition, key.clone()))
         {
             queue.pushed(self.next_push.fetch_add(1, Ordering::SeqCst), count);
         }
@@ -262,7 +262,8 @@ mod tests {
     #[test]
     fn expired_waiters_leave_nothing_behind() {
         let queues = WaitQueues::default();
-        queues.with(GroupId(1), &"jobs".into(), |queue| queue.join(id(11), &WaitFor::Value, 100));
+        queues
+            .with(PartitionId(1), &"jobs".into(), |queue| queue.join(id(11), &WaitFor::Value, 100));
         queues.sweep(0);
         assert!(queues.is_used());
         queues.sweep(SWEEP_INTERVAL_MS);

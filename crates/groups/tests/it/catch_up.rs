@@ -5,14 +5,14 @@ use std::time::Duration;
 use flin_data::operation::{Expiry, Reply, Write};
 use flin_groups::Input;
 use flin_groups::routing::requests::RequestError;
-use flin_groups::snapshot::{Staging, StagingProgress, read_frames, read_head};
+use flin_groups::snapshot::{SnapshotContent, Staging, StagingProgress, read_frames, read_head};
 use flin_replica::Message;
 use flin_storage::ids::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
-use crate::GROUP;
 use crate::test_cluster::{TICKS_MAX, TestCluster};
 use crate::test_node::{FLOW_CONTROL_BYTES, LOG_BUDGET_BYTES, TestNode, poll};
+use crate::{GROUP, PARTITION};
 
 const VALUE_BYTES: u64 = 60 << 10;
 
@@ -21,7 +21,7 @@ fn write_bytes(cluster: &mut TestCluster, leader: usize, bytes: u64) {
     let groups = cluster.nodes[leader].groups.clone();
     for _ in 0..bytes / VALUE_BYTES {
         let write = Write::set("large", vec![b'x'; VALUE_BYTES as usize]);
-        cluster.wait(groups.write(GROUP, vec![write])).expect("the leader has a majority");
+        cluster.wait(groups.write(PARTITION, vec![write])).expect("the leader has a majority");
         cluster.nodes.iter_mut().for_each(|node| node.compact_log());
     }
 }
@@ -44,7 +44,10 @@ fn fall_behind(cluster: &mut TestCluster, leader: usize, follower: usize, bytes:
 /// Lets a tick pass, after a write that takes long to commit.
 fn run_slow_tick(cluster: &mut TestCluster, leader: usize, group: GroupId) {
     let node = &mut cluster.nodes[leader];
-    let written = node.write(group, Write::set("large", vec![b'x'; VALUE_BYTES as usize]));
+    let written = node.write_to(
+        group.first_partition().expect("a first group"),
+        Write::set("large", vec![b'x'; VALUE_BYTES as usize]),
+    );
     node.turn();
     node.advance_clock(Duration::from_millis(20));
     assert_eq!(cluster.wait(written), Ok(Reply::Ok));
@@ -140,7 +143,7 @@ fn follower_that_a_majority_needs_catches_up_at_full_speed() {
     fall_behind(&mut cluster, leader, follower, 10 * FLOW_CONTROL_BYTES);
     slow_down(&mut cluster, leader, follower, other);
     cluster.starved = Some(((leader + 2) % 3, GROUP));
-    let mut written = cluster.nodes[leader].write(GROUP, Write::set("a", "2"));
+    let mut written = cluster.nodes[leader].write(Write::set("a", "2"));
     (0..8).for_each(|_| run_slow_tick(&mut cluster, leader, other));
     assert_eq!(poll(&mut written), Some(Ok(Reply::Ok)));
 }
@@ -164,7 +167,7 @@ fn restarted_node_is_ready_only_once_it_is_close_to_its_leaders() {
 }
 
 /// Stages the snapshot that `sender` began to send at `receiver`, and returns its message.
-fn stage_snapshot(sender: &TestNode, receiver: &TestNode) -> Message {
+fn stage_snapshot(sender: &TestNode, receiver: &TestNode) -> (Message, SnapshotContent) {
     let announced = sender.take_snapshot().expect("the follower needs a snapshot");
     let mut frames = Vec::new();
     let mut keep = |frame| {
@@ -178,22 +181,22 @@ fn stage_snapshot(sender: &TestNode, receiver: &TestNode) -> Message {
     for frame in frames.filter_map(|frame| frame.frame) {
         match staging.take(frame).expect("a valid frame") {
             StagingProgress::More(more) => staging = more,
-            StagingProgress::Complete => break,
+            StagingProgress::Complete(content) => return (message, content),
         }
     }
-    message
+    panic!("the snapshot has no end")
 }
 
 #[test]
 fn worker_goes_on_while_a_snapshot_is_installed_and_acknowledges_it_afterwards() {
     let (mut cluster, leader, follower) = cluster_with_lag(3 * LOG_BUDGET_BYTES);
     (0..4).for_each(|_| cluster.run_tick());
-    let message = stage_snapshot(&cluster.nodes[leader], &cluster.nodes[follower]);
+    let (message, content) = stage_snapshot(&cluster.nodes[leader], &cluster.nodes[follower]);
     let (done, mut decided) = oneshot::channel();
     let node = &mut cluster.nodes[follower];
     let (last, replicas) = (node.log.last_index(GROUP), node.replicas());
     node.is_executor_paused = true;
-    node.tell(Input::Staged { message, done });
+    node.tell(Input::Staged { message, content, done });
     node.run_seconds(3);
     let sent = node.take_messages().into_iter().flat_map(|(_, messages)| messages);
     assert_eq!(sent.filter(|message| message.group == GROUP).count(), 0);
@@ -210,11 +213,11 @@ fn leader_whose_executor_is_stuck_hands_over_and_leads_again_once_it_has_caught_
     let (mut cluster, leader, _) = TestCluster::start();
     cluster.write(leader, "a", "1", Expiry::None);
     let large = Write::set("large", vec![b'x'; FLOW_CONTROL_BYTES as usize]);
-    let committed = cluster.nodes[leader].write(GROUP, large);
+    let committed = cluster.nodes[leader].write(large);
     cluster.nodes[leader].execute();
     cluster.nodes[leader].is_executor_paused = true;
     cluster.settle();
-    let waiting = cluster.nodes[leader].write(GROUP, Write::set("a", "2"));
+    let waiting = cluster.nodes[leader].write(Write::set("a", "2"));
     assert_eq!(cluster.wait(waiting), Err(RequestError::NotLeader { leader: None }));
     (0..30).for_each(|_| cluster.run_tick());
     let next = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
@@ -238,7 +241,8 @@ fn node_leads_again_only_once_it_has_caught_up_in_all_groups() {
     let deputy = cluster.nodes.iter().find(|node| node.leads(GROUP)).expect("a leader");
     let other = [GroupId(2), GroupId(3)].into_iter().find(|group| deputy.leads(*group));
     let other = other.expect("each node leads a partition");
-    let written = deputy.write(other, Write::set("a", "1"));
+    let written =
+        deputy.write_to(other.first_partition().expect("a first group"), Write::set("a", "1"));
     cluster.starved = Some((preferred, other));
     assert_eq!(cluster.wait(written), Ok(Reply::Ok));
     run(&mut cluster);

@@ -13,9 +13,9 @@ use flin_storage::ids::PartitionId;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use crate::GROUP;
 use crate::test_cluster::{TICK, TestCluster};
 use crate::test_node::poll;
+use crate::{GROUP, PARTITION};
 
 /// A job that does some writes, and keeps their replies.
 struct Script {
@@ -58,7 +58,7 @@ fn start() -> (TestCluster, usize, Router) {
     let router = cluster.nodes[leader].router();
     cluster.nodes[leader].set_feature_level(FeatureLevel::NEWEST);
     (0..20).for_each(|_| cluster.run_tick());
-    let written = cluster.nodes[leader].write(GROUP, increment());
+    let written = cluster.nodes[leader].write(increment());
     assert_eq!(cluster.wait(written), Ok(Reply::Int(1)));
     (cluster, leader, router)
 }
@@ -75,15 +75,15 @@ fn submit(router: &Router, writes: Vec<Write>) -> (Arc<Script>, BoxFuture<'stati
 fn script_runs_on_uncommitted_writes_and_replies_after_their_commit() {
     let (mut cluster, leader, router) = start();
     let groups = cluster.nodes[leader].groups.clone();
-    assert_eq!(cluster.wait(groups.read(GROUP, vec![get()])), Ok(value("1")));
-    let mut written = cluster.nodes[leader].write(GROUP, increment());
+    assert_eq!(cluster.wait(groups.read(PARTITION, vec![get()])), Ok(value("1")));
+    let mut written = cluster.nodes[leader].write(increment());
     cluster.nodes[leader].turn();
     let (script, mut result) = submit(&router, vec![Write::Ask(get())]);
     cluster.nodes[leader].turn();
 
     assert_eq!(*script.replies.lock().unwrap(), value("2"));
     assert_eq!((poll(&mut written), (&mut result).now_or_never()), (None, None));
-    assert_eq!(cluster.nodes[leader].read_now(GROUP, "n"), Some(value("1")));
+    assert_eq!(cluster.nodes[leader].read_now("n"), Some(value("1")));
 
     let last = cluster.nodes[leader].log.last_index(GROUP);
     assert_eq!(cluster.wait(result), JobsResult { committed: 1, error: None });
@@ -94,9 +94,9 @@ fn script_runs_on_uncommitted_writes_and_replies_after_their_commit() {
 #[test]
 fn leader_executes_nothing_more_while_large_replies_wait_for_a_commit() {
     let (mut cluster, leader, router) = start();
-    let written = cluster.nodes[leader].write(GROUP, Write::set("large", vec![0; 1 << 20]));
+    let written = cluster.nodes[leader].write(Write::set("large", vec![0; 1 << 20]));
     assert_eq!(cluster.wait(written), Ok(Reply::Ok));
-    let _uncommitted = cluster.nodes[leader].write(GROUP, increment());
+    let _uncommitted = cluster.nodes[leader].write(increment());
     let read = || submit(&router, vec![Write::Ask(Read::Get { key: "large".into() })]);
     let (scripts, results): (Vec<_>, Vec<_>) = (0..20).map(|_| read()).unzip();
     (0..40).for_each(|_| cluster.nodes[leader].turn());
@@ -110,9 +110,9 @@ fn leader_executes_nothing_more_while_large_replies_wait_for_a_commit() {
 #[test]
 fn script_that_takes_too_long_is_undone_and_its_neighbours_are_not() {
     let (mut cluster, leader, router) = start();
-    let before = cluster.nodes[leader].write(GROUP, increment());
+    let before = cluster.nodes[leader].write(increment());
     let (_, result) = submit(&router, vec![increment(); 10_000]);
-    let after = cluster.nodes[leader].write(GROUP, increment());
+    let after = cluster.nodes[leader].write(increment());
 
     assert_eq!(cluster.wait(result), JobsResult { committed: 0, error: None });
     assert_eq!((cluster.wait(before), cluster.wait(after)), (Ok(Reply::Int(2)), Ok(Reply::Int(3))));
@@ -143,7 +143,7 @@ fn writes_of_a_leader_that_was_cut_off_are_not_done_and_leave_no_rows() {
     let (mut cluster, leader, _) = start();
     cluster.isolated = Some(leader);
     let lost = [(); 2].map(|()| {
-        let written = cluster.nodes[leader].write(GROUP, increment());
+        let written = cluster.nodes[leader].write(increment());
         cluster.settle();
         written
     });
@@ -155,7 +155,7 @@ fn writes_of_a_leader_that_was_cut_off_are_not_done_and_leave_no_rows() {
 
     (0..60).for_each(|_| cluster.run_tick());
     let leader = cluster.nodes.iter().find(|node| node.leads(GROUP)).expect("a leader");
-    let written = leader.write(GROUP, increment());
+    let written = leader.write(increment());
     assert_eq!(cluster.wait(written), Ok(Reply::Int(2)));
 }
 
@@ -163,7 +163,7 @@ fn writes_of_a_leader_that_was_cut_off_are_not_done_and_leave_no_rows() {
 fn script_that_only_reads_does_not_reply_on_a_leader_whose_lease_has_ended() {
     let (mut cluster, leader, router) = start();
     let groups = cluster.nodes[leader].groups.clone();
-    assert_eq!(cluster.wait(groups.read(GROUP, vec![get()])), Ok(value("1")));
+    assert_eq!(cluster.wait(groups.read(PARTITION, vec![get()])), Ok(value("1")));
     cluster.isolated = Some(leader);
     let (_, mut under_lease) = submit(&router, vec![Write::Ask(get())]);
     cluster.nodes[leader].execute();

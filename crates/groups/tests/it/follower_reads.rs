@@ -1,12 +1,21 @@
 //! Reads from followers, in a cluster of three nodes of which one may be isolated.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_data::operation::{Expiry, Reply};
+use flin_data::operation::{Expiry, Read, Reply};
 use flin_groups::STALENESS_MAX;
+use flin_groups::routing::forward::{Forward, Forwarded, Run, serve};
+use flin_groups::routing::requests::{BatchResult, Requests};
+use flin_groups::routing::router::Router;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
+use futures::future::{join, join_all};
 
 use crate::test_cluster::{TICKS_MAX, TestCluster};
+use crate::test_node::poll;
+use crate::{GROUP, PARTITION};
 
 fn value(text: &'static str) -> Option<Reply> {
     Some(Reply::Bytes(Bytes::from_static(text.as_bytes())))
@@ -55,4 +64,113 @@ fn follower_leaves_expired_keys_to_the_leader() {
     cluster.nodes.iter().for_each(|node| node.advance_clock(Duration::from_millis(1_000)));
     assert_eq!(cluster.read(follower, "brief"), None);
     assert_eq!(cluster.read(follower, "lasting"), value("2"));
+}
+
+/// Keeps what a router sends to the leader.
+#[derive(Default)]
+struct Sent(Mutex<Vec<Forwarded>>);
+
+impl Forward for Sent {
+    fn forward(&self, _node: NodeId, request: Forwarded) -> Result<(), Forwarded> {
+        self.0.lock().expect("not poisoned").push(request);
+        Ok(())
+    }
+}
+
+/// A cluster in which `a` is 1, whose leader has a lease, and the router of a follower.
+struct Reading {
+    cluster: TestCluster,
+    leader: usize,
+    follower: usize,
+    router: Router,
+    sent: Arc<Sent>,
+}
+
+impl Reading {
+    fn start(level: FeatureLevel) -> Self {
+        let (mut cluster, leader, follower) = TestCluster::start();
+        cluster.nodes.iter().for_each(|node| node.set_feature_level(level));
+        cluster.write(leader, "a", "1", Expiry::None);
+        (0..5).for_each(|_| cluster.run_tick());
+        let groups = cluster.nodes[leader].groups.clone();
+        cluster
+            .wait(groups.read(PARTITION, vec![Read::Get { key: "a".into() }]))
+            .expect("it leads");
+        let sent = Arc::<Sent>::default();
+        let router = cluster.nodes[follower].router_with(sent.clone());
+        Reading { cluster, leader, follower, router, sent }
+    }
+
+    fn get(&self) -> impl Future<Output = BatchResult> + use<> {
+        let router = self.router.clone();
+        async move { router.read(PARTITION, vec![Read::Get { key: "a".into() }]).await }
+    }
+
+    /// Lets the leader answer what was sent, and returns for each request whether it was a question.
+    fn answer(&mut self) -> Vec<bool> {
+        let groups = self.cluster.nodes[self.leader].groups.clone();
+        let answer = |Forwarded { run, answer, .. }| {
+            let is_question = matches!(run, Run::Positions(_));
+            let served =
+                serve(&groups, GROUP.0.into(), Some(run.body()), async |_, _| Ok(Vec::new()));
+            answer.send(Ok(self.cluster.wait(served))).expect("the router waits");
+            is_question
+        };
+        std::mem::take(&mut *self.sent.0.lock().expect("not poisoned"))
+            .into_iter()
+            .map(answer)
+            .collect()
+    }
+
+    /// The result of `work`, and for each request to the leader whether it was a question.
+    fn finish<T>(&mut self, work: impl Future<Output = T>) -> (T, Vec<bool>) {
+        let (mut work, mut requests) = (Box::pin(work), Vec::new());
+        for _ in 0..TICKS_MAX {
+            match poll(&mut work) {
+                Some(result) => return (result, requests),
+                None => requests.extend(self.answer()),
+            }
+        }
+        panic!("it is never done");
+    }
+}
+
+fn found(text: &'static str) -> BatchResult {
+    Ok(Vec::from_iter(value(text)))
+}
+
+#[test]
+fn linearizable_reads_share_one_question_to_the_leader() {
+    let mut reading = Reading::start(FeatureLevel::THIRD);
+    let reads = join_all([(); 5].map(|()| reading.get()));
+    assert_eq!(reading.finish(reads), (vec![found("1"); 5], vec![true]));
+}
+
+#[test]
+fn leader_that_may_be_of_an_older_version_gets_no_question() {
+    let mut reading = Reading::start(FeatureLevel::SECOND);
+    assert_eq!(reading.finish(reading.get()), (found("1"), vec![false]));
+}
+
+#[test]
+fn follower_that_is_behind_forwards_reads_and_soon_stops_asking() {
+    let mut reading = Reading::start(FeatureLevel::THIRD);
+    reading.cluster.isolated = Some(reading.follower);
+    reading.cluster.write(reading.leader, "a", "2", Expiry::None);
+    assert_eq!(reading.finish(reading.get()), (found("2"), vec![true, false]));
+    assert_eq!(reading.finish(reading.get()), (found("2"), vec![false]));
+}
+
+#[test]
+fn read_does_not_use_the_answer_to_a_question_from_before_it_began() {
+    let mut reading = Reading::start(FeatureLevel::THIRD);
+    let mut early = Box::pin(reading.get());
+    assert_eq!([poll(&mut early), poll(&mut early)], [None, None]);
+    assert_eq!(reading.answer(), [true]);
+    reading.cluster.isolated = Some(reading.follower);
+    reading.cluster.write(reading.leader, "a", "2", Expiry::None);
+
+    let mut late = Box::pin(reading.get());
+    assert_eq!(poll(&mut late), None);
+    assert_eq!(reading.finish(join(early, late)), ((found("1"), found("2")), vec![true, false]));
 }

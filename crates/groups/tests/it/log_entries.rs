@@ -10,8 +10,8 @@ use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 use flin_storage::log::{Entry, LogEdit};
 
-use crate::GROUP;
 use crate::test_cluster::TestCluster;
+use crate::{GROUP, PARTITION};
 
 fn increment() -> Write {
     Write::Increment { key: "n".into(), by: 1 }
@@ -19,7 +19,7 @@ fn increment() -> Write {
 
 /// Increments a number, lets all nodes apply that, and returns the entry.
 fn log_increment(cluster: &mut TestCluster, leader: usize) -> Entry {
-    let written = cluster.nodes[leader].write(GROUP, increment());
+    let written = cluster.nodes[leader].write(increment());
     cluster.wait(written).expect("the leader has a majority");
     (0..5).for_each(|_| cluster.run_tick());
     let log = &cluster.nodes[leader].log;
@@ -50,7 +50,10 @@ fn followers_apply_sections_before_they_learn_of_level_3() {
         Envelope::decode(log_increment(&mut cluster, leader).data).unwrap();
 
     assert_eq!(level, FeatureLevel::THIRD);
-    assert_eq!(sections, [Section::new(PartitionId(0), sections[0].digest, &[increment()])]);
+    assert_eq!(
+        sections,
+        [Section::new(PARTITION, sections[0].index, sections[0].digest, &[increment()])]
+    );
     assert_eq!(cluster.read(follower, "n"), Some(Reply::Bytes("2".into())));
     assert_eq!(mismatches(&cluster), [0; 3]);
 }
@@ -60,7 +63,7 @@ fn follower_that_has_diverged_counts_each_mismatch_and_goes_on() {
     let (mut cluster, leader, follower) = TestCluster::start();
     cluster.nodes[leader].set_feature_level(FeatureLevel::THIRD);
     log_increment(&mut cluster, leader);
-    let (key, mut value) = (EngineKey::Data(b"n").to_bytes(GROUP), Vec::new());
+    let (key, mut value) = (EngineKey::Data(b"n").to_bytes(PARTITION), Vec::new());
     Record::string(None, "7").write(&mut value);
     let edits = vec![Edit::Put { key, value: value.into() }];
     cluster.nodes[follower].engine.write(WriteBatch { edits }).unwrap();
@@ -76,8 +79,11 @@ fn follower_that_has_diverged_counts_each_mismatch_and_goes_on() {
 fn section_of_a_partition_that_the_group_does_not_own_is_fatal() {
     let (mut cluster, leader, _) = TestCluster::start();
     let last = log_increment(&mut cluster, leader);
-    let sections = [0, 5].map(|id| Section::new(PartitionId(id), Digest(0), &[increment()])).into();
-    let data = Envelope { level: FeatureLevel::THIRD, stamp: Timestamp(1), sections }.encode();
+    let sections = [0, 5]
+        .map(|id| Section::new(PartitionId(id), last.index.next(), Digest(0), &[increment()]))
+        .into();
+    let data =
+        Envelope { level: FeatureLevel::THIRD, stamp: Timestamp(1), sections, step: None }.encode();
     let entries = vec![Entry { index: last.index.next(), data, ..last }];
     let node = &cluster.nodes[leader];
     node.log.write(&[LogEdit::Append { group: GROUP, entries }]).unwrap();

@@ -3,6 +3,7 @@
 mod catch_up;
 mod executor;
 mod follower_reads;
+mod handovers;
 mod log_entries;
 mod processes;
 mod routing;
@@ -18,14 +19,15 @@ use flin_groups::routing::cluster_view::DiskSpace;
 use flin_groups::routing::requests::RequestError;
 use flin_meta::{Job, Placement};
 use flin_proto::peer::{GroupMember, LeaderReport, LedGroup};
-use flin_storage::ids::{GroupId, NodeId, ReplicaId, Term};
+use flin_storage::ids::{GroupId, NodeId, PartitionId, ReplicaId, Term};
 use test_node::{TestNode, poll};
 
 const GROUP: GroupId = GroupId(1);
+const PARTITION: PartitionId = PartitionId(0);
 
 /// Writes at a node that is its own majority.
 fn ask(node: &mut TestNode, write: Write) -> Result<Reply, RequestError> {
-    let mut answer = node.write(GROUP, write);
+    let mut answer = node.write(write);
     node.turn();
     node.turn();
     poll(&mut answer).expect("a single voter commits at once")
@@ -57,7 +59,12 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
     // The placement no longer has the old replica, and a job adds a new one on this node.
     let mut after = before;
     let (elsewhere, here) = (ReplicaId(20), ReplicaId(21));
-    for placed in after.placement[0].iter_mut().filter(|placed| placed.replica == old) {
+    for placed in after
+        .replicas_mut(GROUP)
+        .expect("it exists")
+        .iter_mut()
+        .filter(|placed| placed.replica == old)
+    {
         *placed = Placement { replica: elsewhere, node: NodeId(4) };
     }
     let add = Some(Placement { replica: here, node: NodeId(1) });
@@ -84,21 +91,21 @@ fn leader_answers_reads_at_once_until_its_lease_ends() {
     let mut node = TestNode::member_of(NodeId(1), 1);
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
-    assert_eq!(node.read_now(GROUP, "a"), None, "no read index is confirmed yet");
+    assert_eq!(node.read_now("a"), None, "no read index is confirmed yet");
     node.turn();
-    assert_eq!(node.read_now(GROUP, "a"), Some(vec![Reply::Nil]));
+    assert_eq!(node.read_now("a"), Some(vec![Reply::Nil]));
     node.advance_clock(Duration::from_millis(500));
-    assert_eq!(node.read_now(GROUP, "a"), Some(vec![Reply::Nil]));
+    assert_eq!(node.read_now("a"), Some(vec![Reply::Nil]));
     node.advance_clock(Duration::from_millis(100));
-    assert_eq!(node.read_now(GROUP, "a"), None, "the lease has ended");
+    assert_eq!(node.read_now("a"), None, "the lease has ended");
 
     // It is renewed while somebody reads.
     for _ in 0..20 {
         node.advance_clock(Duration::from_millis(100));
         node.turn();
-        node.read_now(GROUP, "a");
+        node.read_now("a");
     }
-    assert_eq!(node.read_now(GROUP, "a"), Some(vec![Reply::Nil]));
+    assert_eq!(node.read_now("a"), Some(vec![Reply::Nil]));
 }
 
 #[test]
@@ -129,8 +136,8 @@ fn large_writes_wait_until_earlier_ones_are_applied() {
     // The limit allows one of them at a time.
     let value = |byte: u8| vec![byte; 1 << 20];
     let mut answers: Vec<_> =
-        (0..4).map(|byte| node.write(GROUP, Write::set("large", value(byte)))).collect();
-    let mut small = node.write(GROUP, Write::set("small", "1"));
+        (0..4).map(|byte| node.write(Write::set("large", value(byte)))).collect();
+    let mut small = node.write(Write::set("small", "1"));
     let mut decided = Vec::new();
     for _ in 0..20 {
         node.turn();
@@ -161,7 +168,10 @@ fn full_cache_evicts_keys_that_expire_soonest_but_not_recently_read_ones_or_thos
             assert_eq!(ask(&mut node, write), Ok(Reply::Ok));
         }
     }
-    node.read_now(GROUP, "soon-50");
+    // The first read makes the leader take a lease.
+    node.read_now("soon-50");
+    node.turn();
+    assert!(node.read_now("soon-50").is_some());
     node.run_seconds(10);
     let mut left = |kind| {
         let keys = (0..100).map(|number| format!("{kind}-{number}").into()).collect();
@@ -190,10 +200,10 @@ fn lease_from_an_empty_queue_writes_nothing_to_the_log() {
 fn has_lease_after(node: &mut TestNode, time: Duration) -> bool {
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
-    node.read_now(GROUP, "a");
+    node.read_now("a");
     node.turn();
     node.advance_clock(time);
-    node.read_now(GROUP, "a").is_some()
+    node.read_now("a").is_some()
 }
 
 #[test]

@@ -9,8 +9,8 @@ use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
 use flin_groups::Input;
 use flin_storage::ids::{GroupId, NodeId};
 
-use crate::GROUP;
 use crate::test_node::TestNode;
+use crate::{GROUP, PARTITION};
 
 pub const TICK: Duration = Duration::from_millis(100);
 /// Far more than any test needs.
@@ -36,7 +36,11 @@ impl TestCluster {
 
     /// The same with more partitions than that of [`GROUP`].
     pub fn with_partitions(count: u16) -> (TestCluster, usize, usize) {
-        let mut nodes: Vec<_> = (1..=3).map(|node| TestNode::member_of(NodeId(node), 3)).collect();
+        Self::of((1..=3).map(|node| TestNode::member_of(NodeId(node), 3)).collect(), count)
+    }
+
+    /// The same with these three nodes.
+    pub fn of(mut nodes: Vec<TestNode>, count: u16) -> (TestCluster, usize, usize) {
         nodes.iter_mut().for_each(|node| node.genesis.partitions = count);
         nodes.iter().for_each(|node| node.tell(Input::Cluster(node.state().into())));
         let mut cluster = TestCluster {
@@ -120,7 +124,7 @@ impl TestCluster {
         let set =
             Write::Set { key, value, expiry, condition: Condition::Always, return_old: false };
         let groups = self.nodes[node].groups.clone();
-        let replies = self.wait(groups.write(GROUP, vec![set]));
+        let replies = self.wait(groups.write(PARTITION, vec![set]));
         assert_eq!(replies.expect("the leader has a majority"), [Reply::Ok]);
     }
 
@@ -128,7 +132,7 @@ impl TestCluster {
     pub fn read(&mut self, node: usize, key: &'static str) -> Option<Reply> {
         let groups = self.nodes[node].groups.clone();
         let reads = [Read::Get { key: Bytes::from_static(key.as_bytes()) }];
-        let replies = self.wait(groups.read_replica(GROUP, &reads))?;
+        let replies = self.wait(groups.read_replica(PARTITION, &reads))?;
         replies.expect("there is room for the answer").pop()
     }
 }

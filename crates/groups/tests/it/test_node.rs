@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::handover::Ownership;
 use flin_data::operation::{Read, Reply, Write};
 use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
@@ -28,8 +29,10 @@ use flin_proto::peer::LeaderReport;
 use flin_replica::Message;
 use flin_storage::engine::Engine;
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{ClusterId, GroupId, NodeId, ReplicaId, Term, Timestamp};
+use flin_storage::ids::{ClusterId, GroupId, NodeId, PartitionId, ReplicaId, Term, Timestamp};
 use flin_storage::log::Log;
+
+use crate::PARTITION;
 
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };
@@ -234,7 +237,11 @@ impl TestNode {
     /// The router of the node. It reaches no other node.
     pub fn router(&self) -> Router {
         self.learn_state();
-        let peers = Arc::new(self.outbox.clone());
+        self.router_with(Arc::new(self.outbox.clone()))
+    }
+
+    /// A router that sends to `peers`.
+    pub fn router_with(&self, peers: Arc<dyn Forward>) -> Router {
         Router::new(self.groups.clone(), self.cluster_view.clone(), peers, self.clock.clone())
     }
 
@@ -253,6 +260,27 @@ impl TestNode {
     /// Receives the report of another node.
     pub fn apply_report(&self, report: &LeaderReport) {
         self.cluster_view.apply_report(report, self.clock.monotonic_ms());
+    }
+
+    /// The last report of this node.
+    pub fn report(&self) -> LeaderReport {
+        self.cluster_view.reports().borrow().clone()
+    }
+
+    /// Learns of a meta state, in the worker too.
+    pub fn set_cluster(&self, state: &ClusterState) {
+        self.cluster_view.set_cluster(state.clone().into());
+        self.tell(Input::Cluster(state.clone().into()));
+    }
+
+    /// Flushes the engine as a node does every second, without dropping entries.
+    pub fn flush_if_needed(&self) {
+        flush(&*self.engine, &*self.log, u64::MAX).expect("flush");
+    }
+
+    /// What the node's replica of `group` owns, if it has one.
+    pub fn ownership(&self, group: GroupId) -> Option<Ownership> {
+        self.stepper.ownership().remove(&group)
     }
 
     /// Learns of a term without a leader.
@@ -316,9 +344,9 @@ impl TestNode {
     }
 
     /// Reads a key; `None` if the reply is not there at once.
-    pub fn read_now(&self, group: GroupId, key: &'static str) -> Option<Vec<Reply>> {
+    pub fn read_now(&self, key: &'static str) -> Option<Vec<Reply>> {
         let reads = vec![Read::Get { key: Bytes::from_static(key.as_bytes()) }];
-        let read = pin!(self.groups.read(group, reads));
+        let read = pin!(self.groups.read(PARTITION, reads));
         match read.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(answer) => Some(answer.expect("this node leads")),
             Poll::Pending => None,
@@ -326,10 +354,15 @@ impl TestNode {
     }
 
     /// Sends a write; the reply comes when it is committed and applied.
-    pub fn write(&self, group: GroupId, write: Write) -> PendingWrite {
+    pub fn write(&self, write: Write) -> PendingWrite {
+        self.write_to(PARTITION, write)
+    }
+
+    /// The same in another partition than the first.
+    pub fn write_to(&self, partition: PartitionId, write: Write) -> PendingWrite {
         let groups = self.groups.clone();
         let mut answer: PendingWrite =
-            Box::pin(async move { groups.write(group, vec![write]).await.map(only) });
+            Box::pin(async move { groups.write(partition, vec![write]).await.map(only) });
         // It is in the mailbox from now on.
         assert!(poll(&mut answer).is_none(), "a write waits for the worker");
         answer

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::apply::moves::replicas_mut;
-use crate::apply::{Effect, set};
+use crate::apply::{Effect, groups, handovers, set};
 use crate::{ClusterState, MemberState, Placement, Rejected};
-use flin_storage::ids::{GroupId, NodeId, ReplicaId};
+use flin_storage::ids::{FeatureLevel, GroupId, NodeId, ReplicaId};
 
 /// Groups with a surviving replica do not change here: their leaders report the voters, and the balancer adds missing
 /// replicas.
@@ -17,12 +16,23 @@ pub(super) fn accept(
     if let Some(stranger) = gone.iter().find(|node| !cluster.members.contains_key(node)) {
         return Err(Rejected::UnknownMember(*stranger));
     }
-    for (group, node) in empty {
+    // A repeated change names groups that the first one has dissolved.
+    let empty: Vec<_> = empty
+        .iter()
+        .map(|(group, node)| (*group, *node))
+        .filter(|(group, _)| !cluster.is_dissolved(*group))
+        .collect();
+    for (group, node) in &empty {
         check_empty(cluster, *group, gone)?;
         if gone.contains(node) || !cluster.serves(*node) {
             return Err(Rejected::NotServing(*node));
         }
     }
+    let new_ids = cluster.feature_level >= FeatureLevel::THIRD;
+    if new_ids {
+        groups::check_ids(cluster, empty.len())?;
+    }
+
     let mut effect = if empty.is_empty() { Effect::Nothing } else { Effect::Changed };
     for member in gone {
         if let Some(member) = cluster.members.get_mut(member)
@@ -32,17 +42,37 @@ pub(super) fn accept(
         }
     }
     for (group, node) in empty {
-        let replica = cluster.next_replica_id;
-        cluster.next_replica_id = ReplicaId(replica.0 + 1);
-        cluster.jobs.remove(group);
-        cluster.begun_anew.insert(*group, replica);
-        // The new log begins with small positions again.
-        cluster.known.remove(group);
-        if let Some(replicas) = replicas_mut(cluster, *group) {
-            *replicas = vec![Placement { replica, node: *node }];
+        if new_ids {
+            begin_under_new_id(cluster, group, node);
+        } else {
+            begin_under_same_id(cluster, group, node);
         }
     }
     Ok(effect)
+}
+
+/// The log of the lost group may have had hand-overs. With a new id, none of their traces applies to the new log.
+fn begin_under_new_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) {
+    if let Some((id, _)) = cluster.handover_of(group) {
+        handovers::finish(cluster, id, false);
+    }
+    let partitions = cluster.partitions_of(group).clone();
+    if !partitions.is_empty() {
+        groups::create(cluster, &[node], &partitions);
+    }
+    groups::dissolve_if_empty(cluster, group);
+}
+
+fn begin_under_same_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) {
+    let replica = cluster.next_replica_id;
+    cluster.next_replica_id = ReplicaId(replica.0 + 1);
+    cluster.jobs.remove(&group);
+    cluster.begun_anew.insert(group, replica);
+    // The new log begins with small positions again.
+    cluster.known.remove(&group);
+    if let Some(replicas) = cluster.replicas_mut(group) {
+        *replicas = vec![Placement { replica, node }];
+    }
 }
 
 /// Checks that a group exists and has no surviving replica.
@@ -77,7 +107,8 @@ mod tests {
     /// Four members; the first partition is held by 1, 2 and 3.
     fn four() -> ClusterState {
         let cluster = begun(8, 3, 4);
-        let nodes: Vec<_> = cluster.placement[0].iter().map(|placed| placed.node.0).collect();
+        let nodes: Vec<_> =
+            cluster.replicas_of(GroupId(1)).iter().map(|placed| placed.node.0).collect();
         assert_eq!(nodes, [1, 2, 3]);
         cluster
     }
@@ -98,14 +129,17 @@ mod tests {
         let mut cluster = four();
         let (group, replica) = (GroupId(1), cluster.next_replica_id);
         assert_eq!(run(&mut cluster, accept(&[1, 2, 3], &[(1, 4)])), Ok(true));
-        assert_eq!(cluster.placement[0], [Placement { replica, node: NodeId(4) }]);
+        assert_eq!(cluster.replicas_of(GroupId(1)), [Placement { replica, node: NodeId(4) }]);
         assert!(cluster.next_replica_id > replica);
         let alone = Configuration::of_voters([(replica, NodeId(4))]);
-        assert_eq!(cluster.birth_configuration(group, replica), Some(alone));
+        assert_eq!(cluster.birth(group, replica).map(|birth| birth.configuration), Some(alone));
         // Once others have joined, a replica of that id that finds nothing must wait to be told.
-        cluster.placement[0].push(Placement { replica: ReplicaId(replica.0 + 1), node: NodeId(5) });
-        assert_eq!(cluster.birth_configuration(group, replica), None);
-        assert_eq!(cluster.birth_configuration(group, ReplicaId(replica.0 + 1)), None);
+        cluster
+            .replicas_mut(group)
+            .unwrap()
+            .push(Placement { replica: ReplicaId(replica.0 + 1), node: NodeId(5) });
+        assert_eq!(cluster.birth(group, replica), None);
+        assert_eq!(cluster.birth(group, ReplicaId(replica.0 + 1)), None);
     }
 
     #[test]

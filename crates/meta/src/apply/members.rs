@@ -328,7 +328,7 @@ mod tests {
         let moves = vec![Move {
             group: GroupId(1),
             add: Some(NodeId(4)),
-            remove: Some(cluster.placement[0][0].replica),
+            remove: Some(cluster.replicas_of(GroupId(1))[0].replica),
         }];
         let based_on = cluster.revision;
         run(&mut cluster, Change::StartMoves { based_on, moves }).expect("a good move");

@@ -1,5 +1,7 @@
 //! Applies changes of the cluster.
 
+mod groups;
+mod handovers;
 mod loss;
 mod members;
 mod moves;
@@ -14,7 +16,7 @@ use crate::{Change, ClusterState, Genesis, Rejected};
 use flin_data::command::{Committed, Content};
 use flin_data::keys::GroupState;
 use flin_storage::engine::{Edit, WriteBatch};
-use flin_storage::ids::{ClusterId, GroupId};
+use flin_storage::ids::{ClusterId, FeatureLevel, GroupId};
 
 /// Applies a run of the meta group's committed entries to `state` and `cluster`, and adds to `out` what
 /// makes them durable together. Returns one result per entry, `Ok` for an entry without a change.
@@ -89,6 +91,11 @@ fn set<T: PartialEq>(place: &mut T, value: T) -> Effect {
 
 /// Validates the change before it modifies anything.
 fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result<Effect, Rejected> {
+    // Changes of level 2 are exempt: one of them raises the level, and replicas of 0.2.0 apply them at any level.
+    let (needed, actual) = (change.feature_level(), cluster.feature_level);
+    if needed >= FeatureLevel::THIRD && actual < needed {
+        return Err(Rejected::LevelTooLow { needed, actual });
+    }
     match change {
         Change::Form { genesis } => Err(Rejected::BegunOtherwise(genesis.cluster_id)),
         Change::ConfirmFormed { cluster_id } => confirm_formed(cluster, *cluster_id),
@@ -125,6 +132,11 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result<Effect, Rejec
         Change::SetFeatureLevel { level, prepared } => {
             settings::set_feature_level(cluster, *level, prepared)
         }
+        Change::StartHandovers { based_on, handovers } => {
+            handovers::start(cluster, *based_on, handovers)
+        }
+        Change::FinishHandover { id, taken } => Ok(handovers::finish(cluster, *id, *taken)),
+        Change::SetRaftGroups { count } => settings::set_raft_groups(cluster, *count),
     }
 }
 

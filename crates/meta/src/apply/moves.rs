@@ -6,7 +6,7 @@ use flin_mutant::{Bug, is_active};
 
 use crate::apply::{Effect, set};
 use crate::{ClusterState, Job, Move, Placement, Position, Rejected};
-use flin_storage::ids::{GroupId, NodeId, PartitionId, ReplicaId};
+use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 
 pub(super) fn start(
     cluster: &mut ClusterState,
@@ -47,6 +47,9 @@ fn check_move(cluster: &ClusterState, wanted: &Move) -> Result<(), Rejected> {
     }
     if cluster.jobs.contains_key(&group) {
         return Err(Rejected::GroupMoves(group));
+    }
+    if cluster.handover_of(group).is_some() {
+        return Err(Rejected::GroupHandsOver(group));
     }
     if let Some(node) = add {
         check_serves(cluster, node)?;
@@ -111,7 +114,7 @@ pub(super) fn finish(
     if undone {
         return Effect::Changed;
     }
-    if let Some(replicas) = replicas_mut(cluster, group) {
+    if let Some(replicas) = cluster.replicas_mut(group) {
         let place = replicas.iter().position(|placement| Some(*placement) == job.remove);
         match (job.add, place) {
             (Some(added), Some(place)) => replicas[place] = added,
@@ -121,7 +124,7 @@ pub(super) fn finish(
         }
     }
     if job.add.is_some() {
-        cluster.moved.replicas += 1;
+        cluster.moved.replicas += cluster.weight(group) as u64;
         cluster.moved.bytes = cluster.moved.bytes.saturating_add(bytes);
     }
     Effect::Changed
@@ -146,7 +149,7 @@ pub(super) fn adopt_voters(
     if let Some(unborn) = voters.iter().find(|voter| voter.replica >= cluster.next_replica_id) {
         return Err(Rejected::UnknownReplica { group, replica: unborn.replica });
     }
-    let Some(replicas) = replicas_mut(cluster, group) else { return Ok(Effect::Nothing) };
+    let Some(replicas) = cluster.replicas_mut(group) else { return Ok(Effect::Nothing) };
     let stays: Vec<Placement> =
         replicas.iter().filter(|placed| voters.contains(placed)).copied().collect();
     let new = voters.iter().filter(|voter| !stays.contains(voter)).copied();
@@ -178,7 +181,7 @@ pub(super) fn prefer_leaders(
     }
     let mut effect = Effect::Nothing;
     for (group, replica) in leaders {
-        let Some(replicas) = replicas_mut(cluster, *group) else { continue };
+        let Some(replicas) = cluster.replicas_mut(*group) else { continue };
         let place = replicas.iter().position(|placement| placement.replica == *replica);
         if let Some(place) = place.filter(|place| *place > 0) {
             replicas.swap(0, place);
@@ -188,7 +191,7 @@ pub(super) fn prefer_leaders(
     Ok(effect)
 }
 
-fn check_revision(cluster: &ClusterState, based_on: u64) -> Result<(), Rejected> {
+pub(super) fn check_revision(cluster: &ClusterState, based_on: u64) -> Result<(), Rejected> {
     let actual = cluster.revision;
     if based_on == actual { Ok(()) } else { Err(Rejected::Stale { based_on, actual }) }
 }
@@ -212,16 +215,6 @@ fn check_replica(
     placed.map(|p| p.node).ok_or(Rejected::UnknownReplica { group, replica })
 }
 
-pub(super) fn replicas_mut(
-    cluster: &mut ClusterState,
-    group: GroupId,
-) -> Option<&mut Vec<Placement>> {
-    match group.partition() {
-        None => Some(&mut cluster.meta),
-        Some(PartitionId(partition)) => cluster.placement.get_mut(usize::from(partition)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -234,7 +227,8 @@ mod tests {
     /// A cluster whose partition 0 is on nodes 1, 2 and 3 in this order, with replicas 4, 5 and 6.
     fn cluster() -> ClusterState {
         let cluster = begun(8, 3, 5);
-        let placed: Vec<_> = cluster.placement[0].iter().map(|p| (p.replica.0, p.node.0)).collect();
+        let placed: Vec<_> =
+            cluster.replicas_of(GROUP).iter().map(|p| (p.replica.0, p.node.0)).collect();
         assert_eq!(placed, [(4, 1), (5, 2), (6, 3)]);
         cluster
     }
@@ -414,7 +408,7 @@ mod tests {
         let meta = Move { group: GroupId::META, add: Some(NodeId(4)), remove: Some(ReplicaId(1)) };
         let begin = start(&cluster, &[meta]);
         assert!(refused(&mut cluster, begin).contains("2 moves at a time are more than 1"));
-        cluster.placement[0][0].node = NodeId(5);
+        cluster.replicas_mut(GROUP).unwrap()[0].node = NodeId(5);
         for node in [5, 2] {
             run(&mut cluster, Change::SetLost { node: NodeId(node), lost: true }).expect("serves");
         }

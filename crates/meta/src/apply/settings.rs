@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::apply::{Effect, set};
+use crate::apply::{Effect, groups, set};
 use crate::genesis::REPLICATION_FACTORS;
 use crate::{ClusterState, MOVES_MAX, MemberState, RebalanceSettings, Rejected};
 use flin_storage::ids::{FeatureLevel, NodeId};
@@ -54,7 +54,23 @@ pub(super) fn set_feature_level(
     }
     // A level never falls: what was written since could not be read.
     let raised = level.max(cluster.feature_level);
+    let reaches_third =
+        cluster.feature_level < FeatureLevel::THIRD && raised >= FeatureLevel::THIRD;
+    if reaches_third && !cluster.formed {
+        groups::replace_genesis(cluster);
+    }
     Ok(set(&mut cluster.feature_level, raised))
+}
+
+pub(super) fn set_raft_groups(
+    cluster: &mut ClusterState,
+    count: Option<u16>,
+) -> Result<Effect, Rejected> {
+    let partitions = cluster.partitions;
+    if let Some(count) = count.filter(|count| !(1..=partitions).contains(count)) {
+        return Err(Rejected::BadRaftGroups { count, partitions });
+    }
+    Ok(set(&mut cluster.raft_groups, count))
 }
 
 #[cfg(test)]
@@ -90,6 +106,20 @@ mod tests {
         assert_eq!(run(&mut cluster, raise(2, &[1, 2, 3])), Ok(false));
         assert_eq!(run(&mut cluster, raise(1, &[1, 2, 3])), Ok(false));
         assert_eq!(cluster.feature_level, FeatureLevel(2));
+    }
+
+    #[test]
+    fn the_number_of_groups_is_from_1_to_the_partitions_and_needs_level_3() {
+        let mut cluster = begun(8, 3, 3);
+        let set = |count| Change::SetRaftGroups { count };
+        assert!(refused(&mut cluster, set(Some(2))).contains("finalize the upgrade first"));
+        cluster.feature_level = FeatureLevel::THIRD;
+        for count in [0, 9] {
+            assert!(refused(&mut cluster, set(Some(count))).contains("from 1 to the 8 partitions"));
+        }
+        assert_eq!(run(&mut cluster, set(Some(8))), Ok(true));
+        assert_eq!(run(&mut cluster, set(Some(8))), Ok(false));
+        assert_eq!(run(&mut cluster, set(None)), Ok(true));
     }
 
     #[test]

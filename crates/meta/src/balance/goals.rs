@@ -1,4 +1,4 @@
-//! From the state of the cluster to the nodes that each group should end on.
+//! From the state of the cluster to the nodes that whole groups should end on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,52 +6,68 @@ use super::choose::choose;
 use super::layout::{PartitionReplicas, ReplicaPhase};
 use crate::ClusterState;
 use crate::placement::zone_numbers;
-use flin_storage::ids::{GroupId, NodeId, PartitionId};
+use flin_storage::ids::{GroupId, NodeId};
 
-/// The nodes that each group should end on: as many as it has replicas, or all that serve if those are fewer.
-///
-/// The partitions are spread over all nodes. The meta group, if it has to move, uses the nodes with the fewest replicas.
-pub(super) fn goals(state: &ClusterState) -> BTreeMap<GroupId, BTreeSet<NodeId>> {
-    let mut nodes: Vec<_> = state.members.keys().copied().filter(|n| state.serves(*n)).collect();
-    let partitions: Vec<_> = (0..state.partitions).map(|p| PartitionId(p).group()).collect();
-    let mut goals = choose_among(state, &nodes, &partitions);
-    let held = |node: &NodeId| goals.values().filter(|nodes| nodes.contains(node)).count();
-    nodes.sort_by_cached_key(|node| (held(node), *node));
-    goals.append(&mut choose_among(state, &nodes, &[GroupId::META]));
-    goals
+/// The nodes that can get replicas, numbered from 0. Their order decides between equally good ones.
+pub(super) struct Candidates {
+    pub(super) nodes: Vec<NodeId>,
+    numbers: BTreeMap<NodeId, usize>,
+    /// The zone of each node.
+    pub(super) zones: Vec<usize>,
+    /// How many of them each group gets: the replication factor, or all if those are fewer.
+    pub(super) replicas: usize,
 }
 
-/// The order of `nodes` decides between equally good ones.
-fn choose_among(
-    state: &ClusterState,
-    nodes: &[NodeId],
-    groups: &[GroupId],
-) -> BTreeMap<GroupId, BTreeSet<NodeId>> {
-    let zone = |node| state.members.get(node).map_or("", |member| member.zone.as_str());
-    let zones = zone_numbers(&nodes.iter().map(zone).collect::<Vec<_>>());
-    let numbers = nodes.iter().enumerate().map(|(number, node)| (*node, number)).collect();
-    let holdings: Vec<_> =
-        groups.iter().map(|group| partition_replicas(state, *group, &numbers)).collect();
-    let replicas = usize::from(state.replication_factor).min(nodes.len());
-    let named = |set: Vec<usize>| set.into_iter().map(|number| nodes[number]).collect();
-    let sets = choose(&zones, &holdings, replicas).into_iter().map(named);
-    groups.iter().copied().zip(sets).collect()
+impl Candidates {
+    pub(super) fn new(state: &ClusterState, nodes: Vec<NodeId>) -> Candidates {
+        let zone = |node| state.members.get(node).map_or("", |member| member.zone.as_str());
+        Candidates {
+            zones: zone_numbers(&nodes.iter().map(zone).collect::<Vec<_>>()),
+            numbers: nodes.iter().enumerate().map(|(number, node)| (*node, number)).collect(),
+            replicas: usize::from(state.replication_factor).min(nodes.len()),
+            nodes,
+        }
+    }
+
+    pub(super) fn serving(state: &ClusterState) -> Candidates {
+        Candidates::new(state, state.members.keys().copied().filter(|n| state.serves(*n)).collect())
+    }
+
+    pub(super) fn named(&self, set: &[usize]) -> BTreeSet<NodeId> {
+        set.iter().map(|number| self.nodes[*number]).collect()
+    }
+
+    /// The nodes that each group should end on, so that all nodes hold equally many groups.
+    pub(super) fn choose(
+        &self,
+        state: &ClusterState,
+        groups: &[GroupId],
+    ) -> BTreeMap<GroupId, BTreeSet<NodeId>> {
+        let holdings: Vec<_> = groups.iter().map(|group| self.replicas_of(state, *group)).collect();
+        let sets = choose(&self.zones, &holdings, self.replicas);
+        groups.iter().copied().zip(sets.iter().map(|set| self.named(set))).collect()
+    }
+
+    /// The replicas of a group, including those of a running move. A move that is being undone
+    /// does not count.
+    pub(super) fn replicas_of(&self, state: &ClusterState, group: GroupId) -> PartitionReplicas {
+        let job = state.jobs.get(&group).filter(|job| !job.undo);
+        let leaving = job.and_then(|job| job.remove);
+        let placed = state.replicas_of(group).iter().map(|placement| {
+            let leaves = Some(*placement) == leaving;
+            (placement.node, if leaves { ReplicaPhase::Leaving } else { ReplicaPhase::Settled })
+        });
+        let arriving =
+            job.and_then(|job| job.add).map(|added| (added.node, ReplicaPhase::Arriving));
+        let numbered = |(node, phase)| Some((*self.numbers.get(&node)?, phase));
+        PartitionReplicas { phases: placed.chain(arriving).filter_map(numbered).collect() }
+    }
 }
 
-/// The replicas of a group, including those of a running move. A move that is being undone
-/// does not count.
-fn partition_replicas(
-    state: &ClusterState,
-    group: GroupId,
-    numbers: &BTreeMap<NodeId, usize>,
-) -> PartitionReplicas {
-    let job = state.jobs.get(&group).filter(|job| !job.undo);
-    let leaving = job.and_then(|job| job.remove);
-    let placed = state.replicas_of(group).iter().map(|placement| {
-        let leaves = Some(*placement) == leaving;
-        (placement.node, if leaves { ReplicaPhase::Leaving } else { ReplicaPhase::Settled })
-    });
-    let arriving = job.and_then(|job| job.add).map(|added| (added.node, ReplicaPhase::Arriving));
-    let numbered = |(node, phase)| Some((*numbers.get(&node)?, phase));
-    PartitionReplicas { phases: placed.chain(arriving).filter_map(numbered).collect() }
+/// The nodes that the meta group should end on. If it has to move, it uses the serving nodes with the least `loads`.
+pub(super) fn meta_goal(state: &ClusterState, loads: &BTreeMap<NodeId, usize>) -> BTreeSet<NodeId> {
+    let mut nodes: Vec<_> = loads.keys().copied().collect();
+    nodes.sort_by_key(|node| loads[node]);
+    let mut goals = Candidates::new(state, nodes).choose(state, &[GroupId::META]);
+    goals.remove(&GroupId::META).unwrap_or_default()
 }

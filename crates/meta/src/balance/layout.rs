@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 
 /// The cost of two replicas of a partition in one zone: more than that of all moves together.
-const CROWDED: i64 = 1 << 20;
+pub(super) const CROWDED: i64 = 1 << 20;
 
 /// What a partition has on a node. It determines the cost of a replica there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,12 +121,31 @@ impl<'a> Layout<'a> {
         crowd * CROWDED + partition_replicas.cost(to) - partition_replicas.cost(from)
     }
 
+    /// By how much a further replica of a partition on `to` raises the total cost.
+    pub(super) fn cost_of_adding(&self, partition: usize, to: usize) -> i64 {
+        self.crowd(partition, to, to) * CROWDED + self.partitions[partition].cost(to)
+    }
+
+    /// How many pairs of a partition's replicas share a zone.
+    pub(super) fn crowded_in(&self, partition: usize) -> i64 {
+        self.sets[partition].iter().map(|node| self.crowd(partition, *node, *node)).sum::<i64>() / 2
+    }
+
+    /// As [`Layout::crowded_in`], for all partitions.
+    pub(super) fn crowded(&self) -> i64 {
+        (0..self.sets.len()).map(|partition| self.crowded_in(partition)).sum()
+    }
+
+    /// How many partitions each node holds.
+    pub(super) fn loads(&self) -> Vec<usize> {
+        self.held.iter().map(BTreeSet::len).collect()
+    }
+
     /// The cost of a partition's replicas.
     pub(super) fn cost(&self, partition: usize) -> i64 {
         let set = &self.sets[partition];
-        let crowd: i64 = set.iter().map(|node| self.crowd(partition, *node, *node)).sum();
         let moved: i64 = set.iter().map(|node| self.partitions[partition].cost(*node)).sum();
-        crowd / 2 * CROWDED + moved
+        self.crowded_in(partition) * CROWDED + moved
     }
 
     pub(super) fn is_even(&self) -> bool {
@@ -134,7 +153,7 @@ impl<'a> Layout<'a> {
         loads().max() <= loads().min().map(|least| least + 1)
     }
 
-    fn add(&mut self, partition: usize, node: usize) {
+    pub(super) fn add(&mut self, partition: usize, node: usize) {
         for other in self.sets[partition].iter().copied() {
             self.shared[node * self.zones.len() + other] += 1;
             self.shared[other * self.zones.len() + node] += 1;

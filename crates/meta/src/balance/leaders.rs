@@ -6,7 +6,7 @@ use crate::{ClusterState, Placement, leadership};
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 
 /// The fewest changes of preferred leaders after which every serving node leads equally many partitions, within one, as far as
-/// its replicas allow that. Groups that are being moved or have no majority keep their leaders. The meta group changes only if its
+/// its replicas and the sizes of groups allow that. Groups that are busy or have no majority keep their leaders. The meta group changes only if its
 /// preferred leader does not serve.
 pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
     let nodes: Vec<_> = state.members.keys().copied().filter(|n| state.serves(*n)).collect();
@@ -14,20 +14,21 @@ pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
     let mut elsewhere = vec![0_usize; nodes.len()];
     let mut groups = Vec::new();
     let mut sets: Vec<Vec<usize>> = Vec::new();
-    for group in state.groups().filter(|group| *group != GroupId::META) {
+    for group in state.data_groups() {
         let serving = state.replicas_of(group).iter().filter_map(|p| number(p.node));
         if stays(state, group) {
             let leader = state.preferred_leader(group).and_then(number);
-            leader.into_iter().for_each(|leader| elsewhere[leader] += 1);
+            leader.into_iter().for_each(|leader| elsewhere[leader] += state.weight(group));
         } else if serving.clone().next().is_some() {
             groups.push(group);
             sets.push(serving.collect());
         }
     }
-    replace_leaders_that_do_not_serve(&mut sets, &elsewhere, |set| {
+    let weights: Vec<_> = groups.iter().map(|group| state.weight(*group)).collect();
+    replace_leaders_that_do_not_serve(&mut sets, &weights, &elsewhere, |set| {
         state.preferred_leader(groups[set]).and_then(number).is_some()
     });
-    leadership::balance(nodes.len(), &elsewhere, &mut sets);
+    leadership::balance_weighted(&elsewhere, &mut sets, &weights);
     let chosen = groups.iter().zip(&sets).map(|(group, set)| (*group, nodes[set[0]]));
     chosen
         .chain(meta_leader(state).map(|node| (GroupId::META, node)))
@@ -37,7 +38,7 @@ pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
 }
 
 fn stays(state: &ClusterState, group: GroupId) -> bool {
-    state.jobs.contains_key(&group) || !state.can_decide(group)
+    !state.is_idle(group) || !state.can_decide(group)
 }
 
 /// The first node of the meta group that serves.
@@ -53,16 +54,17 @@ fn replica_on(state: &ClusterState, group: GroupId, node: NodeId) -> Option<Plac
 /// Makes the member that leads least so far the leader of each set without one.
 fn replace_leaders_that_do_not_serve(
     sets: &mut [Vec<usize>],
+    weights: &[usize],
     elsewhere: &[usize],
     has_leader: impl Fn(usize) -> bool,
 ) {
     let mut leads = elsewhere.to_vec();
-    for (_, set) in sets.iter().enumerate().filter(|(set, _)| has_leader(*set)) {
-        leads[set[0]] += 1;
+    for (number, set) in sets.iter().enumerate().filter(|(set, _)| has_leader(*set)) {
+        leads[set[0]] += weights[number];
     }
-    for (_, set) in sets.iter_mut().enumerate().filter(|(set, _)| !has_leader(*set)) {
+    for (number, set) in sets.iter_mut().enumerate().filter(|(set, _)| !has_leader(*set)) {
         let least = (0..set.len()).min_by_key(|at| leads[set[*at]]).unwrap_or(0);
         set.swap(0, least);
-        leads[set[0]] += 1;
+        leads[set[0]] += weights[number];
     }
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::simulation::Simulation;
 use crate::Change;
-use flin_storage::ids::NodeId;
+use flin_storage::ids::{GroupId, NodeId};
 
 /// What may happen to a cluster.
 #[derive(Clone, Debug)]
@@ -15,7 +15,11 @@ enum Event {
     Find(u64),
     Replicate(u8),
     Pause(bool),
-    /// So many jobs end.
+    FixGroups(Option<u16>),
+    /// Exactly these nodes do not respond.
+    Down(Vec<u64>),
+    Upgrade,
+    /// So many jobs or hand-overs end.
     Work(usize),
 }
 
@@ -33,7 +37,32 @@ fn any_event() -> impl Strategy<Value = Event> {
     ]
 }
 
+fn any_event_of_level_3() -> impl Strategy<Value = Event> {
+    prop_oneof![
+        12 => any_event(),
+        2 => prop::option::of(prop_oneof![1_u16..8, 1_u16..70]).prop_map(Event::FixGroups),
+        1 => prop::collection::vec(1_u64..12, 0..2).prop_map(Event::Down),
+        1 => Just(Event::Upgrade),
+    ]
+}
+
+fn seeded(cases: u32) -> ProptestConfig {
+    let rng_seed = prop::test_runner::RngSeed::Fixed(43);
+    ProptestConfig { cases, rng_seed, failure_persistence: None, ..ProptestConfig::default() }
+}
+
 impl Simulation {
+    /// Ends all faults and lets the cluster settle.
+    fn recover(&mut self) {
+        let all: Vec<_> = self.state.members.keys().copied().collect();
+        for node in all {
+            self.change(Change::SetLost { node, lost: false }).expect("found");
+        }
+        self.down.clear();
+        self.pause(false).expect("resumes");
+        self.settle();
+    }
+
     /// Lets it happen; what the rules refuse does not.
     fn happen(&mut self, event: Event) {
         let _refused = match event {
@@ -54,10 +83,19 @@ impl Simulation {
                 self.change(Change::SetReplicationFactor { replication_factor })
             }
             Event::Pause(paused) => self.pause(paused),
+            Event::FixGroups(count) => self.fix_groups(count),
+            Event::Down(nodes) => {
+                self.down = nodes.into_iter().map(NodeId).collect();
+                Ok(())
+            }
+            Event::Upgrade => {
+                self.upgrade();
+                Ok(())
+            }
             Event::Work(steps) => {
                 for _ in 0..steps {
                     self.follow();
-                    self.end_one_job();
+                    self.end_one();
                 }
                 Ok(())
             }
@@ -78,12 +116,7 @@ proptest! {
     ) {
         let mut simulation = Simulation::new(partitions, factor, &zones, seed);
         events.into_iter().for_each(|event| simulation.happen(event));
-        let all: Vec<_> = simulation.state.members.keys().copied().collect();
-        for node in all {
-            simulation.change(Change::SetLost { node, lost: false }).expect("found");
-        }
-        simulation.pause(false).expect("resumes");
-        simulation.settle();
+        simulation.recover();
         simulation.assert_settled();
         simulation.remove_empty();
         simulation.assert_settled();
@@ -126,6 +159,102 @@ proptest! {
         prop_assume!(all.iter().all(|zone| size(zone) * 3 <= all.len()));
         simulation.settle();
         simulation.assert_settled();
+        prop_assert_eq!(simulation.crowded(), 0);
+    }
+}
+
+proptest! {
+    #![proptest_config(seeded(48))]
+
+    #[test]
+    fn whatever_happened_groups_are_split_and_merged_until_it_settles(
+        partitions in 1_u16..70,
+        factor in prop::sample::select(vec![1_u8, 3, 3, 5]),
+        zones in prop::collection::vec(prop::sample::select(ZONES.to_vec()), 3..9),
+        events in prop::collection::vec(any_event_of_level_3(), 0..20),
+        fresh: bool,
+        seed: u64,
+    ) {
+        let begin = if fresh { Simulation::fresh } else { Simulation::new };
+        let mut simulation = begin(partitions, if zones.len() < 5 { factor.min(3) } else { factor }, &zones, seed);
+        simulation.called_off_percent = 25;
+        events.into_iter().for_each(|event| simulation.happen(event));
+        simulation.upgrade();
+        simulation.recover();
+        simulation.assert_regrouped();
+        simulation.remove_empty();
+        simulation.assert_regrouped();
+    }
+
+    #[test]
+    fn a_new_cluster_is_balanced_with_about_a_group_for_each_node(
+        partitions in 1_u16..200,
+        factor in prop::sample::select(vec![1_u8, 3, 5]),
+        zones in prop::collection::vec(prop::sample::select(ZONES.to_vec()), 5..14),
+    ) {
+        let simulation = Simulation::fresh(partitions, factor, &zones, 0);
+        let plan = simulation.plan();
+        prop_assert!(plan.moves.iter().all(|planned| planned.group == GroupId::META), "{:?}", plan);
+        // Where partitions do not divide evenly, a group may still be split for the sake of the leaders.
+        let only_splits = plan.handovers.iter().all(|planned| planned.target.is_none());
+        prop_assert!(plan.leaders.is_empty() && only_splits, "{:?}", plan);
+        prop_assert!(simulation.sizes().len() <= zones.len() * 2, "{:?}", simulation.sizes());
+    }
+
+    #[test]
+    fn scaling_with_splits_moves_hardly_more_than_it_must_and_leaves_few_groups(
+        partitions in 16_u16..130,
+        factor in prop::sample::select(vec![1_u8, 3, 3]),
+        nodes in 3_usize..9,
+        scales in prop::collection::vec(3_usize..12, 1..4),
+        seed: u64,
+    ) {
+        let mut simulation = Simulation::fresh(partitions, factor, &vec![""; nodes], seed);
+        simulation.called_off_percent = 25;
+        for scale in scales {
+            let groups = simulation.sizes().len();
+            let nodes = simulation.state.members.len().max(scale);
+            simulation.scale(scale);
+            let meta = simulation.state.meta.iter().filter(|p| !simulation.state.serves(p.node)).count();
+            let needed = simulation.additions_needed();
+            let moved = simulation.settle() - meta;
+            prop_assert!(moved * 10 <= needed * 11 + 10, "{} of {}", moved, needed);
+            prop_assert!(simulation.sizes().len() <= groups + 2 * nodes, "{:?}", simulation.sizes());
+            simulation.assert_regrouped();
+            simulation.remove_empty();
+        }
+    }
+
+    #[test]
+    fn a_fixed_number_of_groups_is_reached_from_any_other(
+        partitions in 1_u16..70,
+        nodes in 3_usize..9,
+        counts in prop::collection::vec(0_u16..70, 1..4),
+        seed: u64,
+    ) {
+        let mut simulation = Simulation::fresh(partitions, 3, &vec![""; nodes], seed);
+        simulation.called_off_percent = 25;
+        for count in counts {
+            simulation.fix_groups(Some(1 + count % partitions)).expect("at most the partitions");
+            let moved = simulation.settle();
+            prop_assert!(nodes > 3 || moved == 0);
+            simulation.assert_regrouped();
+        }
+    }
+
+    #[test]
+    fn splits_and_moves_separate_zones_that_are_within_their_share(
+        partitions in 1_u16..100,
+        rounds in 1_usize..4,
+        seed: u64,
+    ) {
+        let mut simulation = Simulation::fresh(partitions, 3, &["a", "b", "c"], seed);
+        for zone in ["a", "b", "c"].repeat(rounds) {
+            simulation.join(zone);
+            simulation.happen(Event::Work(5));
+        }
+        simulation.settle();
+        simulation.assert_regrouped();
         prop_assert_eq!(simulation.crowded(), 0);
     }
 }

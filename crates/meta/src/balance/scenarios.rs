@@ -47,8 +47,8 @@ fn nodes_that_join_share_little_with_each_other() {
     let mut simulation = Simulation::new(64, 3, &[""; 5], 7);
     (0..3).for_each(|_| simulation.join(""));
     simulation.settle();
-    let new = |placed: &&Vec<Placement>| placed.iter().filter(|p| p.node.0 > 5).count() == 3;
-    assert!(simulation.state.placement.iter().filter(new).count() < 8);
+    let new = |placed: &&[Placement]| placed.iter().filter(|p| p.node.0 > 5).count() == 3;
+    assert!(simulation.placement().filter(new).count() < 8);
 }
 
 #[test]
@@ -163,7 +163,10 @@ fn groups_without_a_majority_do_not_keep_others_from_being_repaired() {
 fn bytes_are_counted_for_what_is_still_to_be_added() {
     let mut simulation = Simulation::new(8, 3, &[""; 3], 7);
     simulation.join("");
-    let sight = BalancerInput { bytes: (0..9).map(|group| (GroupId(group), 100)).collect() };
+    let sight = BalancerInput {
+        bytes: (0..9).map(|group| (GroupId(group), 100)).collect(),
+        down: BTreeSet::new(),
+    };
     let plan = plan_moves(&simulation.state, &sight);
     assert_eq!((plan.replicas_left, plan.bytes_left), (6, 600));
     simulation.follow();
@@ -180,7 +183,7 @@ fn leaders_wait_for_replicas_and_then_change_as_little_as_possible() {
     simulation.join("");
     assert!(simulation.plan().leaders.is_empty());
     let led_before = |state: &ClusterState| -> Vec<_> {
-        state.placement.iter().map(|placed| placed[0].node).collect()
+        state.data_groups().map(|group| state.preferred_leader(group)).collect()
     };
     while !simulation.plan().moves.is_empty() || !simulation.state.jobs.is_empty() {
         simulation.follow();

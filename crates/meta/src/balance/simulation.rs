@@ -1,4 +1,4 @@
-//! A simulated cluster whose moves end one by one in random order, done or undone.
+//! A simulated cluster whose moves and hand-overs end one by one in random order, done or taken back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::apply::apply_change;
 use crate::genesis::tests::genesis;
 use crate::{Change, Member, MemberState, Placement, Position, RebalanceSettings, Rejected};
-use flin_storage::ids::NodeId;
+use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
 
 /// A random number generator that is the same for the same seed.
 struct Random(u64);
@@ -22,21 +22,77 @@ impl Random {
 pub(super) struct Simulation {
     pub(super) state: ClusterState,
     random: Random,
-    /// Replicas that were added by moves that ended done.
+    /// Replicas of partitions that were added by moves that ended done.
     pub(super) added: usize,
+    /// The nodes that do not respond.
+    pub(super) down: BTreeSet<NodeId>,
+    /// Of a hundred hand-overs, how many are called off.
+    pub(super) called_off_percent: usize,
 }
 
 impl Simulation {
     pub(super) fn new(partitions: u16, replication_factor: u8, zones: &[&str], seed: u64) -> Self {
         let mut state = genesis(partitions, replication_factor, zones).begin().expect("valid");
         state.formed = true;
-        Simulation { state, random: Random(seed), added: 0 }
+        Simulation {
+            state,
+            random: Random(seed),
+            added: 0,
+            down: BTreeSet::new(),
+            called_off_percent: 0,
+        }
+    }
+
+    /// A cluster that reached feature level 3 before it was formed.
+    pub(super) fn fresh(
+        partitions: u16,
+        replication_factor: u8,
+        zones: &[&str],
+        seed: u64,
+    ) -> Self {
+        let mut simulation = Simulation::new(partitions, replication_factor, zones, seed);
+        simulation.state.formed = false;
+        simulation.upgrade();
+        simulation.state.formed = true;
+        simulation
+    }
+
+    pub(super) fn upgrade(&mut self) {
+        let prepared = self.state.members.keys().copied().collect();
+        self.change(Change::SetFeatureLevel { level: FeatureLevel::THIRD, prepared })
+            .expect("prepared");
+    }
+
+    /// Joins or drains nodes until `nodes` serve; the last ones leave.
+    pub(super) fn scale(&mut self, nodes: usize) {
+        (self.state.members.len()..nodes).for_each(|_| self.join(""));
+        let surplus: Vec<_> = self.state.members.keys().skip(nodes).map(|node| node.0).collect();
+        self.drain(surplus).expect("enough remain");
+    }
+
+    pub(super) fn fix_groups(&mut self, count: Option<u16>) -> Result<(), Rejected> {
+        self.change(Change::SetRaftGroups { count })
+    }
+
+    /// The number of partitions of each group.
+    pub(super) fn sizes(&self) -> Vec<usize> {
+        self.state.data_groups().map(|group| self.state.partitions_of(group).len()).collect()
+    }
+
+    fn assert_one_owner_each(&self) {
+        let state = &self.state;
+        assert_eq!(self.sizes().iter().sum::<usize>(), usize::from(state.partitions));
+        for partition in (0..state.partitions).map(PartitionId) {
+            assert!(state.partitions_of(state.group_of(partition)).contains(&partition));
+        }
+        assert!(state.handovers.len() <= HANDOVERS_MAX);
     }
 
     pub(super) fn change(&mut self, change: Change) -> Result<(), Rejected> {
         let mut cluster = Some(self.state.clone());
         let answer = apply_change(&mut cluster, &change);
         self.state = cluster.expect("begun");
+        self.assert_one_owner_each();
         answer
     }
 
@@ -48,7 +104,7 @@ impl Simulation {
             peer_address: format!("n{id}:6383"),
             client_address: format!("n{id}:6384"),
             zone: zone.to_owned(),
-            feature_level: None,
+            feature_level: Some(FeatureLevel::NEWEST),
         };
         self.change(join).expect("joins");
     }
@@ -73,7 +129,10 @@ impl Simulation {
     }
 
     pub(super) fn plan(&self) -> Plan {
-        plan_moves(&self.state, &BalancerInput::default())
+        plan_moves(
+            &self.state,
+            &BalancerInput { down: self.down.clone(), ..BalancerInput::default() },
+        )
     }
 
     /// Does what the plan says; the state machine's rules hold for it.
@@ -82,6 +141,16 @@ impl Simulation {
         let based_on = self.state.revision;
         self.change(Change::StartMoves { based_on, moves: plan.moves.clone() })
             .expect("a good plan");
+        for wanted in &plan.handovers {
+            let nodes = self.state.nodes_of(wanted.source);
+            assert!(
+                nodes.iter().all(|node| !self.down.contains(node) && !self.state.is_gone(*node))
+            );
+        }
+        if !plan.handovers.is_empty() {
+            let (based_on, handovers) = (self.state.revision, plan.handovers.clone());
+            self.change(Change::StartHandovers { based_on, handovers }).expect("good hand-overs");
+        }
         for (group, job) in plan.undo.clone() {
             self.change(Change::UndoMove { group, job }).expect("no error");
         }
@@ -118,7 +187,7 @@ impl Simulation {
             return true;
         }
         let undone = job.undo && (!target_lives || self.random.below(5) > 0);
-        self.added += usize::from(job.add.is_some() && !undone);
+        self.added += usize::from(job.add.is_some() && !undone) * self.state.weight(group);
         let finish = Change::FinishMove {
             group,
             job: job.id,
@@ -130,14 +199,41 @@ impl Simulation {
         true
     }
 
+    /// Ends one hand-over of groups that can decide. It is called off if one of their nodes is unreachable.
+    pub(super) fn end_one_handover(&mut self) -> bool {
+        let state = &self.state;
+        let able: Vec<_> =
+            state.handovers.iter().filter(|(_, open)| state.can_decide(open.source)).collect();
+        if able.is_empty() {
+            return false;
+        }
+        let (id, open) = able[self.random.below(able.len())];
+        let up = state
+            .nodes_of(open.source)
+            .iter()
+            .all(|node| !self.down.contains(node) && !state.is_gone(*node));
+        let taken = up && self.random.below(100) >= self.called_off_percent;
+        self.change(Change::FinishHandover { id: *id, taken }).expect("no error");
+        true
+    }
+
+    /// Ends one job or one hand-over.
+    pub(super) fn end_one(&mut self) -> bool {
+        let handover_first = !self.state.handovers.is_empty() && self.random.below(3) > 0;
+        (handover_first && self.end_one_handover()) || self.end_one_job() || self.end_one_handover()
+    }
+
     /// Follows plans and ends jobs until neither is left, and returns how many replicas were added meanwhile.
     pub(super) fn settle(&mut self) -> usize {
         let before = self.added;
         for _ in 0..20_000 {
             let plan = self.follow();
-            let idle = plan.moves.is_empty() && plan.undo.is_empty() && plan.leaders.is_empty();
-            let ends = 1 + self.random.below(3);
-            let ended = (0..ends).filter(|_| self.end_one_job()).count();
+            let idle = plan.moves.is_empty()
+                && plan.handovers.is_empty()
+                && plan.undo.is_empty()
+                && plan.leaders.is_empty();
+            let ends = 1 + self.random.below(3) + self.state.jobs.len() / 5 * 4;
+            let ended = (0..ends).filter(|_| self.end_one()).count();
             if ended == 0 && idle {
                 return self.added - before;
             }
@@ -149,9 +245,16 @@ impl Simulation {
         self.state.members.keys().copied().filter(|node| self.state.serves(*node)).collect()
     }
 
+    /// The replicas of each partition.
+    pub(super) fn placement(&self) -> impl Iterator<Item = &[Placement]> {
+        let state = &self.state;
+        (0..state.partitions)
+            .map(|partition| state.replicas_of(state.group_of(PartitionId(partition))))
+    }
+
     /// For each node that serves how many partitions satisfy `counts` for it.
     pub(super) fn count(&self, counts: impl Fn(&[Placement], NodeId) -> bool) -> Vec<usize> {
-        let on = |node| self.state.placement.iter().filter(|p| counts(p, node)).count();
+        let on = |node| self.placement().filter(|p| counts(p, node)).count();
         self.serving().into_iter().map(on).collect()
     }
 
@@ -163,7 +266,7 @@ impl Simulation {
     pub(super) fn additions_needed(&self) -> usize {
         let mut held = self.held();
         held.sort_unstable_by(|a, b| b.cmp(a));
-        let all = self.state.placement.len() * usize::from(self.state.replication_factor);
+        let all = usize::from(self.state.partitions) * usize::from(self.state.replication_factor);
         let (share, more) = (all / held.len(), all % held.len());
         let target = |place| share + usize::from(place < more);
         held.iter().enumerate().map(|(place, held)| target(place).saturating_sub(*held)).sum()
@@ -171,8 +274,10 @@ impl Simulation {
 
     /// How many replicas the plan wants added.
     pub(super) fn additions_planned(&self) -> usize {
-        let bytes = self.state.groups().map(|group| (group, 1)).collect();
-        plan_moves(&self.state, &BalancerInput { bytes }).bytes_left as usize
+        let bytes =
+            self.state.groups().map(|group| (group, self.state.weight(group) as u64)).collect();
+        plan_moves(&self.state, &BalancerInput { bytes, ..BalancerInput::default() }).bytes_left
+            as usize
     }
 
     /// Pairs of replicas of one group that share a zone.
@@ -198,11 +303,41 @@ impl Simulation {
         };
         within_one(self.held(), "replicas");
         within_one(self.count(|placed, node| placed[0].node == node), "leaders");
+        self.assert_at_rest();
+    }
+
+    /// Checks a cluster of feature level 3 that has nothing left to do.
+    pub(super) fn assert_regrouped(&self) {
+        self.assert_at_rest();
+        let (sizes, held) = (self.sizes(), self.held());
+        if let Some(count) = self.state.raft_groups {
+            let each = usize::from(self.state.partitions / count);
+            assert_eq!(sizes.len(), usize::from(count));
+            assert!(sizes.iter().all(|size| (each..=each + 1).contains(size)), "{sizes:?}");
+            return;
+        }
+        let mut alike = BTreeMap::<_, Vec<_>>::new();
+        for group in self.state.data_groups() {
+            alike.entry(self.state.nodes_of(group)).or_default().push(self.state.weight(group));
+        }
+        for sizes in alike.values().filter(|sizes| sizes.len() > 1) {
+            let shares =
+                sizes.iter().sum::<usize>() * held.len() / usize::from(self.state.partitions);
+            assert!(alike.len() > 1 && sizes.len() <= shares + 1, "too many groups: {alike:?}");
+        }
+        let (all, nodes) = (held.iter().sum::<usize>(), held.len());
+        assert!(held.iter().all(|held| (held * nodes).abs_diff(all) < 2 * nodes), "{held:?}");
+    }
+
+    /// Checks that all groups have their replicas on serving nodes, and that the plan has nothing left.
+    pub(super) fn assert_at_rest(&self) {
         for group in self.state.groups() {
-            let nodes: BTreeSet<_> = self.state.replicas_of(group).iter().map(|p| p.node).collect();
+            let nodes = self.state.nodes_of(group);
             assert_eq!(nodes.len(), usize::from(self.state.replication_factor), "group {group}");
             assert!(nodes.iter().all(|node| self.state.serves(*node)), "group {group}: {nodes:?}");
         }
-        assert_eq!(self.plan(), Plan { balanced: true, ..Plan::default() });
+        let (plan, groups_wanted) = (self.plan(), self.sizes().len() as u32);
+        let uneven = plan.uneven.clone().filter(|_| self.state.raft_groups.is_some());
+        assert_eq!(plan, Plan { balanced: true, groups_wanted, uneven, ..Plan::default() });
     }
 }

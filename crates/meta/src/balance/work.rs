@@ -3,13 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ADDITIONS_PER_NODE_MAX;
+use super::outline::Part;
 use crate::{ClusterState, Job, MemberState, Move, Placement};
 use flin_storage::ids::{GroupId, NodeId};
 
-/// The missing moves of a group.
+/// The missing moves of a group, or of a part that is to be split off.
 #[derive(Debug)]
 pub(super) struct GroupWork {
     pub(super) group: GroupId,
+    /// How many partitions it is for; 1 for the meta group.
+    partitions: usize,
+    /// Their live data.
+    bytes: u64,
+    /// Whether a split comes before its moves, or another part decides where the group goes.
+    held_back: bool,
     /// The running move.
     pub(super) job: Option<Job>,
     /// Whether the running move should be undone.
@@ -40,7 +47,36 @@ enum Urgency {
 }
 
 impl GroupWork {
-    pub(super) fn of(state: &ClusterState, group: GroupId, goal: &BTreeSet<NodeId>) -> GroupWork {
+    /// The work of each part of a group. `bytes` gives the live data of a part.
+    pub(super) fn of_parts(
+        state: &ClusterState,
+        down: &BTreeSet<NodeId>,
+        group: GroupId,
+        parts: &[Part],
+        bytes: impl Fn(&Part) -> u64,
+    ) -> Vec<GroupWork> {
+        let work = |part: &Part| GroupWork {
+            partitions: part.partitions.len(),
+            held_back: true,
+            ..GroupWork::of(state, group, &part.nodes, bytes(part))
+        };
+        let mut work: Vec<_> = parts.iter().map(work).collect();
+        if let Some(largest) = work.first_mut() {
+            largest.held_back = parts.len() > 1 && !cannot_wait_for_split(state, down, group);
+        }
+        // A move that one part needs is finished. The other parts return after a split.
+        if work.iter().any(|work| !work.unwanted) {
+            work.iter_mut().for_each(|work| work.unwanted = false);
+        }
+        work
+    }
+
+    pub(super) fn of(
+        state: &ClusterState,
+        group: GroupId,
+        goal: &BTreeSet<NodeId>,
+        bytes: u64,
+    ) -> GroupWork {
         let job = state.jobs.get(&group).copied();
         let unwanted = job.is_some_and(|job| !job.undo && leads_away(&job, goal));
         let there = after(state.replicas_of(group), job.filter(|job| !job.undo && !unwanted));
@@ -62,6 +98,9 @@ impl GroupWork {
         };
         GroupWork {
             group,
+            partitions: 1,
+            bytes,
+            held_back: false,
             job,
             unwanted,
             replicas: there.len(),
@@ -72,26 +111,32 @@ impl GroupWork {
         }
     }
 
-    /// Replicas to be added or removed by moves that do not run yet; one exchanged for another counts once.
+    /// Replicas of partitions to be added or removed by moves that do not run yet; one exchanged for another counts once.
     pub(super) fn replicas_waiting(&self) -> usize {
-        self.add.len().max(self.remove.len())
+        self.add.len().max(self.remove.len()) * self.partitions
     }
 
     /// As [`GroupWork::replicas_waiting`], including the running move.
     pub(super) fn replicas_left(&self) -> usize {
-        self.replicas_waiting() + usize::from(self.job.is_some())
+        self.replicas_waiting() + usize::from(self.job.is_some()) * self.partitions
     }
 
-    /// Replicas still to be added, the one that is being added included.
-    pub(super) fn additions_left(&self) -> usize {
+    /// The live data of the replicas still to be added, the one that is being added included.
+    pub(super) fn bytes_left(&self) -> u64 {
         let adding = self.job.is_some_and(|job| job.add.is_some() && !job.undo && !self.unwanted);
-        self.add.len() + usize::from(adding)
+        self.bytes.saturating_mul(self.add.len() as u64 + u64::from(adding))
+    }
+
+    /// Whether a move of the group runs, or needs no split to begin.
+    pub(super) fn is_under_way(&self) -> bool {
+        let ready = !self.held_back && self.replicas_waiting() > 0;
+        self.can_decide && (self.job.is_some() || ready)
     }
 
     /// The next move, to the node with the fewest additions in `incoming`. None
     /// while a move runs, or if no node is available.
     fn next(&self, wanted: usize, incoming: &BTreeMap<NodeId, usize>) -> Option<Move> {
-        if self.job.is_some() || !self.can_decide {
+        if self.job.is_some() || !self.can_decide || self.held_back {
             return None;
         }
         let getting = |node: &NodeId| incoming.get(node).copied().unwrap_or(0);
@@ -114,13 +159,17 @@ impl GroupWork {
 /// Jobs of groups without a majority do not count: they may never end, and must not prevent the repair of
 /// others.
 pub(super) fn next_moves(state: &ClusterState, work: &[GroupWork]) -> Vec<Move> {
-    let running: Vec<_> =
-        work.iter().filter(|work| work.can_decide).filter_map(|w| w.job).collect();
+    let running: Vec<_> = state
+        .jobs
+        .iter()
+        .filter(|(group, _)| state.can_decide(**group))
+        .map(|(_, job)| job)
+        .collect();
     let mut incoming = BTreeMap::new();
     for added in running.iter().filter_map(|job| job.add) {
         *incoming.entry(added.node).or_insert(0) += 1;
     }
-    let mut work: Vec<_> = work.iter().collect();
+    let mut work: Vec<_> = work.iter().filter(|work| state.is_idle(work.group)).collect();
     work.sort_by_key(|work| (work.urgency, work.group));
     let limit = usize::try_from(state.rebalance.max_moves).unwrap_or(usize::MAX);
     let room = limit.saturating_sub(running.len());
@@ -136,6 +185,19 @@ pub(super) fn next_moves(state: &ClusterState, work: &[GroupWork]) -> Vec<Move> 
         moves.extend(next);
     }
     moves
+}
+
+/// Whether a group moves whole although its partitions should end on different nodes. It is evened out afterwards.
+///
+/// A split needs all replicas up. A lost node does not come back for it, and a draining one is never declared lost.
+fn cannot_wait_for_split(state: &ClusterState, down: &BTreeSet<NodeId>, group: GroupId) -> bool {
+    let replicas = state.replicas_of(group);
+    let must_go = |placement: &Placement| match usefulness(state, placement.node) {
+        Usefulness::Useless => true,
+        Usefulness::Temporary => down.contains(&placement.node) || state.group_ids_left() == 0,
+        Usefulness::Full => false,
+    };
+    replicas.len() != usize::from(state.replication_factor) || replicas.iter().any(must_go)
 }
 
 /// Whether the result of a job is not wanted any more.

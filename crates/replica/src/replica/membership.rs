@@ -101,9 +101,10 @@ impl Replica {
             && (outgoing.is_empty() || majority_of(outgoing))
     }
 
-    /// Whether a configuration change is committed, and that is not persisted here yet.
+    /// Whether a configuration change or a required index is committed, and that is not persisted here yet.
     pub(super) fn must_persist_commit(&self) -> bool {
-        self.conf_changes.has_unpersisted_commit(LogIndex(self.raft.raft.raft_log.committed))
+        self.persisted.commit < self.required_commit
+            || self.conf_changes.has_unpersisted_commit(LogIndex(self.raft.raft.raft_log.committed))
     }
 
     /// Applies the changes up to `index`, which were compacted before the caller reported them.

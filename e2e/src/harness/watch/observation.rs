@@ -7,6 +7,9 @@ use serde_json::Value;
 use crate::harness::flincluster::{condition, summary};
 use crate::traffic::results::{ClusterInfo, ProbeResult};
 
+/// A node may hold one replica more or fewer than its share, which need not be a whole number.
+const REPLICAS_APART_MAX: i64 = 3;
+
 /// The state at one moment.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Observation {
@@ -85,8 +88,10 @@ impl Observation {
             && self.is("Progressing", "False")
             && self.is("Degraded", "False")
             && self.is("Rebalancing", "False")
-            && self.spread("replicas").is_some_and(|(count, spread)| count == nodes && spread <= 1)
-            && self.spread("leaders").is_some_and(|(_, spread)| spread <= 1);
+            && self
+                .spread("replicas")
+                .is_some_and(|(count, spread)| count == nodes && spread <= REPLICAS_APART_MAX)
+            && self.leading_nodes() >= self.raft_groups().min(nodes.into());
         is_reported
             && self.cluster().is_some_and(|cluster| {
                 cluster.balanced
@@ -95,6 +100,16 @@ impl Observation {
                     && cluster.under_replicated == 0
                     && cluster.members.len() == nodes as usize
             })
+    }
+
+    /// The number of Raft groups in the status; 0 if the operator is too old to show it.
+    pub(crate) fn raft_groups(&self) -> u64 {
+        self.object["status"]["raftGroups"]["count"].as_u64().unwrap_or(0)
+    }
+
+    fn leading_nodes(&self) -> u64 {
+        let members = self.object["status"]["members"].as_array().into_iter().flatten();
+        members.filter(|member| member["leaders"].as_u64() > Some(0)).count() as u64
     }
 
     /// How many members the status shows, and how far apart the largest and the smallest are in a field.
@@ -191,7 +206,7 @@ mod tests {
             "metadata": {"generation": 2},
             "status": {
                 "observedGeneration": 2, "phase": "Running", "replicas": 3, "readyReplicas": 3,
-                "scale": {"phase": "Idle"},
+                "scale": {"phase": "Idle"}, "raftGroups": {"count": 3},
                 "conditions": [
                     condition("Available", "True"), condition("Progressing", "False"),
                     condition("Degraded", "False"), condition("Rebalancing", "False"),
@@ -213,7 +228,7 @@ mod tests {
             ("/metadata/generation", json!(3)),
             ("/status/phase", json!("Scaling")),
             ("/status/scale/phase", json!("Removing")),
-            ("/status/members/2/leaders", json!(1)),
+            ("/status/members/2/leaders", json!(0)),
             ("/status/conditions/1/status", json!("True")),
             ("/status/conditions/3/status", json!("True")),
         ] {

@@ -70,11 +70,11 @@ struct Range {
 fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> Vec<Range> {
     let mut ranges: Vec<Range> = Vec::new();
     for partition in (0..cluster.partitions).map(PartitionId) {
-        let known = topology.leaders.get(usize::from(partition.0)).copied().flatten();
-        let Some(node) = known.or_else(|| cluster.preferred_leader(partition.group())) else {
+        let (known, group) = (topology.leader_of(partition), cluster.group_of(partition));
+        let Some(node) = known.or_else(|| cluster.preferred_leader(group)) else {
             continue;
         };
-        let placed = if with_replicas { cluster.replicas_of(partition.group()) } else { &[] };
+        let placed = if with_replicas { cluster.replicas_of(group) } else { &[] };
         let others = placed.iter().map(|placed| placed.node).filter(|other| *other != node);
         let replicas: Vec<NodeId> = others.collect::<BTreeSet<_>>().into_iter().collect();
         let slots = slots_of(partition, cluster.partitions);

@@ -10,7 +10,6 @@ use flin_data::database::Database;
 use flin_data::read::matches;
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
-use flin_storage::ids::PartitionId;
 
 use crate::pubsub::event_filter;
 use crate::resp::clients::Blocking;
@@ -53,9 +52,7 @@ fn text(text: &str) -> Value {
 /// `WAIT replicas timeout` and `WAITAOF local replicas timeout`. A majority has synced every write that was acknowledged.
 pub(super) fn wait(topology: &Topology, arguments: &[Bytes]) -> Value {
     let followers = topology.cluster.as_ref().and_then(|cluster| {
-        (0..cluster.partitions)
-            .map(|partition| cluster.replicas_of(PartitionId(partition).group()).len() / 2)
-            .min()
+        cluster.data_groups().map(|group| cluster.replicas_of(group).len() / 2).min()
     });
     let followers = Value::Integer(followers.unwrap_or(0) as i64);
     match arguments.iter().map(integer).collect::<Result<Vec<_>, _>>().as_deref() {

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use flin_groups::snapshot::{
-    Incoming, StageError, TransferIdentity, TransferProgress, discard, read_handshake,
+    Incoming, SnapshotContent, StageError, TransferIdentity, TransferProgress, discard,
+    read_handshake,
 };
 use flin_groups::{Groups, Input};
 use flin_proto::peer::{SnapshotFrame, SnapshotResult};
@@ -41,7 +42,8 @@ type FrameResponse = Result<SnapshotResult, Status>;
 /// The answers on one connection.
 pub(crate) type ResponseStream = ReceiverStream<FrameResponse>;
 /// Passes the message of a complete snapshot to raft, blocking; returns false once the raft worker has stopped.
-pub(super) type Submit = dyn Fn(Message, oneshot::Sender<()>) -> bool + Send + Sync;
+pub(super) type Submit =
+    dyn Fn(Message, SnapshotContent, oneshot::Sender<()>) -> bool + Send + Sync;
 
 /// Whether the disk has room for more staged data.
 pub(crate) type HasRoom = dyn Fn() -> bool + Send + Sync;
@@ -92,11 +94,11 @@ impl SnapshotReceiver {
         stop: CancellationToken,
     ) -> Self {
         let flushed = engine.clone();
-        let submit = move |message, done| {
+        let submit = move |message, content, done| {
             // An install flushes the engine while the writes of all groups wait, so most of that is done here. If it fails,
             // the install fails too.
             let _ = flushed.flush();
-            groups.tell_blocking(Input::Staged { message, done })
+            groups.tell_blocking(Input::Staged { message, content, done })
         };
         SnapshotReceiver::with_submit(engine, Arc::new(submit), has_room, limits, tasks, stop)
     }
@@ -326,8 +328,8 @@ impl GroupReceiver {
             sender_handle.answer(Ok(taken(sequence))).await;
             match step {
                 TransferProgress::More(more) => incoming = more,
-                TransferProgress::Complete(identity) => {
-                    return self.decide(sender_handle, identity, sequence).await;
+                TransferProgress::Complete(identity, content) => {
+                    return self.decide(sender_handle, identity, content, sequence).await;
                 }
             }
         }
@@ -339,11 +341,12 @@ impl GroupReceiver {
         &mut self,
         sender_handle: &SenderHandle,
         identity: TransferIdentity,
+        content: SnapshotContent,
         frames: u64,
     ) -> Result<Served, Status> {
         let (done, mut decision) = oneshot::channel();
         let (submit, message) = (self.context.submit.clone(), identity.message.clone());
-        let offering = spawn_blocking(move || submit(message, done));
+        let offering = spawn_blocking(move || submit(message, content, done));
         let (mut back, mut waiting) = (None, None);
         loop {
             let next_connection = tokio::select! {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use flin_data::keys::group_range;
+use flin_data::keys::partition_range;
 use flin_engine::memory::MemoryEngine;
 use flin_groups::metrics::RaftMetrics;
 use flin_groups::routing::cluster_view::ClusterView;
@@ -72,7 +72,7 @@ impl Network {
     ) -> Self {
         let (engine, tasks, stop) =
             (MemoryEngine::new(), TaskTracker::new(), CancellationToken::new());
-        let submit = move |_: Message, done| {
+        let submit = move |_: Message, _, done| {
             raft(done);
             true
         };
@@ -123,8 +123,8 @@ impl Network {
 
     /// How many pairs of a group's finished stage there are, once it is installed.
     fn installed(&self, group: GroupId) -> Option<usize> {
-        let (from, to) = group_range(group);
-        self.engine.install(&format!("group-{group}"), &from, &to).ok()?;
+        let (from, to) = partition_range(group.first_partition().unwrap());
+        self.engine.install(&format!("group-{group}"), &[(from.clone(), to.clone())]).ok()?;
         let mut pairs = 0;
         let mut count = |_: &[u8], _: &[u8]| {
             pairs += 1;
@@ -181,7 +181,7 @@ fn reset() -> Status {
 
 /// The frames of a group's state.
 fn state(group: GroupId, frames: usize) -> impl Iterator<Item = SnapshotFrame> + Send {
-    let (from, _) = group_range(group);
+    let (from, _) = partition_range(group.first_partition().unwrap());
     let (mut framing, head) = FrameEncoder::begin(message(group));
     let value = vec![b'x'; FRAME_BYTES as usize];
     let mut all = vec![head];

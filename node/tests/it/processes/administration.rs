@@ -2,13 +2,14 @@
 
 use flin_proto::admin::member::State;
 use flin_proto::admin::{
-    Cluster as Answer, ConfigureRequest, FinalizeUpgradeRequest, Member, RebalanceSettings,
-    RemoveMemberRequest, SetDrainingRequest,
+    Cluster as Answer, ConfigureRequest, FinalizeUpgradeRequest, Member, RaftGroup,
+    RebalanceSettings, RemoveMemberRequest, SetDrainingRequest, SetRaftGroupsRequest,
 };
 use flin_storage::feature_level::FeatureLevel;
 use tonic::Status;
 
 use super::cluster::{CLUSTER_ID, Cluster};
+use super::scale::settled;
 
 impl Cluster {
     /// Says which nodes are to be emptied, by their ids.
@@ -48,6 +49,25 @@ impl Cluster {
         let cluster_id = CLUSTER_ID.into();
         let request = ConfigureRequest { cluster_id, replication_factor, ..Default::default() };
         admin.configure(request).await.expect("the cluster agrees");
+    }
+
+    /// Asks for so many Raft groups; 0 lets their number follow the nodes.
+    pub async fn set_raft_groups(&self, at: usize, count: u32) -> Result<(), Status> {
+        let mut admin = self.wait_for(at, |_| true).await;
+        let request = SetRaftGroupsRequest { cluster_id: CLUSTER_ID.into(), count };
+        admin.set_raft_groups(request).await.map(drop)
+    }
+
+    /// Fixes the number of Raft groups, and waits until the cluster has them with their leaders in place.
+    pub async fn regroup(&self, count: usize) -> Answer {
+        self.set_raft_groups(0, count as u32).await.expect("the cluster agrees");
+        let is_done = |answer: &Answer| {
+            let is_led_as_planned = |group: &RaftGroup| group.nodes.first() == Some(&group.leader);
+            answer.raft_groups.len() == count
+                && answer.raft_groups.iter().all(is_led_as_planned)
+                && settled(answer, answer.members.len())
+        };
+        self.ask(0, is_done).await
     }
 
     /// Takes an empty node out of the membership.

@@ -171,6 +171,26 @@ async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn archive_follows_partitions_through_splits_and_merges() {
+    let ((cluster, remote, redis), folder) = (start(1, 4).await, tempfile::tempdir().unwrap());
+    let (repository, mut moments) = (encrypted(folder.path()), Vec::new());
+    block_in_place(|| repository.create(&remote, None)).unwrap();
+    for (number, groups) in [4, 1, 2].into_iter().enumerate() {
+        say::<()>(&redis, &format!("{TRANSFER} {number}")).await;
+        moments.push(past_moment_ms());
+        cluster.regroup(groups).await;
+    }
+    say::<()>(&redis, "FLUSHALL").await;
+    block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}"))).unwrap();
+
+    for (done, moment) in (1..).zip(moments) {
+        restore(&repository, Until::Time(moment), &remote);
+        assert_eq!(say::<[i64; 2]>(&redis, "MGET a b").await, [-done, done]);
+        say::<()>(&redis, "FLUSHALL").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals() {
     let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
     let (_cluster, remote, redis) = connect(Cluster::start(1, 1, &small).await, 1).await;

@@ -14,6 +14,7 @@ mod overload;
 pub mod place;
 pub mod proxy;
 mod pubsub;
+mod raft_groups;
 mod recovery;
 mod rejoin;
 mod scale;

@@ -94,6 +94,23 @@ async fn the_last_of_three_nodes_goes_on_and_others_join_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn hand_overs_that_lose_their_quorum_are_settled() {
+    let mut cluster = Cluster::start(3, 8, &[]).await;
+    write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
+    cluster.set_raft_groups(0, 8).await.expect("the cluster agrees");
+    cluster.ask(0, |answer| answer.splits > 0 && !answer.handovers.is_empty()).await;
+    lose(&mut cluster, 1);
+    lose(&mut cluster, 2);
+
+    recover_wholly(&cluster, 0, &[2, 3]).await;
+    cluster.launch(1);
+    cluster.launch(2);
+    cluster.ask(0, |answer| answer.raft_groups.len() == 8 && settled(answer, 3)).await;
+    cluster.kill(0);
+    assert_keys(&mut cluster.redis(2).await, "k", 1_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_keys() {
     let mut cluster = Cluster::start(5, 16, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;

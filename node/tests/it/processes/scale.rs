@@ -30,11 +30,13 @@ async fn nodes_that_join_get_their_share_while_clients_write() {
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write_until(cluster.redis(1).await, stop.clone()));
     assert_eq!((cluster.add(), cluster.add()), (3, 4));
-    let answer = cluster.ask(0, |answer| settled(answer, 5)).await;
+    // Leaderships follow the plan a moment later.
+    let all_lead = |answer: &Answer| answer.members.iter().all(|member| member.leaders > 0);
+    let answer = cluster.ask(0, |answer| settled(answer, 5) && all_lead(answer)).await;
     // 45 replicas of partitions on 5 nodes; the 3 of the meta group count too.
     for member in &answer.members {
         assert!((8..=10).contains(&member.holds), "{member:?}");
-        assert!(member.node_id <= 5 && member.leaders > 0, "{member:?}");
+        assert!(member.node_id <= 5, "{member:?}");
         assert!(member.disk_total_bytes > 0, "{member:?}");
     }
     cluster.ready().await;

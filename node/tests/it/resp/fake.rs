@@ -12,7 +12,7 @@ use flin_commands::transaction::{TransactionMetrics, Transactions};
 use flin_commands::{Dependencies, Services};
 use flin_data::apply::apply_partition;
 use flin_data::command::{Command, Committed, Content};
-use flin_data::keys::GroupState;
+use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::{TransactionTable, is_locked};
@@ -27,9 +27,7 @@ use flin_node::resp::{RespOptions, Stats, serve};
 use flin_node::settings::Secret;
 use flin_resp::Limits;
 use flin_storage::engine::{Engine, WriteBatch};
-use flin_storage::ids::{
-    ClusterId, FeatureLevel, GroupId, LogIndex, NodeId, PartitionId, Term, Timestamp,
-};
+use flin_storage::ids::{ClusterId, FeatureLevel, LogIndex, NodeId, PartitionId, Term, Timestamp};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -47,7 +45,7 @@ pub enum Call {
 /// What the nodes of a fake cluster share.
 pub struct Store {
     engine: MemoryEngine,
-    groups: Mutex<BTreeMap<GroupId, GroupState>>,
+    records: Mutex<BTreeMap<PartitionId, PartitionState>>,
     pub cluster: Mutex<Arc<ClusterState>>,
     leaders: Mutex<Vec<Option<NodeId>>>,
     pub now_ms: AtomicU64,
@@ -96,7 +94,7 @@ impl Store {
         let leader = |p: u16| Some(NodeId(u64::from(p) % 3 + 1));
         Arc::new(Store {
             engine: MemoryEngine::new(),
-            groups: Mutex::default(),
+            records: Mutex::default(),
             cluster: Mutex::new(Arc::new(cluster)),
             leaders: Mutex::new((0..PARTITIONS).map(leader).collect()),
             now_ms: AtomicU64::new(1_700_000_000_000),
@@ -151,10 +149,10 @@ impl Store {
     /// Waits for transactions, as a leader does.
     async fn wait_while(&self, partition: PartitionId, locks: impl Fn(&TransactionTable) -> bool) {
         let has_to_wait = || {
-            self.groups
+            self.records
                 .lock()
                 .unwrap()
-                .get(&partition.group())
+                .get(&partition)
                 .is_some_and(|state| locks(&state.transactions))
         };
         while has_to_wait() {
@@ -162,12 +160,9 @@ impl Store {
         }
     }
 
-    fn apply(&self, group: GroupId, writes: Vec<Write>) -> Vec<Reply> {
-        let mut groups = self.groups.lock().unwrap();
-        let cluster = self.cluster.lock().unwrap().clone();
-        let state = groups
-            .entry(group)
-            .or_insert_with(|| GroupState::initial(cluster.first_configuration(group)));
+    fn apply(&self, partition: PartitionId, writes: Vec<Write>) -> Vec<Reply> {
+        let mut records = self.records.lock().unwrap();
+        let state = records.entry(partition).or_insert_with(PartitionState::initial);
         let entry = Committed {
             index: state.applied.next(),
             term: Term(1),
@@ -175,19 +170,19 @@ impl Store {
         };
         let mut batch = WriteBatch::default();
         let mut replies =
-            apply_partition(&self.engine, group, state, [entry], &mut batch).expect("memory");
+            apply_partition(&self.engine, partition, state, [entry], &mut batch).expect("memory");
         self.engine.write(batch).expect("memory");
         replies.pop().expect("one entry has one list of replies")
     }
 
-    fn answer(&self, group: GroupId, reads: &[Read]) -> Vec<Reply> {
+    fn answer(&self, partition: PartitionId, reads: &[Read]) -> Vec<Reply> {
         loop {
-            self.apply(group, Vec::new());
-            let state = self.groups.lock().unwrap()[&group].clone();
-            match read_all(&self.engine, group, &state, self.now(), reads).expect("memory") {
+            self.apply(partition, Vec::new());
+            let state = self.records.lock().unwrap()[&partition].clone();
+            match read_all(&self.engine, partition, &state, self.now(), reads).expect("memory") {
                 ReadOutcome::Reply(replies) => return replies,
                 ReadOutcome::ExpireFirst => {
-                    self.apply(group, vec![Write::ExpireDue { limit: 100 }]);
+                    self.apply(partition, vec![Write::ExpireDue { limit: 100 }]);
                 }
             }
         }
@@ -230,7 +225,7 @@ impl Requests for Node {
         {
             let call = Call::ReplicaReads(partition, reads.clone());
             self.store.calls.lock().unwrap().push(call);
-            return Ok(self.store.answer(partition.group(), reads));
+            return Ok(self.store.answer(partition, reads));
         }
         if !route.forward {
             self.check_leads(partition)?;
@@ -241,25 +236,26 @@ impl Requests for Node {
                 if !matches!(writes.first(), Some(Write::Transaction { .. })) {
                     self.store.wait_while(partition, TransactionTable::has_locks).await;
                 }
-                Ok(self.store.apply(partition.group(), writes))
+                Ok(self.store.apply(partition, writes))
             }
             Operations::Reads(reads) => {
                 self.store.enter(partition, Call::Reads(partition, reads.clone())).await?;
                 self.store
                     .wait_while(partition, |table| is_locked(table, &reads, LogIndex(u64::MAX)))
                     .await;
-                Ok(self.store.answer(partition.group(), &reads))
+                Ok(self.store.answer(partition, &reads))
             }
         }
     }
 
     fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
         let at_hand = self.store.records_are_at_hand.load(Ordering::SeqCst);
-        at_hand.then(|| self.store.answer(partition.group(), std::slice::from_ref(read)).remove(0))
+        at_hand.then(|| self.store.answer(partition, std::slice::from_ref(read)).remove(0))
     }
 
     fn topology(&self) -> Arc<Topology> {
         Arc::new(Topology {
+            groups: Vec::from_iter((0..PARTITIONS).map(|it| PartitionId(it).first_group())),
             node: self.id,
             cluster: Some(self.store.cluster.lock().unwrap().clone()),
             leaders: self.store.leaders.lock().unwrap().clone(),

@@ -71,7 +71,8 @@ impl Planner<'_> {
         let current = self.report.replication_factor;
         let (replicas, replication_factor) =
             (self.input.spec_replicas, self.input.replication_factor);
-        capacity::check(&self.report.members, &remaining, current, replication_factor).map_err(
+        let (members, raft_groups) = (&self.report.members, self.report.raft_groups.fixed);
+        capacity::check(members, &remaining, current, replication_factor, raft_groups).map_err(
             |shortage| {
                 Obstacle::Reject(Rejection::Capacity { replicas, replication_factor, shortage })
             },

@@ -154,9 +154,7 @@ impl TransactionClient {
         let partition = partition_of(&self.random_operation(first_key, 0));
         let mut nodes = self.client.endpoints.all();
         if self.client.prng.percent(50) {
-            nodes.retain(|(_, it)| {
-                it.cluster_view.leadership(partition.group()).leader == Some(it.node)
-            });
+            nodes.retain(|(_, it)| it.cluster_view.topology().leads(partition));
         }
         let Some((machine_id, endpoint)) = self.client.prng.pick(&nodes).cloned() else { return };
 

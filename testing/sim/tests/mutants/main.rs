@@ -17,6 +17,16 @@ fn plan(bug: Bug, seed: u64) -> Plan {
     match bug {
         Bug::ReadExpiredFields => Plan { workers: 3, ..plan },
         Bug::FlushWithoutFence => Plan { flushes: true, mixes_versions: false, ..plan },
+        Bug::ConfuseHandovers
+        | Bug::TakeOverUnconfirmed
+        | Bug::ConfirmBeforeSync
+        | Bug::ThawOnDeadline
+        | Bug::DeleteAwaitedPartitions => {
+            Plan { regroups: true, mixes_versions: false, partitions: 4, ..plan }
+        }
+        Bug::ReadAtAnyPosition | Bug::ShareEarlierQuestion => {
+            Plan { mixes_versions: false, ..plan }
+        }
         _ => plan,
     }
 }
@@ -100,4 +110,11 @@ detected! {
     transaction_in_the_executor_that_ignores_locks: ExecuteThroughLocks,
     message_that_leaves_before_the_commit: NotifyBeforeCommit,
     follower_that_computes_another_result: LogUndoneWrites,
+    confirmation_of_an_earlier_handover: ConfuseHandovers,
+    takeover_without_all_confirmations: TakeOverUnconfirmed,
+    confirmation_that_a_restart_forgets: ConfirmBeforeSync,
+    handover_that_is_both_taken_and_called_off: ThawOnDeadline,
+    partitions_deleted_before_their_takeover: DeleteAwaitedPartitions,
+    read_of_a_follower_that_is_behind: ReadAtAnyPosition,
+    read_by_the_answer_to_an_earlier_question: ShareEarlierQuestion,
 }

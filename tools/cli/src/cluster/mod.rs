@@ -4,9 +4,12 @@ mod drain;
 mod finalize;
 mod members;
 mod partitions;
+mod raft_groups;
 mod rebalance;
 mod recover;
 mod status;
+
+pub(crate) use raft_groups::RaftGroupsStatus;
 
 use clap::Subcommand;
 use flin_proto::admin::member::State;
@@ -25,6 +28,13 @@ pub(crate) enum Task {
     Members,
     /// List the partitions with their leaders, replicas and moves
     Partitions,
+    /// List the Raft groups with their partitions, or set their number
+    ///
+    /// By default the number follows the nodes. Groups are split and merged while clients are served. Transactions and scripts
+    /// within one group are faster; more groups spread data and writes over more nodes.
+    ///
+    /// Where the operator runs, change `spec.raftGroups` of the FlinCluster instead: it puts back what is changed here.
+    RaftGroups(raft_groups::Options),
     /// Show how replicas are moved, or change the settings for it
     ///
     /// Where the operator runs, change `spec.rebalance` of the FlinCluster instead: it puts back what is changed
@@ -68,6 +78,7 @@ pub(crate) async fn run(
         Task::Status => status::run(connection, format).await,
         Task::Members => members::run(connection, format).await,
         Task::Partitions => partitions::run(connection, format).await,
+        Task::RaftGroups(options) => raft_groups::run(connection, format, &options).await,
         Task::Rebalance(options) => rebalance::run(connection, format, &options).await,
         Task::Drain(options) => drain::run(connection, format, &options).await,
         Task::Recover(options) => recover::run(connection, format, &options).await,

@@ -36,6 +36,8 @@ struct Row {
     adding: Option<u64>,
     /// The node that loses its replica.
     removing: Option<u64>,
+    /// `None` from a node of 0.2.0, which does not say it.
+    raft_group: Option<u32>,
 }
 
 /// Lists the partitions.
@@ -51,7 +53,7 @@ impl Partitions {
     fn of(cluster: &Cluster, partitions: &[Partition]) -> Partitions {
         let members = cluster.members.iter();
         Partitions {
-            rows: partitions.iter().map(Row::of).collect(),
+            rows: partitions.iter().map(|partition| Row::of(cluster, partition)).collect(),
             names: members.map(|member| (member.node_id, member.name.clone())).collect(),
         }
     }
@@ -85,7 +87,7 @@ impl Partitions {
 }
 
 impl Row {
-    fn of(partition: &Partition) -> Row {
+    fn of(cluster: &Cluster, partition: &Partition) -> Row {
         Row {
             partition: partition.partition,
             first_slot: partition.first_slot,
@@ -97,6 +99,7 @@ impl Row {
             bytes: partition.bytes,
             adding: known_node(partition.adding),
             removing: known_node(partition.removing),
+            raft_group: (!cluster.raft_groups.is_empty()).then_some(partition.raft_group),
         }
     }
 }

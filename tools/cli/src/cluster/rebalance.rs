@@ -44,10 +44,12 @@ pub(super) struct RebalanceStatus {
     moving: u32,
     replicas_left: u32,
     bytes_left: u64,
+    /// The splits and merges that are left.
+    handovers_left: u32,
     seconds_left: Option<u64>,
     replicas_moved: u64,
     bytes_moved: u64,
-    /// Why nothing is moved although replicas are left; empty otherwise.
+    /// Why moves, splits and merges wait although some are left; empty otherwise.
     blocked: String,
     settings: Settings,
 }
@@ -116,6 +118,7 @@ impl RebalanceStatus {
             moving: now.moving,
             replicas_left: now.replicas_left,
             bytes_left: now.bytes_left,
+            handovers_left: now.handovers_left,
             seconds_left: now.seconds_left,
             replicas_moved: now.replicas_moved,
             bytes_moved: now.bytes_moved,
@@ -137,6 +140,11 @@ impl RebalanceStatus {
         }
         if self.replicas_left > 0 {
             parts.push(format!("{} left", self.left()));
+        }
+        match self.handovers_left {
+            0 => {}
+            1 => parts.push("1 split or merge left".to_owned()),
+            left => parts.push(format!("{left} splits or merges left")),
         }
         if let Some(left) = self.seconds_left {
             parts.push(format!("about {}", seconds(left)));
@@ -200,6 +208,7 @@ mod tests {
         let rows = [
             (moving(|_| {}), "balanced"),
             (moving(|now| now.balanced = false), "about to be balanced"),
+            (moving(|now| now.handovers_left = 2), "2 splits or merges left"),
             (
                 moving(|now| {
                     now.balanced = false;

@@ -6,6 +6,7 @@ use flin_proto::admin::Cluster;
 use flin_proto::admin::member::State;
 use serde::Serialize;
 
+use super::raft_groups::RaftGroupsStatus;
 use super::rebalance::RebalanceStatus;
 use super::{known_node, node_label};
 use crate::connection::Connection;
@@ -35,6 +36,7 @@ struct Status {
     meta_leader: Option<u64>,
     meta_led: bool,
     rebalance: RebalanceStatus,
+    raft_groups: RaftGroupsStatus,
     #[serde(skip)]
     meta_leader_label: String,
 }
@@ -75,6 +77,7 @@ impl Status {
             meta_leader: known_node(cluster.meta_leader),
             meta_led: cluster.meta_led,
             rebalance: RebalanceStatus::of(cluster),
+            raft_groups: RaftGroupsStatus::of(cluster),
             meta_leader_label: label,
         }
     }
@@ -86,7 +89,7 @@ impl Printable for Status {
             problems if problems.is_empty() => "healthy".to_owned(),
             problems => problems,
         };
-        facts(&[
+        let mut lines = vec![
             ("Cluster", self.cluster_id.clone()),
             ("Health", health),
             ("Nodes", format!("{} of {} alive", self.members_alive, self.members)),
@@ -102,7 +105,9 @@ impl Printable for Status {
             ("Replicas", format!("{} of each partition", self.replication_factor)),
             ("Meta leader", self.meta_leader_label.clone()),
             ("Balance", self.rebalance.summary()),
-        ])
+        ];
+        lines.extend(self.raft_groups.lines());
+        facts(&lines)
     }
 }
 
@@ -152,7 +157,7 @@ mod tests {
     use crate::cluster::tests::healthy;
 
     #[test]
-    fn healthy_cluster_is_told_in_nine_lines() {
+    fn healthy_cluster_is_told_in_ten_lines() {
         assert_eq!(
             Status::of(&healthy()).table(),
             "Cluster      00000000-0000-0000-0000-000000000007\n\
@@ -163,7 +168,8 @@ mod tests {
              Partitions   64, 0 without a leader, 0 short of replicas\n\
              Replicas     3 of each partition\n\
              Meta leader  2 (demo-nodes-1)\n\
-             Balance      balanced\n"
+             Balance      balanced\n\
+             Raft groups  64\n"
         );
     }
 

@@ -3,6 +3,7 @@
 use flin_proto::admin::{Backlog, Cluster, Partition};
 use serde::Serialize;
 
+use crate::cluster::RaftGroupsStatus;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Printable;
@@ -36,6 +37,7 @@ pub(super) struct Summary {
     lag_ms: u64,
     /// Why messages and lag may be too low.
     gaps: Vec<String>,
+    pub(super) raft_groups: RaftGroupsStatus,
 }
 
 impl Sample {
@@ -65,6 +67,7 @@ impl Sample {
         }
         Summary {
             gaps,
+            raft_groups: RaftGroupsStatus::of(&self.cluster),
             time: jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
             problems: self.cluster.problems().into_iter().map(|problem| problem.what).collect(),
             reads_per_second: partitions().map(|it| u64::from(it.reads_per_second)).sum(),

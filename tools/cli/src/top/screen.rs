@@ -11,7 +11,7 @@ use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Rect};
 use ratatui::style::{Style, Stylize as _};
 use ratatui::text::Line;
-use ratatui::widgets::{self, Block, RenderDirection, Row, Sparkline};
+use ratatui::widgets::{self, Block, Paragraph, RenderDirection, Row, Sparkline, Wrap};
 
 use super::sample::Sample;
 use super::tables::{Cell, Table, tables};
@@ -102,9 +102,12 @@ impl Screen {
     }
 
     pub(super) fn draw(&mut self, frame: &mut Frame<'_>) {
-        let rows = [Length(1), Length(1), Length(2), Fill(1), Length(1)];
-        let [health, load, chart, body, footer] = Layout::vertical(rows).areas(frame.area());
         let summary = self.sample.summary();
+        let hints = summary.raft_groups.hints.join(". ");
+        let hint_lines = hints.len().div_ceil(usize::from(frame.area().width.max(1))) as u16;
+        let rows = [Length(1), Length(1), Length(2), Fill(1), Length(hint_lines), Length(1)];
+        let [health, load, chart, body, advice, footer] =
+            Layout::vertical(rows).areas(frame.area());
         let state = match &self.failure {
             Some(failure) => format!("no new data: {}", failure.replace('\n', "; ")).red(),
             None if summary.problems.is_empty() => summary.health().green(),
@@ -114,7 +117,9 @@ impl Screen {
             Line::from(vec![self.address.as_str().bold(), "  ".into(), state]),
             health,
         );
-        frame.render_widget(Line::from(summary.load()), load);
+        let groups = summary.raft_groups.summary();
+        frame.render_widget(Line::from(format!("{}  Raft groups {groups}", summary.load())), load);
+        frame.render_widget(Paragraph::new(hints).wrap(Wrap { trim: true }).yellow(), advice);
         let shown = self.operations.iter().take(chart.width.into());
         let operations = Sparkline::default().data(shown).direction(RenderDirection::RightToLeft);
         frame.render_widget(operations.cyan(), chart);

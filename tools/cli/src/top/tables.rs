@@ -1,7 +1,7 @@
 //! The four tables of `flin top`.
 
 use flin_proto::admin::member::State;
-use flin_proto::admin::{Backlog, GroupBacklog, Member, Partition, QueueBacklog};
+use flin_proto::admin::{Backlog, Cluster, GroupBacklog, Member, Partition, QueueBacklog};
 
 use super::sample::Sample;
 use crate::output::NONE;
@@ -62,9 +62,9 @@ pub(super) fn tables(sample: &Sample, before: &Backlog) -> [Table; 4] {
         },
         Table {
             title: "Partitions",
-            columns: &["PARTITION", "LEADER", "OPS/S", "WRITES/S", "DATA"],
+            columns: &["PARTITION", "LEADER", "OPS/S", "WRITES/S", "DATA", "GROUP"],
             first_sort: 2,
-            rows: partitions.iter().map(|it| partition(it, &cluster.members)).collect(),
+            rows: partitions.iter().map(|it| partition(it, cluster)).collect(),
         },
         Table {
             title: "Queues",
@@ -95,8 +95,11 @@ fn node(member: &Member) -> Vec<Cell> {
     ]
 }
 
-fn partition(partition: &Partition, members: &[Member]) -> Vec<Cell> {
-    let leader = members.iter().find(|member| member.node_id == partition.leader);
+fn partition(partition: &Partition, cluster: &Cluster) -> Vec<Cell> {
+    let leader = cluster.members.iter().find(|member| member.node_id == partition.leader);
+    // A node of 0.2.0 lists no Raft groups: each partition is one.
+    let group =
+        if cluster.raft_groups.is_empty() { partition.partition } else { partition.raft_group };
     vec![
         // The lowest first.
         Cell { number: Some(-i64::from(partition.partition)), ..Cell::count(partition.partition) },
@@ -104,6 +107,7 @@ fn partition(partition: &Partition, members: &[Member]) -> Vec<Cell> {
         Cell::count(u64::from(partition.reads_per_second) + u64::from(partition.writes_per_second)),
         Cell::count(partition.writes_per_second),
         Cell::amount(partition.bytes, bytes),
+        Cell::count(group),
     ]
 }
 

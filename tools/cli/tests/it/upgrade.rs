@@ -73,6 +73,14 @@ impl Admin for FakeAdmin {
         Ok(Response::new(FinalizeUpgradeResponse { feature_level: 2 }))
     }
 
+    async fn set_raft_groups(
+        &self,
+        request: Request<SetRaftGroupsRequest>,
+    ) -> RpcResult<SetRaftGroupsResponse> {
+        self.0.lock().unwrap().fixed_raft_groups = request.into_inner().count;
+        Ok(Response::new(SetRaftGroupsResponse {}))
+    }
+
     async fn list_partitions(
         &self,
         _: Request<ListPartitionsRequest>,
@@ -148,4 +156,20 @@ fn status_names_the_nodes_of_each_version() {
     let status = answer(&format!("--address {node} cluster status"));
     assert!(status.contains("0.1.0 on demo-0, demo-1; 0.2.0 on demo-2\n"), "{status}");
     assert!(status.contains("level 1, for nodes from version 0.1.0 on\n"), "{status}");
+}
+
+#[test]
+fn number_of_raft_groups_can_be_set_only_after_the_upgrade() {
+    let older = node_of(&["0.2.0", "0.2.0", "0.2.0"]);
+    let (code, words) = failure(&format!("--address {older} cluster raft-groups --set 2"));
+    assert_eq!(code, 11, "{words}");
+    assert!(words.contains("flin cluster finalize"), "{words}");
+
+    let node = serve(Cluster { feature_level: 3, partitions: 64, ..Cluster::default() });
+    let fixed = |option: &str| {
+        let listing = answer(&format!("--address {node} cluster raft-groups {option} -o json"));
+        serde_json::from_str::<Value>(&listing).unwrap()["fixed"].clone()
+    };
+    assert_eq!(fixed("--set 2"), json!(2));
+    assert_eq!(fixed("--auto"), Value::Null);
 }

@@ -86,6 +86,16 @@ shop/demo: Degraded, ready 1/2
 }
 
 #[test]
+fn status_shows_raft_groups_and_their_hint() {
+    let namespace = Namespace::new();
+    let status = json!({"phase": "Running", "raftGroups": {"count": 5, "hint": "use hash tags"}});
+    let metadata = json!({"name": "demo", "namespace": "shop"});
+    namespace.list("get-flinclusters", json!([{"metadata": metadata, "status": status}]));
+    let tree = "shop/demo: Running, Raft groups 5\n└─ hints\n   └─ use hash tags\n";
+    assert_eq!(namespace.run("status").unwrap(), tree);
+}
+
+#[test]
 fn logs_have_warnings_and_crashes_of_this_cluster_in_order() {
     let namespace = Namespace::new();
     let at = |second, line: &str| format!("2026-01-01T00:00:0{second}Z {line}\n");

@@ -39,7 +39,7 @@ impl WriteBuffer<'_> {
     ) -> Result<Vec<(u64, Bytes)>> {
         let mut found = Vec::new();
         if !self.flushed {
-            let (from, to) = hash_range(self.group, database, position);
+            let (from, to) = hash_range(self.partition, database, position);
             self.reader.scan(&from, &to, &mut |row, _| {
                 if let Some((_, EngineKey::Hash(hash, key))) = EngineKey::parse(row)
                     && !self.keys.contains_key(key)

@@ -13,7 +13,7 @@ impl WriteBuffer<'_> {
     fn elements<'o>(&'o self, key: &'o [u8]) -> MergedElements<'o> {
         let changes = self.keys.get(key).map(|buffered| &buffered.element_changes);
         let cleared = changes.map_or(self.flushed, ElementChanges::is_cleared);
-        MergedElements { reader: self.reader, group: self.group, key, changes, cleared }
+        MergedElements { reader: self.reader, partition: self.partition, key, changes, cleared }
     }
 
     fn scan_in(
@@ -26,16 +26,16 @@ impl WriteBuffer<'_> {
         let Some((_, EngineKey::Element(key, first))) = EngineKey::parse(from) else {
             return direction.scan(self.reader, from, to, visit);
         };
-        let (_, end) = element_range(self.group, key);
+        let (_, end) = element_range(self.partition, key);
         let last = Some(element_of(to, key)).filter(|_| *to < end[..]);
         self.elements(key).visit(first, last, direction, &mut |element, value| {
-            visit(&EngineKey::Element(key, element).to_bytes(self.group), value)
+            visit(&EngineKey::Element(key, element).to_bytes(self.partition), value)
         })
     }
 }
 
 /// The partition with the changes of the run, for reads in transactions. Only records and elements are merged: of the indexes and
-/// the group's own record it returns what the engine holds.
+/// the partition's own record it returns what the engine holds.
 impl Reader for WriteBuffer<'_> {
     fn get(&self, engine_key: &[u8]) -> Result<Option<Bytes>> {
         match EngineKey::parse(engine_key) {

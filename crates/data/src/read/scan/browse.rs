@@ -50,7 +50,7 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> Result<Reply> 
         })?;
     }
     if is_unreadable {
-        return Err(unreadable_record(view.group));
+        return Err(unreadable_record(view.partition));
     }
     Ok(Reply::Array(vec![Reply::of_value(next), Reply::Array(found)]))
 }
@@ -66,7 +66,8 @@ fn scan(view: &PartitionView<'_>, request: &Browse, from: &Bytes, visit: Visit<'
     let visit = &mut |key: &[u8], record: &[u8]| visit(&user_key_of_data(key)[skipped..], record);
     match to {
         Some(to) if database != Database::DEFAULT => {
-            let [from, to] = [&from[..], &to].map(|key| EngineKey::Data(key).to_bytes(view.group));
+            let [from, to] =
+                [&from[..], &to].map(|key| EngineKey::Data(key).to_bytes(view.partition));
             view.reader.scan(&from, &to, visit)
         }
         to => scan_default_database(view, &from, to.as_deref(), visit),

@@ -16,17 +16,17 @@ use crate::{queue, stream};
 const EXAMINED_MAX: u64 = 1_000;
 const FOUND_MAX: usize = 50;
 
-/// See [`DatabaseRead::Catalog`](crate::operation::DatabaseRead::Catalog). A position is an engine key without its group.
+/// See [`DatabaseRead::Catalog`](crate::operation::DatabaseRead::Catalog). A position is an engine key without its partition.
 pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult<Reply> {
     // The indexes of database 0 and of all others are adjacent.
-    let (start, _) = space_range(view.group, Space::Hash);
-    let (_, end) = space_range(view.group, Space::DatabaseHash);
-    let group = view.group.0.to_be_bytes();
-    let from = [&group[..], from].concat().clamp(start, end.clone());
+    let (start, _) = space_range(view.partition, Space::Hash);
+    let (_, end) = space_range(view.partition, Space::DatabaseHash);
+    let partition = crate::keys::prefix_of(view.partition);
+    let from = [&partition[..], from].concat().clamp(start, end.clone());
     let (mut examined, mut bytes, mut found, mut next) = (0, 0, Vec::new(), None);
     view.reader.scan(&from, &end, &mut |engine_key, header| {
         if examined >= EXAMINED_MAX || found.len() >= FOUND_MAX || bytes >= PAGE_BYTES_MAX {
-            next = Some(Bytes::copy_from_slice(&engine_key[group.len()..]));
+            next = Some(Bytes::copy_from_slice(&engine_key[partition.len()..]));
             return ControlFlow::Break(());
         }
         (examined, bytes) = (examined + 1, bytes + engine_key.len());

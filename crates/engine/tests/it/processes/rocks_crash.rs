@@ -44,7 +44,7 @@ fn take_step(engine: &dyn Engine, number: usize) {
             stage.put(format!("r{key:04}").as_bytes(), &value).expect("put");
         }
         stage.finish().expect("finish");
-        engine.install("range", b"r", b"s").expect("install");
+        engine.install("range", &[(b"r".into(), b"s".into())]).expect("install");
         return;
     }
     let own = Bytes::from(format!("k{:02}", number % 50));

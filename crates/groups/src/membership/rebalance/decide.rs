@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use flin_meta::{Change, ClusterState, Job, MemberState, Placement, Plan, Position};
+use flin_data::handover::Outcome;
+use flin_meta::{Change, ClusterState, Handover, Job, MemberState, Placement, Plan, Position};
 use flin_proto::peer::JobReport;
-use flin_storage::ids::{GroupId, NodeId};
+use flin_storage::ids::{GroupId, HandoverId, NodeId};
 
 use crate::routing::cluster_view::LIVENESS_TIMEOUT_MS;
 
@@ -33,6 +34,8 @@ pub(super) struct ObservedGroup {
     pub(super) voters: Option<Vec<Placement>>,
     /// The leader's term and applied index at the time of the report.
     pub(super) as_of: Position,
+    /// Its last hand-over as the source.
+    pub(super) resolved: Outcome,
 }
 
 impl ObservedGroup {
@@ -72,6 +75,7 @@ impl Observation {
 /// lost or are back), then the new moves of `plan`, which is only valid for this `state`.
 pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan) -> Vec<Change> {
     let mut changes = finished_moves(state, observation);
+    changes.extend(finished_handovers(state, observation));
     changes.extend(unexpected_voters(state, observation));
     changes.extend(impossible_jobs(state, observation));
     changes.extend(liveness_changes(state, observation));
@@ -82,6 +86,9 @@ pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan
     let based_on = state.revision;
     if !plan.moves.is_empty() {
         changes.push(Change::StartMoves { based_on, moves: plan.moves });
+    }
+    if !plan.handovers.is_empty() {
+        changes.push(Change::StartHandovers { based_on, handovers: plan.handovers });
     }
     if !plan.leaders.is_empty() {
         changes.push(Change::PreferLeaders { based_on, leaders: plan.leaders });
@@ -102,6 +109,15 @@ fn finished_moves(state: &ClusterState, observation: &Observation) -> Vec<Change
         })
     };
     state.jobs.iter().filter_map(finish).collect()
+}
+
+/// A hand-over is finished when its source has followed the decision of the target.
+fn finished_handovers(state: &ClusterState, observation: &Observation) -> Vec<Change> {
+    let finish = |(id, handover): (&HandoverId, &Handover)| {
+        let resolved = observation.groups.get(&handover.source)?.resolved;
+        (resolved.id == *id).then_some(Change::FinishHandover { id: *id, taken: resolved.is_taken })
+    };
+    state.handovers.iter().filter_map(finish).collect()
 }
 
 /// Adopts the voters of groups without a job if the placement has others.
@@ -379,8 +395,11 @@ pub(super) mod tests {
         let mut state = cluster(4);
         state.members.get_mut(&NodeId(4)).expect("a member").state = MemberState::Replaced;
         assert_eq!(decide(&state, &all_alive(4), plan()), []);
-        for replicas in &mut state.placement {
-            replicas.retain(|placement| placement.node != NodeId(4));
+        for group in Vec::from_iter(state.data_groups()) {
+            state
+                .replicas_mut(group)
+                .expect("it exists")
+                .retain(|placement| placement.node != NodeId(4));
         }
         let remove = Change::RemoveMember { node: NodeId(4) };
         assert_eq!(decide(&state, &all_alive(4), plan()), [remove]);

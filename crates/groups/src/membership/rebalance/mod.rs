@@ -14,14 +14,14 @@ mod move_rate;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_meta::{BalancerInput, Change, ClusterState, Job, Move, Placement, plan_moves};
+use flin_meta::{BalancerInput, Change, ClusterState, Handover, Job, Move, Placement, plan_moves};
 use flin_proto::peer::GroupMember;
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::clock::Clock;
-use crate::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS};
+use crate::routing::cluster_view::ClusterView;
 use crate::routing::requests::RequestError;
 use crate::routing::router::Router;
 use decide::{Observation, ObservedGroup, decide};
@@ -29,6 +29,10 @@ pub use metrics::RebalanceMetrics;
 
 /// The time between two passes if the meta state does not change.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The same while hand-overs are open, which take less.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(50);
+/// After a hand-over was called off, the next one waits this long: each attempt may pause its partitions for a second.
+const HANDOVER_BACKOFF_MS: u64 = 5_000;
 /// After a longer pause between two passes the balancer may have been suspended or cut off from the network.
 /// That it has not heard of the other nodes then says nothing about them.
 const PAUSE_MS_MAX: u64 = 5_000;
@@ -42,14 +46,22 @@ pub async fn rebalance(
     stop: CancellationToken,
 ) {
     let mut states = cluster_view.cluster();
-    let mut balancer =
-        Balancer { cluster_view, router, clock, metrics, active_period: None, warned: None };
+    let mut balancer = Balancer {
+        cluster_view,
+        router,
+        clock,
+        metrics,
+        active_period: None,
+        warned: None,
+        no_handovers_before_ms: 0,
+    };
     let work = async {
         loop {
+            let is_idle = states.borrow().as_ref().is_none_or(|state| state.handovers.is_empty());
             tokio::select! {
                 biased;
                 changed = states.changed() => if changed.is_err() { return },
-                () = balancer.clock.sleep(INTERVAL) => {}
+                () = balancer.clock.sleep(if is_idle { INTERVAL } else { HANDOVER_INTERVAL }) => {}
             }
             let state = states.borrow_and_update().clone();
             if let Some(state) = state {
@@ -60,9 +72,19 @@ pub async fn rebalance(
     let _ = stop.run_until_cancelled(work).await;
 }
 
-/// The sizes of all groups as their leaders last reported them, for the planner.
-pub fn reported_sizes(cluster_view: &ClusterView, state: &ClusterState) -> BalancerInput {
+/// What the planner has to know of the reports until `now_ms`: the sizes of all groups, and which members are down.
+pub fn balancer_input(
+    cluster_view: &ClusterView,
+    state: &ClusterState,
+    now_ms: u64,
+) -> BalancerInput {
     BalancerInput {
+        down: state
+            .members
+            .keys()
+            .copied()
+            .filter(|node| !cluster_view.is_alive(*node, now_ms))
+            .collect(),
         bytes: state.groups().map(|group| (group, cluster_view.leadership(group).bytes)).collect(),
     }
 }
@@ -84,6 +106,7 @@ struct Balancer {
     active_period: Option<ActivePeriod>,
     /// The last warning, so that it is not repeated every second.
     warned: Option<String>,
+    no_handovers_before_ms: u64,
 }
 
 /// The time in which this node has been the balancer without a pause.
@@ -117,7 +140,10 @@ impl Balancer {
         }
         let active_period = ActivePeriod::after_pass(self.active_period, now_ms);
         self.active_period = Some(active_period);
-        let plan = plan_moves(state, &reported_sizes(&self.cluster_view, state));
+        let mut plan = plan_moves(state, &balancer_input(&self.cluster_view, state, now_ms));
+        if now_ms < self.no_handovers_before_ms {
+            plan.handovers.clear();
+        }
         self.metrics.set_plan(Some((state, &plan)));
         let observation = self.observe(state, active_period.since_ms, now_ms);
         self.propose(state, &observation, decide(state, &observation, plan)).await;
@@ -127,12 +153,20 @@ impl Balancer {
     fn observe(&self, state: &ClusterState, since_ms: u64, now_ms: u64) -> Observation {
         let group = |group| {
             let known = self.cluster_view.leadership(group);
-            let is_recent = known
-                .reported_ms
-                .is_some_and(|at| now_ms.saturating_sub(at) <= LIVENESS_TIMEOUT_MS);
+            let (is_recent, resolved) = (known.is_recent(now_ms), known.resolved);
             let voters = self.cluster_view.members(group, now_ms).map(|members| voters(&members));
             let as_of = known.as_of;
-            (group, ObservedGroup { bytes: known.bytes, job: known.job, is_recent, voters, as_of })
+            (
+                group,
+                ObservedGroup {
+                    bytes: known.bytes,
+                    job: known.job,
+                    is_recent,
+                    voters,
+                    as_of,
+                    resolved,
+                },
+            )
         };
         let unresponsive =
             |node: &NodeId| Some((*node, self.cluster_view.unresponsive_ms(*node, now_ms)?));
@@ -153,14 +187,22 @@ impl Balancer {
     ) {
         let mut is_changed = false;
         for change in changes {
-            let is_planned =
-                matches!(change, Change::StartMoves { .. } | Change::PreferLeaders { .. });
+            let is_planned = matches!(
+                change,
+                Change::StartMoves { .. }
+                    | Change::StartHandovers { .. }
+                    | Change::PreferLeaders { .. }
+            );
             if is_planned && is_changed {
                 return;
             }
             match self.router.change(change.clone()).await {
                 Ok(()) => {
                     is_changed = true;
+                    if let Change::FinishHandover { taken: false, .. } = change {
+                        self.no_handovers_before_ms =
+                            self.clock.monotonic_ms() + HANDOVER_BACKOFF_MS;
+                    }
                     self.log_change(state, observation, &change);
                 }
                 Err(RequestError::Refused(reason)) => {
@@ -197,6 +239,21 @@ impl Balancer {
                     info!(group, to_node, from_node, bytes, "undid the move of a replica");
                 } else {
                     info!(group, to_node, from_node, bytes, "moved a replica");
+                }
+            }
+            Change::FinishHandover { id, taken } => {
+                let Some(handover) = state.handovers.get(id) else { return };
+                let (is_merge, partitions) = (state.is_merge(handover), handover.partitions.len());
+                self.metrics.record_handover(is_merge, *taken);
+                let Handover { source, target, .. } = handover;
+                match (taken, is_merge) {
+                    (true, true) => {
+                        info!(%source, %target, partitions, "merged partitions into a raft group")
+                    }
+                    (true, false) => info!(%source, %target, partitions, "split a raft group"),
+                    (false, _) => {
+                        warn!(%source, %target, "called off a split or merge: not all replicas took part in time")
+                    }
                 }
             }
             Change::UndoMove { group, .. } => {
@@ -264,9 +321,7 @@ impl MovedNodes {
 
 /// The name of a group in log messages.
 fn name(group: GroupId) -> String {
-    group
-        .partition()
-        .map_or_else(|| "meta".to_owned(), |partition| format!("partition {partition}"))
+    if group == GroupId::META { "meta".to_owned() } else { group.to_string() }
 }
 
 #[cfg(test)]

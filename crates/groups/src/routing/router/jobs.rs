@@ -27,8 +27,8 @@ impl Router {
         let mut fetched = Vec::new();
         for _ in 0..ATTEMPTS_MAX {
             let Some(cluster) = self.facts_if_leading(partition) else { break };
-            let context = JobContext { cluster, fetched: fetched.clone() };
-            let (committed, end) = self.submit(partition, &jobs[result.committed..], context).await;
+            let context = JobContext { partition, cluster, fetched: fetched.clone() };
+            let (committed, end) = self.submit(&jobs[result.committed..], context).await;
             result.committed += committed;
             match end {
                 JobOutcome::Committed | JobOutcome::Declined => break,
@@ -56,7 +56,7 @@ impl Router {
         let may_run = topology.serving.is_ok()
             && cluster.allows(FeatureLevel::SECOND)
             && !topology.space_is_short
-            && self.leader_of(partition.group()) == Some(topology.node);
+            && topology.leads(partition);
         may_run.then_some(ClusterFacts {
             partitions: cluster.partitions,
             feature_level: cluster.feature_level,
@@ -64,18 +64,13 @@ impl Router {
     }
 
     /// Returns how many of `jobs` have committed, and how the next one has ended.
-    async fn submit(
-        &self,
-        partition: PartitionId,
-        jobs: &[Arc<dyn Job>],
-        context: JobContext,
-    ) -> (usize, JobOutcome) {
+    async fn submit(&self, jobs: &[Arc<dyn Job>], context: JobContext) -> (usize, JobOutcome) {
         let (senders, mut completion) = completion(jobs.len());
         let submitted =
             |(job, answer): (&Arc<dyn Job>, _)| SubmittedJob { job: job.clone(), answer };
         let request =
             Request::Jobs { jobs: jobs.iter().zip(senders).map(submitted).collect(), context };
-        self.groups.executors.submit([(partition.group(), request)]);
+        self.groups.execute([request]);
         let is_complete = within(&*self.clock, OUTCOME_TIME, &mut completion).await.is_some();
 
         // A job runs on the writes of those before it, so it commits only if they do.

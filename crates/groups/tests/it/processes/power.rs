@@ -14,12 +14,10 @@ use flin_groups::Input;
 use flin_groups::routing::completion::{ReplySender, completion};
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
 use flin_storage::engine::Engine;
-use flin_storage::ids::{GroupId, NodeId};
+use flin_storage::ids::NodeId;
 use flin_storage::log::Log;
 
 use crate::test_node::{TestNode, poll};
-
-const GROUP: GroupId = GroupId(1);
 
 /// Writes of the process that is recorded, to so many keys in turn.
 const WRITES: usize = 400;
@@ -70,7 +68,7 @@ impl Node {
     fn write(&mut self, number: usize) {
         let pairs = vec![(key(number), Bytes::from(format!("{number:0>900}")))];
         let write = Write::SetMany { pairs };
-        let mut written = self.node.write(GROUP, write);
+        let mut written = self.node.write(write);
         self.node.run_seconds(1);
         assert_eq!(poll(&mut written), Some(Ok(Reply::Ok)));
     }
@@ -78,7 +76,7 @@ impl Node {
     /// After which write the keys are as they are.
     fn last_write(&mut self) -> Result<usize, String> {
         let reads = vec![Read::GetMany { keys: (0..KEYS).map(key).collect() }];
-        let found = self.ask(|answer| Input::Read { group: GROUP, reads, answer });
+        let found = self.ask(|answer| Input::Read { partition: crate::PARTITION, reads, answer });
         let Reply::Array(values) = &found else { return Err(format!("{found:?}")) };
         let numbers: Vec<usize> = values.iter().map(number_in).collect();
         let last = numbers.iter().copied().max().unwrap_or(0);

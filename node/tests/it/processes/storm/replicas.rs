@@ -4,31 +4,31 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 
-use flin_data::keys::{GroupState, Space, space_range};
+use flin_data::keys::{CLUSTER_KEY, PartitionState, Space, space_range};
 use flin_engine::data_dir::DataDir;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_storage::engine::Reader;
-use flin_storage::ids::{GroupId, PartitionId};
+use flin_storage::ids::PartitionId;
 
 /// How many replicas every group has.
 const REPLICAS: usize = 3;
 
-/// The records of a group: keys of the engine with their values.
+/// The records of a partition: keys of the engine with their values.
 type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Compares what the nodes with these data directories hold, and says how many records that are. How far each has
 /// applied its log may differ by entries without effect, which new leaders begin with.
 pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
     let engines: Vec<RocksEngine> = data.iter().map(open).collect();
-    let partitions = (0..partitions).map(|partition| PartitionId(partition).group());
     let mut count = 0;
-    for group in partitions.chain([GroupId::META]) {
-        let hosts = engines.iter().enumerate().filter(|(_, engine)| {
-            GroupState::load(*engine, group).expect("the engine can be read").is_some()
-        });
-        let replicas: Vec<(usize, Records)> =
-            hosts.map(|(node, engine)| (node, records(engine, group))).collect();
-        assert_eq!(replicas.len(), REPLICAS, "replicas of group {group}");
+    // `None` stands for the meta group.
+    for partition in (0..partitions).map(|number| Some(PartitionId(number))).chain([None]) {
+        let replicas = engines
+            .iter()
+            .enumerate()
+            .filter_map(|(node, engine)| Some((node, records(engine, partition)?)));
+        let replicas: Vec<(usize, Records)> = replicas.collect();
+        assert_eq!(replicas.len(), REPLICAS, "replicas of {partition:?}");
         let (first, expected) = &replicas[0];
         for (node, found) in &replicas[1..] {
             let differs = expected
@@ -39,7 +39,7 @@ pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
                 let [one, other] = [expected, found].map(|records| records.get(key));
                 let [one, other] = [one, other].map(|it| it.map(|value| value.escape_ascii()));
                 panic!(
-                    "group {group}: at {} node {first} has {}, and node {node} {}",
+                    "{partition:?}: at {} node {first} has {}, and node {node} {}",
                     key.escape_ascii(),
                     one.map_or("nothing".into(), |value| value.to_string()),
                     other.map_or("nothing".into(), |value| value.to_string()),
@@ -56,11 +56,15 @@ fn open(data: &PathBuf) -> RocksEngine {
     RocksEngine::open(directory.state_dir(), RocksOptions::default()).expect("a whole engine")
 }
 
-/// Everything but the group's own record, which says how far it has applied its log.
-fn records(engine: &RocksEngine, group: GroupId) -> Records {
+/// Everything but the record that says how far the log is applied; `None` if the node has no replica.
+fn records(engine: &RocksEngine, partition: Option<PartitionId>) -> Option<Records> {
+    let Some(partition) = partition else {
+        let state = engine.get(CLUSTER_KEY).expect("the engine can be read")?;
+        return Some([(CLUSTER_KEY.to_vec(), state.to_vec())].into());
+    };
+    PartitionState::load(engine, partition).expect("the engine can be read")?;
     let mut records = Records::new();
     for space in [
-        Space::Cluster,
         Space::Data,
         Space::Element,
         Space::Hash,
@@ -69,12 +73,12 @@ fn records(engine: &RocksEngine, group: GroupId) -> Records {
         Space::Expiry,
         Space::FieldExpiry,
     ] {
-        let (from, to) = space_range(group, space);
+        let (from, to) = space_range(partition, space);
         let scanned = engine.scan(&from, &to, &mut |key, value| {
             records.insert(key.to_vec(), value.to_vec());
             ControlFlow::Continue(())
         });
         scanned.expect("the engine can be read");
     }
-    records
+    Some(records)
 }

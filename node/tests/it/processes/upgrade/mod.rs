@@ -136,6 +136,10 @@ impl Upgrade {
             let newest = FeatureLevel::NEWEST.0;
             self.cluster.ask(node, |answer| answer.feature_level == newest).await;
         }
+        // The groups on the same nodes are merged while the clients work.
+        let is_merged =
+            |answer: &flin_proto::admin::Cluster| answer.merges > 0 && settled(answer, NODES);
+        self.cluster.ask(JOINING, is_merged).await;
         self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.recorder)).await;
         self.stop_clients(queues, streams).await;
     }

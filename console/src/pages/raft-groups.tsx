@@ -1,0 +1,56 @@
+// The Raft groups with their splits and merges, and advice about their number.
+
+import type { JSX } from "preact";
+import type { Cluster, RaftGroup } from "../api";
+import { Badge } from "../components/layout";
+import { Notice } from "../components/notices";
+import { PAGE_ROWS, Table } from "../components/table";
+import { bytes, count, counted, NONE, sentence } from "../format";
+
+export function Hints({ hints }: { hints: string[] }): JSX.Element | null {
+  return hints.length === 0 ? null : <Notice kind="warning">{hints.map(sentence).join(" ")}</Notice>;
+}
+
+export function RaftGroups({ cluster }: { cluster: Cluster }): JSX.Element {
+  const { raftGroups, fixedRaftGroups, handovers } = cluster;
+  const names = new Map(cluster.members.map((member) => [member.nodeId, member.name]));
+  const name = (node: number) => names.get(node) ?? NONE;
+  const problem = (group: RaftGroup) => {
+    const missing = cluster.replicationFactor - group.healthy;
+    const handover = handovers.find(({ source }) => source === group.id);
+    if (!group.leader) return "no leader";
+    if (handover?.isMerge) return `merging into ${handover.target}`;
+    if (handover)
+      return `splitting ${counted(handover.partitions.length, "partition")} to ${handover.target}`;
+    return missing > 0 ? `${counted(missing, "replica")} missing` : "";
+  };
+  const state = (group: RaftGroup) =>
+    problem(group) ? <Badge kind={group.leader ? "warning" : "bad"}>{problem(group)}</Badge> : "healthy";
+  const sorted = raftGroups.toSorted((a, b) => Number(!problem(a)) - Number(!problem(b)));
+  return (
+    <>
+      <h2>Raft groups</h2>
+      <p class="muted">
+        {counted(raftGroups.length, "group")}; the number{" "}
+        {fixedRaftGroups ? `is fixed at ${fixedRaftGroups}` : "follows the nodes"}.{" "}
+        {counted(cluster.splits, "split")} and {counted(cluster.merges, "merge")} so far.{" "}
+        {count(cluster.spanningPerSecond)} of {count(cluster.transactionsPerSecond)} transactions a second
+        span groups.
+        {sorted.length > PAGE_ROWS && ` The table has ${PAGE_ROWS} groups, first those that need attention.`}
+      </p>
+      <Table
+        label="Raft groups"
+        rows={sorted.slice(0, PAGE_ROWS)}
+        id={(group) => group.id}
+        columns={[
+          { title: "Raft group", cell: (group) => group.id },
+          { title: "State", cell: state },
+          { title: "Leader", cell: (group) => name(group.leader) },
+          { title: "Replicas", cell: (group) => group.nodes.map(name).join(", ") },
+          { title: "Partitions", kind: "number", cell: (group) => group.partitions.length },
+          { title: "Data", kind: "number", cell: (group) => bytes(group.bytes) },
+        ]}
+      />
+    </>
+  );
+}

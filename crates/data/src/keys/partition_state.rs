@@ -1,0 +1,320 @@
+//! The record of a partition: its index and time, the number of its keys, and its transactions.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::codec::{Decoder, Malformed, put_configuration, put_varint};
+use crate::database::Database;
+use crate::keys::EngineKey;
+use crate::restore::state::RestoreState;
+use crate::transaction::table::TransactionTable;
+use flin_storage::engine::{Edit, Engine, EngineError, Reader, Result, WriteBatch};
+use flin_storage::ids::{GroupId, HandoverId, LogIndex, PartitionId, Term, Timestamp};
+use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM};
+use flin_storage::membership::Configuration;
+
+/// The newest version of the record. Version 1 has no [`PartitionState::due_from`]. Version 2 is that of feature level 1, and is
+/// written as long as it can hold everything. Up to version 3 it is also the record of a group.
+const VERSION: u8 = 4;
+
+/// The persisted state of a partition besides its data. It is written in the same batch as the effects of the applied entries, so
+/// that a crash keeps both or neither.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionState {
+    /// The partition's index. It counts the log entries that have a section for it, so it goes on when another group takes the
+    /// partition over. While the record is also that of its first group, it is the index of that group's last applied entry.
+    pub applied: LogIndex,
+    /// The term of that entry. Later it changes only when a recovery takes entries back.
+    pub applied_term: Term,
+    /// Which group may change the partition.
+    pub owner: Owner,
+    /// The partition's time: the latest timestamp of a command.
+    pub last_time: Timestamp,
+    /// The number of records in the data space, including expired ones that are not removed yet.
+    pub keys: u64,
+    /// How many of them are in each database but the first; empty databases are left out.
+    pub database_keys: BTreeMap<Database, u64>,
+    /// No key expires before this time, so that a search for expired keys can skip the tombstones of removed ones.
+    pub due_from: Timestamp,
+    /// The transactions that the partition takes part in.
+    pub transactions: TransactionTable,
+    /// Its last restore.
+    pub restore: RestoreState,
+}
+
+/// How a partition belongs to a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// Its [first group](PartitionId::first_group) has no record of its own yet, and these members.
+    FirstGroup(Configuration),
+    /// The group whose record lists it. `epoch` is the last hand-over that has frozen it.
+    Listed {
+        /// Zero if there was none.
+        epoch: HandoverId,
+    },
+    /// No group may change it until the hand-over `epoch` is decided.
+    Frozen {
+        /// The hand-over.
+        epoch: HandoverId,
+        /// The group that is to get it.
+        target: GroupId,
+    },
+}
+
+/// Orders the states of a partition, in whichever groups they were reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartitionVersion {
+    epoch: HandoverId,
+    is_thawed: bool,
+    index: LogIndex,
+}
+
+impl PartitionState {
+    /// A new partition.
+    pub fn initial() -> Self {
+        PartitionState {
+            applied: INITIAL_INDEX,
+            applied_term: INITIAL_TERM,
+            owner: Owner::FirstGroup(Configuration::default()),
+            last_time: Timestamp(0),
+            keys: 0,
+            database_keys: BTreeMap::new(),
+            due_from: Timestamp(0),
+            restore: RestoreState::default(),
+            transactions: TransactionTable::default(),
+        }
+    }
+
+    /// A partition before any entry.
+    pub fn blank() -> Self {
+        PartitionState { applied: LogIndex(0), applied_term: Term(0), ..PartitionState::initial() }
+    }
+
+    /// Reads the record of `partition`; `None` if there is none.
+    ///
+    /// # Errors
+    /// Those of the reader, and a record that this build cannot read.
+    pub fn load(reader: &dyn Reader, partition: PartitionId) -> Result<Option<PartitionState>> {
+        PartitionState::found(partition, reader.get(&PartitionState::key(partition))?)
+    }
+
+    /// Reads the record that would survive a power failure now. Log entries up to its applied index are not needed any more.
+    ///
+    /// # Errors
+    /// As [`PartitionState::load`].
+    pub fn load_persisted(
+        engine: &dyn Engine,
+        partition: PartitionId,
+    ) -> Result<Option<PartitionState>> {
+        PartitionState::found(partition, engine.get_persisted(&PartitionState::key(partition))?)
+    }
+
+    fn found(partition: PartitionId, record: Option<Bytes>) -> Result<Option<PartitionState>> {
+        record.map(PartitionState::decode).transpose().map_err(|error| {
+            EngineError::new(format!("read the record of partition {partition}"), error)
+        })
+    }
+
+    /// From now on the record is only that of the partition.
+    pub fn separate(&mut self) {
+        if !self.is_separate() {
+            self.owner = Owner::Listed { epoch: HandoverId(0) };
+        }
+    }
+
+    /// Whether its group has a record of its own.
+    pub fn is_separate(&self) -> bool {
+        !matches!(self.owner, Owner::FirstGroup(_))
+    }
+
+    /// How far the partition has got.
+    pub fn version(&self) -> PartitionVersion {
+        let (epoch, is_thawed) = match self.owner {
+            Owner::FirstGroup(_) => (HandoverId(0), false),
+            Owner::Listed { epoch } => (epoch, true),
+            Owner::Frozen { epoch, .. } => (epoch, false),
+        };
+        PartitionVersion { epoch, is_thawed, index: self.applied }
+    }
+
+    /// The number of records of `database`.
+    pub(crate) fn keys_in(&self, database: Database) -> u64 {
+        match database {
+            Database::DEFAULT => {
+                self.database_keys.values().fold(self.keys, |rest, keys| rest.saturating_sub(*keys))
+            }
+            database => self.database_keys.get(&database).copied().unwrap_or(0),
+        }
+    }
+
+    /// The engine key of the record.
+    pub fn key(partition: PartitionId) -> Bytes {
+        EngineKey::Meta.to_bytes(partition)
+    }
+
+    /// Adds the record to `out`.
+    pub fn save(&self, partition: PartitionId, out: &mut WriteBatch) {
+        out.edits.push(Edit::Put { key: PartitionState::key(partition), value: self.encode() });
+    }
+
+    /// The persisted form.
+    pub fn encode(&self) -> Bytes {
+        let mut out = Vec::with_capacity(64);
+        let is_first_level = self.transactions == TransactionTable::default()
+            && self.database_keys.is_empty()
+            && self.restore == RestoreState::default();
+        let version = match self.is_separate() {
+            true => VERSION,
+            false if is_first_level => 2,
+            false => 3,
+        };
+        out.push(version);
+        for number in [self.applied.0, self.applied_term.0, self.last_time.0, self.keys] {
+            put_varint(&mut out, number);
+        }
+        match self.owner {
+            Owner::FirstGroup(ref configuration) => put_configuration(&mut out, configuration),
+            Owner::Listed { epoch } => {
+                [epoch.0, 0].into_iter().for_each(|it| put_varint(&mut out, it))
+            }
+            Owner::Frozen { epoch, target } => {
+                [epoch.0, target.0.into()].into_iter().for_each(|it| put_varint(&mut out, it))
+            }
+        }
+        put_varint(&mut out, self.due_from.0);
+        if version >= 3 {
+            self.transactions.put(&mut out);
+            put_varint(&mut out, self.database_keys.len() as u64);
+            for (database, keys) in &self.database_keys {
+                out.push(database.number());
+                put_varint(&mut out, *keys);
+            }
+            self.restore.put(&mut out);
+        }
+        Bytes::from(out)
+    }
+
+    /// The inverse of [`PartitionState::encode`].
+    ///
+    /// # Errors
+    /// [`Malformed`] for anything that it does not produce, and for a later version.
+    pub fn decode(bytes: Bytes) -> std::result::Result<PartitionState, Malformed> {
+        let mut input = Decoder::new(bytes);
+        let error = input.expected("version");
+        let version = input.byte()?;
+        if !(1..=VERSION).contains(&version) {
+            return Err(error);
+        }
+        let applied = LogIndex(input.varint()?);
+        let applied_term = Term(input.varint()?);
+        let last_time = Timestamp(input.varint()?);
+        let keys = input.varint()?;
+        let owner = match version {
+            VERSION => match (HandoverId(input.varint()?), input.group()?) {
+                (epoch, GroupId::META) => Owner::Listed { epoch },
+                (epoch, target) => Owner::Frozen { epoch, target },
+            },
+            _ => Owner::FirstGroup(input.configuration()?),
+        };
+        let due_from = Timestamp(if version >= 2 { input.varint()? } else { 0 });
+        let (transactions, database_keys) = if version >= 3 {
+            let count = |input: &mut Decoder| Ok((Database::take(input)?, input.varint()?));
+            (TransactionTable::take(&mut input)?, input.items(count)?.into_iter().collect())
+        } else {
+            Default::default()
+        };
+        let restore =
+            if version >= 3 { RestoreState::take(&mut input)? } else { Default::default() };
+        input.end()?;
+        Ok(PartitionState {
+            applied,
+            applied_term,
+            owner,
+            last_time,
+            keys,
+            database_keys,
+            due_from,
+            transactions,
+            restore,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use flin_storage::ids::{NodeId, ReplicaId};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn replicas() -> impl Strategy<Value = BTreeSet<ReplicaId>> {
+        prop::collection::btree_set(any::<u64>().prop_map(ReplicaId), 0..5)
+    }
+
+    prop_compose! {
+        fn states()(
+            numbers: [u64; 5],
+            voters in replicas(),
+            learners in replicas(),
+            voters_outgoing in replicas(),
+            learners_next in replicas(),
+            auto_leave: bool,
+            database_keys in prop::collection::btree_map(
+                (1..16_i64).prop_map(|number| Database::new(number).unwrap()), any::<u64>(), 0..3),
+            nodes in prop::collection::btree_map(
+                any::<u64>().prop_map(ReplicaId), any::<u64>().prop_map(NodeId), 0..5),
+        ) -> PartitionState {
+            PartitionState {
+                applied: LogIndex(numbers[0]),
+                applied_term: Term(numbers[1]),
+                last_time: Timestamp(numbers[2]),
+                keys: numbers[3],
+                database_keys,
+                due_from: Timestamp(numbers[4]),
+                restore: RestoreState::default(),
+                transactions: TransactionTable::default(),
+                owner: Owner::FirstGroup(Configuration {
+                    voters, learners, voters_outgoing, learners_next, auto_leave, nodes,
+                }),
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn partition_states_round_trip(state in states()) {
+            prop_assert_eq!(PartitionState::decode(state.encode()), Ok(state));
+        }
+
+        #[test]
+        fn separate_partition_states_round_trip(state in states(), epoch: u64, target in 1..u16::MAX) {
+            let (epoch, target) = (HandoverId(epoch), GroupId(target));
+            for owner in [Owner::Listed { epoch }, Owner::Frozen { epoch, target }] {
+                let state = PartitionState { owner, ..state.clone() };
+                prop_assert_eq!(PartitionState::decode(state.encode()), Ok(state));
+            }
+        }
+
+        #[test]
+        fn partition_states_of_the_build_before_are_read(state in states()) {
+            let state = PartitionState { due_from: Timestamp(0), database_keys: BTreeMap::new(), ..state };
+            let mut bytes = state.encode().to_vec();
+            (bytes[0], _) = (1, bytes.pop());
+            prop_assert_eq!(PartitionState::decode(bytes.into()), Ok(state));
+        }
+
+        #[test]
+        fn a_cut_partition_state_is_refused(state in states(), cut in any::<prop::sample::Index>()) {
+            let bytes = state.encode();
+            prop_assert!(PartitionState::decode(bytes.slice(..cut.index(bytes.len()))).is_err());
+        }
+
+        #[test]
+        fn any_bytes_decode_or_are_refused(bytes: Vec<u8>) {
+            let _ = PartitionState::decode(bytes.into());
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Changes which partitions a replica has: by a step of a [hand-over](crate::handover), by a snapshot, or by its removal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::Arc;
+
+use flin_data::envelope::Envelope;
+use flin_data::handover::{HandoverStep, Ownership};
+use flin_data::keys::{GroupState, Owner, PartitionState, group_range, partition_range};
+use flin_meta::ClusterState;
+use flin_mutant::{Bug, is_active};
+use flin_storage::engine::{Edit, WriteBatch};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId};
+use flin_storage::log::Entry;
+
+use super::effects::Effects;
+use super::progress::GroupProgress;
+use super::{Executor, StateMachine};
+use crate::error::Fatal;
+use crate::handover::local::OwnershipTable;
+use crate::mailbox::Input;
+use crate::raft::pending::{UNKNOWN_AFTER_REMOVAL, UNKNOWN_AFTER_SNAPSHOT};
+use crate::read::lease::Lease;
+use crate::snapshot::stage_name;
+
+type Records = BTreeMap<PartitionId, PartitionState>;
+
+impl Executor {
+    /// Begins to apply the entries of a group, whose partitions the engine has.
+    pub(crate) fn add_group(
+        &mut self,
+        group: GroupId,
+        state: GroupState,
+        lease: Arc<Lease>,
+    ) -> Result<(), Fatal> {
+        let mut partitions = BTreeMap::new();
+        for partition in &state.ownership.partitions {
+            let record = PartitionState::load(&*self.engine, *partition)?.ok_or_else(|| {
+                let what = format!("the state of partition {partition} is missing");
+                Fatal::Entry { group, index: state.applied, what }
+            })?;
+            self.worker.partitions.of(*partition).serve(group, &lease, &record);
+            partitions.insert(*partition, record);
+        }
+        let (waiting_reads, leader, deferred) = Default::default();
+        self.groups.insert(
+            group,
+            StateMachine { state, partitions, lease, deferred, waiting_reads, leader },
+        );
+        Ok(())
+    }
+
+    /// Applies the step at which the entries of `group` have stopped, and returns those after it. `None` if there is no step, or
+    /// if it has to wait until another replica of this node has frozen its partitions.
+    pub(super) fn apply_step(&mut self, group: GroupId) -> Result<Option<Vec<Entry>>, Fatal> {
+        let Some(machine) = self.groups.get(&group) else { return Ok(None) };
+        let Some(Entry { index, term, data, .. }) = machine.deferred.first().cloned() else {
+            return Ok(None);
+        };
+        let step = Envelope::decode(data)
+            .map_err(|error| Fatal::Entry { group, index, what: error.to_string() })?
+            .step;
+        let step = step.expect("only a step defers entries");
+        let ownership = machine.state.ownership.after(&step, &machine.state.configuration);
+
+        let local = self.worker.ownership.clone();
+        let mut table = local.lock();
+        let Some(gained) = self.gained(&table, group, &step, &ownership)? else { return Ok(None) };
+        let machine = self.groups.get_mut(&group).expect("it was there above");
+        let mut batch = WriteBatch::default();
+        let frozen = machine.change_owners(&ownership, gained.clone(), &mut batch);
+        (machine.state.applied, machine.state.applied_term) = (index, term);
+        (machine.state.ownership, machine.state.is_separate) = (ownership.clone(), true);
+        machine.state.save(group, &mut batch);
+
+        for partition in frozen.iter().filter(|_| !is_active(Bug::ReadFrozenPartitions)) {
+            self.worker.partitions.of(*partition).release();
+        }
+        table.groups.insert(group, ownership.clone());
+        if frozen.is_empty() && gained.is_empty() {
+            table.collect_garbage(&*self.engine, &mut batch)?;
+        }
+        self.engine.write(batch)?;
+        for (partition, record) in &gained {
+            self.worker.partitions.of(*partition).serve(group, &machine.lease, record);
+        }
+        drop(table);
+
+        let mut entries = mem::take(&mut machine.deferred);
+        machine.decide(&[entries.remove(0)], &mut Effects::default());
+        self.metrics.entries_applied.inc();
+        let ownership = Some((index, ownership));
+        self.progress.record([(
+            group,
+            GroupProgress { applied: index, configurations: Vec::new(), ownership },
+        )]);
+        self.worker.tell(Input::Progress);
+        Ok(Some(entries))
+    }
+
+    /// The records of the partitions that `group` gains by `step`; `None` unless all are frozen for it, and free.
+    fn gained(
+        &self,
+        table: &OwnershipTable,
+        group: GroupId,
+        step: &HandoverStep,
+        after: &Ownership,
+    ) -> Result<Option<Records>, Fatal> {
+        let mut gained = BTreeMap::new();
+        for partition in
+            after.partitions.difference(&self.groups[&group].state.ownership.partitions)
+        {
+            match PartitionState::load(&*self.engine, *partition)? {
+                Some(record @ PartitionState { owner: Owner::Frozen { epoch, .. }, .. })
+                    if (epoch == step.id() || is_active(Bug::ConfuseHandovers))
+                        && table.is_free(*partition, group) =>
+                {
+                    gained.insert(
+                        *partition,
+                        PartitionState { owner: Owner::Listed { epoch }, ..record },
+                    );
+                }
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some(gained))
+    }
+
+    pub(super) fn remove_group(&mut self, group: GroupId) -> Result<(), Fatal> {
+        if let Some(mut machine) = self.take_group(group) {
+            machine.leader.give_up(LogIndex(u64::MAX - 1), UNKNOWN_AFTER_REMOVAL);
+        }
+        let mut table = self.worker.ownership.lock();
+        table.groups.remove(&group);
+        let mut batch = WriteBatch { edits: vec![Edit::delete_range(group_range(group))] };
+        table.collect_garbage(&*self.engine, &mut batch)?;
+        self.engine.write(batch)?;
+        if group == GroupId::META {
+            // From now on this node gets the meta state from members of the meta group.
+            self.cluster = None;
+        }
+        Ok(())
+    }
+
+    /// Installs the staged snapshot, whose `partitions` are reserved for `group`.
+    pub(super) fn install_snapshot(
+        &mut self,
+        group: GroupId,
+        partitions: &BTreeSet<PartitionId>,
+    ) -> Result<GroupState, Fatal> {
+        let missing =
+            |what: &str| Fatal::Entry { group, index: LogIndex(0), what: what.to_owned() };
+        let mut old =
+            self.take_group(group).ok_or_else(|| missing("the group is not on this node"))?;
+        let ranges = partitions.iter().copied().map(partition_range).chain([group_range(group)]);
+        self.engine.install(&stage_name(group), &Vec::from_iter(ranges))?;
+        let state = GroupState::load(&*self.engine, group)?;
+        let state = state.ok_or_else(|| missing("the snapshot carries no state of the group"))?;
+        if group == GroupId::META {
+            self.cluster = ClusterState::load(&*self.engine)?;
+            self.publish_cluster();
+        }
+
+        let (mut table, mut batch) = (self.worker.ownership.lock(), WriteBatch::default());
+        table.groups.insert(group, state.ownership.clone());
+        table.reserved.remove(&group);
+        table.collect_garbage(&*self.engine, &mut batch)?;
+        self.engine.write(batch)?;
+        drop(table);
+
+        old.leader.give_up(state.applied, UNKNOWN_AFTER_SNAPSHOT);
+        self.add_group(group, state.clone(), old.lease)?;
+        self.groups.get_mut(&group).expect("it was just added").leader = old.leader;
+        Ok(state)
+    }
+
+    /// Stops applying the entries of `group`, and serving its partitions.
+    fn take_group(&mut self, group: GroupId) -> Option<StateMachine> {
+        self.progress.clear(group);
+        let machine = self.groups.remove(&group)?;
+        machine
+            .partitions
+            .keys()
+            .for_each(|partition| self.worker.partitions.of(*partition).release());
+        Some(machine)
+    }
+}
+
+impl StateMachine {
+    /// Brings the records of the partitions in line with `after`, and adds those that change to `out`. Returns the partitions that
+    /// are frozen now.
+    fn change_owners(
+        &mut self,
+        after: &Ownership,
+        mut gained: Records,
+        out: &mut WriteBatch,
+    ) -> Vec<PartitionId> {
+        let mut lost = Vec::new();
+        if let Some(frozen) = &after.frozen {
+            for partition in &frozen.partitions {
+                let Some(record) = self.partitions.remove(partition) else { continue };
+                let owner = Owner::Frozen { epoch: frozen.id, target: frozen.target };
+                PartitionState { owner, ..record }.save(*partition, out);
+                lost.push(*partition);
+            }
+        }
+        for (partition, record) in self.partitions.iter_mut().filter(|(_, it)| !it.is_separate()) {
+            record.separate();
+            record.save(*partition, out);
+        }
+        gained.iter().for_each(|(partition, record)| record.save(*partition, out));
+        self.partitions.append(&mut gained);
+        lost
+    }
+}

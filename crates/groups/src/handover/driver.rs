@@ -1,0 +1,135 @@
+//! The worker's part in hand-overs: it confirms freezes, and proposes the steps of the groups that are led here.
+
+use std::collections::BTreeSet;
+
+use flin_data::envelope::Envelope;
+use flin_data::handover::{Frozen, HandoverStep};
+use flin_meta::ClusterState;
+use flin_mutant::{Bug, is_active};
+use flin_proto::peer::FreezeConfirmation;
+use flin_storage::ids::{GroupId, HandoverId};
+use tracing::debug;
+
+use super::steps::{Observation, Reported, next_step};
+use crate::raft::group::Group;
+use crate::raft::worker::Worker;
+
+/// A hand-over is called off when its partitions have waited this long, which clients notice only as a pause.
+const FROZEN_MS_MAX: u64 = 1_000;
+/// It is also called off when it has not got that far in this time. Its groups cannot be repaired meanwhile.
+const OPEN_MS_MAX: u64 = 10_000;
+
+impl Worker {
+    /// Tells the peers of new confirmations, and proposes the steps that are due.
+    pub(crate) fn drive_handovers(&mut self) {
+        let Some(cluster) = self.cluster.clone() else { return };
+        let confirmations = self.confirmations(&cluster);
+        if confirmations != self.confirmations {
+            self.confirmations = confirmations;
+            self.report();
+        }
+        self.update_deadlines(&cluster);
+
+        // One step at a time: the next one follows from what the last one has done.
+        let may_propose =
+            |hosted: &Group| hosted.allows_permit() && hosted.applied >= hosted.proposed_step;
+        let step = |(group, hosted): (&GroupId, &Group)| {
+            Some((*group, next_step(&cluster, *group, &self.observe(&cluster, *group, hosted))?))
+        };
+        let steps =
+            Vec::from_iter(self.groups.iter().filter(|(_, it)| may_propose(it)).filter_map(step));
+        steps.into_iter().for_each(|(group, step)| self.propose_step(group, step));
+    }
+
+    /// The open hand-overs whose either outcome this node can follow, also after a crash.
+    fn confirmations(&self, cluster: &ClusterState) -> Vec<FreezeConfirmation> {
+        let durable = |group: GroupId| {
+            self.groups.get(&group).filter(|hosted| {
+                self.deps.log.hard_state(group).commit >= hosted.ownership_index
+                    || is_active(Bug::ConfirmBeforeSync)
+            })
+        };
+        let confirmation = |(id, handover): (&HandoverId, &flin_meta::Handover)| {
+            self.frozen(handover.source, *id)?;
+            let (source, target) = (durable(handover.source)?, durable(handover.target)?);
+            // So a replica is never more than one hand-over behind, which is what a recovery can make up for.
+            let is_current = !target.is_uninitialized()
+                && target.ownership.frozen.is_none()
+                && target.ownership.partitions == *cluster.partitions_of(handover.target);
+            let (source_replica, target_replica) = (source.id.0, target.id.0);
+            is_current.then_some(FreezeConfirmation {
+                handover: id.0,
+                source_replica,
+                target_replica,
+            })
+        };
+        cluster.handovers.iter().filter_map(confirmation).collect()
+    }
+
+    /// What this node's replica of `source` has frozen for the hand-over `id`.
+    fn frozen(&self, source: GroupId, id: HandoverId) -> Option<&Frozen> {
+        let frozen = self.groups.get(&source)?.ownership.frozen.as_ref();
+        frozen.filter(|frozen| frozen.id == id || is_active(Bug::ConfuseHandovers))
+    }
+
+    fn update_deadlines(&mut self, cluster: &ClusterState) {
+        let now_ms = self.deps.clock.monotonic_ms();
+        let deadline = |(id, handover): (&HandoverId, &flin_meta::Handover)| {
+            let is_frozen = self.frozen(handover.source, *id).is_some()
+                || !self.deps.cluster_view.confirmed(*id).is_empty();
+            let latest_ms = now_ms + if is_frozen { FROZEN_MS_MAX } else { OPEN_MS_MAX };
+            (*id, self.handover_deadlines.get(id).map_or(latest_ms, |at_ms| latest_ms.min(*at_ms)))
+        };
+        self.handover_deadlines = cluster.handovers.iter().map(deadline).collect();
+    }
+
+    fn observe<'a>(
+        &'a self,
+        cluster: &ClusterState,
+        group: GroupId,
+        hosted: &'a Group,
+    ) -> Observation<'a> {
+        let mut seen = Observation {
+            ownership: &hosted.ownership,
+            members: hosted.configuration.nodes.keys().copied().collect(),
+            other: None,
+            is_healthy: false,
+            confirmed: BTreeSet::new(),
+            frozen_replicas: None,
+            is_overdue: false,
+        };
+        let Some((id, handover)) = cluster.handover_of(group) else { return seen };
+        let (view, now_ms) = (&self.deps.cluster_view, self.deps.clock.monotonic_ms());
+        let other = view.leadership(if handover.source == group {
+            handover.target
+        } else {
+            handover.source
+        });
+        let is_full = |group| {
+            let known = view.leadership(group);
+            known.is_recent(now_ms)
+                && known.healthy == known.replicas
+                && view.members(group, now_ms).is_some()
+        };
+        seen.other = other
+            .is_recent(now_ms)
+            .then_some(Reported { resolved: other.resolved, decided: other.decided });
+        seen.is_healthy = is_full(handover.source) && is_full(handover.target);
+        seen.confirmed = view.confirmed(id);
+        seen.frozen_replicas = self.frozen(handover.source, id).map(|frozen| &frozen.replicas);
+        seen.is_overdue = self.handover_deadlines.get(&id).is_some_and(|at_ms| now_ms >= *at_ms);
+        seen
+    }
+
+    /// The step takes the place of the executor's next entry, which ends its permit. The next permit begins after the step.
+    fn propose_step(&mut self, group: GroupId, step: HandoverStep) {
+        let Some(hosted) = self.groups.get_mut(&group) else { return };
+        debug!(%group, ?step, "proposing a step of a hand-over");
+        hosted.replica.set_eager_commit(true);
+        // After a refusal the next turn tries again.
+        if let Ok(index) = hosted.replica.propose(Envelope::of_step(step).encode()) {
+            hosted.proposed_step = index;
+            self.dirty.insert(group);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Which partitions the replicas of one node have. All replicas share the engine, and each partition has one range in it.
+//!
+//! The replicas run on several threads. So one lock covers each check of ownership, the engine write that rests on it, and the
+//! change of this table.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use flin_data::handover::Ownership;
+use flin_data::keys::{GroupState, Owner, PartitionState, PartitionVersion, partition_range};
+use flin_mutant::{Bug, is_active};
+use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
+use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId};
+
+/// The lock around the [`OwnershipTable`] of a node.
+#[derive(Default)]
+pub(crate) struct LocalOwnership(Mutex<OwnershipTable>);
+
+#[derive(Default)]
+pub(crate) struct OwnershipTable {
+    /// What each replica owns in the engine. One that waits for its first snapshot is not here.
+    pub(crate) groups: BTreeMap<GroupId, Ownership>,
+    /// The partitions of the snapshots that may be installed.
+    pub(crate) reserved: BTreeMap<GroupId, BTreeSet<PartitionId>>,
+}
+
+impl LocalOwnership {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, OwnershipTable> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl OwnershipTable {
+    /// Adds the replicas that have these states.
+    pub(crate) fn add_all(&mut self, states: &BTreeMap<GroupId, GroupState>) {
+        let initialized = states.iter().filter(|(_, state)| state.applied.0 > 0);
+        self.groups.extend(initialized.map(|(group, state)| (*group, state.ownership.clone())));
+    }
+
+    /// Whether no other replica than that of `group` serves `partition` or is about to replace it.
+    pub(crate) fn is_free(&self, partition: PartitionId, group: GroupId) -> bool {
+        let served = self.groups.iter().map(|(group, ownership)| (group, &ownership.partitions));
+        served
+            .chain(&self.reserved)
+            .all(|(other, its)| *other == group || !its.contains(&partition))
+    }
+
+    /// Reserves the partitions of a snapshot of `group`. Returns false if it must not be installed: another replica has one of
+    /// them, or had one in a later state.
+    pub(crate) fn reserve(
+        &mut self,
+        engine: &dyn Reader,
+        group: GroupId,
+        partitions: &BTreeMap<PartitionId, PartitionVersion>,
+    ) -> Result<bool> {
+        for (partition, version) in
+            partitions.iter().filter(|_| !is_active(Bug::InstallOverOtherGroup))
+        {
+            // Raft compares the snapshot with what the group itself has.
+            let is_own =
+                self.groups.get(&group).is_some_and(|own| own.partitions.contains(partition));
+            let stored = PartitionState::load(engine, *partition)?.filter(|_| !is_own);
+            if !self.is_free(*partition, group) || stored.is_some_and(|it| it.version() > *version)
+            {
+                return Ok(false);
+            }
+        }
+        self.reserved.insert(group, partitions.keys().copied().collect());
+        Ok(true)
+    }
+
+    /// Adds the deletion of the partitions that no replica of this node needs to `out`.
+    pub(crate) fn collect_garbage(&self, engine: &dyn Reader, out: &mut WriteBatch) -> Result<()> {
+        let mut listed = BTreeSet::from_iter(self.reserved.values().flatten());
+        for Ownership { partitions, frozen, .. } in self.groups.values() {
+            listed.extend(partitions.iter().chain(frozen.iter().flat_map(|it| &it.partitions)));
+        }
+        for partition in (0..PARTITIONS_MAX).map(PartitionId).filter(|it| !listed.contains(it)) {
+            if PartitionState::load(engine, partition)?
+                .is_some_and(|state| !self.is_awaited(&state))
+            {
+                out.edits.push(Edit::delete_range(partition_range(partition)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a replica may still apply the take-over of a partition.
+    fn is_awaited(&self, state: &PartitionState) -> bool {
+        let Owner::Frozen { epoch, target } = state.owner else { return false };
+        self.groups.get(&target).is_some_and(|target| target.decided.id < epoch)
+            && !is_active(Bug::DeleteAwaitedPartitions)
+    }
+}

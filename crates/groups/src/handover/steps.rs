@@ -1,0 +1,114 @@
+//! The next step of a group's hand-over, as a pure function of its state and of what other nodes have reported.
+
+use std::collections::BTreeSet;
+
+use flin_data::handover::{HandoverStep, Outcome, Ownership};
+use flin_meta::{ClusterState, Handover};
+use flin_mutant::{Bug, is_active};
+use flin_storage::ids::{GroupId, HandoverId, ReplicaId};
+
+/// What the leader of a group knows beside the meta state.
+pub(super) struct Observation<'a> {
+    pub ownership: &'a Ownership,
+    /// The replicas of the group.
+    pub members: BTreeSet<ReplicaId>,
+    /// What the leader of the other group has reported last.
+    pub other: Option<Reported>,
+    /// Whether all replicas of both groups are up and have caught up.
+    pub is_healthy: bool,
+    /// The replicas that have confirmed the freeze.
+    pub confirmed: BTreeSet<ReplicaId>,
+    /// The members of the source at the freeze, if its replica on this node has applied that.
+    pub frozen_replicas: Option<&'a BTreeSet<ReplicaId>>,
+    /// Whether the hand-over takes too long.
+    pub is_overdue: bool,
+}
+
+/// The last hand-overs of a group as the source, and as the target.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Reported {
+    pub resolved: Outcome,
+    pub decided: Outcome,
+}
+
+/// What the leader of `group` has to propose, if anything.
+pub(super) fn next_step(
+    cluster: &ClusterState,
+    group: GroupId,
+    seen: &Observation<'_>,
+) -> Option<HandoverStep> {
+    lost_step(cluster, group, seen).or_else(|| match cluster.handover_of(group)? {
+        (id, handover) if handover.source == group => source_step(id, handover, seen),
+        (id, handover) => target_step(id, handover, seen),
+    })
+}
+
+/// A step of a finished hand-over that the group lacks. A recovery from a lost quorum takes committed entries back; otherwise the
+/// log has the step already, and ignores its repetition.
+fn lost_step(
+    cluster: &ClusterState,
+    group: GroupId,
+    seen: &Observation<'_>,
+) -> Option<HandoverStep> {
+    let Ownership { partitions, frozen, decided, .. } = seen.ownership;
+    // A meta state that is older than the hand-over does not have it either.
+    let is_finished = |id| id < cluster.next_handover_id && !cluster.handovers.contains_key(&id);
+    if let Some(frozen) = frozen.as_ref().filter(|frozen| is_finished(frozen.id)) {
+        let is_taken = !frozen.partitions.is_subset(cluster.partitions_of(group));
+        return Some(HandoverStep::Resolve(Outcome { id: frozen.id, is_taken }));
+    }
+    let id = cluster.last_taken(group);
+    (id > decided.id).then(|| HandoverStep::TakeOver {
+        id,
+        partitions: cluster.partitions_of(group) - partitions,
+        confirmed: seen.members.clone(),
+    })
+}
+
+fn source_step(
+    id: HandoverId,
+    handover: &Handover,
+    seen: &Observation<'_>,
+) -> Option<HandoverStep> {
+    if seen.ownership.resolved.id >= id {
+        return None;
+    }
+    match seen.other.map(|target| target.decided).filter(|decided| decided.id == id) {
+        Some(outcome) => Some(HandoverStep::Resolve(outcome)),
+        None if seen.is_overdue && is_active(Bug::ThawOnDeadline) => {
+            Some(HandoverStep::Resolve(Outcome { id, is_taken: false }))
+        }
+        None => {
+            (seen.ownership.frozen.is_none() && seen.is_healthy).then(|| HandoverStep::Freeze {
+                id,
+                target: handover.target,
+                partitions: handover.partitions.clone(),
+            })
+        }
+    }
+}
+
+fn target_step(
+    id: HandoverId,
+    handover: &Handover,
+    seen: &Observation<'_>,
+) -> Option<HandoverStep> {
+    if seen.ownership.decided.id >= id {
+        return None;
+    }
+    let mut confirmed = seen.confirmed.clone();
+    if is_active(Bug::TakeOverUnconfirmed) {
+        confirmed.extend(seen.members.iter().chain(seen.frozen_replicas.into_iter().flatten()));
+    }
+    let has_confirmed = |replicas: &BTreeSet<_>| replicas.is_subset(&confirmed);
+    if seen.frozen_replicas.is_some_and(has_confirmed) && has_confirmed(&seen.members) {
+        return Some(HandoverStep::TakeOver {
+            id,
+            partitions: handover.partitions.clone(),
+            confirmed,
+        });
+    }
+    // After a recovery the source may have followed a decision that this group has lost.
+    let is_open = seen.other.is_some_and(|source| source.resolved.id < id);
+    (seen.is_overdue && is_open).then_some(HandoverStep::CallOff { id })
+}

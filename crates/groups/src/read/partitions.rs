@@ -1,0 +1,222 @@
+//! The partitions of a node as all its threads see them: which replica serves each, and reads under that replica's lease.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+
+use flin_data::keys::PartitionState;
+use flin_data::operation::{Read, Reply};
+use flin_data::transaction::TransactionTable;
+use flin_mutant::{Bug, is_active};
+use flin_proto::peer::PositionsQuestion;
+use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId, Timestamp};
+
+use crate::clock::Clock;
+use crate::raft::traffic::Traffic;
+use crate::read::lease::Lease;
+use crate::read::local::LocalReader;
+use crate::read::position::Position;
+use crate::routing::requests::RequestError;
+
+/// All partitions that a cluster can have.
+pub(crate) struct Partitions {
+    partitions: Vec<LocalPartition>,
+    /// Set when the groups are opened.
+    reader: OnceLock<LocalReader>,
+}
+
+/// What threads other than its executor know of one partition.
+#[derive(Default)]
+pub(crate) struct LocalPartition {
+    /// The replica that serves it here. A read holds the lock, so none is running once the partition is released.
+    replica: RwLock<Option<(GroupId, Arc<Lease>)>>,
+    /// How far the engine is; `None` while that changes.
+    position: Mutex<Option<Position>>,
+    /// See [`PartitionState::last_time`].
+    last_time: AtomicU64,
+    /// Whether transactions have locked keys. Readers then need the whole record of the partition.
+    has_locks: AtomicBool,
+    /// How often `has_locks` has become true.
+    lockings: AtomicU64,
+    /// Whether the table of transactions has entries.
+    has_transactions: AtomicBool,
+    /// What is served while this node leads.
+    pub(crate) traffic: Traffic,
+}
+
+impl LocalPartition {
+    /// Lets the replica of `group` serve the partition, which the engine has in this `state`.
+    pub(crate) fn serve(&self, group: GroupId, lease: &Arc<Lease>, state: &PartitionState) {
+        self.publish(state);
+        *self.replica.write().unwrap_or_else(PoisonError::into_inner) =
+            Some((group, lease.clone()));
+    }
+
+    /// Ends that.
+    pub(crate) fn release(&self) {
+        *self.replica.write().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    /// Tells readers of a state, before a reply that rests on it leaves.
+    pub(crate) fn publish(&self, state: &PartitionState) {
+        self.last_time.store(state.last_time.0, Ordering::Release);
+        self.has_locks.store(state.transactions.has_locks(), Ordering::Release);
+        self.has_transactions.store(!state.transactions.entries.is_empty(), Ordering::Release);
+        *self.position() = Some(Position::of(state));
+    }
+
+    /// Tells readers of a state that the engine is about to get. Locks that it releases still count.
+    pub(crate) fn announce(&self, state: &PartitionState) {
+        *self.position() = None;
+        self.last_time.store(state.last_time.0, Ordering::Release);
+        if state.transactions.has_locks() && !self.has_locks.swap(true, Ordering::AcqRel) {
+            // A reader that saw no locks could miss this transaction, and find a write that follows it.
+            self.lockings.fetch_add(1, Ordering::AcqRel);
+        }
+    }
+
+    fn position(&self) -> MutexGuard<'_, Option<Position>> {
+        self.position.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn replica(&self) -> RwLockReadGuard<'_, Option<(GroupId, Arc<Lease>)>> {
+        self.replica.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Partitions {
+    /// No replicas, and no engine to read from yet.
+    pub(crate) fn new() -> Self {
+        let partitions = (0..PARTITIONS_MAX).map(|_| LocalPartition::default()).collect();
+        Partitions { partitions, reader: OnceLock::new() }
+    }
+
+    /// Sets what to read from.
+    pub(crate) fn set_reader(&self, reader: LocalReader) {
+        // A node opens its groups once.
+        let _ = self.reader.set(reader);
+    }
+
+    /// The node's clock, once the groups are open.
+    pub(crate) fn clock(&self) -> Option<Arc<dyn Clock>> {
+        self.reader.get().map(|reader| reader.clock.clone())
+    }
+
+    pub(crate) fn of(&self, partition: PartitionId) -> &LocalPartition {
+        &self.partitions[usize::from(partition.0)]
+    }
+
+    /// The group whose replica serves `partition` on this node.
+    pub(crate) fn group_of(&self, partition: PartitionId) -> Option<GroupId> {
+        Some(self.partitions.get(usize::from(partition.0))?.replica().as_ref()?.0)
+    }
+
+    /// The transactions of `partition` on this node; `None` if it has none.
+    pub(crate) fn transactions(&self, partition: PartitionId) -> Option<TransactionTable> {
+        let has_any = self.of(partition).has_transactions.load(Ordering::Acquire);
+        let reader = self.reader.get().filter(|_| has_any)?;
+        Some(PartitionState::load(&*reader.engine, partition).ok()??.transactions)
+    }
+
+    /// Answers reads of keys if this node has the lease of their group. Blocks at most for a disk.
+    pub(crate) fn read(
+        &self,
+        partition: PartitionId,
+        reads: &[Read],
+    ) -> Option<Result<Vec<Reply>, RequestError>> {
+        self.read_while(partition, is_leased, |reader, state| reader.read(partition, state, reads))
+            .inspect(|_| self.of(partition).traffic.count_reads(reads))
+    }
+
+    /// Answers a read of one key if this node has the lease of its group, and the record in memory. Never blocks.
+    pub(crate) fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
+        self.read_while(partition, is_leased, |reader, state| {
+            reader.read_from_memory(partition, state?, read)
+        })
+        .inspect(|_| self.of(partition).traffic.count_reads(std::slice::from_ref(read)))
+    }
+
+    /// As [`Partitions::read`], but from a follower that is not too stale.
+    pub(crate) fn read_replica(
+        &self,
+        partition: PartitionId,
+        reads: &[Read],
+    ) -> Option<Result<Vec<Reply>, RequestError>> {
+        let is_fresh = |lease: &Lease, now_us| {
+            lease.freshness.mark_used();
+            lease.freshness.is_fresh(now_us)
+        };
+        self.read_while(partition, is_fresh, |reader, state| reader.read(partition, state, reads))
+    }
+
+    /// Whether this node has a replica of `partition` that may answer reads in its leader's place.
+    pub(crate) fn may_have_position(&self, partition: PartitionId) -> bool {
+        self.reader.get().is_some_and(|reader| !reader.evicts) && self.group_of(partition).is_some()
+    }
+
+    /// The position of each partition in the question, or nil unless this node has the lease of its group.
+    pub(crate) fn answer_positions(&self, question: &PositionsQuestion) -> Vec<Reply> {
+        let position = |partition: u32, reads: u32| {
+            let partition = PartitionId(u16::try_from(partition).ok()?);
+            self.read_while(partition, is_leased, |_, _| {
+                self.of(partition).traffic.add_reads(reads.into());
+                *self.of(partition).position()
+            })
+        };
+        let asked = question.partitions.iter().zip(&question.reads);
+        asked
+            .map(|(partition, reads)| {
+                position(*partition, *reads).map_or(Reply::Nil, Position::into_reply)
+            })
+            .collect()
+    }
+
+    /// As [`Partitions::read`], but from any replica that is at `position` meanwhile.
+    pub(crate) fn read_at(
+        &self,
+        partition: PartitionId,
+        position: Position,
+        reads: &[Read],
+    ) -> Option<Result<Vec<Reply>, RequestError>> {
+        let is_there = || {
+            *self.of(partition).position() == Some(position) || is_active(Bug::ReadAtAnyPosition)
+        };
+        self.read_while(
+            partition,
+            |_, _| is_there(),
+            |reader, state| {
+                let result = reader.read(partition, state, reads).filter(|_| is_there())?;
+                reader.follower_reads.inc_by(reads.len() as u64);
+                Some(result)
+            },
+        )
+    }
+
+    /// Reads from a partition if `is_allowed` now, and discards the result if that was revoked while reading.
+    fn read_while<T>(
+        &self,
+        partition: PartitionId,
+        is_allowed: impl Fn(&Lease, u64) -> bool,
+        read: impl FnOnce(&LocalReader, Option<&PartitionState>) -> Option<T>,
+    ) -> Option<T> {
+        let (local, reader) = (self.partitions.get(usize::from(partition.0))?, self.reader.get()?);
+        let replica = local.replica();
+        let (_, lease) = replica.as_ref()?;
+        let changes = || (lease.revocations(), local.lockings.load(Ordering::Acquire));
+        let before = changes();
+        if !is_allowed(lease, reader.clock.boot_us()) {
+            return None;
+        }
+        let last_time = Timestamp(local.last_time.load(Ordering::Acquire));
+        // Without locks, reads of keys use nothing else of the partition's state.
+        let state = PartitionState { last_time, ..PartitionState::blank() };
+        let found = read(reader, Some(&state).filter(|_| !local.has_locks.load(Ordering::Acquire)));
+        fence(Ordering::Acquire);
+        found.filter(|_| changes() == before)
+    }
+}
+
+/// Asking counts as a read, so the lease is renewed.
+pub(crate) fn is_leased(lease: &Lease, now_us: u64) -> bool {
+    lease.mark_used();
+    lease.is_valid(now_us)
+}

@@ -1,0 +1,164 @@
+//! Linearizable reads from a follower, which spare the leader all but one question for each batch of reads.
+//!
+//! The follower asks for the [`Position`] of its readers' partitions, and the leader answers under its lease. If the follower's
+//! replica is at that very position while it is read, the reply is the one that the leader would have given when it answered.
+//! Otherwise the read is forwarded.
+//!
+//! A replica that is *ahead* of the answer must not be read, unlike with a read index (Ongaro's thesis, 6.4): it may have applied
+//! an entry that the leader's own readers do not see yet (ADR-0019).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use flin_data::operation::Read;
+use flin_mutant::{Bug, is_active};
+use flin_proto::peer::PositionsQuestion;
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{NodeId, PartitionId};
+
+use super::{Attempt, Destination, Execute, REPLICA_TIME, Router};
+use crate::clock::{within, yield_now};
+use crate::mailbox::Groups;
+use crate::read::local::are_few_keys;
+use crate::read::position::Position;
+use crate::routing::forward::Run;
+use crate::routing::requests::BatchResult;
+
+/// For so long the reads of a partition are forwarded without a question after its replica was at another position. A partition
+/// that is written all the time thus costs few questions.
+const FORWARD_MS: u64 = 20;
+
+/// What the readers of one node share.
+#[derive(Default)]
+pub(super) struct FollowerReads {
+    leaders: BTreeMap<NodeId, Questions>,
+    partitions: BTreeMap<PartitionId, History>,
+}
+
+/// The questions to one leader, of which one at a time is under way.
+#[derive(Default)]
+struct Questions {
+    /// How many have been asked.
+    asked: u64,
+    /// The partitions of the next one.
+    wanted: BTreeSet<PartitionId>,
+    /// The reader that asks holds the lock, and the others queue up for it.
+    last: Arc<tokio::sync::Mutex<Answer>>,
+}
+
+#[derive(Default)]
+struct Answer {
+    /// The number of its question, from 1 on.
+    number: u64,
+    positions: BTreeMap<PartitionId, Position>,
+}
+
+#[derive(Default)]
+struct History {
+    forwards_until_ms: u64,
+    /// The reads that were answered here, and that the leader has not counted yet.
+    unreported_reads: u32,
+}
+
+impl Router {
+    /// Executes `reads` on this node's follower if that is exactly as far as the leader; `None` if they have to be forwarded.
+    pub(super) async fn read_follower(
+        &self,
+        partition: PartitionId,
+        reads: &[Read],
+    ) -> Option<BatchResult> {
+        let topology = self.cluster_view.topology();
+        let leader = topology.leader_of(partition).filter(|leader| *leader != topology.node)?;
+        let is_worth_asking = topology.allows(FeatureLevel::THIRD)
+            && are_few_keys(reads)
+            && self.groups.partitions.may_have_position(partition)
+            && self.shared().partitions.entry(partition).or_default().forwards_until_ms
+                <= self.clock.monotonic_ms();
+        if !is_worth_asking {
+            return None;
+        }
+        let position = self.position_at(leader, partition).await;
+        let result = position.and_then(|it| self.groups.partitions.read_at(partition, it, reads));
+
+        let mut shared = self.shared();
+        let history = shared.partitions.entry(partition).or_default();
+        match result {
+            Some(_) => {
+                history.unreported_reads =
+                    history.unreported_reads.saturating_add(reads.len() as u32)
+            }
+            None => history.forwards_until_ms = self.clock.monotonic_ms() + FORWARD_MS,
+        }
+        result
+    }
+
+    /// The position that `partition` has on its leader at some moment during this call.
+    async fn position_at(&self, leader: NodeId, partition: PartitionId) -> Option<Position> {
+        let (asked_before, last) = {
+            let mut shared = self.shared();
+            let questions = shared.leaders.entry(leader).or_default();
+            questions.wanted.insert(partition);
+            (questions.asked, questions.last.clone())
+        };
+        let mut last = last.lock().await;
+        // A question that was under way already may have been answered before a write that this read has to see.
+        if last.number <= asked_before.saturating_sub(is_active(Bug::ShareEarlierQuestion).into()) {
+            // The other reads of this pipeline, and of connections that are ready, join meanwhile.
+            yield_now().await;
+            *last = self.ask(leader).await;
+        }
+        last.positions.get(&partition).copied()
+    }
+
+    /// Asks the next question. If that fails, the answer has no positions.
+    async fn ask(&self, leader: NodeId) -> Answer {
+        let (number, partitions, question) = self.shared().next_question(leader);
+        let to = Destination::Partition(partitions.first().copied().unwrap_or(PartitionId(0)));
+        let replies =
+            match within(&*self.clock, REPLICA_TIME, self.on_peer(leader, to, &question)).await {
+                Some(Attempt::Done(Ok(replies))) => replies,
+                Some(Attempt::Done(Err(_)) | Attempt::Retry(_)) | None => Vec::new(),
+            };
+        let known = |(partition, reply)| Some((partition, Position::from_reply(reply)?));
+        Answer {
+            number,
+            positions: partitions.into_iter().zip(&replies).filter_map(known).collect(),
+        }
+    }
+
+    fn shared(&self) -> MutexGuard<'_, FollowerReads> {
+        self.follower_reads.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl FollowerReads {
+    /// The number of the next question to `leader`, its partitions, and the question.
+    fn next_question(&mut self, leader: NodeId) -> (u64, BTreeSet<PartitionId>, PositionsQuestion) {
+        let questions = self.leaders.entry(leader).or_default();
+        questions.asked += 1;
+        let partitions = mem::take(&mut questions.wanted);
+        let unreported = |partition: &PartitionId| {
+            mem::take(&mut self.partitions.entry(*partition).or_default().unreported_reads)
+        };
+        let question = PositionsQuestion {
+            partitions: partitions.iter().map(|partition| partition.0.into()).collect(),
+            reads: partitions.iter().map(unreported).collect(),
+        };
+        (questions.asked, partitions, question)
+    }
+}
+
+impl Execute for PositionsQuestion {
+    fn is_idempotent(&self) -> bool {
+        true
+    }
+
+    fn encode(&self) -> Run {
+        Run::Positions(self.clone())
+    }
+
+    async fn execute(self, groups: &Groups, _: Destination) -> BatchResult {
+        Ok(groups.partitions.answer_positions(&self))
+    }
+}

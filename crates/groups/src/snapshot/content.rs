@@ -1,0 +1,82 @@
+//! Which partitions a snapshot has.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use flin_data::keys::{
+    GroupState, Owner, PartitionState, PartitionVersion, group_key, group_range, partition_of_row,
+    partition_range,
+};
+use flin_storage::engine::{KeyRange, Reader, Result};
+use flin_storage::ids::{GroupId, PartitionId};
+
+/// The partitions of a staged snapshot, each with how far it has got.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotContent {
+    pub(crate) partitions: BTreeMap<PartitionId, PartitionVersion>,
+}
+
+/// The ranges that a snapshot of `group` in this `state` consists of, in their order. A frozen partition that the target has taken
+/// over on this node is left out: the source never needs it again.
+pub(super) fn ranges(
+    reader: &dyn Reader,
+    group: GroupId,
+    state: &GroupState,
+) -> Result<Vec<KeyRange>> {
+    let mut partitions = state.ownership.partitions.clone();
+    if let Some(frozen) = &state.ownership.frozen {
+        let waiting = Owner::Frozen { epoch: frozen.id, target: frozen.target };
+        for partition in &frozen.partitions {
+            let record = PartitionState::load(reader, *partition)?;
+            partitions.extend(record.filter(|record| record.owner == waiting).map(|_| partition));
+        }
+    }
+    Ok(partitions.into_iter().map(partition_range).chain([group_range(group)]).collect())
+}
+
+/// Finds out the content of a snapshot while its rows arrive.
+pub(super) struct ContentReader {
+    group: GroupId,
+    own_range: KeyRange,
+    state: Option<Bytes>,
+    /// Each partition with the key of its record, and that record.
+    records: Vec<(PartitionId, Bytes, Option<Bytes>)>,
+}
+
+impl ContentReader {
+    pub(super) fn new(group: GroupId) -> Self {
+        ContentReader { group, own_range: group_range(group), state: None, records: Vec::new() }
+    }
+
+    /// Adds the next row. Returns false if no snapshot of the group has such a key.
+    pub(super) fn add(&mut self, key: &[u8], value: &[u8]) -> bool {
+        let Some(partition) = partition_of_row(key) else {
+            if key == group_key(self.group) {
+                self.state = Some(Bytes::copy_from_slice(value));
+            }
+            return (&self.own_range.0[..]..&self.own_range.1[..]).contains(&key);
+        };
+        if self.records.last().is_none_or(|(last, ..)| *last != partition) {
+            self.records.push((partition, PartitionState::key(partition), None));
+        }
+        if let Some((.., record)) = self.records.last_mut().filter(|(_, own, _)| own == key) {
+            *record = Some(Bytes::copy_from_slice(value));
+        }
+        true
+    }
+
+    /// `None` if the rows are of partitions that the group's record does not list, or if a record cannot be read.
+    pub(super) fn finish(self) -> Option<SnapshotContent> {
+        let state = self.state.map(GroupState::decode).transpose().ok()?;
+        let version = |(partition, _, record): (PartitionId, Bytes, Option<Bytes>)| {
+            let is_first = self.group.first_partition() == Some(partition);
+            let is_listed =
+                state.as_ref().map_or(is_first, |state| state.ownership.lists(partition));
+            let record = record.map(PartitionState::decode).transpose().ok()?;
+            is_listed.then(|| (partition, record.map(|it| it.version()).unwrap_or_default()))
+        };
+        Some(SnapshotContent {
+            partitions: self.records.into_iter().map(version).collect::<Option<_>>()?,
+        })
+    }
+}

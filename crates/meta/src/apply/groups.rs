@@ -1,0 +1,49 @@
+//! Creates and dissolves groups.
+
+use std::collections::BTreeSet;
+
+use crate::balance::first_layout;
+use crate::{ClusterState, Placement, Rejected};
+use flin_storage::ids::{GroupId, NodeId, PartitionId, ReplicaId};
+
+/// Checks that `count` more groups can be created.
+pub(super) fn check_ids(cluster: &ClusterState, count: usize) -> Result<(), Rejected> {
+    if count > cluster.group_ids_left() { Err(Rejected::NoGroupIds) } else { Ok(()) }
+}
+
+/// Creates a group with new replicas on `nodes`, the preferred leader first. It takes `partitions` from their owners.
+pub(super) fn create(
+    cluster: &mut ClusterState,
+    nodes: &[NodeId],
+    partitions: &BTreeSet<PartitionId>,
+) -> GroupId {
+    let group = cluster.next_group_id;
+    cluster.next_group_id = GroupId(group.0 + 1);
+    let place = |node: &NodeId| {
+        let replica = cluster.next_replica_id;
+        cluster.next_replica_id = ReplicaId(replica.0 + 1);
+        Placement { replica, node: *node }
+    };
+    let replicas = nodes.iter().map(place).collect();
+    cluster.placement.create(group, replicas, partitions);
+    group
+}
+
+/// Dissolves a group if it owns no partition.
+pub(super) fn dissolve_if_empty(cluster: &mut ClusterState, group: GroupId) {
+    if cluster.placement.remove_if_empty(group) {
+        cluster.jobs.remove(&group);
+        cluster.known.remove(&group);
+        cluster.begun_anew.remove(&group);
+    }
+}
+
+/// Replaces the groups of the genesis by those that the balancer wants. The cluster has no data yet, so no
+/// hand-over is needed.
+pub(super) fn replace_genesis(cluster: &mut ClusterState) {
+    let genesis: Vec<_> = cluster.data_groups().collect();
+    for (nodes, partitions) in first_layout(cluster) {
+        create(cluster, &nodes, &partitions);
+    }
+    genesis.into_iter().for_each(|group| dissolve_if_empty(cluster, group));
+}

@@ -1,0 +1,123 @@
+//! Spreads the partitions of groups over the nodes: evenly, with few moves, and on few different sets of nodes.
+//!
+//! `bundle` proposes a layout, and the exact search of `layout` and `cycle` corrects it where it is not the cheapest. That
+//! can leave a few partitions of a group with other nodes than the rest. They follow the rest if the loads tolerate it.
+//!
+//! Plans converge, however ties are broken: a group moves only when most of its partitions come closer to a
+//! cheapest layout, so each move lowers the remaining cost. Whether a layout is good enough depends only on the
+//! nodes of each partition, so no split or merge changes that.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::bundle::{self, PARTITIONS_PER_NEEDLESS_MOVE, sorted};
+use super::cycle::cheapen;
+use super::layout::{Layout, PartitionReplicas};
+use super::share::Share;
+
+/// Partitions of one group that should end on the same nodes.
+#[derive(Clone, Debug)]
+pub(super) struct Piece {
+    /// The nodes, in order.
+    pub(super) set: Vec<usize>,
+    /// How many partitions.
+    pub(super) size: usize,
+    /// How many of them have other nodes in the cheapest layout.
+    followers: usize,
+    /// One of the others.
+    sample: usize,
+}
+
+/// Divides each of `groups`, given by its replicas and its number of partitions, into pieces, the largest first.
+/// `zones` has the zone of each node; there is at least one node, and as many as `replicas`.
+///
+/// Returns `None` if the layout is good enough once the running moves are done.
+pub(super) fn spread(
+    zones: &[usize],
+    groups: &[(PartitionReplicas, usize)],
+    replicas: usize,
+) -> Option<Vec<Vec<Piece>>> {
+    let mut partitions = Vec::new();
+    let mut ranges = Vec::new();
+    for (group, size) in groups {
+        ranges.push(partitions.len()..partitions.len() + size);
+        partitions.resize(partitions.len() + size, group.clone());
+    }
+    let share = Share::of(partitions.len() * replicas, zones.len());
+    let mut layout = Layout::new(zones, &partitions);
+
+    let tolerable = layout.sets.iter().all(|set| set.len() == replicas)
+        && layout.loads().iter().all(|load| share.tolerated().contains(load));
+    let crowded = layout.crowded();
+    if tolerable && crowded <= share.least_crowded(zones, partitions.len()) as i64 {
+        return None;
+    }
+
+    (0..partitions.len()).for_each(|partition| layout.trim(partition, replicas, share.each));
+    bundle::even_out(&mut layout, &ranges, replicas, share);
+    layout.even_out();
+    cheapen(&mut layout, share.each);
+    // The search can end early. A layout is not changed for one that separates zones no better.
+    if tolerable && crowded <= layout.crowded() {
+        return None;
+    }
+
+    let mut rounding = Rounding { loads: layout.loads(), layout: &layout, share };
+    Some(ranges.into_iter().map(|group| rounding.pieces(group)).collect())
+}
+
+/// Lets small pieces follow larger ones of their group.
+struct Rounding<'a> {
+    layout: &'a Layout<'a>,
+    share: Share,
+    /// The load of each node, with the pieces that have followed others so far.
+    loads: Vec<usize>,
+}
+
+impl Rounding<'_> {
+    fn pieces(&mut self, group: Range<usize>) -> Vec<Piece> {
+        let mut by_set = BTreeMap::new();
+        for sample in group {
+            let set = sorted(&self.layout.sets[sample]);
+            by_set
+                .entry(set.clone())
+                .or_insert(Piece { set, size: 0, followers: 0, sample })
+                .size += 1;
+        }
+        let mut pieces: Vec<Piece> = by_set.into_values().collect();
+        pieces.sort_by_key(|piece| Reverse(piece.size));
+
+        for small in (1..pieces.len()).rev() {
+            let large = (0..small).find(|large| self.may_follow(&pieces[small], &pieces[*large]));
+            let Some(large) = large else { continue };
+            let small = pieces.remove(small);
+            let large = &mut pieces[large];
+            small.set.iter().for_each(|node| self.loads[*node] -= small.size);
+            large.set.iter().for_each(|node| self.loads[*node] += small.size);
+            large.size += small.size;
+            large.followers += small.size;
+        }
+        pieces.sort_by_key(|piece| Reverse(piece.size));
+        pieces
+    }
+
+    fn may_follow(&self, small: &Piece, large: &Piece) -> bool {
+        let (size, followers) = (large.size + small.size, large.followers + small.size);
+        let costs_more = self.layout.cost(large.sample) > self.layout.cost(small.sample);
+        let few = if costs_more {
+            followers * PARTITIONS_PER_NEEDLESS_MOVE <= size
+        } else {
+            followers * 2 < size
+        };
+        let separated =
+            self.layout.crowded_in(large.sample) <= self.layout.crowded_in(small.sample);
+
+        let tolerated = self.share.tolerated();
+        let mut losing = small.set.iter().filter(|node| !large.set.contains(node));
+        let mut gaining = large.set.iter().filter(|node| !small.set.contains(node));
+        few && separated
+            && losing.all(|node| tolerated.contains(&(self.loads[*node] - small.size)))
+            && gaining.all(|node| tolerated.contains(&(self.loads[*node] + small.size)))
+    }
+}

@@ -1,0 +1,194 @@
+//! The groups that hold data: their replicas, and the partitions that each one owns.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{self, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::partition_ranges;
+use flin_data::slot::PARTITIONS_MAX;
+use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
+
+/// The id of the first group that is not from the genesis.
+pub const FIRST_LATER_GROUP: GroupId = GroupId(PARTITIONS_MAX + 1);
+
+/// An id that no group ever gets.
+pub(super) const NO_GROUP: GroupId = GroupId(u16::MAX);
+
+/// All groups except the meta group. Each partition belongs to exactly one of them.
+///
+/// While all groups are those of the genesis, the JSON is a list with the replicas of each partition, as version 0.2.0
+/// reads it. Only changes of feature level 3 end that, and the JSON then is a map of groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataGroups {
+    by_id: BTreeMap<GroupId, Group>,
+    /// The group of each partition, an index of `by_id`.
+    owners: Vec<GroupId>,
+}
+
+/// A group that holds data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Group {
+    /// Its replicas, the preferred leader first.
+    pub(super) replicas: Vec<Placement>,
+    /// Empty only for the target of a running split.
+    #[serde(with = "partition_ranges")]
+    partitions: BTreeSet<PartitionId>,
+    /// The last finished hand-over by which it got partitions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) taken: HandoverId,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) origin: Origin,
+}
+
+/// How a group began, which decides what its first replicas begin with.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Origin {
+    /// In the genesis, with the partition before its id.
+    #[default]
+    Genesis,
+    /// In the genesis, and it has taken part in a hand-over since.
+    Regrouped,
+    /// By a later change, with these replicas and partitions.
+    Created {
+        replicas: BTreeSet<ReplicaId>,
+        #[serde(with = "partition_ranges")]
+        partitions: BTreeSet<PartitionId>,
+    },
+}
+
+/// A replica and the node that holds it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placement {
+    /// The replica; ids are never reused.
+    pub replica: ReplicaId,
+    /// Where it lives.
+    pub node: NodeId,
+}
+
+impl Group {
+    pub(super) fn partitions(&self) -> &BTreeSet<PartitionId> {
+        &self.partitions
+    }
+}
+
+impl DataGroups {
+    /// One group for each partition, with the given replicas: group `p + 1` owns partition `p`.
+    pub(super) fn of_genesis(placement: Vec<Vec<Placement>>) -> DataGroups {
+        let group = |(replicas, id): (_, u16)| {
+            let partitions = [PartitionId(id - 1)].into();
+            let (taken, origin) = (HandoverId(0), Origin::Genesis);
+            (GroupId(id), Group { replicas, partitions, taken, origin })
+        };
+        let by_id: BTreeMap<_, _> =
+            placement.into_iter().zip(1..=PARTITIONS_MAX).map(group).collect();
+        DataGroups { owners: by_id.keys().copied().collect(), by_id }
+    }
+
+    /// `None` unless the groups own each of the first partitions exactly once.
+    fn of_map(by_id: BTreeMap<GroupId, Group>) -> Option<DataGroups> {
+        let count = by_id.values().map(|group| group.partitions.len()).sum();
+        let mut owners = vec![None; count];
+        for (id, group) in &by_id {
+            for partition in &group.partitions {
+                *owners.get_mut(usize::from(partition.0))? = Some(*id);
+            }
+        }
+        Some(DataGroups { by_id, owners: owners.into_iter().collect::<Option<_>>()? })
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = GroupId> + Clone + '_ {
+        self.by_id.keys().copied()
+    }
+
+    pub(super) fn get(&self, id: GroupId) -> Option<&Group> {
+        self.by_id.get(&id)
+    }
+
+    pub(super) fn get_mut(&mut self, id: GroupId) -> Option<&mut Group> {
+        self.by_id.get_mut(&id)
+    }
+
+    pub(super) fn owner(&self, partition: PartitionId) -> Option<GroupId> {
+        self.owners.get(usize::from(partition.0)).copied()
+    }
+
+    /// Adds a group that is born with `partitions`, which their owners lose.
+    pub(super) fn create(
+        &mut self,
+        id: GroupId,
+        replicas: Vec<Placement>,
+        partitions: &BTreeSet<PartitionId>,
+    ) {
+        let first = replicas.iter().map(|placed| placed.replica).collect();
+        let origin = Origin::Created { replicas: first, partitions: partitions.clone() };
+        let group = Group { replicas, partitions: BTreeSet::new(), taken: HandoverId(0), origin };
+        self.by_id.insert(id, group);
+        self.transfer(partitions, id);
+    }
+
+    /// Makes `target`, which exists, the owner of `partitions`.
+    pub(super) fn transfer(&mut self, partitions: &BTreeSet<PartitionId>, target: GroupId) {
+        for partition in partitions {
+            let Some(owner) = self.owners.get_mut(usize::from(partition.0)) else { continue };
+            if let Some(source) = self.by_id.get_mut(owner) {
+                source.partitions.remove(partition);
+            }
+            *owner = target;
+            if let Some(target) = self.by_id.get_mut(&target) {
+                target.partitions.insert(*partition);
+            }
+        }
+    }
+
+    /// Removes a group if it owns no partition, and returns whether it did.
+    pub(super) fn remove_if_empty(&mut self, id: GroupId) -> bool {
+        let empty = self.get(id).is_some_and(|group| group.partitions.is_empty());
+        empty && self.by_id.remove(&id).is_some()
+    }
+}
+
+impl Serialize for DataGroups {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.by_id.values().all(|group| group.origin == Origin::Genesis) {
+            serializer.collect_seq(self.by_id.values().map(|group| &group.replicas))
+        } else {
+            self.by_id.serialize(serializer)
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for DataGroups {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ListOrMap)
+    }
+}
+
+/// Reads both forms of [`DataGroups`].
+struct ListOrMap;
+
+impl<'de> Visitor<'de> for ListOrMap {
+    type Value = DataGroups;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the replicas of each partition, or a map of groups")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<DataGroups, A::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(list)).map(DataGroups::of_genesis)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<DataGroups, A::Error> {
+        let by_id = BTreeMap::deserialize(MapAccessDeserializer::new(map))?;
+        DataGroups::of_map(by_id)
+            .ok_or_else(|| de::Error::custom("a partition does not have exactly one group"))
+    }
+}
+
+/// Whether a field can be left out of the JSON.
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -1,0 +1,63 @@
+//! A set of partitions in JSON: a text of ranges, such as `"0-12,20"`. Every change sends the whole state to every
+//! node, so a group of a thousand partitions should take a few bytes.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Deserializer, Serializer, de};
+
+use flin_data::slot::PARTITIONS_MAX;
+use flin_storage::ids::PartitionId;
+
+pub(super) fn serialize<S: Serializer>(
+    partitions: &BTreeSet<PartitionId>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let ids: Vec<u16> = partitions.iter().map(|partition| partition.0).collect();
+    let range = |run: &[u16]| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    };
+    let ranges: Vec<_> = ids.chunk_by(|one, next| one + 1 == *next).map(range).collect();
+    serializer.serialize_str(&ranges.join(","))
+}
+
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeSet<PartitionId>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    parse(&text).ok_or_else(|| de::Error::custom(format!("`{text}` is no set of partitions")))
+}
+
+fn parse(text: &str) -> Option<BTreeSet<PartitionId>> {
+    let mut partitions = BTreeSet::new();
+    for range in text.split_terminator(',') {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        let (first, last): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
+        if first > last || last >= PARTITIONS_MAX {
+            return None;
+        }
+        partitions.extend((first..=last).map(PartitionId));
+    }
+    Some(partitions)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neighbours_are_written_as_ranges_and_read_again() {
+        for (ids, text) in [(&[][..], ""), (&[7], "7"), (&[0, 1, 2, 5, 8, 9], "0-2,5,8-9")] {
+            let partitions = ids.iter().copied().map(PartitionId).collect();
+            assert_eq!(serialize(&partitions, serde_json::value::Serializer).unwrap(), text);
+            assert_eq!(parse(text), Some(partitions));
+        }
+    }
+
+    #[test]
+    fn other_texts_are_refused() {
+        for text in ["x", "3-1", "1-", ",1", "0-1024", "1-2-3"] {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Plans the command that applies `spec.raftGroups`. The nodes then split and merge by themselves.
+
+use flin_proto::raft_groups::FEATURE_LEVEL;
+
+use super::capacity;
+use super::rejection::Rejection;
+use crate::nodes::{AdminCommand, MemberState, Report};
+use crate::validate::ValidatedCluster;
+
+/// The plan for `spec.raftGroups` in this pass. It is empty if the nodes have that setting.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RaftGroupsPlan {
+    /// The command for the nodes.
+    pub command: Option<AdminCommand>,
+    /// What the setting waits for.
+    pub waiting: Option<String>,
+    /// Why it is rejected.
+    pub rejection: Option<Rejection>,
+}
+
+/// Plans the setting. `is_reserved`: the operator takes a node out of service.
+pub(super) fn plan(
+    cluster: &ValidatedCluster,
+    report: Option<&Report>,
+    is_reserved: bool,
+) -> RaftGroupsPlan {
+    let desired = cluster.raft_groups;
+    let differs = |report: &&Report| report.raft_groups.fixed != desired && !cluster.paused;
+    let Some(report) = report.filter(differs) else { return RaftGroupsPlan::default() };
+    let waiting = |reason: &str| {
+        let value = desired.map_or_else(|| "not set".to_owned(), |count| count.to_string());
+        let waiting = Some(format!("spec.raftGroups is {value}: waiting for {reason}"));
+        RaftGroupsPlan { waiting, ..RaftGroupsPlan::default() }
+    };
+
+    if report.feature_level < FEATURE_LEVEL {
+        return waiting("an upgrade of the nodes to version 0.3.0 or newer to be finalized");
+    }
+    if is_reserved {
+        return waiting("the end of the restart or maintenance of a node");
+    }
+    if !report.meta_led {
+        return waiting("the meta group to have a leader");
+    }
+    if let Some(rejection) = desired.and_then(|count| lack_of_space(report, count)) {
+        return RaftGroupsPlan { rejection: Some(rejection), ..RaftGroupsPlan::default() };
+    }
+    // The message is shown only if the command fails.
+    let command = Some(AdminCommand::SetRaftGroups(desired));
+    RaftGroupsPlan { command, ..waiting("the nodes to accept it") }
+}
+
+/// Fewer groups put the data on fewer nodes, which must have space for it.
+fn lack_of_space(report: &Report, raft_groups: u32) -> Option<Rejection> {
+    if raft_groups >= report.raft_groups.count {
+        return None;
+    }
+    let serving: Vec<_> =
+        report.members.iter().filter(|member| member.state == MemberState::Serving).collect();
+    let factor = report.replication_factor;
+    let shortage =
+        capacity::check(&report.members, &serving, factor, factor, Some(raft_groups)).err()?;
+    Some(Rejection::RaftGroupsCapacity { raft_groups, shortage })
+}

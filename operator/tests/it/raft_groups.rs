@@ -1,0 +1,114 @@
+//! `spec.raftGroups`, and how splits and merges show in the status.
+
+use flin_crds::condition::{PROGRESSING, READY, REBALANCING};
+use flin_operator::nodes::AdminCommand;
+use serde_json::{Value, json};
+
+use crate::test_cluster::{BUDGET, TestCluster};
+
+async fn with_one_group() -> TestCluster {
+    let test = TestCluster::running().await;
+    test.one_group_led_by(0);
+    test.passes(2).await;
+    test.api.events();
+    test
+}
+
+fn count(test: &TestCluster) -> i32 {
+    test.status().raft_groups.expect("the nodes have reported").count
+}
+
+#[tokio::test]
+async fn one_node_that_leads_all_partitions_is_balanced() {
+    let test = with_one_group().await;
+    assert_eq!(count(&test), 1);
+    assert_eq!(test.condition_summary(REBALANCING), "False Balanced");
+    assert_eq!(test.condition_summary(READY), "True Settled");
+    assert_eq!(test.commands(), []);
+    test.assert_at_rest().await;
+}
+
+#[tokio::test]
+async fn number_is_set_once_and_the_cluster_is_ready_after_the_splits() {
+    let test = with_one_group().await;
+    test.change_spec(|spec| spec["raftGroups"] = json!(3));
+    for _ in 0..2 {
+        test.passes(1).await;
+        assert_eq!(test.condition_summary(READY), "False Rebalancing");
+    }
+    assert_eq!(test.commands(), [AdminCommand::SetRaftGroups(Some(3))]);
+    assert_eq!(test.condition_summary(REBALANCING), "True RaftGroupsChanging");
+    let message = "2 splits or merges left (Raft groups: 1 now, 3 wanted)";
+    assert_eq!(test.condition(REBALANCING).message, message);
+
+    test.change_report(|report| {
+        (report.raft_groups.count, report.raft_groups.handovers_left) = (3, 0);
+    });
+    test.moves_finish();
+    test.passes(1).await;
+    assert_eq!((count(&test), test.condition_summary(READY).as_str()), (3, "True Settled"));
+    let events = test.api.events();
+    assert!(events.iter().any(|event| event.contains("RaftGroupsSplit")), "{events:?}");
+    test.assert_at_rest().await;
+}
+
+#[tokio::test]
+async fn removing_the_number_lets_it_follow_the_nodes() {
+    let test = with_one_group().await;
+    for number in [json!(1), Value::Null] {
+        test.change_spec(|spec| spec["raftGroups"] = number);
+        test.passes(2).await;
+    }
+    assert_eq!(test.commands(), [Some(1), None].map(AdminCommand::SetRaftGroups));
+}
+
+#[tokio::test]
+async fn number_waits_until_the_upgrade_is_finalized() {
+    let test = TestCluster::running().await;
+    test.change_report(|report| report.feature_level = 2);
+    test.change_spec(|spec| spec["raftGroups"] = json!(2));
+    test.passes(2).await;
+    assert_eq!((count(&test), test.commands()), (64, vec![]));
+    assert_eq!(test.condition_summary(PROGRESSING), "True RaftGroupsWaiting");
+    assert!(test.condition(PROGRESSING).message.ends_with("to be finalized"));
+    test.assert_at_rest().await;
+
+    test.change_report(|report| report.feature_level = 3);
+    test.passes(1).await;
+    assert_eq!(test.commands(), [AdminCommand::SetRaftGroups(Some(2))]);
+}
+
+#[tokio::test]
+async fn more_groups_than_partitions_are_invalid() {
+    let test = with_one_group().await;
+    test.change_spec(|spec| spec["raftGroups"] = json!(65));
+    test.passes(1).await;
+    assert_eq!(test.condition_summary(PROGRESSING), "False InvalidSpec");
+    assert_eq!(test.commands(), []);
+}
+
+#[tokio::test]
+async fn too_few_groups_are_explained_and_the_unused_node_can_be_evicted() {
+    let test = with_one_group().await;
+    test.change_report(|report| {
+        report.raft_groups.uneven = Some("demo-2 holds nothing".to_owned());
+        (report.members[2].replicas, report.members[2].holds) = (0, 0);
+    });
+    test.passes(1).await;
+    assert_eq!(test.condition_summary(REBALANCING), "False TooFewRaftGroups");
+    assert_eq!(test.condition(REBALANCING).message, "demo-2 holds nothing");
+    assert_eq!(test.condition_summary(READY), "True Settled");
+    assert!(test.field(BUDGET, "/spec/selector").to_string().contains("demo-2"));
+    test.assert_at_rest().await;
+}
+
+#[tokio::test]
+async fn rollout_waits_for_a_running_split() {
+    let test = with_one_group().await;
+    test.change_report(|report| report.raft_groups.handovers_running = 1);
+    test.change_spec(|spec| spec["restartedAt"] = json!("now"));
+    test.passes(3).await;
+    assert_eq!(test.pods(), [0, 1, 2]);
+    let message = test.status().rollout.and_then(|rollout| rollout.message);
+    assert_eq!(message.as_deref(), Some("NothingMoves: Raft groups are being split or merged"));
+}

@@ -1,0 +1,250 @@
+//! `flin cluster raft-groups`: lists the Raft groups, and sets their number.
+
+use std::time::Duration;
+
+use clap::Args;
+use flin_proto::admin::{Cluster, Handover, RaftGroup, SetRaftGroupsRequest};
+use flin_proto::raft_groups::FEATURE_LEVEL;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::known_node;
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::{Format, NONE, Printable, columns, facts, print};
+use crate::units::{bytes, counted};
+
+/// How long a committed change may take to reach the node that is asked, and how often that is checked.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
+const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The number to set; without an option it stays.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Options {
+    /// Fix the number of Raft groups, 1 to the number of partitions
+    #[arg(long, value_name = "N", conflicts_with = "auto")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    set: Option<u32>,
+    /// Let the number follow the nodes again
+    #[arg(long)]
+    auto: bool,
+}
+
+/// The number of Raft groups, and how it changes.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RaftGroupsStatus {
+    count: u32,
+    /// `None`: the number follows the nodes.
+    fixed: Option<u32>,
+    wanted: Option<u32>,
+    /// The splits and merges in progress.
+    handovers: Vec<Handover>,
+    splits: u64,
+    merges: u64,
+    spanning_per_second: u32,
+    transactions_per_second: u32,
+    pub(crate) hints: Vec<String>,
+}
+
+/// The status with a row for each group.
+#[derive(Debug, Serialize)]
+struct Listing {
+    #[serde(flatten)]
+    status: RaftGroupsStatus,
+    groups: Vec<Row>,
+    #[serde(skip)]
+    cells: Vec<Vec<String>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    id: u32,
+    partitions: Vec<u32>,
+    leader: Option<u64>,
+    nodes: Vec<u64>,
+    healthy: u32,
+    bytes: u64,
+}
+
+/// Sets the number if `options` name one, and lists the groups.
+///
+/// # Errors
+/// [`Failure::Refused`] before the upgrade is finalized, and those of the connection.
+pub(crate) async fn run(
+    connection: &Connection,
+    format: Format,
+    options: &Options,
+) -> Result<(), Failure> {
+    let mut cluster = connection.cluster().await?;
+    if let Some(count) = options.count().filter(|count| *count != cluster.fixed_raft_groups) {
+        // A node of 0.2.0 does not know the call, and so cannot give the reason itself.
+        if cluster.feature_level < FEATURE_LEVEL {
+            let words = "each partition is a Raft group until the upgrade to 0.3.0 or newer is \
+                         finalized\nupgrade all nodes, and run `flin cluster finalize`";
+            return Err(Failure::Refused(words.to_owned()));
+        }
+        let cluster_id = cluster.cluster_id.clone();
+        connection.set_raft_groups(SetRaftGroupsRequest { cluster_id, count }).await?;
+        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
+        while cluster.fixed_raft_groups != count && Instant::now() < deadline {
+            sleep(PROPAGATION_INTERVAL).await;
+            cluster = connection.cluster().await?;
+        }
+    }
+    print(&Listing::of(&cluster), format)
+}
+
+impl Options {
+    /// The count for the request, if the options change it.
+    pub(crate) fn count(&self) -> Option<u32> {
+        self.set.or(self.auto.then_some(0))
+    }
+}
+
+impl RaftGroupsStatus {
+    pub(crate) fn of(cluster: &Cluster) -> RaftGroupsStatus {
+        let positive = |number: u32| (number > 0).then_some(number);
+        RaftGroupsStatus {
+            count: cluster.raft_group_count(),
+            fixed: positive(cluster.fixed_raft_groups),
+            wanted: positive(cluster.wanted_raft_groups),
+            handovers: cluster.handovers.clone(),
+            splits: cluster.splits,
+            merges: cluster.merges,
+            spanning_per_second: cluster.spanning_per_second,
+            transactions_per_second: cluster.transactions_per_second,
+            hints: cluster.hints(),
+        }
+    }
+
+    /// The number, and the splits and merges in progress, in one line.
+    pub(crate) fn summary(&self) -> String {
+        let mut parts = vec![self.count.to_string()];
+        match (self.fixed, self.wanted) {
+            (Some(fixed), _) => parts.push(format!("fixed at {fixed}")),
+            (None, Some(wanted)) if wanted != self.count => parts.push(format!("{wanted} wanted")),
+            _ => {}
+        }
+        parts.extend(self.handovers.iter().map(describe));
+        parts.join(", ")
+    }
+
+    /// The summary and the hints, each with its name.
+    pub(super) fn lines(&self) -> Vec<(&'static str, String)> {
+        let mut lines = vec![("Raft groups", self.summary())];
+        lines.extend(self.hints.iter().map(|hint| ("Hint", hint.clone())));
+        lines
+    }
+}
+
+fn describe(handover: &Handover) -> String {
+    let (source, target) = (handover.source, handover.target);
+    if handover.is_merge {
+        return format!("merging group {source} into {target}");
+    }
+    let partitions = counted(handover.partitions.len() as u64, "partition");
+    format!("splitting {partitions} from group {source} to {target}")
+}
+
+impl Listing {
+    fn of(cluster: &Cluster) -> Listing {
+        let row = |group: &RaftGroup| Row {
+            id: group.id,
+            partitions: group.partitions.clone(),
+            leader: known_node(group.leader),
+            nodes: group.nodes.clone(),
+            healthy: group.healthy,
+            bytes: group.bytes,
+        };
+        Listing {
+            status: RaftGroupsStatus::of(cluster),
+            groups: cluster.raft_groups.iter().map(row).collect(),
+            cells: cluster.raft_groups.iter().map(|group| cells(cluster, group)).collect(),
+        }
+    }
+}
+
+fn cells(cluster: &Cluster, group: &RaftGroup) -> Vec<String> {
+    let name = |node: u64| {
+        let member = cluster.members.iter().find(|member| member.node_id == node);
+        member.map_or_else(|| node.to_string(), |member| member.name.clone())
+    };
+    let nodes: Vec<String> = group.nodes.iter().map(|node| name(*node)).collect();
+    vec![
+        group.id.to_string(),
+        if group.leader == 0 { NONE.to_owned() } else { name(group.leader) },
+        nodes.join(","),
+        format!("{}/{}", group.healthy, group.nodes.len()),
+        bytes(group.bytes),
+        ranges(&group.partitions),
+    ]
+}
+
+/// Ascending numbers as in `0-20,33`.
+fn ranges(numbers: &[u32]) -> String {
+    let range = |run: &[u32]| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    };
+    let ranges: Vec<String> = numbers.chunk_by(|a, b| *a + 1 == *b).map(range).collect();
+    ranges.join(",")
+}
+
+impl Printable for Listing {
+    fn table(&self) -> String {
+        let status = &self.status;
+        let (splits, merges) = (counted(status.splits, "split"), counted(status.merges, "merge"));
+        let (spanning, all) = (status.spanning_per_second, status.transactions_per_second);
+        let mut lines = status.lines();
+        lines.push(("Finished", format!("{splits}, {merges}")));
+        lines.push(("Spanning", format!("{spanning} of {all} transactions a second")));
+        if self.cells.is_empty() {
+            return facts(&lines);
+        }
+        let names = ["GROUP", "LEADER", "NODES", "HEALTHY", "DATA", "PARTITIONS"];
+        format!("{}\n{}", facts(&lines), columns(&names, &["GROUP", "DATA"], self.cells.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::tests::healthy;
+
+    fn splitting() -> Cluster {
+        let partitions = vec![0, 1, 2, 5];
+        let group =
+            RaftGroup { id: 1, partitions, nodes: vec![1], leader: 1, healthy: 1, bytes: 0 };
+        let split =
+            Handover { id: 7, source: 1, target: 2, partitions: vec![2, 5], is_merge: false };
+        Cluster {
+            feature_level: 3,
+            raft_groups: vec![group],
+            wanted_raft_groups: 2,
+            handovers: vec![split],
+            ..healthy()
+        }
+    }
+
+    #[test]
+    fn groups_are_listed_with_the_running_split() {
+        assert_eq!(
+            Listing::of(&splitting()).table(),
+            "Raft groups  1, 2 wanted, splitting 2 partitions from group 1 to 2\n\
+             Finished     0 splits, 0 merges\n\
+             Spanning     0 of 0 transactions a second\n\
+             \n\
+             GROUP  LEADER        NODES         HEALTHY  DATA  PARTITIONS\n    \
+             1  demo-nodes-0  demo-nodes-0  1/1       0 B  0-2,5\n"
+        );
+    }
+
+    #[test]
+    fn many_spanning_requests_give_a_hint() {
+        let cluster =
+            Cluster { spanning_per_second: 500, transactions_per_second: 600, ..splitting() };
+        let json = serde_json::to_value(Listing::of(&cluster)).unwrap();
+        assert!(json["hints"][0].as_str().unwrap().contains("hash tag"), "{json}");
+    }
+}
