@@ -127,7 +127,7 @@ impl Worker {
         let Some(cluster) = self.cluster.clone() else { return Ok(()) };
         let node = self.deps.cluster_view.node();
         let mut ready = Vec::new();
-        self.unborn = (0, 0);
+        self.unborn.clear();
         for new_replica in missing_replicas(&cluster, node, &self.groups, &*self.deps.log) {
             let group = new_replica.group;
             if self.suspended.contains_key(&group) || self.retired.contains_key(&group) {
@@ -135,7 +135,7 @@ impl Worker {
             }
             match &new_replica.birth {
                 Some(birth) if !self.prepare_birth(group, birth)? => {
-                    self.unborn = (self.unborn.0 + 1, self.unborn.1 + birth.partitions.len());
+                    self.unborn.insert(group, birth.partitions.len());
                 }
                 _ => ready.push(new_replica),
             }

@@ -95,6 +95,8 @@ impl Group {
 
     /// Proposes the waiting changes of the meta state, one entry each.
     pub(crate) fn propose_changes(&mut self) {
+        // Frozen partitions wait until every node knows of their hand-over, and some nodes learn it from a follower.
+        self.replica.set_eager_commit(true);
         for (change, answer) in std::mem::take(&mut self.changes) {
             let error = match self.replica.propose(change.encode()) {
                 Ok(index) => {

@@ -53,7 +53,7 @@ impl Worker {
         if self.stepping_down {
             self.transfer_all_leaders();
         }
-        if self.tick.is_multiple_of(REPORT_TICKS) || self.unborn.0 > 0 {
+        if self.tick.is_multiple_of(REPORT_TICKS) || !self.unborn.is_empty() {
             self.sync_placement()?;
         }
         if self.tick.is_multiple_of(REPORT_TICKS) {
@@ -160,8 +160,8 @@ impl Worker {
     fn publish_readiness(&self) {
         let is_behind = |hosted: &&Group| !hosted.is_removed() && hosted.catch_up != CatchUp::Done;
         let hosted = || self.replicas().map(|(_, hosted)| hosted);
-        let behind =
-            hosted().filter(is_behind).map(|it| it.weight().max(1)).sum::<usize>() + self.unborn.1;
+        let behind = hosted().filter(is_behind).map(|it| it.weight().max(1)).sum::<usize>()
+            + self.unborn.values().sum::<usize>();
         let replicas = hosted().map(Group::weight).sum();
         let reason = match &self.cluster {
             None => Some("the cluster's state is not known here yet".to_owned()),

@@ -55,8 +55,8 @@ pub(crate) struct Worker {
     pub(crate) retired: BTreeMap<GroupId, (ReplicaId, u64)>,
     /// The partitions of the snapshots that raft may take.
     pub(crate) staged: BTreeMap<GroupId, BTreeSet<PartitionId>>,
-    /// How many replicas of new groups cannot be created yet, and how many partitions these have.
-    pub(crate) unborn: (usize, usize),
+    /// The new groups whose replicas cannot be created yet, each with the number of its partitions.
+    pub(crate) unborn: BTreeMap<GroupId, usize>,
     /// What this node's reports confirm.
     pub(crate) confirmations: Vec<FreezeConfirmation>,
     /// When each open hand-over is overdue, by the monotonic clock.
@@ -115,7 +115,7 @@ impl Worker {
             ownership,
             retired: BTreeMap::new(),
             staged: BTreeMap::new(),
-            unborn: (0, 0),
+            unborn: BTreeMap::new(),
             confirmations: Vec::new(),
             handover_deadlines: BTreeMap::new(),
             groups,

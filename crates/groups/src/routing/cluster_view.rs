@@ -86,9 +86,9 @@ impl ClusterView {
         self.topology.read().expect(POISON).clone()
     }
 
-    /// Returns when the topology has changed.
-    pub(crate) async fn topology_changed(&self) {
-        self.topology_changed.notified().await;
+    /// Resolves once the topology has changed after this call, even before the first poll.
+    pub(crate) fn topology_changed(&self) -> impl Future<Output = ()> {
+        self.topology_changed.notified()
     }
 
     /// The meta state, the current one and all that follow.

@@ -67,19 +67,22 @@ enum Destination {
     Partition(PartitionId),
 }
 
-/// A request that a leader executes, here or on another node.
-trait Execute: Clone + Send + Sync + 'static {
+/// A request that can be sent to another node.
+trait Forwardable: Clone + Send + Sync + 'static {
     /// Whether executing it twice does no harm.
     fn is_idempotent(&self) -> bool;
 
     /// As it is sent to another node.
     fn encode(&self) -> Run;
+}
 
+/// A request that a leader executes, here or on another node.
+trait Execute: Forwardable {
     /// Executes it if this node leads the group.
     fn execute(self, groups: &Groups, to: Destination) -> impl Future<Output = BatchResult> + Send;
 }
 
-impl Execute for Operations {
+impl Forwardable for Operations {
     fn is_idempotent(&self) -> bool {
         !self.are_writes()
     }
@@ -90,7 +93,9 @@ impl Execute for Operations {
             Operations::Reads(reads) => Run::Reads(Read::encode_all(reads)),
         }
     }
+}
 
+impl Execute for Operations {
     async fn execute(self, groups: &Groups, to: Destination) -> BatchResult {
         let Destination::Partition(partition) = to else {
             unreachable!("operations have a partition")
@@ -103,7 +108,7 @@ impl Execute for Operations {
 }
 
 /// A change of the meta state: proposing it again is refused or changes nothing.
-impl Execute for Change {
+impl Forwardable for Change {
     fn is_idempotent(&self) -> bool {
         true
     }
@@ -112,14 +117,16 @@ impl Execute for Change {
         let json = serde_json::to_vec(self).expect("a change is plain data with string keys");
         Run::Change(json.into())
     }
+}
 
+impl Execute for Change {
     async fn execute(self, groups: &Groups, _: Destination) -> BatchResult {
         groups.change(self).await.map(|()| vec![Reply::Ok])
     }
 }
 
-/// Encoded transactions. If this node turns out to lead, their sender runs them.
-impl Execute for Bytes {
+/// Encoded transactions.
+impl Forwardable for Bytes {
     fn is_idempotent(&self) -> bool {
         false
     }
@@ -127,7 +134,10 @@ impl Execute for Bytes {
     fn encode(&self) -> Run {
         Run::Transactions(self.clone())
     }
+}
 
+/// If this node turns out to lead, the sender of the transactions runs them.
+impl Execute for Bytes {
     async fn execute(self, _: &Groups, _: Destination) -> BatchResult {
         Ok(Vec::new())
     }
@@ -346,6 +356,7 @@ impl Router {
         let begun_us = self.clock.monotonic_us();
         let mut pause = PAUSE_MIN;
         loop {
+            let changed = self.cluster_view.topology_changed();
             let attempt = match self.leader_of(to) {
                 Some(leader) if leader == self.cluster_view.node() => {
                     self.settle(self.on_this_node(to, request.clone()).await)
@@ -372,8 +383,9 @@ impl Router {
                     SEARCH_TIME.as_secs()
                 )));
             }
-            within(&*self.clock, pause, self.cluster_view.topology_changed()).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            if within(&*self.clock, pause, changed).await.is_none() {
+                pause = (pause * 2).min(PAUSE_MAX);
+            }
         }
     }
 
@@ -385,7 +397,12 @@ impl Router {
             .unwrap_or_else(|| Err(lost(is_idempotent, TOO_LATE)))
     }
 
-    async fn on_peer(&self, leader: NodeId, to: Destination, request: &impl Execute) -> Attempt {
+    async fn on_peer(
+        &self,
+        leader: NodeId,
+        to: Destination,
+        request: &impl Forwardable,
+    ) -> Attempt {
         let group = match to {
             Destination::Meta => GroupId::META,
             Destination::Partition(partition) => partition.first_group(),
@@ -448,7 +465,7 @@ fn name(to: Destination) -> String {
 }
 
 /// What becomes of an attempt that may have been executed.
-fn broken(request: &impl Execute, reason: &str) -> Attempt {
+fn broken(request: &impl Forwardable, reason: &str) -> Attempt {
     if request.is_idempotent() || is_active(Bug::RetryWrites) {
         Attempt::Retry(reason.to_owned())
     } else {

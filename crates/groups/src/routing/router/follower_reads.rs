@@ -17,9 +17,8 @@ use flin_proto::peer::PositionsQuestion;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{NodeId, PartitionId};
 
-use super::{Attempt, Destination, Execute, REPLICA_TIME, Router};
+use super::{Attempt, Destination, Forwardable, REPLICA_TIME, Router};
 use crate::clock::{within, yield_now};
-use crate::mailbox::Groups;
 use crate::read::local::are_few_keys;
 use crate::read::position::Position;
 use crate::routing::forward::Run;
@@ -149,16 +148,12 @@ impl FollowerReads {
     }
 }
 
-impl Execute for PositionsQuestion {
+impl Forwardable for PositionsQuestion {
     fn is_idempotent(&self) -> bool {
         true
     }
 
     fn encode(&self) -> Run {
         Run::Positions(self.clone())
-    }
-
-    async fn execute(self, groups: &Groups, _: Destination) -> BatchResult {
-        Ok(groups.partitions.answer_positions(&self))
     }
 }
