@@ -70,6 +70,15 @@ impl Cluster {
         self.ask(0, is_done).await
     }
 
+    /// The node that leads the first Raft group, as node `at` says.
+    pub async fn leader(&self, at: usize) -> usize {
+        let answer = self.ask(at, |answer| answer.leaderless == 0).await;
+        let leads = |node: &usize| {
+            named(&answer, *node).is_some_and(|it| it.node_id == answer.raft_groups[0].leader)
+        };
+        (0..answer.members.len()).find(leads).expect("a member leads")
+    }
+
     /// Takes an empty node out of the membership.
     pub async fn remove(&self, at: usize, node_id: u64) {
         let mut admin = self.wait_for(at, |_| true).await;

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use flin_proto::admin::admin_client::AdminClient;
-use flin_proto::admin::{Cluster as Answer, ConfirmFormedRequest, GetClusterRequest};
+use flin_proto::admin::ConfirmFormedRequest;
 use flin_tls::{Connector, grpc_endpoint};
 use redis::aio::MultiplexedConnection;
 use rustix::process::{Pid, Signal};
@@ -22,7 +21,7 @@ pub const CLUSTER_ID: &str = "5f1c0000-0000-4000-8000-00000000f11e";
 /// How long anything may take on a machine that is busy with other tests.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node may take to answer one question of the harness before it is asked again.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
+pub const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 /// The nodes of one cluster, in a directory that goes with it. The first ones found it as nodes 1..=n.
 pub struct Cluster {
@@ -332,57 +331,6 @@ impl Cluster {
         }
     }
 
-    /// The value of a metric without labels.
-    pub async fn metric(&self, node: usize, name: &str) -> f64 {
-        let text = self.http(node, "/metrics").await;
-        let line = text.lines().find(|line| line.starts_with(&format!("{name} ")));
-        let line = line.unwrap_or_else(|| panic!("{name} is not in {text}"));
-        line[name.len()..].trim().parse().expect("a number")
-    }
-
-    /// Waits until a metric without labels is at least `least`, of a node that may not answer yet.
-    pub async fn wait_for_metric(&self, node: usize, name: &str, least: f64) {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let text = self.http(node, "/metrics").await;
-            let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-            if value.is_some_and(|value: f64| value >= least) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{name} of node {node} is {value:?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
-
-    /// Asks a node about the cluster until the answer is as wanted.
-    pub async fn wait_for(
-        &self,
-        node: usize,
-        wanted: impl Fn(&Answer) -> bool,
-    ) -> AdminClient<Channel> {
-        self.ask(node, wanted).await;
-        AdminClient::new(self.channel(node))
-    }
-
-    /// Asks a node about the cluster until the answer is as wanted; that is returned.
-    pub async fn ask(&self, node: usize, wanted: impl Fn(&Answer) -> bool) -> Answer {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let answer = match timeout(ANSWER_TIME, get_cluster(self.channel(node))).await {
-                Ok(Ok(answer)) if wanted(&answer) => return answer,
-                Ok(Ok(answer)) => format!("{answer:?}"),
-                Ok(Err(error)) => error,
-                Err(_) => "nothing in time".to_owned(),
-            };
-            assert!(
-                Instant::now() < deadline,
-                "node {node} last said {answer}\n{}",
-                self.log(node)
-            );
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
-
     /// What a node logged.
     pub fn log(&self, node: usize) -> String {
         fs::read_to_string(self.path(&format!("n{node}.log"))).unwrap_or_default()
@@ -475,11 +423,6 @@ impl Drop for Cluster {
             }
         }
     }
-}
-
-async fn get_cluster(channel: Channel) -> Result<Answer, String> {
-    let answer = AdminClient::new(channel).get_cluster(GetClusterRequest {}).await;
-    answer.map(tonic::Response::into_inner).map_err(|status| status.to_string())
 }
 
 /// Waits for a process to end by itself.

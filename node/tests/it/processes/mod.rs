@@ -21,6 +21,7 @@ mod scale;
 mod scheduling;
 mod snapshots;
 mod soak;
+mod status;
 mod stored_data;
 mod storm;
 mod tls;

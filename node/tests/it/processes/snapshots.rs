@@ -1,19 +1,20 @@
 //! Replicas on their way to other nodes: at the rate that is asked for, over connections that break, and at
 //! nobody's expense.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use flin_proto::admin::RebalanceSettings;
 use redis::AsyncCommands;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, TIMEOUT};
 use super::proxy::Proxy;
 use super::scale::settled;
 use super::{assert_keys, write_keys, write_until};
 
 const VALUE_BYTES: usize = 128 << 10;
+const LARGE_VALUE_BYTES: usize = 16 << 10;
 const BYTES_PER_SECOND: u64 = 512 << 10;
 /// What may pass at once whatever the rate: a frame, which a value may exceed.
 const FRAME_BYTES_MAX: u64 = (256 << 10) + VALUE_BYTES as u64;
@@ -167,4 +168,65 @@ async fn a_newcomer_completes_while_another_stands_still() {
     cluster.ask(0, |answer| settled(answer, 5)).await;
     assert_keys(&mut cluster.redis(node).await, "k", 100).await;
     assert_keys(&mut cluster.redis(still).await, "k", 100).await;
+}
+
+/// The keys of a large snapshot, and their values, which do not compress.
+fn large_pair(number: u64) -> (String, Vec<u8>) {
+    static NOISE: LazyLock<Vec<u8>> =
+        LazyLock::new(|| (0..1 << 22).map(|_| rand::random()).collect());
+    let from = number as usize * 16_411 % (NOISE.len() - LARGE_VALUE_BYTES);
+    (format!("large-{number:08}"), NOISE[from..][..LARGE_VALUE_BYTES].to_vec())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: a snapshot of 1 GiB, or of as many as SNAPSHOT_GIB says"]
+async fn new_node_gets_one_large_group_although_its_sender_is_killed_half_way() {
+    let gib: u64 = std::env::var("SNAPSHOT_GIB").map_or(1, |text| text.parse().expect("a number"));
+    let numbers = Vec::from_iter(0..(gib << 30) / LARGE_VALUE_BYTES as u64);
+    let time = TIMEOUT * 2 * gib as u32;
+    let mut cluster = Cluster::start(3, 64, &[]).await;
+    cluster.regroup(1).await;
+    let sender = cluster.leader(0).await;
+    let (stays, leaves) = ((sender + 1) % 3, (sender + 2) % 3);
+    let mut redis = cluster.redis(sender).await;
+    for chunk in numbers.chunks(128) {
+        let mut pipe = redis::pipe();
+        chunk.iter().copied().map(large_pair).for_each(|(key, value)| _ = pipe.set(key, value));
+        pipe.exec_async(&mut redis).await.expect("acknowledged");
+    }
+
+    let stop = Arc::new(AtomicBool::new(false));
+    let writer = tokio::spawn(write_until(cluster.redis(stays).await, stop.clone()));
+    let (began, node) = (Instant::now(), cluster.add());
+    cluster.member(stays, node).await;
+    cluster.drain(stays, &[cluster.member(stays, leaves).await.node_id]).await;
+    for tenths in 1..=5 {
+        let bytes = (gib << 30) * tenths / 10;
+        cluster.wait_for_metric(sender, "flin_snapshot_bytes_sent_total", bytes as f64).await;
+    }
+    cluster.kill(sender);
+    println!("the sender is killed after {:.0?}", began.elapsed());
+    assert!(cluster.metric(node, "flin_raft_replicas").await < 64.0, "it was too late");
+    cluster.launch(sender);
+    cluster.ask_within(time, stays, |answer| answer.members[leaves].holds == 0).await;
+    let peak = cluster.metric(node, "flin_process_resident_peak_bytes").await / f64::from(1 << 20);
+    println!(
+        "the new node has {gib} GiB after {:.0?}, with at most {peak:.0} MiB of memory",
+        began.elapsed()
+    );
+    assert!(peak < 1024.0);
+    stop.store(true, Ordering::Relaxed);
+
+    // The new node is now part of every majority, and answers the reads from its own rows.
+    let recorded = writer.await.expect("the writer ended");
+    [sender, leaves].into_iter().for_each(|gone| cluster.kill(gone));
+    let mut redis = cluster.redis(node).await;
+    recorded.check(&redis).await;
+    for chunk in numbers.chunks(128) {
+        let (keys, values): (Vec<_>, Vec<_>) = chunk.iter().copied().map(large_pair).unzip();
+        let mut pipe = redis::pipe();
+        keys.iter().for_each(|key| _ = pipe.get(key));
+        let found: Vec<redis::Value> = pipe.query_async(&mut redis).await.expect("answered");
+        assert!(found.into_iter().eq(values.into_iter().map(redis::Value::BulkString)), "{keys:?}");
+    }
 }

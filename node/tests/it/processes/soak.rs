@@ -1,4 +1,4 @@
-//! Steady load for minutes or hours, while one node after the other is away for half a minute.
+//! Steady load for minutes or hours, while the leader and a follower take turns to be away for half a minute.
 
 use std::time::Duration;
 
@@ -19,11 +19,12 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
 const PROBE_KEYS: u32 = 8;
 const LONG_WAIT_NS: u64 = 500_000_000;
+/// The load, as a share of the highest rate.
+const LOAD_SHARE: f64 = 0.4;
 const MEMORY_BYTES: f64 = (1 << 30) as f64;
 
 pub(super) fn plan(cluster: &Cluster, time: Duration, rate: Option<u32>) -> Plan {
     Plan {
-        // This node stays, so every error and every wait is the cluster's.
         servers: vec![cluster.resp_address(0)],
         cluster: false,
         connector: flin_load::Connector::plain(),
@@ -56,9 +57,9 @@ fn start_load(plan: Plan) -> (JoinHandle<Outcome>, watch::Receiver<Option<Progre
 }
 
 /// The highest rate that the cluster sustains. A longer soak measures it for longer, after a longer warm-up.
-async fn maximum_rate(cluster: &Cluster, soak_time: Duration) -> f64 {
-    let time = (soak_time / 20).max(MAXIMUM_TIME_MIN);
-    let plan = Plan { warm_up: soak_time / 30, ..plan(cluster, time, None) };
+async fn maximum_rate(plan: Plan, soak_time: Duration) -> f64 {
+    let time = (soak_time / 40).max(MAXIMUM_TIME_MIN);
+    let plan = Plan { warm_up: soak_time / 120, end: End::After(time), ..plan };
     let rate = start_load(plan).0.await.expect("it ended").per_second();
     println!("the maximum is {rate:.0} requests/s");
     rate
@@ -109,7 +110,9 @@ async fn report(
 async fn assert_steady(cluster: &Cluster) {
     for node in 0..3 {
         let peak = cluster.metric(node, "flin_process_resident_peak_bytes").await;
-        println!("node {node}: at most {:.0} MiB of memory", peak / f64::from(1 << 20));
+        let now = cluster.metric(node, "flin_process_resident_bytes").await;
+        let [now_mib, peak_mib] = [now, peak].map(|bytes| bytes / f64::from(1 << 20));
+        println!("node {node}: {now_mib:.0} MiB of memory, at most {peak_mib:.0}");
         assert!(peak < MEMORY_BYTES);
         assert_eq!(cluster.metric(node, "flin_snapshots_installed_total").await, 0.0);
     }
@@ -121,14 +124,18 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     let minutes = std::env::var("SOAK_MINUTES").map_or(3, |text| text.parse().expect("minutes"));
     let time = Duration::from_secs(60 * minutes);
     let mut cluster = Cluster::start(3, 64, &[("memory-bytes", "1GiB")]).await;
+    let leader = cluster.leader(0).await;
+    // Clients use the node that stays, so every error and every wait is the cluster's.
+    let (follower, entry) = ((leader + 1) % 3, (leader + 2) % 3);
+    let plan = Plan { servers: vec![cluster.resp_address(entry)], ..plan(&cluster, time, None) };
     // At a higher rate a node misses more than a log of the default budget keeps.
-    let rate = ((maximum_rate(&cluster, time).await * 0.7) as u32).min(20_000);
-    let (begin, (load, progress)) = (Instant::now(), start_load(plan(&cluster, time, Some(rate))));
-    let report = tokio::spawn(report(cluster.redis(0).await, progress, rate));
-    for (minute, node) in (1..minutes).step_by(10).zip([1, 2].into_iter().cycle()) {
+    let rate = ((maximum_rate(plan.clone(), time).await * LOAD_SHARE) as u32).min(20_000);
+    let (begin, (load, progress)) = (Instant::now(), start_load(Plan { rate: Some(rate), ..plan }));
+    let report = tokio::spawn(report(cluster.redis(entry).await, progress, rate));
+    for (minute, node) in (1..minutes).step_by(10).zip([leader, follower].into_iter().cycle()) {
         sleep_until(begin + Duration::from_secs(60 * minute)).await;
         assert_steady(&cluster).await;
-        println!("node {node} stops");
+        println!("node {node} stops, and node {} leads", cluster.leader(entry).await);
         cluster.terminate(node).await;
         sleep(AWAY).await;
         let back = Instant::now();

@@ -1,0 +1,78 @@
+//! Asks the nodes of a cluster of processes for their metrics and for the status of the cluster.
+
+use std::time::{Duration, Instant};
+
+use flin_proto::admin::admin_client::AdminClient;
+use flin_proto::admin::{Cluster as Answer, GetClusterRequest};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+
+use super::cluster::{ANSWER_TIME, Cluster, TIMEOUT};
+
+impl Cluster {
+    /// The value of a metric without labels.
+    pub async fn metric(&self, node: usize, name: &str) -> f64 {
+        let text = self.http(node, "/metrics").await;
+        let line = text.lines().find(|line| line.starts_with(&format!("{name} ")));
+        let line = line.unwrap_or_else(|| panic!("{name} is not in {text}"));
+        line[name.len()..].trim().parse().expect("a number")
+    }
+
+    /// Waits until a metric without labels is at least `least`, of a node that may not answer yet.
+    pub async fn wait_for_metric(&self, node: usize, name: &str, least: f64) {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let text = self.http(node, "/metrics").await;
+            let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+            if value.is_some_and(|value: f64| value >= least) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{name} of node {node} is {value:?}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// Asks a node about the cluster until the answer is as wanted.
+    pub async fn wait_for(
+        &self,
+        node: usize,
+        wanted: impl Fn(&Answer) -> bool,
+    ) -> AdminClient<Channel> {
+        self.ask(node, wanted).await;
+        AdminClient::new(self.channel(node))
+    }
+
+    /// Asks a node about the cluster until the answer is as wanted; that is returned.
+    pub async fn ask(&self, node: usize, wanted: impl Fn(&Answer) -> bool) -> Answer {
+        self.ask_within(TIMEOUT, node, wanted).await
+    }
+
+    /// As [`Self::ask`], where that may take this long.
+    pub async fn ask_within(
+        &self,
+        time: Duration,
+        node: usize,
+        wanted: impl Fn(&Answer) -> bool,
+    ) -> Answer {
+        let deadline = Instant::now() + time;
+        loop {
+            let answer = match timeout(ANSWER_TIME, get_cluster(self.channel(node))).await {
+                Ok(Ok(answer)) if wanted(&answer) => return answer,
+                Ok(Ok(answer)) => format!("{answer:?}"),
+                Ok(Err(error)) => error,
+                Err(_) => "nothing in time".to_owned(),
+            };
+            assert!(
+                Instant::now() < deadline,
+                "node {node} last said {answer}\n{}",
+                self.log(node)
+            );
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
+async fn get_cluster(channel: Channel) -> Result<Answer, String> {
+    let answer = AdminClient::new(channel).get_cluster(GetClusterRequest {}).await;
+    answer.map(tonic::Response::into_inner).map_err(|status| status.to_string())
+}
