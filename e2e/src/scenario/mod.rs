@@ -213,7 +213,7 @@ const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "workers",
         tier: Tier::Long,
-        about: "queues and topics through 3 -> 5 -> 3 nodes and a restart of each: every message done once, or dead",
+        about: "queues, topics and transactions through 3 -> 5 -> 3 -> 4 -> 3 nodes and a restart of each: every message done once, or dead",
         run: |kubernetes| workers::run(kubernetes).boxed_local(),
     },
     Scenario {

@@ -1,24 +1,24 @@
-//! Queues and topics are used while nodes are added, removed and restarted: every message is acknowledged once or
-//! dead, every entry is processed once.
+//! Queues, topics and transactions are used while nodes are added, removed and restarted: every message is acknowledged once
+//! or dead, and every entry and transaction is done once.
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
 use serde_json::json;
 
 use crate::harness::{FlinCluster, Job, Kubernetes, Output, small_spec_with, with_namespace};
 use crate::traffic::Note;
-use crate::traffic::results::{QueueResult, TopicResult};
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
 const KEYS: u32 = 1_000;
 const PARTITIONS: u32 = 32;
 /// The numbers of nodes, one after the other; the first is what the cluster is made with.
-const NODES: [u32; 3] = [3, 5, 3];
+const NODES: [u32; 5] = [3, 5, 3, 4, 3];
 /// How long one change may take.
 const TIMEOUT: Duration = Duration::from_secs(150);
 /// How long the work may take, all changes included.
-const WORK_MAX: Duration = Duration::from_secs(600);
+const WORK_MAX: Duration = Duration::from_secs(900);
 /// So many messages are processed before the first change.
 const WARM: u64 = 100;
 
@@ -28,57 +28,62 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             "replicas": NODES[0],
             "partitions": PARTITIONS,
             "storage": {"size": "1Gi", "onScaleDown": "Delete"},
+            "service": {"leader": true},
             "rebalance": {"maxMoves": 16},
         }));
         let cluster = FlinCluster::create_available(namespace, "working", spec).await?;
         let options = LoadOptions::modest(KEYS, PARTITIONS);
-        let ((worked, shared), settled) = with_load(&cluster, &options, async |loaded| {
+        let (results, settled) = with_load(&cluster, &options, async |loaded| {
             loaded.settled(NODES[0], TIMEOUT).await?;
             with_workers(loaded, async || {
                 for nodes in &NODES[1..] {
                     loaded.scale_to(*nodes, TIMEOUT).await?;
                 }
-                loaded.restart_all(NODES[2], TIMEOUT).await.context("restart every node")
+                let groups = loaded.observer.now().raft_groups();
+                ensure!(groups == 1, "three nodes have {groups} Raft groups");
+                loaded.restart_all(NODES[4], TIMEOUT).await.context("restart every node")
             })
             .await
         })
         .await?;
-        Ok(format!("{worked}; {shared}; beside it {}", summarize(&settled)))
+        Ok(format!("{}; beside it {}", results.join("; "), summarize(&settled)))
     })
     .await
 }
 
-/// Runs `change` while queues and a topic are used; then waits until everything is processed and checked.
+/// Runs `change` while queues, a topic and transactions are used. Returns the result of each, once it is complete and checked.
 async fn with_workers<T>(
     loaded: &LoadedCluster,
     change: impl AsyncFnOnce() -> Result<T>,
-) -> Result<(QueueResult, TopicResult)> {
-    let ((work, worked), (share, shared)) =
-        futures::try_join!(begin(&loaded.cluster, "work"), begin(&loaded.cluster, "share"))?;
-    let pods = [&work.pod, &share.pod].map(String::clone);
+) -> Result<Vec<String>> {
+    let cluster = &loaded.cluster;
+    let (any, leader) = (cluster.address(), format!("{}-leader:6380", cluster.name));
+    let kinds = [("work", &any), ("share", &any), ("transact", &leader)];
+    let jobs = try_join_all(kinds.map(|(kind, address)| begin(cluster, kind, address))).await?;
+    let pods = Vec::from_iter(jobs.iter().map(|(job, _)| job.pod.clone()));
     let changed = async {
         change().await?;
         for pod in &pods {
-            loaded.cluster.namespace.terminate(&loaded.cluster.pod(pod).await?).await?;
+            cluster.namespace.terminate(&cluster.pod(pod).await?).await?;
         }
         Ok(())
     };
-    let ((), worked, shared) =
-        futures::try_join!(changed, work.finish_into(worked), share.finish_into(shared))?;
-    let worked = worked.notes.into_iter().find_map(|note| match note {
-        Note::QueueResult(worked) => Some(worked),
+    let finished = try_join_all(jobs.into_iter().map(|(job, output)| job.finish_into(output)));
+    let ((), outputs) = futures::try_join!(changed, finished)?;
+
+    let result = |note| match note {
+        Note::QueueResult(worked) => Some(worked.to_string()),
+        Note::TopicResult(shared) => Some(shared.to_string()),
+        Note::Transactions { acknowledged } => Some(format!("{acknowledged} transactions")),
         _ => None,
-    });
-    let shared = shared.notes.into_iter().find_map(|note| match note {
-        Note::TopicResult(shared) => Some(shared),
-        _ => None,
-    });
-    Ok((worked.context("the queues have no result")?, shared.context("the topic has no result")?))
+    };
+    let results = outputs.into_iter().map(|output| output.notes.into_iter().find_map(result));
+    results.collect::<Option<_>>().context("a kind of traffic has no result")
 }
 
 /// Starts traffic of one kind, and returns once it is running.
-async fn begin(cluster: &FlinCluster, kind: &str) -> Result<(Job, Output)> {
-    let args = ["traffic", kind, "--target", &cluster.address()].map(str::to_owned);
+async fn begin(cluster: &FlinCluster, kind: &str, address: &str) -> Result<(Job, Output)> {
+    let args = ["traffic", kind, "--target", address].map(str::to_owned);
     let mut output = Output::default();
     let mut job = cluster.namespace.start_job(cluster.job(kind, args.into()), WORK_MAX).await?;
     let warm = |note: &Note| matches!(note, Note::Progress { done } if *done >= WARM);

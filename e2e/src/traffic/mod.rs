@@ -9,6 +9,7 @@ pub(crate) mod results;
 mod route;
 mod share;
 mod signal;
+mod transact;
 mod value;
 mod watch;
 mod work;
@@ -43,6 +44,8 @@ pub(crate) enum Command {
     Work(work::Options),
     /// Publishes entries that a consumer group processes until SIGTERM, and checks them.
     Share(share::Options),
+    /// Runs scripts over several partitions until SIGTERM, and checks their replies.
+    Transact(TargetOptions),
 }
 
 /// Options of all recorded traffic: its target and its keys.
@@ -140,6 +143,7 @@ pub(crate) async fn run(command: Command) -> Result<()> {
         Command::Watch(options) => watch::run(&options).await,
         Command::Work(options) => work::run(&options).await,
         Command::Share(options) => share::run(&options).await,
+        Command::Transact(options) => transact::run(&options).await,
     };
     if let Err(error) = done {
         note::print(&Note::Problem { text: format!("{error:#}") });

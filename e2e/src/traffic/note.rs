@@ -24,6 +24,8 @@ pub(crate) enum Note {
     QueueResult(QueueResult),
     /// The result of `traffic share`, once all entries are processed.
     TopicResult(TopicResult),
+    /// The result of `traffic transact`.
+    Transactions { acknowledged: u64 },
     /// One measured run of the benchmark.
     Run(Run),
     /// A second of sustained load.

@@ -1,0 +1,62 @@
+//! Scripts that increment counters in several partitions. The counters of a client must always be equal, and count each of its
+//! acknowledged scripts once.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use futures::future::try_join_all;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
+
+use super::TargetOptions;
+use super::note::{self, Note};
+use super::recorder::with_progress;
+use crate::client::{Answer, Client};
+
+const CLIENTS: u32 = 4;
+const PAUSE: Duration = Duration::from_millis(40);
+const SCRIPT: &str = "return {redis.call('INCR', KEYS[1]), redis.call('INCR', KEYS[2]), redis.call('INCR', KEYS[3])}";
+
+/// Sends scripts until SIGTERM.
+///
+/// # Errors
+/// When a script is refused, torn, lost or done twice.
+pub(super) async fn run(options: &TargetOptions) -> Result<()> {
+    let (mut terminated, done) = (signal(SignalKind::terminate())?, AtomicU64::new(0));
+    let count = |number| count(Client::new(options.target(), Arc::default()), number, &done);
+    tokio::select! {
+        _ = terminated.recv() => {}
+        failed = with_progress(&done, try_join_all((0..CLIENTS).map(count))) => drop(failed?),
+    }
+    note::print(&Note::Transactions { acknowledged: done.load(Ordering::Relaxed) });
+    Ok(())
+}
+
+async fn count(mut client: Client, number: u32, done: &AtomicU64) -> Result<()> {
+    let [a, b, c] = ["orders", "stock", "invoices"].map(|name| format!("e2e-{name}-{number}"));
+    let words = ["EVAL", SCRIPT, "3", &a, &b, &c].map(str::as_bytes);
+    // A script with an unknown outcome may take effect at any later time.
+    let (mut last, mut most) = (0, 0);
+    loop {
+        match client.attempt(a.as_bytes(), &words).await {
+            Answer::Done(reply) => {
+                let counts: [u64; 3] = redis::from_redis_value(reply)?;
+                most += 1;
+                ensure!(counts == [counts[0]; 3], "a transaction is torn: {counts:?}");
+                ensure!(
+                    last < counts[0] && counts[0] <= most,
+                    "{a} is {} after {last}, and at most {most} scripts",
+                    counts[0]
+                );
+                last = counts[0];
+                done.fetch_add(1, Ordering::Relaxed);
+            }
+            Answer::Unknown(_) => most += 1,
+            Answer::NotDone(_) => {}
+            Answer::Refused(why) => bail!("a script was refused: {why}"),
+        }
+        sleep(PAUSE).await;
+    }
+}
