@@ -4,7 +4,8 @@
 //! places where a bug would lose data, the code asks [`is_active`] whether to have one. Without the
 //! feature `deliberate`, which no released build has, that is a constant `false`, and the compiler
 //! removes the bug. With the feature a test activates one bug for its thread, and
-//! `testing/sim/tests/mutants` shows for each of them how many seeds it takes to find it.
+//! `testing/sim/tests/it/mutants.rs` shows for each of them how many seeds it takes to find it. Bugs that need a
+//! rare order of faults have scripted scenarios in `crates/groups/tests/it/handovers.rs` instead.
 
 #![forbid(unsafe_code)]
 
@@ -111,6 +112,10 @@ pub enum Bug {
     RemoveBeforeFlush,
     /// Partitions are deleted although a replica of the node is about to take them over.
     DeleteAwaitedPartitions,
+    /// A group does not repeat the steps of a hand-over that a recovery has taken back.
+    ForgetLostSteps,
+    /// A partition that is taken over counts on from the index of the target's log.
+    AdoptIndexOfTarget,
     /// A follower answers a linearizable read although it is not as far as its leader.
     ReadAtAnyPosition,
     /// A read on a follower uses the answer to a question that was asked before the read began.

@@ -28,8 +28,7 @@ const SLOW_US: u64 = 2_000_000;
 const STORM_STEP_US: u64 = 250_000;
 /// How long a damaged disk stays in place if its node does not refuse it.
 const DAMAGED_DISK_US: u64 = 4_000_000;
-/// How many steps of hand-overs are followed by a fault, and within what time.
-const HANDOVER_FAULT_PERCENT: u64 = 8;
+/// Within what time a fault follows the step of a hand-over.
 const HANDOVER_FAULT_US: u64 = 10_000;
 
 impl Simulator {
@@ -65,7 +64,7 @@ impl Simulator {
 
     /// A hand-over is over in milliseconds, so planned faults seldom meet one. Some of its steps get a fault of their own.
     pub(crate) fn plan_handover_fault(&mut self, machine_id: MachineId) {
-        if self.control_plane.regroups() && self.prng.percent(HANDOVER_FAULT_PERCENT) {
+        if self.control_plane.regroups() && self.prng.percent(self.handover_fault_percent) {
             let after_us = self.prng.below(HANDOVER_FAULT_US);
             self.schedule(after_us, Event::DisturbHandover(machine_id));
         }

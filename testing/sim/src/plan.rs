@@ -47,6 +47,8 @@ pub struct Plan {
     pub flushes: bool,
     /// Whether the number of raft groups is changed again and again while there are faults.
     pub regroups: bool,
+    /// How many steps of the hand-overs are then followed by a fault of their own.
+    pub handover_fault_percent: u64,
     /// The faults, ordered by time.
     pub faults: Vec<PlannedFault>,
 }
@@ -104,6 +106,7 @@ impl Plan {
             stalls_coordinators: seed.is_multiple_of(8),
             flushes: seed % 5 == 1,
             regroups: !seed.is_multiple_of(3),
+            handover_fault_percent: 8,
             faults: Vec::new(),
         };
         let mut at_us = 500_000;

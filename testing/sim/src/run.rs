@@ -114,6 +114,7 @@ impl<'a> Run<'a> {
         let cluster_id = genesis.cluster_id;
         let mut simulator = Simulator::new(prng.fork(), genesis, log_size, Trace::new(traced));
         simulator.mixes_versions = plan.mixes_versions;
+        simulator.handover_fault_percent = plan.handover_fault_percent;
         for machine_id in (0..plan.machines).map(MachineId) {
             simulator.add_machine(machine_id, plan.sync_us);
         }

@@ -49,6 +49,8 @@ pub struct Simulator {
     pub(crate) healed: bool,
     /// Whether nodes start with an earlier version now and then, until all faults have ended.
     pub(crate) mixes_versions: bool,
+    /// How many steps of hand-overs are followed by a fault.
+    pub(crate) handover_fault_percent: u64,
     pub(crate) control_plane: ControlPlane,
     /// Scheduled events by time and number.
     pub(crate) events: BTreeMap<(u64, u64), Event>,
@@ -79,6 +81,7 @@ impl Simulator {
             coverage: Coverage::new(),
             healed: false,
             mixes_versions: false,
+            handover_fault_percent: 0,
             control_plane: ControlPlane::default(),
             events: BTreeMap::new(),
             next_event: 0,

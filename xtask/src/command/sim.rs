@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::Args;
 
-use crate::cargo::{build, cargo_without_rocksdb};
+use crate::cargo::{build, cargo};
 use crate::libtest::{self, Tests};
 use crate::packages::{self, Purpose};
 use crate::progress::{Progress, Step};
@@ -43,6 +43,7 @@ pub(crate) struct Options {
 pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     let progress = Progress::start(workspace);
     progress.step("packages", |step| packages::ensure(step, Purpose::Build))?;
+    progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
     if options.mutants {
         let tests = progress.step("mutants", |step| mutants(workspace, step))?;
         let found = std::fs::read_to_string(workspace.log("mutants")).unwrap_or_default();
@@ -51,7 +52,6 @@ pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         found.for_each(|(_, found)| println!("{found}"));
         return Ok(if tests.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
-    progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
     progress.step("compile flin-sim", |step| build(workspace, step, &["flin-sim"]))?;
     println!();
     let program = match options.story {
@@ -88,14 +88,14 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step, seeds: u64) -> Result<Te
     }
 }
 
-/// Checks that the simulation finds every deliberate bug. They are built in a target folder of their own, so that none is
-/// ever linked into a release.
+/// Checks that the simulation or a scripted scenario finds every deliberate bug. They are built in a target folder of their own,
+/// so that none is ever linked into a release.
 pub(crate) fn mutants(workspace: &Workspace, step: &Step) -> Result<Tests> {
-    let tests = cargo_without_rocksdb(workspace)
+    let tests = cargo(workspace)?
         .env("CARGO_TARGET_DIR", workspace.cache.join("mutants-target"))
-        .args(["test", "--release", "--package", "flin-sim", "--features", "mutants"])
-        .args(["--test", "mutants"]);
-    libtest::run(tests.when_idle(), &["--nocapture"], step)
+        .args(["test", "--release", "--package", "flin-sim", "--package", "flin-groups"])
+        .args(["--features", "mutants", "--test", "it"]);
+    libtest::run(tests.when_idle(), &["--nocapture", "mutants::"], step)
 }
 
 fn program(workspace: &Workspace) -> Run {

@@ -65,7 +65,12 @@ impl Executor {
 
         let local = self.worker.ownership.clone();
         let mut table = local.lock();
-        let Some(gained) = self.gained(&table, group, &step, &ownership)? else { return Ok(None) };
+        let Some(mut gained) = self.gained(&table, group, &step, &ownership)? else {
+            return Ok(None);
+        };
+        if is_active(Bug::AdoptIndexOfTarget) {
+            gained.values_mut().for_each(|record| record.applied = index);
+        }
         let machine = self.groups.get_mut(&group).expect("it was there above");
         let mut batch = WriteBatch::default();
         let frozen = machine.change_owners(&ownership, gained.clone(), &mut batch);

@@ -37,7 +37,8 @@ pub(super) fn next_step(
     group: GroupId,
     seen: &Observation<'_>,
 ) -> Option<HandoverStep> {
-    lost_step(cluster, group, seen).or_else(|| match cluster.handover_of(group)? {
+    let lost = lost_step(cluster, group, seen).filter(|_| !is_active(Bug::ForgetLostSteps));
+    lost.or_else(|| match cluster.handover_of(group)? {
         (id, handover) if handover.source == group => source_step(id, handover, seen),
         (id, handover) => target_step(id, handover, seen),
     })

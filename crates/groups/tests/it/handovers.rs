@@ -1,6 +1,6 @@
 //! Hand-overs of partitions between the groups of three nodes. The test plays the meta group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flin_data::command::{Committed, Content};
@@ -8,11 +8,16 @@ use flin_data::handover::{HandoverStep, Outcome, Ownership};
 use flin_data::keys::{GroupState, PartitionState};
 use flin_data::operation::{Read, Reply, Write};
 use flin_engine::memory::MemoryEngine;
+use flin_groups::Input;
+use flin_groups::snapshot::{Staging, StagingProgress, read_frames, read_head};
 use flin_meta::{Change, ClusterState, PlannedHandover, apply_cluster};
+use flin_proto::peer::FreezeConfirmation;
 use flin_storage::ids::{
     FeatureLevel, GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term,
 };
+use flin_storage::log::LogEdit;
 use flin_storage::membership::Configuration;
+use tokio::sync::oneshot;
 
 use crate::test_cluster::{TICKS_MAX, TestCluster};
 use crate::test_node::TestNode;
@@ -21,6 +26,8 @@ use crate::{GROUP, PARTITION};
 /// The second partition, and the group that it begins in.
 const OTHER: PartitionId = PartitionId(1);
 const OTHER_GROUP: GroupId = GroupId(2);
+/// Longer than a node keeps the log of a dissolved group.
+const RETIRED_TICKS: usize = 1_300;
 
 struct Regrouping {
     cluster: TestCluster,
@@ -52,7 +59,7 @@ impl Regrouping {
             .remove(0)
             .expect("it is possible");
         self.state = state.expect("it was there");
-        self.cluster.nodes.iter().for_each(|node| node.set_cluster(&self.state));
+        self.connected().into_iter().for_each(|at| self.cluster.nodes[at].set_cluster(&self.state));
     }
 
     /// Begins to hand [`OTHER`] over, to a new group if there is no `target`.
@@ -97,8 +104,82 @@ impl Regrouping {
         panic!("it is never done");
     }
 
+    fn connected(&self) -> Vec<usize> {
+        (0..3).filter(|at| self.cluster.isolated != Some(*at)).collect()
+    }
+
+    /// Begins a merge while the leaders still take an isolated follower for healthy, and waits for the freeze. Returns that node.
+    fn freeze_without_a_follower(&mut self) -> (HandoverId, usize) {
+        for _ in 0..20 {
+            self.cluster.run_tick();
+            self.exchange_reports();
+        }
+        let (node, source) = (self.follower(), self.leader(OTHER_GROUP).expect("a leader"));
+        self.cluster.isolated = Some(node);
+        let id = self.begin(Some(GROUP));
+        self.run_until(|this| {
+            this.cluster.nodes[source].ownership(OTHER_GROUP).is_some_and(|it| it.frozen.is_some())
+        });
+        (id, node)
+    }
+
+    /// Merges the groups while a follower hears of the freeze, and not of the take-over. Returns that node.
+    fn merge_ahead_of_a_follower(&mut self) -> usize {
+        let node = self.follower();
+        self.cluster.starved = Some((node, GROUP));
+        let id = self.begin(Some(GROUP));
+        assert!(self.finish(id));
+        assert_eq!(self.increment(OTHER), 2);
+        node
+    }
+
+    /// Ends all faults, and waits until `node` has [`OTHER`] as the leader of [`GROUP`] has it.
+    fn catch_up(&mut self, node: usize) {
+        (self.cluster.starved, self.cluster.isolated) = (None, None);
+        self.cluster.nodes[node].set_cluster(&self.state);
+        self.increment(OTHER);
+        let leader = self.leader(GROUP).expect("a leader");
+        self.run_until(|this| this.record(node) == this.record(leader));
+    }
+
+    /// Drops the log of [`GROUP`] on its leader, and delivers the snapshot that `node` then needs.
+    fn send_snapshot(&mut self, node: usize) {
+        let leader = self.leader(GROUP).expect("a leader");
+        let log = self.cluster.nodes[leader].log.clone();
+        log.write(&[LogEdit::Compact { group: GROUP, index: log.last_index(GROUP) }])
+            .expect("memory does not fail");
+        let message = (0..TICKS_MAX).find_map(|_| {
+            self.cluster.run_tick();
+            self.cluster.nodes[leader].take_snapshot()
+        });
+
+        let mut frames = Vec::new();
+        let mut keep = |frame| {
+            frames.push(frame);
+            true
+        };
+        read_frames(&*self.engines[leader], &message.expect("a snapshot"), &mut keep)
+            .expect("memory does not fail");
+        let message = read_head(Some(frames.remove(0))).expect("a head");
+        let mut progress = StagingProgress::More(
+            Staging::begin(&*self.engines[node], GROUP).expect("memory does not fail"),
+        );
+        for frame in frames.into_iter().filter_map(|it| it.frame) {
+            let StagingProgress::More(staging) = progress else {
+                panic!("a frame follows the end")
+            };
+            progress = staging.take(frame).expect("it is undamaged");
+        }
+
+        let StagingProgress::Complete(content) = progress else { panic!("the end is missing") };
+        let (to, done) = (message.to, oneshot::channel().0);
+        self.cluster.nodes[node].tell(Input::Staged { message, content, done });
+        self.cluster.settle();
+        self.cluster.nodes[leader].tell(Input::SnapshotSent { group: GROUP, to, delivered: true });
+    }
+
     fn exchange_reports(&mut self) {
-        let connected = Vec::from_iter((0..3).filter(|at| self.cluster.isolated != Some(*at)));
+        let connected = self.connected();
         for from in &connected {
             let report = self.cluster.nodes[*from].report();
             connected.iter().for_each(|to| self.cluster.nodes[*to].apply_report(&report));
@@ -157,45 +238,100 @@ fn partition_keeps_its_rows_and_its_index_through_a_merge_and_a_split() {
 #[test]
 fn hand_over_without_one_node_is_called_off_and_the_source_serves_again() {
     let mut test = Regrouping::start();
-    for _ in 0..20 {
-        test.cluster.run_tick();
-        test.exchange_reports();
+    let (id, _) = test.freeze_without_a_follower();
+    let groups = test.cluster.nodes[test.leader(OTHER_GROUP).unwrap()].groups.clone();
+    // The first read may get the group a lease.
+    for _ in 0..2 {
+        let read = test.cluster.wait(groups.read(OTHER, vec![Read::Get { key: "n".into() }]));
+        assert!(read.is_err(), "a frozen partition was read");
     }
-    // The leaders still take the node for healthy, so the source freezes.
-    test.cluster.isolated = Some(test.follower());
-    let id = test.begin(Some(GROUP));
-    let source = test.leader(OTHER_GROUP).unwrap();
-    test.run_until(|test| {
-        test.cluster.nodes[source].ownership(OTHER_GROUP).unwrap().frozen.is_some()
-    });
-    let groups = test.cluster.nodes[source].groups.clone();
-    assert!(test.cluster.wait(groups.read(OTHER, vec![Read::Get { key: "n".into() }])).is_err());
 
     assert!(!test.finish(id));
     assert_eq!(test.increment(OTHER), 2);
 }
 
 #[test]
+fn groups_repeat_the_steps_that_a_recovery_has_taken_back() {
+    let mut test = Regrouping::start();
+    let (id, _) = test.freeze_without_a_follower();
+    // Only the meta state has kept the outcome.
+    test.change(Change::FinishHandover { id, taken: true });
+    let leader = test.leader(GROUP).unwrap();
+    test.run_until(|test| test.cluster.nodes[leader].ownership(GROUP).unwrap().lists(OTHER));
+    assert_eq!(test.increment(OTHER), 2);
+}
+
+#[test]
 fn node_that_has_confirmed_and_crashes_takes_over_although_the_source_is_gone() {
     let mut test = Regrouping::start();
-    let node = test.follower();
-    // It hears of the freeze, and not of the take-over.
-    test.cluster.starved = Some((node, GROUP));
-    let id = test.begin(Some(GROUP));
+    let node = test.merge_ahead_of_a_follower();
+    test.crash(node);
+    test.cluster.nodes[node].set_cluster(&test.state);
+    for _ in 0..RETIRED_TICKS {
+        test.cluster.run_tick();
+        test.cluster.nodes[node].flush_if_needed();
+    }
+    assert_eq!(test.cluster.nodes[node].ownership(OTHER_GROUP), None, "the source's log is gone");
+    test.catch_up(node);
+}
+
+#[test]
+fn node_whose_engine_has_not_flushed_the_freeze_keeps_the_log_of_the_source() {
+    let mut test = Regrouping::start();
+    let node = test.merge_ahead_of_a_follower();
+    (0..RETIRED_TICKS).for_each(|_| test.cluster.run_tick());
+    test.crash(node);
+    test.catch_up(node);
+}
+
+#[test]
+fn node_that_stops_in_a_hand_over_catches_up_from_a_snapshot() {
+    let mut test = Regrouping::start();
+    let node = test.merge_ahead_of_a_follower();
+    test.crash(node);
+    test.cluster.starved = None;
+    test.send_snapshot(node);
+    test.catch_up(node);
+}
+
+#[test]
+fn snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed() {
+    let mut test = Regrouping::start();
+    let (id, node) = test.freeze_without_a_follower();
+    // The others go on without the node, as they do once its replica of the source has moved away.
+    let replicas = BTreeMap::from_iter(test.cluster.nodes[node].replicas());
+    let (source_replica, target_replica) = (replicas[&OTHER_GROUP].0, replicas[&GROUP].0);
+    let mut report = test.cluster.nodes[node].report();
+    report.confirmations =
+        vec![FreezeConfirmation { handover: id.0, source_replica, target_replica }];
+    test.cluster.nodes[test.leader(GROUP).unwrap()].apply_report(&report);
     assert!(test.finish(id));
     assert_eq!(test.increment(OTHER), 2);
 
-    test.crash(node);
+    test.cluster.isolated = None;
+    test.send_snapshot(node);
+    let serves =
+        |group| test.cluster.nodes[node].ownership(group).unwrap().partitions.contains(&OTHER);
+    assert_eq!([OTHER_GROUP, GROUP].map(serves), [true, false], "the partition has two owners");
+
     test.cluster.nodes[node].set_cluster(&test.state);
-    (0..1_300).for_each(|_| {
-        test.cluster.run_tick();
-        test.cluster.nodes[node].flush_if_needed();
-    });
-    assert_eq!(test.cluster.nodes[node].ownership(OTHER_GROUP), None, "the source's log is gone");
-    test.cluster.starved = None;
-    test.increment(PARTITION);
-    let leader = test.leader(GROUP).unwrap();
-    test.run_until(|test| test.record(node) == test.record(leader));
+    test.cluster.nodes[node].flush_if_needed();
+    test.run_until(|test| test.cluster.nodes[node].ownership(OTHER_GROUP).is_none());
+    test.send_snapshot(node);
+    test.catch_up(node);
+}
+
+#[test]
+fn followers_of_the_meta_group_apply_a_change_before_the_next_heartbeat() {
+    let mut test = Regrouping::start();
+    test.run_until(|test| test.leader(GroupId::META).is_some());
+    let leader = &test.cluster.nodes[test.leader(GroupId::META).unwrap()];
+    let (groups, index) = (leader.groups.clone(), leader.log.last_index(GroupId::META).next());
+    // A change that is refused is an entry too.
+    test.cluster.wait(groups.change(Change::SetRaftGroups { count: None })).unwrap_err();
+    for engine in &test.engines {
+        assert_eq!(GroupState::load(&**engine, GroupId::META).unwrap().unwrap().applied, index);
+    }
 }
 
 #[test]
@@ -225,5 +361,30 @@ fn steps_that_come_late_or_twice_change_nothing() {
         };
         let last = steps.iter().fold(first, |now, step| now.after(step, &members));
         assert_eq!(last.partitions.contains(&OTHER), serves, "{steps:?}");
+    }
+}
+
+/// The deliberate bugs that random faults do not reach. Each has to fail its scenario with these words.
+#[cfg(feature = "mutants")]
+mod mutants {
+    use flin_mutant::{Bug, activate};
+
+    macro_rules! detected {
+        ($($bug:ident: $scenario:ident, $words:literal;)*) => {
+            $(#[test]
+            #[should_panic(expected = $words)]
+            fn $scenario() {
+                activate(Some(Bug::$bug));
+                super::$scenario();
+            })*
+        };
+    }
+
+    detected! {
+        FreezeAgain: steps_that_come_late_or_twice_change_nothing, "Freeze";
+        ReadFrozenPartitions: hand_over_without_one_node_is_called_off_and_the_source_serves_again, "was read";
+        ForgetLostSteps: groups_repeat_the_steps_that_a_recovery_has_taken_back, "never done";
+        RemoveBeforeFlush: node_whose_engine_has_not_flushed_the_freeze_keeps_the_log_of_the_source, "never done";
+        InstallOverOtherGroup: snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed, "two owners";
     }
 }

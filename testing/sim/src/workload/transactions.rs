@@ -1,4 +1,4 @@
-//! The transaction workload: Lua scripts, `MULTI`, transactions whose coordinators fail, and plain reads and appends of the
+//! The transaction workload: Lua scripts, `MULTI`, `MGET`, transactions whose coordinators fail, and plain reads and appends of the
 //! same keys. Their history has to be strictly serializable.
 //!
 //! Requests come in bursts on a few keys, so that few of them make many conflicts. Lists are kept in strings, because a
@@ -16,6 +16,7 @@ use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::{Batch, BatchResult, Operations, Requests, Route};
 use flin_resp::Value;
 use flin_script::Digest;
+use flin_storage::feature_level::FeatureLevel;
 
 use super::client::Client;
 use super::coordinators::{Coordinators, coordinate, outcome_of};
@@ -27,6 +28,11 @@ const BURST_KEYS: u32 = 3;
 /// The longest pauses between two bursts, and between two requests of one.
 const BURST_PAUSE_US: u64 = 3_600_000;
 const REQUEST_PAUSE_US: u64 = 15_000;
+/// How many reads race with a write, and the longest pause between two. Together they last about as long as a commit.
+const RACING_READS: usize = 8;
+const RACING_PAUSE_US: u64 = 2_000;
+/// Above the keys of all bursts.
+const FIRST_RACING_KEY: u32 = 1 << 20;
 
 /// Its arguments: a message to publish or nothing, then keys, each with a value to append or with nothing to read it.
 const SCRIPT: &str = "
@@ -74,6 +80,9 @@ impl TransactionClient {
                 self.send_random(first_key);
                 self.client.pause(REQUEST_PAUSE_US).await;
             }
+            if self.client.prng.percent(30) {
+                self.race_reads_with_a_write(FIRST_RACING_KEY + first_key).await;
+            }
             first_key += BURST_KEYS * u32::from(self.client.prng.percent(75));
             self.client.pause(BURST_PAUSE_US).await;
         }
@@ -93,6 +102,37 @@ impl TransactionClient {
                     unread.remove(&read.operations[0].key());
                 }
             }
+        }
+    }
+
+    /// Appends to some keys with one `MULTI`, while `MGET` reads them again and again. No other request writes these keys: of two
+    /// single writes in different partitions `MGET` may see only the later one.
+    async fn race_reads_with_a_write(&mut self, first_key: u32) {
+        let keys = first_key..first_key + BURST_KEYS;
+        for round in 0..RACING_READS {
+            if round == 1 {
+                self.last_value += u64::from(BURST_KEYS);
+                let values = (0..).map(|back| self.last_value - back);
+                let appends = Vec::from_iter(
+                    keys.clone().zip(values).map(|(key, value)| Operation::Append(key, value)),
+                );
+                self.send_alone(multi_of(&appends), appends);
+            }
+            let reads = Vec::from_iter(keys.clone().map(|key| Operation::Read(key, Vec::new())));
+            let words = [Bytes::from("mget")].into_iter().chain(reads.iter().map(key_of));
+            self.send_alone(RedisRequest::Command(words.collect()), reads);
+            self.client.pause(RACING_PAUSE_US).await;
+        }
+    }
+
+    /// Sends `request`, which does `operations`, through a node that has transactions over partitions.
+    fn send_alone(&mut self, request: RedisRequest, operations: Vec<Operation>) {
+        let Some((machine_id, endpoint)) = self.client.random_node() else { return };
+        if endpoint.router.topology().allows(FeatureLevel(2)) {
+            let complete = self.invoke(operations);
+            self.client.spawner.spawn(Owner::Process(machine_id), async move {
+                complete(redis::run(&endpoint, vec![request]).await.remove(0).map(replies_of));
+            });
         }
     }
 
@@ -190,11 +230,7 @@ impl TransactionClient {
     fn random_request(&mut self, operations: &[Operation]) -> (RedisRequest, Option<Bytes>) {
         let prng = &mut self.client.prng;
         if prng.percent(25) {
-            let command = |operation| match value_of(operation) {
-                Some(value) => vec!["append".into(), key_of(operation), value],
-                None => vec!["get".into(), key_of(operation)],
-            };
-            return (RedisRequest::Multi(operations.iter().map(command).collect()), None);
+            return (multi_of(operations), None);
         }
         let message = prng.percent(40).then(|| Bytes::from(self.last_value.to_string()));
         // The executor meets the partitions and locks of the other keys only while the script runs.
@@ -243,6 +279,14 @@ fn value_of(operation: &Operation) -> Option<Bytes> {
         Operation::Append(_, value) => Some(value.to_be_bytes().to_vec().into()),
         Operation::Read(..) => None,
     }
+}
+
+fn multi_of(operations: &[Operation]) -> RedisRequest {
+    let command = |operation| match value_of(operation) {
+        Some(value) => vec!["append".into(), key_of(operation), value],
+        None => vec!["get".into(), key_of(operation)],
+    };
+    RedisRequest::Multi(operations.iter().map(command).collect())
 }
 
 fn write_of(operation: &Operation) -> Write {

@@ -1,8 +1,12 @@
 //! Tests of the simulation itself.
 
+#[cfg(feature = "mutants")]
+mod mutants;
+
+use flin_check::linear::Operation;
 use flin_sim::fault::{Fault, Role};
 use flin_sim::invariants::Counts;
-use flin_sim::plan::{Plan, PlanSize};
+use flin_sim::plan::{Plan, PlanSize, PlannedFault};
 use flin_sim::run::run;
 use flin_sim::workload::commit_faults::{CommitCoverage, CommitFault};
 use flin_sim::workload::keys::FIRST_REPLICA_READER;
@@ -36,6 +40,36 @@ fn loaded_cluster_without_faults_holds_no_election_and_completes_every_operation
     assert!(outcome.initial_elections > u64::from(plan.partitions));
     assert_eq!(outcome.counts.elections, outcome.initial_elections);
     assert!(outcome.history.len() >= 250, "{}", outcome.history.len());
+}
+
+#[test]
+fn splits_merges_and_moves_pause_no_request_for_50_ms() {
+    // It has no effect, and makes the run last.
+    let last = PlannedFault {
+        at_us: 20_000_000,
+        fault: Fault::ClockDrift(0),
+        role: Role::Leader,
+        choice: 0,
+    };
+    for (seed, initial_members) in [(2, 3), (4, 3), (10, 4), (14, 5)] {
+        let plan = Plan {
+            initial_members,
+            machines: initial_members,
+            partitions: 8,
+            sync_us: 500,
+            log_segment_bytes: 1 << 20,
+            mixes_versions: false,
+            handover_fault_percent: 0,
+            faults: vec![last],
+            ..Plan::from_seed(seed, PlanSize::default())
+        };
+        let outcome = run(&plan, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {seed}");
+        assert!(outcome.counts.handovers >= 5, "seed {seed}: {:?}", outcome.counts);
+        let is_slow = |it: &&Operation| it.to_us.is_none_or(|to_us| to_us - it.from_us >= 50_000);
+        let slow = Vec::from_iter(outcome.history.iter().filter(is_slow));
+        assert!(slow.is_empty(), "seed {seed}: {slow:?}");
+    }
 }
 
 #[test]
@@ -140,6 +174,6 @@ fn cluster_of_100_nodes_and_1024_partitions_serves_without_elections() {
     assert_eq!((outcome.unknown(), outcome.counts.elections), (0, outcome.initial_elections));
     let per_second = outcome.counts.messages * 1_000_000 / outcome.duration_us / 100;
     println!("each node sent {per_second} raft messages a second");
-    // Heartbeats and their answers are 5/s * 2 * 2 followers * 1,025 groups / 100 nodes.
-    assert!(per_second < 2 * 205, "{per_second}");
+    // Heartbeats and their answers are 5/s * 2 * 2 followers * 101 groups / 100 nodes. Clients and the start add to that.
+    assert!(per_second < 3 * 20, "{per_second}");
 }

@@ -21,9 +21,17 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         | Bug::TakeOverUnconfirmed
         | Bug::ConfirmBeforeSync
         | Bug::ThawOnDeadline
+        | Bug::AdoptIndexOfTarget
         | Bug::DeleteAwaitedPartitions => {
             Plan { regroups: true, mixes_versions: false, partitions: 4, ..plan }
         }
+        Bug::HideLinkedSections => Plan {
+            regroups: false,
+            mixes_versions: false,
+            partitions: 4,
+            initial_members: 3,
+            ..plan
+        },
         Bug::ReadAtAnyPosition | Bug::ShareEarlierQuestion => {
             Plan { mixes_versions: false, ..plan }
         }
@@ -115,6 +123,8 @@ detected! {
     confirmation_that_a_restart_forgets: ConfirmBeforeSync,
     handover_that_is_both_taken_and_called_off: ThawOnDeadline,
     partitions_deleted_before_their_takeover: DeleteAwaitedPartitions,
+    index_of_a_partition_that_runs_backwards: AdoptIndexOfTarget,
+    read_of_half_a_transaction_in_one_entry: HideLinkedSections,
     read_of_a_follower_that_is_behind: ReadAtAnyPosition,
     read_by_the_answer_to_an_earlier_question: ShareEarlierQuestion,
 }
