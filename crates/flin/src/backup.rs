@@ -64,7 +64,10 @@ struct DatabaseTarget<'a> {
 
 impl Target for DatabaseTarget<'_> {
     fn restore(&self, write: Write) -> flin_backup::Result<Vec<Reply>> {
-        let is_first = matches!(write, Write::Restore { write: RestoreWrite::Inquire, .. });
+        let is_first = matches!(
+            write,
+            Write::Restore { write: RestoreWrite::Inquire | RestoreWrite::InquireFormat3, .. }
+        );
         let ready = if is_first { self.database.raise_format() } else { Ok(()) };
         let reply = ready.and_then(|()| self.database.write(write));
         reply.map(|reply| vec![reply]).map_err(|error| {

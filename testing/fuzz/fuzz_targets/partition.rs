@@ -101,6 +101,7 @@ impl Partition {
             assert_eq!(group, PARTITION);
             match key {
                 EngineKey::FieldExpiry(..) => panic!("no field has an expiry"),
+                EngineKey::Removal(_) => panic!("no entry is of level 3"),
                 EngineKey::Intent(_) => panic!("no transaction has prepared"),
                 EngineKey::Data(user) => {
                     let record = Record::parse(&value).expect("only records of the layout");

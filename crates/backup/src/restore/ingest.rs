@@ -7,6 +7,7 @@ use flin_data::keys::is_user_record;
 use flin_data::operation::Write;
 use flin_data::restore::RestoreStatus::{self, Finished, FinishedEmpty, Free, Occupied, Running};
 use flin_data::restore::{RestoreWrite, Row};
+use flin_storage::ids::FeatureLevel;
 
 use crate::cluster::Target;
 use crate::error::{Error, Result};
@@ -34,9 +35,12 @@ impl<'a> Ingest<'a> {
         Ingest { target, id, keys: AtomicU64::new(0) }
     }
 
-    /// A target with other keys is refused.
-    pub fn inquire(&self) -> Result<EarlierAttempt> {
-        let statuses = self.step(RestoreWrite::Inquire)?;
+    /// A target with other keys is refused, and so is one that may not store the rows of a backup of `level`.
+    pub fn inquire(&self, level: FeatureLevel) -> Result<EarlierAttempt> {
+        let statuses = self.step(match level >= FeatureLevel::THIRD {
+            true => RestoreWrite::InquireFormat3,
+            false => RestoreWrite::Inquire,
+        })?;
         // No partition finishes before all have their rows.
         let is_complete = statuses.contains(&Finished);
         if statuses.contains(&Occupied) || (is_complete && statuses.contains(&Free)) {

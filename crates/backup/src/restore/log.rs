@@ -8,7 +8,7 @@ use flin_data::envelope::Envelope;
 use flin_data::operation::Write;
 use flin_data::restore::RestoreWrite;
 use flin_data::transaction::{TransactionId, TransactionWrite};
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
@@ -80,17 +80,17 @@ impl<'a> Log<'a> {
         (0..).map(PartitionId).zip(self.cut.iter().copied()).collect()
     }
 
-    /// Visits the commands of a partition up to the cut, with their sizes.
+    /// Visits the commands of a partition up to the cut, with their levels and sizes.
     pub fn commands(
         &self,
         partition: PartitionId,
-        mut visit: impl FnMut(Option<Command>, usize) -> Result<()>,
+        mut visit: impl FnMut(FeatureLevel, Option<Command>, usize) -> Result<()>,
     ) -> Result<()> {
         let [from, to] = [0, self.cut[usize::from(partition.0)] + 1]
             .map(|index| key(Table::Commands, partition, index));
         self.scratch.scan(&from, &to, |_, command| {
             let decoded = decode_command(partition, Bytes::copy_from_slice(command))?;
-            visit(decoded.map(|(command, _)| command), command.len())
+            visit(Envelope::level_of(command), decoded.map(|(command, _)| command), command.len())
         })
     }
 

@@ -65,7 +65,7 @@ impl Repository {
         let objects = self.open(&backup)?;
         let ingest =
             Ingest::new(target, xxh3_64(format!("{} {time_ms}", backup.id).as_bytes()).max(1));
-        let earlier = ingest.inquire()?;
+        let earlier = ingest.inquire(backup.feature_level)?;
         if earlier == EarlierAttempt::Complete {
             ingest.finish()?;
             return Ok(Restored {

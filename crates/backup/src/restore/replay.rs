@@ -10,7 +10,7 @@ use flin_data::operation::Write;
 use flin_data::restore::{RestoreState, RestoreWrite, Row, read_pages};
 use flin_data::transaction::{Phase, TransactionId, TransactionWrite};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Snapshot;
@@ -39,7 +39,7 @@ impl Replay<'_> {
     pub fn run(&self, snapshot: &Snapshot) -> Result<PartitionState> {
         let partition = snapshot.partition;
         let (mut touched, mut last_stamp) = (TouchedKeys::new(), Timestamp(0));
-        self.log.commands(snapshot.partition, |command, _| {
+        self.log.commands(snapshot.partition, |_, command, _| {
             if let Some(Command { stamp, writes }) = command {
                 last_stamp = last_stamp.max(stamp);
                 writes.iter().for_each(|write| touched.add(write));
@@ -48,8 +48,8 @@ impl Replay<'_> {
         })?;
         let mut state = self.read_snapshot(snapshot, touched, last_stamp)?;
         let (mut run, mut run_bytes) = (Vec::new(), 0);
-        self.log.commands(snapshot.partition, |command, bytes| {
-            run.push(command);
+        self.log.commands(snapshot.partition, |level, command, bytes| {
+            run.push((level, command));
             run_bytes += bytes;
             if run_bytes >= RUN_BYTES {
                 run_bytes = 0;
@@ -130,7 +130,7 @@ impl Replay<'_> {
         Ok(state)
     }
 
-    /// Returns the records and elements that the replay needs, and the others. It stores intents.
+    /// Returns the records and elements that the replay needs, and the others. It stores intents and removals.
     fn split(
         &self,
         rows: Vec<Row>,
@@ -151,7 +151,9 @@ impl Replay<'_> {
                 {
                     touched.insert(key)
                 }
-                Some(EngineKey::Intent(_)) => self.scratch.put(row.key, row.value)?,
+                Some(EngineKey::Intent(_) | EngineKey::Removal(_)) => {
+                    self.scratch.put(row.key, row.value)?
+                }
                 _ => {}
             }
         }
@@ -175,7 +177,12 @@ impl Replay<'_> {
         state: &mut PartitionState,
         writes: Vec<Write>,
     ) -> Result<()> {
-        self.scratch.apply(partition, state, [Some(Command { stamp: Timestamp(0), writes })])
+        let level = if state.is_separate() { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
+        self.scratch.apply(
+            partition,
+            state,
+            [(level, Some(Command { stamp: Timestamp(0), writes }))],
+        )
     }
 
     fn send_rows(&self, rows: Vec<Row>) -> Result<()> {

@@ -10,7 +10,7 @@ use flin_data::command::{Command, Committed, Content};
 use flin_data::keys::PartitionState;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{FeatureLevel, PartitionId};
 use tempfile::TempDir;
 
 use crate::error::{Error, Result};
@@ -60,28 +60,31 @@ impl<'a> Scratch<'a> {
         visited
     }
 
-    /// Applies `commands` as the entries that follow `state`.
+    /// Applies `commands` as the entries that follow `state`, each at its level.
     pub fn apply(
         &self,
         partition: PartitionId,
         state: &mut PartitionState,
-        commands: impl IntoIterator<Item = Option<Command>>,
+        commands: impl IntoIterator<Item = (FeatureLevel, Option<Command>)>,
     ) -> Result<()> {
         let (mut index, term, mut batch) =
             (state.applied, state.applied_term, WriteBatch::default());
         let mut run = Apply::begin(&self.engine, partition, state.clone());
-        for command in commands {
+        for (level, command) in commands {
             if run.is_full() {
                 let state = run.finish(&mut batch)?;
                 self.engine.write(mem::take(&mut batch))?;
                 run = Apply::begin(&self.engine, partition, state);
             }
             index = index.next();
-            run.entry(Committed {
-                index,
-                term,
-                content: command.map_or(Content::Nothing, Content::Command),
-            })?;
+            run.entry_at(
+                level,
+                Committed {
+                    index,
+                    term,
+                    content: command.map_or(Content::Nothing, Content::Command),
+                },
+            )?;
         }
         *state = run.finish(&mut batch)?;
         Ok(self.engine.write(batch)?)

@@ -7,10 +7,10 @@ use flin_backup::{
     Error, Position, Positions, Repository, Restored, Result, Selection, Source, Target, Until,
     User,
 };
-use flin_data::apply::{Digest, apply_partition};
+use flin_data::apply::{Apply, Digest};
 use flin_data::command::{Command, Committed, Content};
 use flin_data::envelope::{Envelope, Section};
-use flin_data::keys::{Kind, PartitionState};
+use flin_data::keys::{Kind, PartitionState, Space};
 use flin_data::operation::{MembersWrite, Read, Reply, Write};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_data::restore::{RestoreWrite, Row, read_pages};
@@ -114,6 +114,7 @@ impl Cluster {
         } else {
             command.encode()
         };
+        let level = state.entry_level;
         let (group, log) = &mut state.groups[usize::from(partition.0)];
         log.push(encoded);
         let content = Content::Command(command);
@@ -121,10 +122,11 @@ impl Cluster {
             Committed { index: group.applied.next(), term: Term(0), content },
             WriteBatch::default(),
         );
-        let mut replies =
-            apply_partition(&self.engine, partition, group, [entry], &mut batch).unwrap();
+        let mut run = Apply::begin(&self.engine, partition, group.clone());
+        let mut replies = run.entry_at(level, entry).unwrap();
+        *group = run.finish(&mut batch).unwrap();
         self.engine.write(batch).unwrap();
-        replies.remove(0).remove(0)
+        replies.remove(0)
     }
 
     pub fn read(&self, read: Read) -> Reply {
@@ -147,6 +149,7 @@ impl Cluster {
             let take = |page| Row::decode_page(page).map(|page| rows.extend(page));
             read_pages(&self.engine, partition, take).unwrap().unwrap();
         }
+        rows.retain(|row| row.key[2] != Space::Removal as u8);
         let mut rows: Vec<_> =
             rows.into_iter().map(|row| (row.key.slice(2..), row.value)).collect();
         rows.sort();

@@ -1,6 +1,7 @@
 //! A key in the write buffer: what the engine holds, and what the run makes of it.
 
 use crate::apply::element_changes::ElementChanges;
+use crate::apply::ledger::Ledger;
 use crate::apply::record_edits::RecordEdits;
 use crate::keys::{EngineKey, Kind, Record, RecordHeader, hash_of};
 use flin_storage::ids::{LogIndex, Timestamp};
@@ -10,6 +11,10 @@ pub(super) struct BufferedKey {
     pub stored: Option<RecordHeader>,
     /// When the first field of the engine's record expires.
     pub stored_field_expiry: Option<Timestamp>,
+    /// The length that the engine's hash index has, see [`Record::index_entry`].
+    pub stored_length: Option<u32>,
+    /// How many elements the engine has, if that is known.
+    pub stored_elements: Option<u64>,
     /// The record as the run sees it.
     pub current: Option<Record>,
     /// Whether `current` lacks its value, which was not read from the engine.
@@ -27,6 +32,8 @@ pub(super) struct BufferedKey {
 /// A user key in the buffer, to read and to change.
 pub(crate) struct KeyEntry<'o> {
     pub(super) key: &'o mut BufferedKey,
+    pub(super) name: &'o [u8],
+    pub(super) ledger: &'o mut Ledger,
     pub(super) key_count: &'o mut u64,
     pub(super) memory_bytes: &'o mut usize,
 }
@@ -35,6 +42,45 @@ pub(crate) struct KeyEntry<'o> {
 pub(crate) struct KeyEntryWithoutValue<'o>(pub(super) KeyEntry<'o>);
 
 impl BufferedKey {
+    /// A key with the engine's record.
+    pub fn new(record: Option<Record>) -> Self {
+        // Without a record there are no elements. The engine may still hold some that are about to be removed.
+        let mut element_changes = ElementChanges::default();
+        if record.is_none() {
+            element_changes.clear();
+        }
+        BufferedKey {
+            stored: record.as_ref().map(Record::header),
+            stored_field_expiry: record.as_ref().and_then(Record::first_field_expiry),
+            stored_length: record.as_ref().and_then(Record::indexed_length),
+            stored_elements: Some(record.as_ref().map_or(0, |record| record.extent().count)),
+            current: record,
+            without_value: false,
+            changed: false,
+            used_by: LogIndex(0),
+            changed_by_entry: false,
+            element_changes,
+        }
+    }
+
+    /// A key that is known only by its entry in an index.
+    pub fn of_index(entry: &Record) -> Self {
+        BufferedKey {
+            stored_length: entry.value.first_chunk().copied().map(u32::from_be_bytes),
+            stored_elements: (!entry.header().has_elements()).then_some(0),
+            without_value: true,
+            ..BufferedKey::new(Some(entry.without_value()))
+        }
+    }
+
+    /// See [`Record::data_bytes`]. `None` for an absent key, and if neither its value nor its length was read.
+    pub fn data_bytes(&self) -> Option<u64> {
+        match self.without_value {
+            true => self.stored_length.map(u64::from),
+            false => self.current.as_ref().map(Record::data_bytes),
+        }
+    }
+
     /// Notes that the log entry at `index` uses the key; returns whether it does so for the first time.
     pub fn begin_use(&mut self, index: LogIndex) -> bool {
         let is_first = self.used_by != index;
@@ -64,8 +110,9 @@ impl BufferedKey {
             }
             (stored, Some(record)) => {
                 edits.put(&EngineKey::Data(key), Some(record));
-                if stored != Some(record.header()) {
-                    edits.put(&hash(), Some(&record.without_value()));
+                if stored != Some(record.header()) || self.stored_length != record.indexed_length()
+                {
+                    edits.put(&hash(), Some(&record.index_entry()));
                 }
             }
         }
@@ -75,14 +122,14 @@ impl BufferedKey {
             self.stored_field_expiry.iter().for_each(|expires| edits.delete(&row(*expires)));
             field_expiry.iter().for_each(|expires| edits.put(&row(*expires), None));
         }
-        let indexed = |header: RecordHeader| Some((header.expires?, header.kind));
+        let indexed = |header: RecordHeader| Some((header.expires?, header));
         let stored = self.stored.and_then(indexed);
         let current = self.current.as_ref().map(Record::header).and_then(indexed);
         if stored != current {
             stored.iter().for_each(|(expires, _)| edits.delete(&expiry(*expires)));
-            if let Some((expires, kind)) = current {
-                let header = self.current.as_ref().map(Record::without_value);
-                edits.put(&expiry(expires), header.filter(|_| kind.is_collection()).as_ref());
+            if let Some((expires, header)) = current {
+                let value = self.current.as_ref().map(Record::without_value);
+                edits.put(&expiry(expires), value.filter(|_| header.has_elements()).as_ref());
             }
         }
     }
@@ -93,12 +140,14 @@ impl BufferedKey {
         let header = current.map(Record::header);
         let expires =
             |header: Option<RecordHeader>| usize::from(header.is_some_and(|h| h.expires.is_some()));
-        let hash = usize::from(self.stored != header);
+        let hash = usize::from(
+            self.stored != header || self.stored_length != current.and_then(Record::indexed_length),
+        );
         let header_bytes = header.map_or(0, RecordHeader::size_bytes);
         let expiry_bytes = EngineKey::Expiry(Timestamp(0), key).size_bytes();
         EngineKey::Data(key).size_bytes()
             + current.map_or(0, Record::size_bytes)
-            + hash * (EngineKey::Hash(0, key).size_bytes() + header_bytes)
+            + hash * (EngineKey::Hash(0, key).size_bytes() + header_bytes + size_of::<u32>())
             + expires(self.stored) * expiry_bytes
             + expires(header) * (expiry_bytes + header_bytes)
     }
@@ -124,16 +173,28 @@ impl KeyEntry<'_> {
         *self.memory_bytes += bytes;
     }
 
-    /// Replaces the record and returns the old one. The elements of a collection are kept only if the data type stays the same.
+    /// The version that a change gives the record; `None` below feature level 3.
+    pub fn next_version(&self) -> Option<u64> {
+        self.ledger.version
+    }
+
+    /// Replaces the record and returns the old one. Elements are kept only if the data type stays the same, and can have some.
     pub fn set(&mut self, record: Record) -> Option<Record> {
+        self.set_with_version(Record { version: self.next_version(), ..record })
+    }
+
+    fn set_with_version(&mut self, record: Record) -> Option<Record> {
+        if self.ledger.is_kept() {
+            self.ledger.size.replace(self.name, self.key.data_bytes(), Some(record.data_bytes()));
+        }
         *self.memory_bytes += record.value.len();
-        let kind = record.kind;
+        let new = record.header();
         let old = self.key.current.replace(record);
         self.key.note_change();
         match &old {
             Some(old) => {
                 *self.memory_bytes = self.memory_bytes.saturating_sub(old.value.len());
-                if old.kind != kind {
+                if old.kind != new.kind || (old.header().has_elements() && !new.has_elements()) {
                     self.key.element_changes.clear();
                 }
             }
@@ -144,11 +205,15 @@ impl KeyEntry<'_> {
 
     /// Removes the record with its elements, and returns it.
     pub fn remove(&mut self) -> Option<Record> {
+        if self.ledger.is_kept() {
+            self.ledger.size.replace(self.name, self.key.data_bytes(), None);
+        }
         let old = self.key.current.take()?;
+        self.ledger.note_removal(self.name, old.expires);
         self.key.note_change();
         *self.memory_bytes = self.memory_bytes.saturating_sub(old.value.len());
         *self.key_count = self.key_count.saturating_sub(1);
-        if old.kind.is_collection() {
+        if old.header().has_elements() {
             self.key.element_changes.clear();
         }
         Some(old)
@@ -174,6 +239,11 @@ impl KeyEntryWithoutValue<'_> {
     /// As [`KeyEntry::set`].
     pub fn set(&mut self, record: Record) {
         self.0.set(record);
+    }
+
+    /// As [`KeyEntry::set`], but the record keeps its version.
+    pub fn restore(&mut self, record: Record) {
+        self.0.set_with_version(record);
     }
 
     /// As [`KeyEntry::set_unless_due`].

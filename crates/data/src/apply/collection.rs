@@ -7,7 +7,7 @@ use crate::apply::element_changes::MergedElements;
 use crate::apply::write_buffer::WriteBuffer;
 use crate::codec::put_varint;
 use crate::collection::Elements;
-use crate::keys::{Extent, FieldExpiries, Kind, Record, unreadable_record};
+use crate::keys::{Extent, FieldExpiries, Kind, Layout, Record, unreadable_record};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
@@ -22,6 +22,7 @@ pub(crate) struct Collection<'o> {
     partition: PartitionId,
     key: Bytes,
     kind: Kind,
+    pub layout: Layout,
     pub extent: Extent,
     /// What the data type keeps in the record, behind the extent.
     pub metadata: Bytes,
@@ -57,6 +58,7 @@ impl WriteBuffer<'_> {
                 Extent::decode(record.value.clone()).map_err(|_| unreadable_record(partition))?
             }
         };
+        let layout = entry.record().map_or(Layout::Plain, |record| record.layout);
         let key_expiry = entry.record().and_then(Record::key_expiry);
         let field_expiries = entry.record().and_then(Record::field_expiries);
         let (key, is_changed) = (key.clone(), false);
@@ -66,6 +68,7 @@ impl WriteBuffer<'_> {
             partition,
             key,
             kind,
+            layout,
             extent,
             metadata,
             key_expiry,
@@ -168,7 +171,10 @@ impl Collection<'_> {
         let version = self.version.filter(|_| self.is_changed);
         let field_expiries =
             self.field_expiries.map(|it| FieldExpiries { of_key: self.key_expiry, ..it });
-        if keeps_last_change(self.kind) {
+        if self.layout == Layout::Blocks {
+            // The version of the record is enough.
+            self.extent.first = 0;
+        } else if keeps_last_change(self.kind) {
             if self.extent.count == 0 {
                 self.metadata = Bytes::new();
             } else if let Some(version) = version {
@@ -189,7 +195,11 @@ impl Collection<'_> {
         }
         let expires = field_expiries.map_or(self.key_expiry, |it| it.of_record(self.extent));
         let value = self.extent.encode(&self.metadata);
-        let record = Record { kind: self.kind, expires, value };
+        let version = match self.is_changed {
+            true => self.entry.next_version(),
+            false => self.record().and_then(|record| record.version),
+        };
+        let record = Record { kind: self.kind, expires, layout: self.layout, version, value };
         if self.entry.record() != Some(&record) {
             self.entry.set(record);
         }

@@ -8,12 +8,13 @@ use crate::apply::Digest;
 use crate::apply::collection::Collection;
 use crate::apply::unique_ids::UniqueIds;
 use crate::apply::write_buffer::WriteBuffer;
+use crate::keys::removals::absent_mark;
 use crate::keys::{Kind, PartitionState, Record};
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::queue::state::has_several_shards;
 use crate::transaction::intents::Intents;
 use flin_storage::engine::{Reader, Result};
-use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
 /// The partition while a run of entries is applied.
 pub(crate) struct ApplyContext<'a> {
@@ -66,13 +67,21 @@ impl<'a> ApplyContext<'a> {
         self.has_flushed = false;
     }
 
-    /// Begins a command: the entry at `index`, proposed at `timestamp`.
-    pub fn begin_command(&mut self, index: LogIndex, timestamp: Timestamp) {
+    /// Begins a command: the entry of `level` at `index`, proposed at `timestamp`.
+    pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, timestamp: Timestamp) {
         (self.command_bytes, self.ids_given, self.has_met_lock) = (0, 0, false);
         self.replaced_bytes.clear();
         self.replies = Digest::default();
         self.buffer.set_log_index(index);
         self.state.last_time = self.state.last_time.max(timestamp);
+        let (index, keys) = (self.buffer.offset_index(), self.buffer.key_count());
+        self.buffer.ledger.begin_command(level, index, self.state.last_time, keys);
+    }
+
+    /// The [mark](crate::operation::Read::Mark) of `key`.
+    pub fn mark(&mut self, key: &Bytes) -> Result<u64> {
+        let mark = self.buffer.entry(key, self.state.last_time)?.record().map(Record::mark);
+        mark.map_or_else(|| absent_mark(&self.buffer, self.partition, key, None), Ok)
     }
 
     /// The partition's time: the latest timestamp of a command.

@@ -48,17 +48,22 @@ impl ElementChanges {
         self.changed.into_iter().collect()
     }
 
-    /// Adds the edits that bring the engine up to date; `stored` says whether the engine has a collection at `key`.
+    /// Adds the edits that bring the engine up to date; it has `stored` elements at `key`, if that is known.
     pub fn write(
         self,
         key: &[u8],
-        stored: bool,
+        stored: Option<u64>,
         reader: &dyn Reader,
         partition: PartitionId,
         out: &mut WriteBatch,
     ) -> Result<()> {
-        if self.cleared && stored {
-            delete_all(key, reader, partition, out)?;
+        match stored {
+            _ if !self.cleared => {}
+            Some(0) => {}
+            Some(count) if count > ELEMENTS_DELETED_MAX as u64 => {
+                out.edits.push(Edit::delete_range(element_range(partition, key)))
+            }
+            _ => delete_all(key, reader, partition, out)?,
         }
         let edits = self.changed.into_iter().map(|(element, value)| {
             Edit::of(EngineKey::Element(key, &element).to_bytes(partition), value)

@@ -13,12 +13,15 @@ impl WriteBuffer<'_> {
         // The key may have expired since, but the transaction comes before that.
         let mut entry = self.entry(&key, Timestamp(0))?;
         let Some(record) = record.filter(|record| !record.is_due(now)) else {
-            entry.remove();
+            if entry.remove().is_none() {
+                // The transaction has created the key and removed it again.
+                self.ledger.note_removal(&key, None);
+            }
             return Ok(());
         };
-        let kind = record.kind;
+        let header = record.header();
         entry.set(record);
-        if !kind.is_collection() {
+        if !header.has_elements() {
             return Ok(());
         }
         entry.add_memory_bytes(bytes);
@@ -27,7 +30,7 @@ impl WriteBuffer<'_> {
             changes.clear();
         }
         elements.into_iter().for_each(|(element, value)| changes.set(element, value));
-        if let Some(collection) = self.collection(&key, kind, now)? {
+        if let Some(collection) = self.collection(&key, header.kind, now)? {
             collection.touch();
         }
         Ok(())

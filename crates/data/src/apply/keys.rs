@@ -31,7 +31,7 @@ pub(super) fn delete(context: &mut ApplyContext<'_>, keys: &[Bytes]) -> Result<R
     Ok(Reply::of_size(deleted))
 }
 
-pub(super) fn empty_database(
+pub(super) fn change_databases(
     context: &mut ApplyContext<'_>,
     write: DatabaseWrite,
 ) -> Result<Reply> {
@@ -40,6 +40,26 @@ pub(super) fn empty_database(
             let remaining = context.buffer.flush_unless_shared(&Database::selected(only));
             let number = |database: &Database| Reply::Int(database.number().into());
             Ok(Reply::Array(remaining.iter().map(number).collect()))
+        }
+        DatabaseWrite::CountBytes => {
+            if context.buffer.ledger.is_kept() {
+                context.buffer.count_bytes()?;
+            }
+            Ok(Reply::Ok)
+        }
+        DatabaseWrite::Evict { keys, down_to_bytes, all_keys } => {
+            let (now, mut evicted) = (context.now(), 0);
+            for key in &keys {
+                if context.buffer.ledger.size.total().is_none_or(|bytes| bytes <= down_to_bytes) {
+                    break;
+                }
+                let mut entry = context.buffer.entry_without_value(key, now)?;
+                if entry.0.record().is_some_and(|record| record.is_evictable(key, all_keys)) {
+                    evicted += usize::from(entry.remove());
+                    context.buffer.event_log.record(key, "evicted");
+                }
+            }
+            Ok(Reply::of_size(evicted))
         }
         DatabaseWrite::Remove(keys) => {
             let now = context.now();

@@ -16,6 +16,7 @@ pub(crate) mod element_changes;
 pub(crate) mod expiry;
 mod install;
 mod keys;
+mod ledger;
 pub(crate) mod meter;
 mod open_entry;
 pub(crate) mod open_section;
@@ -28,9 +29,10 @@ use flin_mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
 use crate::command::{Command, Committed, Content};
+use crate::database::operation::DatabaseWrite;
 use crate::envelope::Section;
 use crate::event::{EventLog, of_write};
-use crate::keys::{Kind, Owner, PartitionState, Record};
+use crate::keys::{Kind, Owner, PartitionState};
 use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_partition};
 use crate::refusal::Refusal;
@@ -38,7 +40,7 @@ use crate::reply::Reply;
 use crate::restore;
 use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
 use flin_storage::engine::{Reader, Result, WriteBatch};
-use flin_storage::ids::{LogIndex, PartitionId, Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
 pub use digest::Digest;
 pub use meter::MeteredReader;
@@ -82,11 +84,26 @@ impl<'a> Apply<'a> {
         Apply { context: ApplyContext::new(reader, partition, state) }
     }
 
-    /// Applies one entry, the one after [`PartitionState::applied`], and returns one reply per write of it.
+    /// Applies an entry without sections, the one after [`PartitionState::applied`], and returns one reply per write of it.
     ///
     /// # Errors
     /// Those of the engine; the run is then of no use.
     pub fn entry(&mut self, entry: Committed<Command>) -> Result<Vec<Reply>> {
+        self.entry_at(FeatureLevel::FIRST, entry)
+    }
+
+    /// As [`Apply::entry`], for the partition's share of an entry of any `level`.
+    ///
+    /// # Errors
+    /// Those of the engine; the run is then of no use.
+    pub fn entry_at(
+        &mut self,
+        level: FeatureLevel,
+        entry: Committed<Command>,
+    ) -> Result<Vec<Reply>> {
+        if level >= FeatureLevel::THIRD {
+            self.context.state.separate();
+        }
         let replies = match entry.content {
             Content::Nothing => Vec::new(),
             Content::Configuration(configuration) => {
@@ -94,7 +111,7 @@ impl<'a> Apply<'a> {
                 Vec::new()
             }
             Content::Command(command) => {
-                self.context.begin_command(entry.index, command.stamp);
+                self.context.begin_command(level, entry.index, command.stamp);
                 command
                     .writes
                     .into_iter()
@@ -116,7 +133,7 @@ impl<'a> Apply<'a> {
         stamp: Timestamp,
         writes: Vec<Write>,
     ) -> Result<()> {
-        self.context.begin_command(section.index, stamp);
+        self.context.begin_command(FeatureLevel::THIRD, section.index, stamp);
         writes.into_iter().try_for_each(|write| self.next_write(write).map(drop))?;
         self.end_section(section.link != 0);
         Ok(())
@@ -213,15 +230,14 @@ impl<'a> Apply<'a> {
     pub(crate) fn write(&mut self, write: Write) -> Result<Reply> {
         match write {
             Write::Transaction { id, write } => {
+                self.context.buffer.ledger.begin_write();
                 let reply = transaction::apply::apply(&mut self.context, id, write)?;
                 Ok(self.digested(reply))
             }
             Write::Atomic(writes) => self.batch(writes),
             Write::IfUnchanged { marks, writes } => {
-                let now = self.context.now();
                 for (key, mark) in marks {
-                    let entry = self.context.buffer.entry(&key, now)?;
-                    if entry.record().map_or(0, Record::mark) != mark {
+                    if self.context.mark(&key)? != mark {
                         return Ok(Reply::Nil);
                     }
                 }
@@ -241,6 +257,7 @@ impl<'a> Apply<'a> {
 
     /// Applies any write but a batch.
     fn single(&mut self, write: Write) -> Result<Reply> {
+        self.context.buffer.ledger.begin_write();
         let is_read = matches!(write, Write::Ask(_));
         let reply = self.execute_with_events(write)?;
         Ok(if is_read { reply } else { self.digested(reply) })
@@ -315,7 +332,7 @@ impl<'a> Apply<'a> {
                 Ok(Refusal::NestedBatch.into())
             }
             Write::Restore { id, write } => restore::apply::apply(context, id, write),
-            Write::Database(write) => keys::empty_database(context, write),
+            Write::Database(write) => keys::change_databases(context, write),
             Write::Flush => {
                 context.buffer.flush();
                 Ok(Reply::Ok)
@@ -334,7 +351,12 @@ impl<'a> Apply<'a> {
 }
 
 fn obeys_locks(write: &Write) -> bool {
-    !matches!(write, Write::Transaction { .. } | Write::ExpireDue { .. })
+    !matches!(
+        write,
+        Write::Transaction { .. }
+            | Write::ExpireDue { .. }
+            | Write::Database(DatabaseWrite::CountBytes)
+    )
 }
 
 fn read_in_transaction(context: &mut ApplyContext<'_>, read: &Read) -> Result<Reply> {

@@ -31,6 +31,7 @@ pub struct OpenEntry<'a> {
     pub(crate) reader: &'a MeteredReader<'a>,
     before: PartitionStates<'a>,
     stamp: Timestamp,
+    level: FeatureLevel,
     sections: BTreeMap<PartitionId, Box<OpenSection<'a>>>,
     event_log: EventLog,
     write_bytes: usize,
@@ -66,16 +67,18 @@ pub struct ExecutedSection {
 }
 
 impl<'a> OpenEntry<'a> {
-    /// Opens an entry at the time `stamp`, on what `reader` holds, of which `before` has the records.
+    /// Opens an entry of `level` at the time `stamp`, on what `reader` holds, of which `before` has the records.
     pub fn new(
         reader: &'a MeteredReader<'a>,
         before: PartitionStates<'a>,
         stamp: Timestamp,
+        level: FeatureLevel,
     ) -> Self {
         OpenEntry {
             reader,
             before,
             stamp,
+            level,
             sections: BTreeMap::new(),
             event_log: EventLog::default(),
             write_bytes: 0,
@@ -176,7 +179,7 @@ impl<'a> OpenEntry<'a> {
     }
 
     /// Closes the entry, which the leader of `group` proposes at `index` in `term`; `None` if there is nothing to log. Below
-    /// `level` 3 it has one partition.
+    /// level 3 it has one partition.
     ///
     /// # Errors
     /// Those of the engine.
@@ -185,9 +188,8 @@ impl<'a> OpenEntry<'a> {
         group: GroupId,
         index: LogIndex,
         term: Term,
-        level: FeatureLevel,
     ) -> Result<Option<ExecutedEntry>> {
-        let count = self.sections.len();
+        let (count, level) = (self.sections.len(), self.level);
         let (mut logged, mut sections) = (Vec::with_capacity(count), Vec::with_capacity(count));
         let (mut batch, mut bare) = (WriteBatch::default(), None);
         for (partition, section) in self.sections.into_iter().filter(|(_, it)| it.is_required) {
@@ -238,7 +240,7 @@ impl<'a> OpenEntry<'a> {
     fn section(&mut self, partition: PartitionId) -> (&mut OpenSection<'a>, &mut EventLog) {
         let section = self.sections.entry(partition).or_insert_with(|| {
             let before = (self.before)(partition).expect("the caller has checked the partition");
-            Box::new(OpenSection::new(self.reader, partition, before, self.stamp))
+            Box::new(OpenSection::new(self.reader, partition, before, self.stamp, self.level))
         });
         (section, &mut self.event_log)
     }

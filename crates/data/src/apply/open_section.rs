@@ -17,13 +17,14 @@ use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_partition};
 use crate::reply::Reply;
 use flin_storage::engine::{Reader, Result};
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
 pub(super) struct OpenSection<'a> {
     pub apply: Apply<'a>,
     /// The partition's record before the entry.
     before: &'a PartitionState,
     stamp: Timestamp,
+    level: FeatureLevel,
     pub command: CommandEncoder,
     /// Whether the section has to be logged. Until then the partition has the time of its section before.
     pub is_required: bool,
@@ -46,11 +47,13 @@ impl<'a> OpenSection<'a> {
         partition: PartitionId,
         before: &'a PartitionState,
         stamp: Timestamp,
+        level: FeatureLevel,
     ) -> Self {
         OpenSection {
             apply: Apply::begin(reader, partition, before.clone()),
             before,
             stamp,
+            level,
             command: CommandEncoder::default(),
             is_required: false,
             is_linked: false,
@@ -61,7 +64,7 @@ impl<'a> OpenSection<'a> {
 
     pub fn require(&mut self) {
         if !mem::replace(&mut self.is_required, true) {
-            self.apply.context.begin_command(self.before.applied.next(), self.stamp);
+            self.apply.context.begin_command(self.level, self.before.applied.next(), self.stamp);
         }
     }
 
@@ -103,7 +106,7 @@ impl<'a> OpenSection<'a> {
         }
 
         self.apply.context.reset(self.before);
-        self.apply.context.begin_command(self.before.applied.next(), self.stamp);
+        self.apply.context.begin_command(self.level, self.before.applied.next(), self.stamp);
         kept.into_iter().try_for_each(|write| self.apply.next_write(write).map(drop))
     }
 }

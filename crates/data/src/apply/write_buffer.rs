@@ -10,14 +10,14 @@ use bytes::Bytes;
 use indexmap::map::Entry;
 
 use crate::apply::buffered_key::{BufferedKey, KeyEntry, KeyEntryWithoutValue};
-use crate::apply::element_changes::ElementChanges;
+use crate::apply::ledger::Ledger;
 use crate::apply::record_edits::RecordEdits;
 use crate::database::Database;
 use crate::event::EventLog;
 use crate::key_map::KeyMap;
 use crate::keys::{
-    EngineKey, Kind, PartitionState, Record, RecordHeader, Space, expiry_range, field_expiry_range,
-    hash_of, space_range, unreadable_record,
+    EngineKey, Kind, PartitionState, Record, Space, expiry_range, field_expiry_range, hash_of,
+    space_range, unreadable_record,
 };
 use crate::transaction::change::KeyChange;
 use crate::transaction::table::TransactionTable;
@@ -53,6 +53,7 @@ pub(crate) struct WriteBuffer<'a> {
     orphans: Vec<Edit>,
     /// Whether no further entry may be applied in this run.
     pub ends_run: bool,
+    pub ledger: Ledger,
     pub event_log: EventLog,
 }
 
@@ -104,6 +105,7 @@ impl<'a> WriteBuffer<'a> {
             index_offset: state.restore.index_offset,
             orphans: Vec::new(),
             ends_run: false,
+            ledger: Ledger::new(state.size),
             event_log: EventLog::default(),
         }
     }
@@ -166,8 +168,9 @@ impl<'a> WriteBuffer<'a> {
         self.log_index
     }
 
-    /// Brings the numbers of records in `state` up to date.
+    /// Brings the numbers of records and bytes in `state` up to date.
     pub fn save_key_counts(&self, state: &mut PartitionState) {
+        state.size = self.ledger.size;
         state.keys = self.key_counts.values().sum();
         state.database_keys =
             self.key_counts().filter(|(database, _)| *database != Database::DEFAULT).collect();
@@ -203,49 +206,32 @@ impl<'a> WriteBuffer<'a> {
     fn find(&mut self, key: &Bytes, now: Timestamp, with_value: bool) -> Result<KeyEntry<'_>> {
         let entry = self.keys.entry(key.clone());
         let position = entry.index();
-        let buffered = match entry {
-            Entry::Occupied(entry) => {
-                let buffered = entry.into_mut();
-                if with_value && buffered.without_value {
-                    buffered.current = load(self.reader, self.partition, key, &mut self.scratch)?;
-                    buffered.without_value = false;
-                    self.memory_bytes += buffered.value_bytes();
-                }
-                buffered
-            }
-            Entry::Vacant(entry) => {
-                let (current, without_value) = if self.flushed {
-                    (None, false)
-                } else if with_value {
-                    (load(self.reader, self.partition, key, &mut self.scratch)?, false)
-                } else {
-                    load_header(self.reader, self.partition, key, &mut self.scratch)?
-                };
-                let stored = current.as_ref().map(Record::header);
-                // Without a record there are no elements. The engine may still hold some that are about to be removed.
-                let mut element_changes = ElementChanges::default();
-                if current.is_none() {
-                    element_changes.clear();
-                }
-                let buffered = entry.insert(BufferedKey {
-                    stored,
-                    stored_field_expiry: current.as_ref().and_then(Record::first_field_expiry),
-                    current,
-                    without_value,
-                    changed: false,
-                    used_by: LogIndex(0),
-                    changed_by_entry: false,
-                    element_changes,
-                });
-                self.memory_bytes += KEY_OVERHEAD_BYTES + key.len() + buffered.value_bytes();
-                buffered
-            }
-        };
+        if let Entry::Vacant(entry) = entry {
+            let buffered = entry.insert(if self.flushed {
+                BufferedKey::new(None)
+            } else if with_value {
+                BufferedKey::new(load(self.reader, self.partition, key, &mut self.scratch)?)
+            } else {
+                load_header(self.reader, self.partition, key, &mut self.scratch)?
+            });
+            self.memory_bytes += KEY_OVERHEAD_BYTES + key.len() + buffered.value_bytes();
+        }
+        let (name, buffered) = self.keys.get_index_mut(position).expect("it was found or added");
+        let needs_size = self.ledger.is_kept() && buffered.stored_length.is_none();
+        if buffered.without_value && (with_value || needs_size) {
+            buffered.current = load(self.reader, self.partition, key, &mut self.scratch)?;
+            buffered.stored_elements =
+                buffered.current.as_ref().map(|record| record.extent().count);
+            buffered.without_value = false;
+            self.memory_bytes += buffered.value_bytes();
+        }
         if buffered.begin_use(self.log_index) {
             self.used.push(position);
         }
         let mut entry = KeyEntry {
             key: buffered,
+            name,
+            ledger: &mut self.ledger,
             key_count: self.key_counts.entry(Database::of(key)).or_default(),
             memory_bytes: &mut self.memory_bytes,
         };
@@ -258,6 +244,9 @@ impl<'a> WriteBuffer<'a> {
 
     /// Removes every key.
     pub fn flush(&mut self) {
+        if self.key_count() > 0 {
+            self.ledger.note_flush();
+        }
         self.keys.clear();
         self.used.clear();
         self.orphans.clear();
@@ -275,16 +264,16 @@ impl<'a> WriteBuffer<'a> {
         limit: usize,
         transactions: &TransactionTable,
     ) -> Result<(usize, Timestamp)> {
-        let mut due: Vec<(Timestamp, Bytes, Kind)> = Vec::new();
+        let mut due: Vec<(Timestamp, Bytes, Record)> = Vec::new();
         for (key, buffered) in &self.keys {
             let Some(record) = &buffered.current else { continue };
             let expires = record.expires.filter(|expires| *expires <= now);
-            due.extend(expires.map(|expires| (expires, key.clone(), record.kind)));
+            due.extend(expires.map(|expires| (expires, key.clone(), record.without_value())));
         }
         if !self.flushed {
             self.due_in_engine(from, now, limit, &mut due)?;
         }
-        due.sort_unstable();
+        due.sort_unstable_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
         due.truncate(limit);
         let next = match due.last() {
             // Others may expire in the same millisecond.
@@ -294,13 +283,17 @@ impl<'a> WriteBuffer<'a> {
         };
         let locked = due.extract_if(.., |(_, key, _)| transactions.is_locked(key));
         let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
-        for (expires, key, kind) in &due {
-            self.event_log.record(key, "expired");
-            if *kind == Kind::Hash {
-                // Only its record says where it is in the index of fields.
-                self.entry(key, Timestamp(0))?;
+        for (_, key, header) in &due {
+            // The expiry index spares a read, but it has neither the size of a key nor the expiries of its fields.
+            if !self.ledger.is_kept()
+                && header.kind != Kind::Hash
+                && let Entry::Vacant(entry) = self.keys.entry(key.clone())
+            {
+                self.memory_bytes += KEY_OVERHEAD_BYTES + key.len();
+                entry.insert(BufferedKey::of_index(header));
             }
-            self.remove_known(key, RecordHeader { kind: *kind, expires: Some(*expires) });
+            // Finding an expired key removes it.
+            self.entry_without_value(key, now)?;
         }
         Ok((due.len(), next))
     }
@@ -311,7 +304,7 @@ impl<'a> WriteBuffer<'a> {
         from: Timestamp,
         now: Timestamp,
         limit: usize,
-        due: &mut Vec<(Timestamp, Bytes, Kind)>,
+        due: &mut Vec<(Timestamp, Bytes, Record)>,
     ) -> Result<()> {
         let (from, to) = expiry_range(self.partition, from, now);
         let end = due.len().saturating_add(limit);
@@ -322,10 +315,10 @@ impl<'a> WriteBuffer<'a> {
             if let Some((_, EngineKey::Expiry(expires, key))) = EngineKey::parse(engine_key)
                 && !self.keys.contains_key(key)
             {
-                // The index has no header for strings.
-                let kind =
-                    RecordHeader::parse(header).map_or(Kind::String, |(header, _)| header.kind);
-                due.push((expires, Bytes::copy_from_slice(key), kind));
+                // The index has no header for plain strings.
+                let header = Record::parse(&Bytes::copy_from_slice(header));
+                let header = header.unwrap_or_else(|| Record::string(Some(expires), Bytes::new()));
+                due.push((expires, Bytes::copy_from_slice(key), header));
             }
             ControlFlow::Continue(())
         })
@@ -359,37 +352,6 @@ impl<'a> WriteBuffer<'a> {
         Ok(due)
     }
 
-    /// Removes a record that is known from the buffer or the expiry index, without reading its value.
-    fn remove_known(&mut self, key: &Bytes, header: RecordHeader) {
-        let key_count = self.key_counts.entry(Database::of(key)).or_default();
-        match self.keys.entry(key.clone()) {
-            Entry::Occupied(mut entry) => {
-                if entry.get_mut().begin_use(self.log_index) {
-                    self.used.push(entry.index());
-                }
-                let memory_bytes = &mut self.memory_bytes;
-                KeyEntry { key: entry.into_mut(), key_count, memory_bytes }.remove();
-            }
-            Entry::Vacant(entry) => {
-                self.memory_bytes += KEY_OVERHEAD_BYTES + key.len();
-                *key_count = key_count.saturating_sub(1);
-                let mut element_changes = ElementChanges::default();
-                element_changes.clear();
-                self.used.push(entry.index());
-                entry.insert(BufferedKey {
-                    stored: Some(header),
-                    stored_field_expiry: None,
-                    current: None,
-                    without_value: false,
-                    changed: true,
-                    used_by: self.log_index,
-                    changed_by_entry: true,
-                    element_changes,
-                });
-            }
-        }
-    }
-
     /// Adds the edits that bring the engine up to date. The keys and records of all edits share one allocation.
     ///
     /// # Errors
@@ -409,13 +371,14 @@ impl<'a> WriteBuffer<'a> {
             }
         }
         out.edits.extend(self.orphans);
+        self.ledger.finish(self.partition, out);
         let changed = || self.keys.iter().filter(|(_, buffered)| buffered.changed);
         let capacity = changed().map(|(key, buffered)| buffered.edit_bytes_max(key)).sum();
         out.edits.reserve(2 * changed().count() + 1);
         let mut edits = RecordEdits::new(self.partition, capacity, out);
         changed().for_each(|(key, buffered)| buffered.write(key, &mut edits));
         for (key, buffered) in self.keys {
-            let stored = buffered.stored.is_some_and(|header| header.kind.is_collection());
+            let stored = buffered.stored_elements;
             buffered.element_changes.write(&key, stored, self.reader, self.partition, out)?;
         }
         Ok(())
@@ -433,33 +396,33 @@ fn load(
     parse(partition, reader.get(scratch)?)
 }
 
-/// The record of `key` if the engine has it in memory, or else a record without its value from the hash index; the flag says
-/// whether the value is missing.
+/// The record of `key` if the engine has it in memory, or else a record without its value from the hash index.
 fn load_header(
     reader: &dyn Reader,
     partition: PartitionId,
     key: &[u8],
     scratch: &mut Vec<u8>,
-) -> Result<(Option<Record>, bool)> {
+) -> Result<BufferedKey> {
     scratch.clear();
     EngineKey::Data(key).write(partition, scratch);
     if let Some(found) = reader.peek(scratch) {
-        return Ok((parse(partition, found)?, false));
+        return parse(partition, found).map(BufferedKey::new);
     }
     scratch.clear();
     EngineKey::Hash(hash_of(key), key).write(partition, scratch);
     match reader.get(scratch)? {
         // Earlier builds left the values of the index empty.
-        Some(header) if header.is_empty() => Ok((load(reader, partition, key, scratch)?, false)),
-        header => {
-            let record = parse(partition, header)?;
-            // The value of a hash is short, and has the expiries of its fields.
-            if record.as_ref().is_some_and(|record| record.kind == Kind::Hash) {
-                return Ok((load(reader, partition, key, scratch)?, false));
-            }
-            let without_value = record.is_some();
-            Ok((record, without_value))
+        Some(header) if header.is_empty() => {
+            load(reader, partition, key, scratch).map(BufferedKey::new)
         }
+        header => Ok(match parse(partition, header)? {
+            None => BufferedKey::new(None),
+            // The value of a hash is short, and has the expiries of its fields.
+            Some(entry) if entry.kind == Kind::Hash => {
+                BufferedKey::new(load(reader, partition, key, scratch)?)
+            }
+            Some(entry) => BufferedKey::of_index(&entry),
+        }),
     }
 }
 

@@ -62,7 +62,7 @@ pub struct Browse {
     pub with_values: bool,
 }
 
-/// A step of emptying databases in one partition. From feature level 3 on, a flush of all partitions is a transaction instead.
+/// A step of emptying, measuring or shrinking the databases of one partition. From feature level 3 on, a flush of all partitions is a transaction instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DatabaseWrite {
     /// Empties a database, or with `None` all those of clients, unless the partition has other keys too. Returns an `Array` with
@@ -70,6 +70,17 @@ pub enum DatabaseWrite {
     Flush(Option<Database>),
     /// Removes these keys, even queues with several shards. Returns `Ok`.
     Remove(Vec<Bytes>),
+    /// Counts the bytes of some more keys from before feature level 3. Returns `Ok`.
+    CountBytes,
+    /// Removes keys while the partition is known to be too large. Returns `Int`: how many.
+    Evict {
+        /// The candidates, first to last.
+        keys: Vec<Bytes>,
+        /// The [size](crate::keys::PartitionState::data_bytes) at which it stops.
+        down_to_bytes: u64,
+        /// See [`Record::is_evictable`](crate::keys::Record::is_evictable).
+        all_keys: bool,
+    },
 }
 
 impl DatabaseRead {
@@ -150,11 +161,22 @@ impl DatabaseRead {
 
 impl DatabaseWrite {
     pub(crate) fn keys(&self) -> &[Bytes] {
-        if let DatabaseWrite::Remove(keys) = self { keys } else { &[] }
+        if let DatabaseWrite::Remove(keys) | DatabaseWrite::Evict { keys, .. } = self {
+            keys
+        } else {
+            &[]
+        }
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         match self {
+            DatabaseWrite::CountBytes => out.push(4),
+            DatabaseWrite::Evict { keys, down_to_bytes, all_keys } => {
+                out.push(5);
+                put_byte_strings(out, keys);
+                put_varint(out, *down_to_bytes);
+                out.push(u8::from(*all_keys));
+            }
             DatabaseWrite::Flush(None) => out.push(1),
             DatabaseWrite::Flush(Some(database)) => out.extend([2, database.number()]),
             DatabaseWrite::Remove(keys) => {
@@ -170,6 +192,12 @@ impl DatabaseWrite {
             1 => DatabaseWrite::Flush(None),
             2 => DatabaseWrite::Flush(Some(Database::take(input)?)),
             3 => DatabaseWrite::Remove(input.byte_strings()?),
+            4 => DatabaseWrite::CountBytes,
+            5 => DatabaseWrite::Evict {
+                keys: input.byte_strings()?,
+                down_to_bytes: input.varint()?,
+                all_keys: input.flag()?,
+            },
             _ => return Err(error),
         })
     }

@@ -3,16 +3,29 @@
 use bytes::Bytes;
 
 use crate::codec::{Decoder, Malformed, put_varint};
-use crate::keys::RecordHeader;
+use crate::keys::{Record, RecordHeader};
 
-/// The total size of the elements that belong to a persisted record; 0 for a string.
+/// The total size of the elements that belong to a persisted record; 0 for a plain string.
 pub fn element_bytes(record: &[u8]) -> u64 {
     match RecordHeader::parse(record) {
-        Some((header, start)) if header.kind.is_collection() => {
+        Some((header, start)) if header.has_elements() => {
             let value = Bytes::copy_from_slice(&record[start..]);
             Extent::decode(value).map_or(0, |(extent, _)| extent.bytes)
         }
         _ => 0,
+    }
+}
+
+impl Record {
+    /// The size of its elements, which are none for a plain string.
+    pub(crate) fn extent(&self) -> Extent {
+        let decoded = self.header().has_elements().then(|| Extent::decode(self.value.clone()));
+        decoded.and_then(Result::ok).map(|(extent, _)| extent).unwrap_or_default()
+    }
+
+    /// The bytes of its value and elements. With those of the key, that is what a partition counts.
+    pub fn data_bytes(&self) -> u64 {
+        self.value.len() as u64 + self.extent().bytes
     }
 }
 

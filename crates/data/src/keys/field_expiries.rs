@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::codec::{Decoder, put_varint};
-use crate::keys::{Extent, Kind, Record};
+use crate::keys::{Extent, Kind, Layout, Record};
 use flin_storage::ids::Timestamp;
 
 /// It follows the version in the metadata of a hash, if any field has an expiry.
@@ -48,7 +48,8 @@ impl FieldExpiries {
 
 impl Record {
     pub(crate) fn field_expiries(&self) -> Option<FieldExpiries> {
-        let value = (self.kind == Kind::Hash).then(|| self.value.clone())?;
+        let value = (self.kind == Kind::Hash && self.layout == Layout::Plain)
+            .then(|| self.value.clone())?;
         FieldExpiries::parse(&Extent::decode(value).ok()?.1)
     }
 

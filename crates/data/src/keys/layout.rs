@@ -42,6 +42,8 @@ pub enum Space {
     Meta = b'M',
     /// The changes of prepared transactions.
     Intent = b'P',
+    /// The last removal in each bucket of keys.
+    Removal = b'R',
     /// User keys by expiry.
     Expiry = b'T',
     /// Hashes by the first expiry of a field.
@@ -61,6 +63,8 @@ pub enum EngineKey<'a> {
     Meta,
     /// A row with changes of a prepared transaction.
     Intent(&'a [u8]),
+    /// The last removal in a bucket of keys.
+    Removal(u16),
     /// The expiry of a user key, and the key.
     Expiry(Timestamp, &'a [u8]),
     /// The first expiry among the fields of a hash, and its key.
@@ -90,6 +94,7 @@ impl<'a> EngineKey<'a> {
             }
             b'M' if rest.is_empty() => EngineKey::Meta,
             b'P' => EngineKey::Intent(rest),
+            b'R' => EngineKey::Removal(u16::from_be_bytes(rest.try_into().ok()?)),
             b'T' => {
                 let (moment, key) = split_moment(rest)?;
                 EngineKey::Expiry(moment, key)
@@ -126,6 +131,10 @@ impl<'a> EngineKey<'a> {
                 out.put_slice(key);
             }
             EngineKey::Meta => out.put_u8(Space::Meta as u8),
+            EngineKey::Removal(bucket) => {
+                out.put_u8(Space::Removal as u8);
+                out.put_u16(*bucket);
+            }
             EngineKey::Intent(row) => {
                 out.put_u8(Space::Intent as u8);
                 out.put_slice(row);
@@ -148,6 +157,7 @@ impl<'a> EngineKey<'a> {
         PREFIX_BYTES
             + match self {
                 EngineKey::Meta => 0,
+                EngineKey::Removal(_) => size_of::<u16>(),
                 EngineKey::Data(key) | EngineKey::Intent(key) => key.len(),
                 EngineKey::Element(key, element) => LENGTH_BYTES + key.len() + element.len(),
                 EngineKey::Hash(_, key) => {
@@ -319,6 +329,7 @@ mod tests {
                 EngineKey::Element(&user, &element),
                 EngineKey::Hash(hash, &user),
                 EngineKey::Meta,
+                EngineKey::Removal(hash as u16),
                 EngineKey::Expiry(Timestamp(moment), &user),
             ] {
                 let bytes = key.to_bytes(partition);

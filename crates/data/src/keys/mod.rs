@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! partition + 1 (2 bytes, big endian) | space (1 byte) | rest
-//!   D  data:          user key                            -> record (tag, expiry, value)
-//!   E  elements:      length (3 bytes, big endian) user key element -> value; only of collections
+//!   D  data:          user key                            -> record (tag, expiry, version, value)
+//!   E  elements:      length (3 bytes, big endian) user key element -> value; of collections and chunked strings
 //!   H  hash index:    hash (6 bytes, big endian) user key -> record without value; in the order of SCAN
 //!   I  as `H` for other databases than 0, with the number of the database (1 byte) before the hash
 //!   M  the partition's own record                         -> PartitionState
 //!   P  intents:       transaction, number of the row      -> a part of its changes, while it is prepared
+//!   R  removals:      bucket of keys (2 bytes, big endian) -> stamp of its last removal, for WATCH
 //!   T  expiry index:  expiry (8 bytes, big endian) user key -> nothing; for a collection as `H`
 //!   X  field expiry index: first expiry of a field (as in `T`) user key -> nothing
 //! 00 00 C                                                 -> the cluster's state, JSON
@@ -21,13 +22,16 @@
 //! Every `D` has exactly one `H` or `I`, and one `T` if and only if it has an expiry. A partition is one contiguous range,
 //! whichever group owns it.
 
+mod data_size;
 mod extent;
 mod field_expiries;
 mod group_state;
 mod layout;
 mod partition_state;
 mod record;
+pub(crate) mod removals;
 
+pub use data_size::DataSize;
 pub use extent::{Extent, element_bytes};
 pub(crate) use field_expiries::FieldExpiries;
 pub use group_state::GroupState;
@@ -41,4 +45,4 @@ pub(crate) use layout::{
 };
 pub use partition_state::{Owner, PartitionState, PartitionVersion};
 pub(crate) use record::unreadable_record;
-pub use record::{Kind, Record, RecordHeader};
+pub use record::{Kind, Layout, Record, RecordHeader};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::codec::{Decoder, Malformed, put_configuration, put_varint};
 use crate::database::Database;
-use crate::keys::EngineKey;
+use crate::keys::{DataSize, EngineKey};
 use crate::restore::state::RestoreState;
 use crate::transaction::table::TransactionTable;
 use flin_storage::engine::{Edit, Engine, EngineError, Reader, Result, WriteBatch};
@@ -35,6 +35,8 @@ pub struct PartitionState {
     pub keys: u64,
     /// How many of them are in each database but the first; empty databases are left out.
     pub database_keys: BTreeMap<Database, u64>,
+    /// See [`PartitionState::data_bytes`].
+    pub size: DataSize,
     /// No key expires before this time, so that a search for expired keys can skip the tombstones of removed ones.
     pub due_from: Timestamp,
     /// The transactions that the partition takes part in.
@@ -79,6 +81,7 @@ impl PartitionState {
             owner: Owner::FirstGroup(Configuration::default()),
             last_time: Timestamp(0),
             keys: 0,
+            size: DataSize::default(),
             database_keys: BTreeMap::new(),
             due_from: Timestamp(0),
             restore: RestoreState::default(),
@@ -138,6 +141,12 @@ impl PartitionState {
         PartitionVersion { epoch, is_thawed, index: self.applied }
     }
 
+    /// The bytes of all keys, values and elements; `None` until the keys from before feature level 3 are
+    /// [counted](crate::operation::DatabaseWrite::CountBytes).
+    pub fn data_bytes(&self) -> Option<u64> {
+        if self.keys == 0 { Some(0) } else { self.size.total() }
+    }
+
     /// The number of records of `database`.
     pub(crate) fn keys_in(&self, database: Database) -> u64 {
         match database {
@@ -192,6 +201,11 @@ impl PartitionState {
             }
             self.restore.put(&mut out);
         }
+        if version >= 4 {
+            put_varint(&mut out, self.size.bytes);
+            // The usual value then takes one byte.
+            put_varint(&mut out, self.size.counted_until.wrapping_add(1));
+        }
         Bytes::from(out)
     }
 
@@ -226,6 +240,12 @@ impl PartitionState {
         };
         let restore =
             if version >= 3 { RestoreState::take(&mut input)? } else { Default::default() };
+        let size = match version {
+            4.. => {
+                DataSize { bytes: input.varint()?, counted_until: input.varint()?.wrapping_sub(1) }
+            }
+            _ => DataSize::default(),
+        };
         input.end()?;
         Ok(PartitionState {
             applied,
@@ -233,6 +253,7 @@ impl PartitionState {
             owner,
             last_time,
             keys,
+            size,
             database_keys,
             due_from,
             transactions,
@@ -272,6 +293,7 @@ mod tests {
                 applied_term: Term(numbers[1]),
                 last_time: Timestamp(numbers[2]),
                 keys: numbers[3],
+                size: DataSize::default(),
                 database_keys,
                 due_from: Timestamp(numbers[4]),
                 restore: RestoreState::default(),

@@ -6,6 +6,7 @@ use bytes::{BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decoder, Malformed};
+use crate::database::Database;
 use flin_storage::engine::EngineError;
 use flin_storage::ids::{PartitionId, Timestamp};
 
@@ -104,6 +105,20 @@ impl fmt::Display for Kind {
     }
 }
 
+/// How a value is divided into rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Layout {
+    /// As in all formats: a string is in its record, and each element of a collection has a row.
+    #[default]
+    Plain,
+    /// From format 3 on, in blocks of limited size: a hash or set in its record, a list in a tree, a string in chunks.
+    Blocks,
+}
+
+/// The flags in the first byte of a record, from format 3 on.
+const HAS_VERSION: u8 = 0x80;
+const HAS_BLOCKS: u8 = 0x40;
+
 /// The record of a user key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
@@ -111,21 +126,32 @@ pub struct Record {
     pub kind: Kind,
     /// When the key expires: from this millisecond on it is absent.
     pub expires: Option<Timestamp>,
-    /// The value of a string; of a collection its [`Extent`](super::Extent).
+    /// How the value is stored.
+    pub layout: Layout,
+    /// Identifies the last write of the key, if that was of feature level 3 or later.
+    pub version: Option<u64>,
+    /// The value of a plain string; of anything else its [`Extent`](super::Extent).
     pub value: Bytes,
 }
 
-/// A record without its value.
+/// A record without its version and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
     /// The data type of the value.
     pub kind: Kind,
     /// When it expires.
     pub expires: Option<Timestamp>,
+    /// How the value is stored.
+    pub layout: Layout,
 }
 
 impl RecordHeader {
-    /// The number of bytes before the value.
+    /// Whether the value begins with an [`Extent`](super::Extent), and may have rows beside the record.
+    pub fn has_elements(self) -> bool {
+        self.kind.is_collection() || self.layout == Layout::Blocks
+    }
+
+    /// The number of its bytes.
     pub(crate) fn size_bytes(self) -> usize {
         if self.expires.is_some() { 9 } else { 1 }
     }
@@ -133,20 +159,28 @@ impl RecordHeader {
     /// The header of a record, and the offset of its value; `None` for bytes that no build has written.
     pub(crate) fn parse(bytes: &[u8]) -> Option<(RecordHeader, usize)> {
         let (tag, rest) = bytes.split_first()?;
-        let kind = Kind::of(tag.div_ceil(2))?;
+        let kind = Kind::of((tag & !(HAS_VERSION | HAS_BLOCKS)).div_ceil(2))?;
+        let layout = if tag & HAS_BLOCKS == 0 { Layout::Plain } else { Layout::Blocks };
         let expires = match tag.is_multiple_of(2) {
             false => None,
             true => Some(Timestamp(u64::from_be_bytes(*rest.first_chunk::<8>()?))),
         };
-        let header = RecordHeader { kind, expires };
-        Some((header, header.size_bytes()))
+        let header = RecordHeader { kind, expires, layout };
+        let start = header.size_bytes() + if tag & HAS_VERSION == 0 { 0 } else { size_of::<u64>() };
+        (start <= bytes.len()).then_some((header, start))
     }
 }
 
 impl Record {
     /// A string.
     pub fn string(expires: Option<Timestamp>, value: impl Into<Bytes>) -> Record {
-        Record { kind: Kind::String, expires, value: value.into() }
+        Record {
+            kind: Kind::String,
+            expires,
+            layout: Layout::Plain,
+            version: None,
+            value: value.into(),
+        }
     }
 
     /// Whether the record has expired at `now`.
@@ -154,14 +188,34 @@ impl Record {
         self.expires.is_some_and(|moment| moment <= now)
     }
 
-    /// The record without its value.
-    pub fn header(&self) -> RecordHeader {
-        RecordHeader { kind: self.kind, expires: self.expires }
+    /// Whether a full cache may remove this record of `key`. Without an expiry that takes a policy for `all_keys`, and even that
+    /// spares queues, streams, topics and what nodes store for themselves.
+    pub fn is_evictable(&self, key: &[u8], all_keys: bool) -> bool {
+        let has_messages = matches!(self.kind, Kind::Queue | Kind::Stream | Kind::Topic);
+        self.expires.is_some()
+            || (all_keys && !has_messages && Database::of(key) != Database::SYSTEM)
     }
 
-    /// The same with an empty value, as the hash index stores it.
+    /// The record without its value.
+    pub fn header(&self) -> RecordHeader {
+        RecordHeader { kind: self.kind, expires: self.expires, layout: self.layout }
+    }
+
+    /// The same with an empty value and no version.
     pub fn without_value(&self) -> Record {
-        Record { kind: self.kind, expires: self.expires, value: Bytes::new() }
+        Record { version: None, value: Bytes::new(), ..*self }
+    }
+
+    /// What the hash index stores: the header, and the length of a plain string that has a version (4 bytes, big endian). So a
+    /// write can count the bytes that it frees without reading them.
+    pub fn index_entry(&self) -> Record {
+        let length =
+            self.indexed_length().map(|length| Bytes::copy_from_slice(&length.to_be_bytes()));
+        Record { value: length.unwrap_or_default(), ..self.without_value() }
+    }
+
+    pub(crate) fn indexed_length(&self) -> Option<u32> {
+        (self.version.is_some() && !self.header().has_elements()).then_some(self.value.len() as u32)
     }
 
     /// A hash of the record, by which WATCH notices changes; never 0.
@@ -178,13 +232,14 @@ impl Record {
 
     /// The number of bytes that [`Record::write`] appends.
     pub fn size_bytes(&self) -> usize {
-        self.header().size_bytes() + self.value.len()
+        self.header().size_bytes() + self.version.map_or(0, |_| size_of::<u64>()) + self.value.len()
     }
 
     /// Appends the persisted form to `out`: twice the number of the data type, less one if the key has no expiry, else followed by
-    /// the expiry (8 bytes, big endian); then the value.
+    /// the expiry (8 bytes, big endian); then the version (likewise) and the value. The first byte also has the flags.
     pub fn write(&self, out: &mut impl BufMut) {
-        let tag = 2 * self.kind as u8;
+        let blocks = if self.layout == Layout::Blocks { HAS_BLOCKS } else { 0 };
+        let tag = (2 * self.kind as u8) | blocks | self.version.map_or(0, |_| HAS_VERSION);
         match self.expires {
             None => out.put_u8(tag - 1),
             Some(moment) => {
@@ -192,14 +247,17 @@ impl Record {
                 out.put_u64(moment.0);
             }
         }
+        self.version.iter().for_each(|version| out.put_u64(*version));
         out.put_slice(&self.value);
     }
 
     /// The inverse of [`Record::write`], sharing the memory of `bytes`; `None` for bytes that it never
     /// wrote.
     pub fn parse(bytes: &Bytes) -> Option<Record> {
-        let (RecordHeader { kind, expires }, start) = RecordHeader::parse(bytes)?;
-        Some(Record { kind, expires, value: bytes.slice(start..) })
+        let (header @ RecordHeader { kind, expires, layout }, start) = RecordHeader::parse(bytes)?;
+        let version =
+            bytes[header.size_bytes()..start].first_chunk().copied().map(u64::from_be_bytes);
+        Some(Record { kind, expires, layout, version, value: bytes.slice(start..) })
     }
 }
 
@@ -218,8 +276,9 @@ mod tests {
         #[test]
         fn records_round_trip(
             kind in prop::sample::select(Kind::ALL.to_vec()), expires: Option<u64>, value: Vec<u8>,
+            layout in prop::sample::select(vec![Layout::Plain, Layout::Blocks]), version: Option<u64>,
         ) {
-            let record = Record { kind, expires: expires.map(Timestamp), value: value.into() };
+            let record = Record { kind, expires: expires.map(Timestamp), layout, version, value: value.into() };
             let mut out = Vec::new();
             record.write(&mut out);
             prop_assert_eq!(out.len(), record.size_bytes());
@@ -227,7 +286,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_parse_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
+        fn any_bytes_parse_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..20)) {
             let bytes = Bytes::from(bytes);
             if let Some(record) = Record::parse(&bytes) {
                 let mut out = Vec::new();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::list::operation::ListWrite;
-use crate::operation::{Read, Write};
+use crate::operation::{DatabaseWrite, Read, Write};
 
 impl Read {
     /// Its keys; none if it reads the whole partition.
@@ -41,7 +41,10 @@ impl Write {
         let mut keys = Vec::new();
         for write in writes {
             match write {
-                Write::Ask(_) | Write::ExpireDue { .. } | Write::Transaction { .. } => {}
+                Write::Ask(_)
+                | Write::Database(DatabaseWrite::CountBytes)
+                | Write::ExpireDue { .. }
+                | Write::Transaction { .. } => {}
                 Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                     keys.extend(Write::written_keys(writes)?)
                 }

@@ -83,8 +83,8 @@ pub enum Read {
         /// The key.
         key: Bytes,
     },
-    /// Returns `Int`: a hash of the key's record, by which [`Write::IfUnchanged`](super::Write::IfUnchanged) notices a change. 0 if
-    /// the key is absent.
+    /// Returns `Int`: a hash of the key's record, by which [`Write::IfUnchanged`](super::Write::IfUnchanged) notices a change. That of
+    /// an absent key is 0 below feature level 3; from there on it changes with each removal of the key.
     Mark {
         /// The key.
         key: Bytes,

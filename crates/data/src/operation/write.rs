@@ -186,7 +186,7 @@ pub enum Write {
         /// The step, which defines the reply.
         write: RestoreWrite,
     },
-    /// A step of emptying databases.
+    /// A write of whole databases.
     Database(DatabaseWrite),
     /// Removes every key. Returns `Ok`.
     Flush,
@@ -225,6 +225,8 @@ impl Write {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
+            Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::Evict { .. })
+            | Write::Restore { write: RestoreWrite::InquireFormat3, .. } => FeatureLevel::THIRD,
             Write::Database(_) | Write::Restore { .. } => FeatureLevel::SECOND,
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                 writes.iter().map(Write::feature_level).max().unwrap_or(FeatureLevel::FIRST)

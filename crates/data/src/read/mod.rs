@@ -127,9 +127,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
             })
         }
         Read::Type { key } => Reply::Type(view.record(key)?.map(|record| record.kind)),
-        Read::Mark { key } => {
-            Reply::Int(view.record(key)?.map_or(0, |record| record.mark()) as i64)
-        }
+        Read::Mark { key } => Reply::Int(view.mark(key)?.cast_signed()),
         Read::Count => Reply::of_count(scan::count(view, Database::DEFAULT)?),
         Read::Database(read) => scan::read(view, read)?,
         Read::ScanByHash { position, count, pattern, kind } => Reply::Keys(scan::by_hash(

@@ -1,5 +1,6 @@
 //! What the reads of every data type get to see of a partition.
 
+use crate::keys::removals::absent_mark;
 use crate::keys::{EngineKey, Kind, PartitionState, Record, unreadable_record};
 use crate::refusal::Refusal;
 use flin_storage::engine::{EngineError, Reader};
@@ -48,11 +49,24 @@ impl<'a> PartitionView<'a> {
 
     /// The record of a key; `None` if there is none or it has expired.
     pub fn record(&self, key: &[u8]) -> ReadResult<Option<Record>> {
-        let Some(bytes) = self.reader.get(&EngineKey::Data(key).to_bytes(self.partition))? else {
-            return Ok(None);
-        };
-        let record = Record::parse(&bytes).ok_or_else(|| unreadable_record(self.partition))?;
-        Ok(if self.has_expired(record.expires)? { None } else { Some(record) })
+        match self.stored(key)? {
+            Some(record) if self.has_expired(record.expires)? => Ok(None),
+            record => Ok(record),
+        }
+    }
+
+    /// See [`Read::Mark`](crate::operation::Read::Mark).
+    pub fn mark(&self, key: &[u8]) -> ReadResult<u64> {
+        match self.stored(key)? {
+            Some(record) if !self.has_expired(record.expires)? => Ok(record.mark()),
+            expired => Ok(absent_mark(self.reader, self.partition, key, expired.as_ref())?),
+        }
+    }
+
+    fn stored(&self, key: &[u8]) -> Result<Option<Record>, EngineError> {
+        let row = self.reader.get(&EngineKey::Data(key).to_bytes(self.partition))?;
+        row.map(|row| Record::parse(&row).ok_or_else(|| unreadable_record(self.partition)))
+            .transpose()
     }
 
     /// As [`PartitionView::record`], but refuses a key that holds another data type.

@@ -72,7 +72,10 @@ fn store(context: &mut ApplyContext<'_>, row: Row) -> Result<()> {
             let due_from = &mut context.state.due_from;
             *due_from = record.expires.map_or(*due_from, |expires| expires.min(*due_from));
             context.note_field_expiry(&record);
-            context.buffer.entry_without_value(&row.key.slice_ref(key), Timestamp(0))?.set(record);
+            context
+                .buffer
+                .entry_without_value(&row.key.slice_ref(key), Timestamp(0))?
+                .restore(record);
         }
         _ => {}
     }

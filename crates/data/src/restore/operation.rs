@@ -9,6 +9,8 @@ use crate::restore::row::Row;
 pub enum RestoreWrite {
     /// Changes nothing.
     Inquire,
+    /// The same for a backup that may have rows of format 3, so that a cluster below that level refuses it at once.
+    InquireFormat3,
     /// Takes a partition that has no keys of clients, or only those of an unfinished restore.
     Begin {
         /// At least the greatest index that an id or a version in the rows was made of.
@@ -73,6 +75,7 @@ impl RestoreWrite {
                 rows.iter().for_each(|row| Row::put(out, &row.key, &row.value));
             }
             RestoreWrite::Finish => out.push(4),
+            RestoreWrite::InquireFormat3 => out.push(5),
         }
     }
 
@@ -83,6 +86,7 @@ impl RestoreWrite {
             2 => RestoreWrite::Begin { index_offset: input.varint()? },
             3 => RestoreWrite::Rows(input.items(Row::take)?),
             4 => RestoreWrite::Finish,
+            5 => RestoreWrite::InquireFormat3,
             _ => return Err(error),
         })
     }

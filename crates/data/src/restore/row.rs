@@ -56,7 +56,7 @@ impl Row {
     }
 }
 
-/// Calls `take` with the rows of a partition in pages of about 1 MiB: the indexes of expiries, intents, elements, and last the
+/// Calls `take` with the rows of a partition in pages of about 1 MiB: the indexes of expiries, intents, removals, elements, and last the
 /// records. A restore builds all indexes anew, and reads these only to know early which keys expire while it replays the log.
 ///
 /// # Errors
@@ -67,7 +67,14 @@ pub fn read_pages<E>(
     mut take: impl FnMut(Bytes) -> Result<(), E>,
 ) -> engine::Result<Result<(), E>> {
     let (mut page, mut taken) = (Vec::new(), Ok(()));
-    for space in [Space::Expiry, Space::FieldExpiry, Space::Intent, Space::Element, Space::Data] {
+    for space in [
+        Space::Expiry,
+        Space::FieldExpiry,
+        Space::Intent,
+        Space::Removal,
+        Space::Element,
+        Space::Data,
+    ] {
         let (from, to) = space_range(partition, space);
         reader.scan(&from, &to, &mut |key, value| {
             Row::put(&mut page, key, value);

@@ -4,11 +4,10 @@ use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
-use crate::keys::Record;
 use crate::reply::Reply;
 use crate::transaction::change::KeyChange;
 use crate::transaction::flush;
-use crate::transaction::operation::{Prepare, Status, TransactionWrite, Vote};
+use crate::transaction::operation::{NEVER_REMOVED, Prepare, Status, TransactionWrite, Vote};
 use crate::transaction::table::{KeySet, Participation, Phase, TransactionId, TransactionTable};
 use flin_storage::engine::Result;
 use flin_storage::ids::LogIndex;
@@ -122,7 +121,11 @@ fn is_unchanged(context: &mut ApplyContext<'_>, marks: &[(Bytes, u64)]) -> Resul
         let entry = context.buffer.entry(key, now)?;
         let has_version = all_have_versions
             || entry.record().is_none_or(|record| record.kind.is_always_versioned());
-        if !has_version || entry.record().map_or(0, Record::mark) != *mark {
+        let is_same = match *mark {
+            0 => entry.record().is_none(),
+            mark => context.mark(key)?.max(NEVER_REMOVED) == mark,
+        };
+        if !has_version || !is_same {
             return Ok(is_active(Bug::SkipValidation));
         }
     }

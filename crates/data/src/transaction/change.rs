@@ -58,7 +58,7 @@ fn take_record(input: &mut Decoder) -> Result<Option<Record>, Malformed> {
     let error = input.expected("record");
     let Some(bytes) = input.optional()? else { return Ok(None) };
     let record = Record::parse(&bytes).ok_or(error)?;
-    if record.kind.is_collection() {
+    if record.header().has_elements() {
         Extent::decode(record.value.clone()).map_err(|_| error)?;
     }
     Ok(Some(record))

@@ -38,6 +38,8 @@ pub struct Rows {
     pub(super) record: Option<Record>,
     /// The elements. If others may follow, `next` is the last of these.
     pub(super) page: PairPage,
+    /// Only from a partition whose entries are all of feature level 3 from now on: the mark of the key if it is absent, else 0.
+    pub(super) absent_mark: Option<u64>,
 }
 
 impl Fetch {
@@ -76,19 +78,26 @@ impl Fetch {
 
 impl Rows {
     pub(super) fn into_reply(self) -> Reply {
-        Reply::Array(vec![
+        let parts = [
             Reply::of_count(self.applied.0),
             Reply::of_count(self.index_offset),
             Reply::of_count(self.time.0),
             Reply::of_value(self.record.as_ref().map(Record::encode)),
             Reply::Pairs(self.page),
-        ])
+        ];
+        let mark = self.absent_mark.map(|mark| Reply::Int(mark.cast_signed()));
+        Reply::Array(parts.into_iter().chain(mark).collect())
     }
 
     /// The rows in a reply; `None` if it has another form.
     pub fn from_reply(reply: Reply) -> Option<Rows> {
+        let Reply::Array(mut parts) = reply else { return None };
+        let absent_mark = match parts.pop_if(|last| matches!(last, Reply::Int(_))) {
+            Some(Reply::Int(mark)) => Some(mark.cast_unsigned()),
+            _ => None,
+        };
         let [Reply::Int(applied), Reply::Int(offset), Reply::Int(time), record, Reply::Pairs(page)] =
-            reply.into_parts().ok()?
+            Reply::Array(parts).into_parts().ok()?
         else {
             return None;
         };
@@ -97,6 +106,6 @@ impl Rows {
             _ => None,
         };
         let (applied, time) = (LogIndex(applied.unsigned_abs()), Timestamp(time.unsigned_abs()));
-        Some(Rows { applied, index_offset: offset.unsigned_abs(), time, record, page })
+        Some(Rows { applied, index_offset: offset.unsigned_abs(), time, record, page, absent_mark })
     }
 }

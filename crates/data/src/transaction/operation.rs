@@ -42,6 +42,9 @@ pub enum TransactionWrite {
     },
 }
 
+/// Stands in a [`Prepare`] for the mark 0 of a watched key.
+pub(super) const NEVER_REMOVED: u64 = 1;
+
 /// One partition's share of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prepare {
@@ -49,7 +52,8 @@ pub struct Prepare {
     pub participants: Vec<PartitionId>,
     /// The least applied index at which it read this partition.
     pub read_index: LogIndex,
-    /// Each key that it read or changes, with the [mark](crate::operation::Read::Mark) that it found.
+    /// Each key that it read or changes, with the [mark](crate::operation::Read::Mark) that it found. An absent key that is
+    /// not watched has 0, and only has to be absent.
     pub marks: Vec<(Bytes, u64)>,
     /// What it changes.
     pub changes: Vec<KeyChange>,

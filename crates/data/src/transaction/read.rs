@@ -11,7 +11,7 @@ use crate::operation::Read;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::reply::{PairPage, Reply};
 use crate::transaction::fetch::{Fetch, Rows};
-use crate::transaction::operation::TransactionRead;
+use crate::transaction::operation::{NEVER_REMOVED, Prepare, TransactionRead};
 use crate::transaction::table::{Participation, TransactionTable};
 use flin_storage::engine::Result;
 use flin_storage::ids::LogIndex;
@@ -41,16 +41,33 @@ fn blocks(transaction: &Participation, read: &Read) -> bool {
     }
 }
 
+impl Prepare {
+    /// Reads with the replies that they have while all keys are as the transaction found them.
+    pub fn into_checks(self) -> (Vec<Read>, Vec<Reply>) {
+        let check = |(key, mark): (Bytes, u64)| match mark {
+            0 => (Read::Exists { keys: vec![key] }, Reply::Int(0)),
+            NEVER_REMOVED => (Read::Mark { key }, Reply::Int(0)),
+            mark => (Read::Mark { key }, Reply::Int(mark.cast_signed())),
+        };
+        self.marks.into_iter().map(check).unzip()
+    }
+}
+
 pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResult<Reply> {
     Ok(match read {
         TransactionRead::Rows { key, fetch } => {
             let (record, page) = (view.record(key)?, elements(view, key, fetch)?);
+            let absent_mark = view
+                .state
+                .is_separate()
+                .then(|| if record.is_none() { view.mark(key) } else { Ok(0) });
             Rows {
                 applied: view.state.applied,
                 index_offset: view.state.restore.index_offset,
                 time: view.state.last_time,
                 record,
                 page,
+                absent_mark: absent_mark.transpose()?,
             }
             .into_reply()
         }

@@ -11,7 +11,7 @@ use crate::operation::Read;
 use crate::reply::{PairPage, Reply};
 use crate::transaction::fetch::{Fetch, Rows};
 use flin_storage::engine::{self, EngineError, Reader, Visit};
-use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
 
 /// The elements of a scan's first page. Most scans stop after a few; each further page is so many times as long.
@@ -61,6 +61,10 @@ pub trait Source {
 /// What a transaction has read of a partition.
 pub(super) struct ReadSet {
     pub records: KeyMap<Option<Record>>,
+    /// The marks of the absent keys, from feature level 3 on.
+    pub absent_marks: KeyMap<u64>,
+    /// The entry that commits the transaction has at least this level.
+    pub level: FeatureLevel,
     /// The least and the greatest applied index at which a record was read.
     pub indexes: (LogIndex, LogIndex),
     /// The time at which the transaction runs in this partition.
@@ -77,6 +81,8 @@ impl ReadSet {
         let (records, pages) = Default::default();
         ReadSet {
             records,
+            absent_marks: KeyMap::default(),
+            level: FeatureLevel::FIRST,
             indexes: (first.applied, first.applied),
             time: first.time.max(now),
             index_offset: 0,
@@ -85,7 +91,17 @@ impl ReadSet {
         }
     }
 
-    pub fn insert(&mut self, key: Bytes, Rows { applied, index_offset, record, .. }: Rows) {
+    pub fn insert(
+        &mut self,
+        key: Bytes,
+        Rows { applied, index_offset, record, absent_mark, .. }: Rows,
+    ) {
+        if let Some(mark) = absent_mark {
+            self.level = FeatureLevel::THIRD;
+            if record.is_none() && !self.records.contains_key(&key) {
+                self.absent_marks.insert(key.clone(), mark);
+            }
+        }
         self.index_offset = self.index_offset.max(index_offset);
         self.indexes = (self.indexes.0.min(applied), self.indexes.1.max(applied));
         self.bytes +=
@@ -183,6 +199,8 @@ impl Reader for RemoteReader<'_> {
                 let mut page = self.page(key, Fetch::Element(Bytes::copy_from_slice(element)))?;
                 Ok(page.pairs.pop().map(|(_, value)| value))
             }
+            // The workspace itself answers for the marks of absent keys.
+            Some((_, EngineKey::Removal(_))) => Ok(None),
             _ => Err(self.fail(Abort::Unavailable)),
         }
     }

@@ -16,7 +16,7 @@ use crate::reply::Reply;
 use crate::slot::partition_of_key;
 use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::{Fetch, Rows};
-use crate::transaction::operation::Prepare;
+use crate::transaction::operation::{NEVER_REMOVED, Prepare};
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
 use crate::transaction::scope::{Call, Scope, Transaction};
 use flin_storage::engine;
@@ -43,6 +43,8 @@ struct Share {
     read_set: ReadSet,
     /// The keys that were used.
     buffered: BufferedKeys,
+    /// The absent keys whose marks it has read.
+    watched: KeyMap<u64>,
     ids_given: u64,
     grows: bool,
 }
@@ -68,6 +70,7 @@ impl Workspace {
             self.shares.entry(partition_of_key(&key, self.partitions)).or_insert_with(|| Share {
                 read_set: ReadSet::new(&rows, self.now),
                 buffered: BufferedKeys::default(),
+                watched: KeyMap::default(),
                 ids_given: 0,
                 grows: false,
             });
@@ -98,9 +101,11 @@ impl Workspace {
     pub fn into_prepares(mut self) -> Result<BTreeMap<PartitionId, Prepare>, Abort> {
         self.shares.retain(|_, share| share.buffered.names().next().is_some());
         let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
-        let prepare = |(partition, Share { read_set, buffered, ids_given, grows })| {
-            let mark =
-                |key: &Bytes| (key.clone(), read_set.records[key].as_ref().map_or(0, Record::mark));
+        let prepare = |(partition, Share { read_set, buffered, watched, ids_given, grows })| {
+            let mark = |key: &Bytes| {
+                let absent = watched.get(key).map_or(0, |mark| NEVER_REMOVED.max(*mark));
+                (key.clone(), read_set.records[key].as_ref().map_or(absent, Record::mark))
+            };
             let prepare = Prepare {
                 participants: participants.clone(),
                 read_index: read_set.indexes.0,
@@ -139,6 +144,9 @@ impl Scope for Workspace {
     }
 
     fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
+        if let Read::Mark { key } = read {
+            return self.mark(key, call).map(|mark| Reply::Int(mark.cast_signed()));
+        }
         let read = Write::Ask(read);
         self.write(&read.keys(), read, call)
     }
@@ -183,7 +191,8 @@ impl Scope for Workspace {
         let record =
             self.run(std::slice::from_ref(from), false, reading, |Apply { context }| {
                 let record = context.buffer.entry(from, context.state.last_time)?.record().cloned();
-                if let Some(record) = record.as_ref().filter(|record| record.kind.is_collection())
+                if let Some(record) =
+                    record.as_ref().filter(|record| record.header().has_elements())
                     && let Some(collection) = context.collection(from, record.kind)?
                 {
                     collection.visit(&[], &mut |element, value| {
@@ -216,6 +225,19 @@ impl Scope for Workspace {
 }
 
 impl Workspace {
+    fn mark(&mut self, key: Bytes, call: Call<'_>) -> Result<u64, Abort> {
+        let existing = self.run(std::slice::from_ref(&key), false, call, |Apply { context }| {
+            Ok(context.buffer.entry(&key, context.state.last_time)?.record().map(Record::mark))
+        })?;
+        let share = self
+            .shares
+            .get_mut(&partition_of_key(&key, self.partitions))
+            .expect("the key was fetched");
+        let absent = share.read_set.absent_marks.get(&key).copied();
+        share.watched.extend(absent.map(|mark| (key, mark)));
+        Ok(existing.or(absent).unwrap_or(0))
+    }
+
     fn has_record(&self, partition: PartitionId, key: &Bytes) -> bool {
         self.shares.get(&partition).is_some_and(|share| share.read_set.records.contains_key(key))
     }
@@ -264,12 +286,12 @@ impl Workspace {
         share.grows |= grows;
         // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that these keys have.
         let (index, time) = (share.read_set.indexes.1.next(), share.read_set.time);
-        let mut state = PartitionState::blank();
+        let (level, mut state) = (share.read_set.level, PartitionState::blank());
         state.restore.index_offset = share.read_set.index_offset;
         let reader = RemoteReader::new(source, &mut share.read_set);
         let mut apply = Apply::begin(&reader, partition, state);
         let context = &mut apply.context;
-        context.begin_command(index, time);
+        context.begin_command(level, index, time);
         context.ids_given = share.ids_given;
         context.buffer.version_all_kinds();
         context.buffer.swap_keys(&mut share.buffered);

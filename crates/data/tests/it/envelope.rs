@@ -51,10 +51,10 @@ fn lead(
 ) -> Bytes {
     let (reader, state) = (MeteredReader::new(&leader.store), &leader.state);
     let before = |partition| (partition == PARTITION).then_some(state);
-    let mut entry = OpenEntry::new(&reader, &before, stamp);
+    let mut entry = OpenEntry::new(&reader, &before, stamp, level);
     entry.require(PARTITION);
     fill(&mut entry);
-    let executed = entry.finish(GROUP, state.applied.next(), Term(6), level);
+    let executed = entry.finish(GROUP, state.applied.next(), Term(6));
     let mut executed = executed.expect("the store does not fail").expect("it is required");
     leader.store.write(executed.batch);
     leader.state = executed.sections.remove(0).state;

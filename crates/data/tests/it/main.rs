@@ -1,6 +1,7 @@
 //! Tests of the state machines from outside, on a store that is nothing but a sorted map.
 
 mod codec;
+mod data_size;
 mod envelope;
 mod field_expiry;
 mod flush;
@@ -21,3 +22,4 @@ mod stream_writes;
 mod streams;
 mod topics;
 mod transactions;
+mod watch;

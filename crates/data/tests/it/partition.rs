@@ -6,11 +6,12 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
+use flin_data::database::Database;
 use flin_data::keys::{EngineKey, Extent, PartitionState, Record, hash_of};
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
-use flin_storage::ids::{PartitionId, Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};
 
 /// The partition that all tests use; its neighbours hold a key each that must stay.
 pub const PARTITION: PartitionId = PartitionId(7);
@@ -61,6 +62,8 @@ impl Reader for Store {
 pub struct Partition {
     pub store: Store,
     pub state: PartitionState,
+    /// The level of its next entries.
+    pub level: FeatureLevel,
 }
 
 impl Default for Partition {
@@ -70,7 +73,7 @@ impl Default for Partition {
             let key = EngineKey::Data(b"neighbour").to_bytes(neighbour);
             store.0.insert(key.to_vec(), Bytes::from_static(b"\x01untouched"));
         }
-        Partition { store, state: PartitionState::initial() }
+        Partition { store, state: PartitionState::initial(), level: FeatureLevel::FIRST }
     }
 }
 
@@ -83,6 +86,13 @@ fn forwarded(replies: Vec<Reply>) -> Vec<Reply> {
 }
 
 impl Partition {
+    /// An empty partition whose entries are of feature level 3.
+    pub fn of_format_3() -> Self {
+        let mut partition = Partition { level: FeatureLevel::THIRD, ..Partition::default() };
+        partition.state.separate();
+        partition
+    }
+
     /// Applies commands as one run.
     pub fn run(&mut self, commands: impl IntoIterator<Item = Command>) -> Vec<Vec<Reply>> {
         let contents = commands.into_iter().map(Content::Command);
@@ -96,7 +106,7 @@ impl Partition {
         for content in contents {
             index = index.next();
             let entry = Committed { index, term: Term(6), content };
-            let entry_replies = apply.entry(entry).expect("the store does not fail");
+            let entry_replies = apply.entry_at(self.level, entry).expect("the store does not fail");
             replies.push(forwarded(entry_replies));
         }
         let mut batch = WriteBatch::default();
@@ -158,15 +168,15 @@ impl Partition {
                     assert_eq!(field_expiries.insert(key, at), None)
                 }
                 (PARTITION, EngineKey::Meta) => {}
+                (PARTITION, EngineKey::Removal(_)) if self.state.is_separate() => {}
                 (_, EngineKey::Data(b"neighbour")) => {}
                 other => panic!("{other:?} does not belong here"),
             }
         }
-        let without_value = |(key, record): (&Vec<u8>, &Record)| {
-            (hash_of(key), key.clone(), record.without_value())
-        };
+        let without_value =
+            |(key, record): (&Vec<u8>, &Record)| (hash_of(key), key.clone(), record.index_entry());
         let mut expected: Vec<_> = records.iter().map(without_value).collect();
-        expected.sort_by_key(|(hash, key, _)| (*hash, key.clone()));
+        expected.sort_by_key(|(hash, key, _)| (Database::of(key), *hash, key.clone()));
         assert_eq!(hashes, expected);
         let moment = |(key, record): (&Vec<u8>, &Record)| Some((record.expires?, key.clone()));
         let mut expected: Vec<_> = records.iter().filter_map(moment).collect();
@@ -176,7 +186,7 @@ impl Partition {
             records.iter().filter_map(|(key, it)| Some((&key[..], it.first_field_expiry()?)));
         assert_eq!(field_expiries, firsts.collect());
         assert_eq!(self.state.keys, records.len() as u64);
-        let collections = records.iter().filter(|(_, record)| record.kind.is_collection());
+        let collections = records.iter().filter(|(_, record)| record.header().has_elements());
         let extent = |(key, record): (&Vec<u8>, &Record)| {
             let (extent, _) = Extent::decode(record.value.clone()).expect("an extent");
             (key.clone(), (extent.count, extent.bytes))
@@ -184,6 +194,9 @@ impl Partition {
         // A queue without messages stays if it has settings.
         let extents_told = collections.map(extent).filter(|(_, extent)| *extent != (0, 0));
         assert_eq!(extents, extents_told.collect());
+        let bytes = records.iter().map(|(key, record)| (key.len() + record.value.len()) as u64);
+        let bytes: u64 = bytes.chain(extents.values().map(|(_, bytes)| *bytes)).sum();
+        assert_eq!(self.state.data_bytes().unwrap_or(bytes), bytes);
         records
     }
 }

@@ -117,7 +117,8 @@ impl Executor {
         let before =
             |partition| uncommitted.state(partition).or_else(|| machine.partitions.get(&partition));
         let index = uncommitted.last_index().unwrap_or(machine.state.applied).next();
-        let mut entry = OpenEntry::new(&reader, &before, self.clock.now());
+        let mut entry =
+            OpenEntry::new(&reader, &before, self.clock.now(), self.feature_level(machine));
         let has_events = self.worker.change_feeds.is_used() || self.worker.event_sink().is_some();
         entry.event_log().is_enabled = has_events;
 
@@ -136,7 +137,7 @@ impl Executor {
         let Execution { entry, executed, step, .. } = execution;
 
         let term = permit.term;
-        if let Some(entry) = entry.finish(group, index, term, self.feature_level(machine))? {
+        if let Some(entry) = entry.finish(group, index, term)? {
             let ExecutedEntry { data, batch, sections } = entry;
             if is_active(Bug::PublishBeforeCommit) {
                 self.engine.write(batch.clone())?;

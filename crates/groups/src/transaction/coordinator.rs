@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_data::operation::{KEY_BYTES_MAX, Read, Reply};
+use flin_data::operation::KEY_BYTES_MAX;
 use flin_data::slot::partition_of_key;
 use flin_data::transaction::{
     Abort, Fetch, Prepare, Status, Transaction, TransactionId, TransactionWrite, Workspace,
@@ -237,9 +237,7 @@ impl<R: Requests> Coordinator<R> {
 
     /// What only reads one partition needs no log entry: it takes effect at a moment when all keys are as it read them.
     async fn validate(&self, partition: PartitionId, prepare: Prepare) -> Result<(), Failure> {
-        let check =
-            |(key, mark): (Bytes, u64)| (Read::Mark { key }, Reply::Int(mark.cast_signed()));
-        let (reads, expected): (_, Vec<Reply>) = prepare.marks.into_iter().map(check).unzip();
+        let (reads, expected) = prepare.into_checks();
         let found = self.participants.requests.read(partition, reads).await.map_err(not_done)?;
         if found == expected { Ok(()) } else { Err(Failure::Aborted(Abort::Conflict)) }
     }

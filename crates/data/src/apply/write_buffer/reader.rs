@@ -34,7 +34,7 @@ impl WriteBuffer<'_> {
     }
 }
 
-/// The partition with the changes of the run, for reads in transactions. Only records and elements are merged: of the indexes and
+/// The partition with the changes of the run, for reads in transactions. Only records, elements and removals are merged: of the indexes and
 /// the partition's own record it returns what the engine holds.
 impl Reader for WriteBuffer<'_> {
     fn get(&self, engine_key: &[u8]) -> Result<Option<Bytes>> {
@@ -46,6 +46,10 @@ impl Reader for WriteBuffer<'_> {
                 None if self.flushed => Ok(None),
                 _ => self.reader.get(engine_key),
             },
+            Some((_, EngineKey::Removal(bucket))) => self
+                .ledger
+                .removal(bucket)
+                .map_or_else(|| self.reader.get(engine_key), |row| Ok(Some(row))),
             Some((_, EngineKey::Element(key, element))) => self.elements(key).get(element),
             _ => self.reader.get(engine_key),
         }

@@ -30,7 +30,7 @@ pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult<Reply> {
             return ControlFlow::Break(());
         }
         (examined, bytes) = (examined + 1, bytes + engine_key.len());
-        if let Some((RecordHeader { kind, expires }, _)) = RecordHeader::parse(header)
+        if let Some((RecordHeader { kind, expires, .. }, _)) = RecordHeader::parse(header)
             && matches!(kind, Kind::Queue | Kind::Stream | Kind::Topic)
             && expires.is_none_or(|at| at > view.now)
             && let Some((_, EngineKey::Hash(_, key))) = EngineKey::parse(engine_key)

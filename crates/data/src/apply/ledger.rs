@@ -1,0 +1,82 @@
+//! What each change of a record updates from feature level 3 on: its version, the partition's bytes, and the stamps of removals.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::keys::removals::{ALL_KEYS, bucket_of, stamp_of_expiry};
+use crate::keys::{DataSize, EngineKey};
+use flin_storage::engine::{Edit, WriteBatch};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
+
+/// A version is the index of its entry, and so many bits that count the entry's writes.
+const WRITE_BITS: u32 = 20;
+
+pub(crate) struct Ledger {
+    /// The version of the current write; `None` below feature level 3.
+    pub version: Option<u64>,
+    pub size: DataSize,
+    now: Timestamp,
+    /// The stamps that the run has left, by bucket.
+    removals: BTreeMap<u16, u64>,
+}
+
+impl Ledger {
+    pub fn new(size: DataSize) -> Self {
+        Ledger { version: None, size, now: Timestamp(0), removals: BTreeMap::new() }
+    }
+
+    /// Begins a command in a partition with so many `keys`.
+    pub fn begin_command(
+        &mut self,
+        level: FeatureLevel,
+        index: LogIndex,
+        now: Timestamp,
+        keys: u64,
+    ) {
+        self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
+        self.now = now;
+        if !self.is_kept() {
+            self.size = DataSize::default();
+        } else if keys == 0 {
+            self.size = DataSize::EMPTY;
+        }
+    }
+
+    pub fn begin_write(&mut self) {
+        self.version = self.version.map(|version| version.wrapping_add(1));
+    }
+
+    /// Whether the current command is of feature level 3 or later.
+    pub fn is_kept(&self) -> bool {
+        self.version.is_some()
+    }
+
+    pub fn note_removal(&mut self, key: &[u8], expires: Option<Timestamp>) {
+        if let Some(version) = self.version {
+            let expired = expires.filter(|at| *at <= self.now);
+            self.removals
+                .insert(bucket_of(key), expired.map_or(version, |at| stamp_of_expiry(key, at)));
+        }
+    }
+
+    pub fn note_flush(&mut self) {
+        if let Some(version) = self.version {
+            self.removals.insert(ALL_KEYS, version);
+            self.size = DataSize::EMPTY;
+        }
+    }
+
+    /// The row of a bucket, if the run has changed it.
+    pub fn removal(&self, bucket: u16) -> Option<Bytes> {
+        self.removals.get(&bucket).map(|stamp| Bytes::copy_from_slice(&stamp.to_be_bytes()))
+    }
+
+    /// Adds the edits that bring the engine up to date.
+    pub fn finish(&self, partition: PartitionId, out: &mut WriteBatch) {
+        let edit = |bucket: &u16| {
+            Edit::of(EngineKey::Removal(*bucket).to_bytes(partition), self.removal(*bucket))
+        };
+        out.edits.extend(self.removals.keys().map(edit));
+    }
+}

@@ -1,0 +1,108 @@
+//! From feature level 3 on, WATCH sees every write of its key.
+
+use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
+use flin_data::transaction::{Status, TransactionWrite, Workspace};
+use flin_storage::ids::Timestamp;
+
+use crate::partition::Partition;
+use crate::transactions::{COMMIT, NOW, run, step};
+
+fn set() -> Write {
+    Write::set("k", "free")
+}
+
+fn set_expiring() -> Write {
+    Write::Set {
+        key: "k".into(),
+        value: "free".into(),
+        expiry: Expiry::In(1),
+        condition: Condition::Always,
+        return_old: false,
+    }
+}
+
+fn delete(key: &str) -> Write {
+    Write::Delete { keys: vec![key.to_owned().into()] }
+}
+
+fn watch(partition: &mut Partition, now: u64) -> u64 {
+    partition
+        .read(now, &Read::Mark { key: "k".into() })
+        .to_integer()
+        .expect("a mark")
+        .cast_unsigned()
+}
+
+/// Whether EXEC runs after `during`. Each write comes 10 ms after the one before.
+fn runs(before: &[Write], during: &[Write]) -> bool {
+    let (mut partition, mut times) = (Partition::of_format_3(), (NOW..).step_by(10));
+    let mut now = || times.next().expect("endless");
+    // The last write moves the time on, and leaves expired records where they are.
+    let idle = [delete("absent")];
+    before.iter().chain(&idle).for_each(|write| drop(partition.write(now(), write.clone())));
+    let mark = watch(&mut partition, now());
+    during.iter().chain(&idle).for_each(|write| drop(partition.write(now(), write.clone())));
+
+    let is_same = watch(&mut partition, now()) == mark;
+    let exec = Write::IfUnchanged { marks: vec![("k".into(), mark)], writes: Vec::new() };
+    assert_eq!(partition.write(now(), exec) != Reply::Nil, is_same, "reads and writes agree");
+    is_same
+}
+
+#[test]
+fn value_that_was_set_back_aborts() {
+    for change in [Write::set("k", "taken"), delete("k"), Write::Flush, delete("absent")] {
+        assert!(!runs(&[set()], &[change, set()]));
+    }
+}
+
+#[test]
+fn key_that_came_and_went_aborts() {
+    let histories = [
+        vec![set(), delete("k")],
+        vec![Write::Atomic(vec![set(), delete("k")])],
+        vec![set(), Write::Flush],
+        vec![set_expiring()],
+        vec![set_expiring(), Write::ExpireDue { limit: 9 }],
+    ];
+    for before in histories.iter().chain([&Vec::new()]) {
+        for during in &histories {
+            assert!(!runs(before, during), "{before:?}, then {during:?}");
+        }
+    }
+}
+
+#[test]
+fn other_keys_and_removing_what_had_expired_before_do_not_abort() {
+    let others = (0..50)
+        .map(|number| number.to_string())
+        .flat_map(|key| [Write::set(key.clone(), "1"), delete(&key)]);
+    let during: Vec<_> = others.chain([Write::ExpireDue { limit: 9 }]).collect();
+    for before in [&[][..], &[set()], &[set(), delete("k")], &[set_expiring()]] {
+        assert!(runs(before, &during), "{before:?}");
+    }
+}
+
+#[test]
+fn key_that_came_and_went_in_a_transaction_fails_only_prepares_that_watch_it() {
+    let mut partition = Partition::of_format_3();
+    step(&mut partition, 0, COMMIT);
+    let (mark, get) = (Read::Mark { key: "k".into() }, Read::Get { key: "k".into() });
+    for (nonce, read, status) in
+        [(1, &mark, Status::Aborted), (2, &mark, Status::Aborted), (3, &get, Status::Committed)]
+    {
+        let mut workspace = Workspace::new(1, Timestamp(NOW));
+        let reply = workspace.transaction(&partition).read(read.clone());
+        assert_eq!(reply, Ok(partition.read(NOW, read)));
+        let (_, prepare) = workspace.into_prepares().unwrap().pop_first().unwrap();
+        let (reads, expected) = prepare.clone().into_checks();
+        assert_eq!(partition.read(NOW, &reads[0]), expected[0]);
+
+        let (_, other) = run(&partition, vec![set(), delete("k")]);
+        step(&mut partition, 10 + nonce, other);
+        step(&mut partition, 10 + nonce, COMMIT);
+
+        assert_eq!(partition.read(NOW, &reads[0]) == expected[0], status == Status::Committed);
+        assert_eq!(step(&mut partition, nonce, TransactionWrite::Prepare(prepare.into())), status);
+    }
+}
