@@ -1,8 +1,8 @@
-//! RENAME, COPY and MOVE. The other key is usually in another partition, so all of them copy the value.
+//! RENAME, COPY and MOVE. Between partitions all of them copy the value.
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{Kind, Refusal, Write};
+use flin_data::operation::{Kind, Refusal};
 use flin_resp::Value;
 
 use super::arguments::Options;
@@ -51,7 +51,10 @@ pub(super) fn copy(arguments: &[Bytes], mut database: Database) -> Result<Plan, 
         if atomic.submission.mode == Mode::Redirect && database != Database::DEFAULT {
             return Ok(constant("ERR Copying to another database is not allowed in cluster mode"));
         }
-        Ok(Value::Integer(copy_value(atomic, &from, &same_name(&to, database)?, replaces)?.into()))
+        let to = same_name(&to, database)?;
+        let is_copied =
+            is_possible(atomic, &from, &to, replaces)? && atomic.transaction.copy(&from, &to)?;
+        Ok(Value::Integer(is_copied.into()))
     }))
 }
 
@@ -72,15 +75,11 @@ fn move_value(
         false => [(from, "move_from"), (to, "move_to")],
     };
     rename_events(atomic, &events, |atomic| {
-        let is_copied = copy_value(atomic, from, to, replaces)?;
-        if is_copied {
-            atomic.write(Write::Delete { keys: vec![from.clone()] })?;
-        }
-        Ok(is_copied)
+        Ok(is_possible(atomic, from, to, replaces)? && atomic.transaction.rename(from, to)?)
     })
 }
 
-fn copy_value(
+fn is_possible(
     atomic: &mut Atomic<'_, '_>,
     from: &Bytes,
     to: &Bytes,
@@ -96,6 +95,6 @@ fn copy_value(
         (Some(Kind::Queue | Kind::Topic), _) | (_, Some(Kind::Queue | Kind::Topic)) => {
             Err(constant("ERR queues and topics cannot be renamed, copied or replaced").into())
         }
-        _ => Ok(atomic.transaction.copy(from, to)?),
+        _ => Ok(true),
     }
 }

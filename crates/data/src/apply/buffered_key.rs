@@ -13,9 +13,7 @@ pub(super) struct BufferedKey {
     pub stored_field_expiry: Option<Timestamp>,
     /// The length that the engine's hash index has, see [`Record::index_entry`].
     pub stored_length: Option<u32>,
-    /// How many elements the engine has, if that is known.
-    pub stored_elements: Option<u64>,
-    /// The record as the run sees it.
+    /// The record as the run sees it. Its namespace is in `element_changes`.
     pub current: Option<Record>,
     /// Whether `current` lacks its value, which was not read from the engine.
     pub without_value: bool,
@@ -44,17 +42,12 @@ pub(crate) struct KeyEntryWithoutValue<'o>(pub(super) KeyEntry<'o>);
 impl BufferedKey {
     /// A key with the engine's record.
     pub fn new(record: Option<Record>) -> Self {
-        // Without a record there are no elements. The engine may still hold some that are about to be removed.
-        let mut element_changes = ElementChanges::default();
-        if record.is_none() {
-            element_changes.clear();
-        }
+        let element_changes = ElementChanges::new(record.as_ref());
         BufferedKey {
             stored: record.as_ref().map(Record::header),
             stored_field_expiry: record.as_ref().and_then(Record::first_field_expiry),
             stored_length: record.as_ref().and_then(Record::indexed_length),
-            stored_elements: Some(record.as_ref().map_or(0, |record| record.extent().count)),
-            current: record,
+            current: record.map(Record::without_namespace),
             without_value: false,
             changed: false,
             used_by: LogIndex(0),
@@ -63,11 +56,10 @@ impl BufferedKey {
         }
     }
 
-    /// A key that is known only by its entry in an index.
+    /// A plain string that is known only by its entry in an index.
     pub fn of_index(entry: &Record) -> Self {
         BufferedKey {
             stored_length: entry.value.first_chunk().copied().map(u32::from_be_bytes),
-            stored_elements: (!entry.header().has_elements()).then_some(0),
             without_value: true,
             ..BufferedKey::new(Some(entry.without_value()))
         }
@@ -109,7 +101,10 @@ impl BufferedKey {
                 edits.delete(&hash());
             }
             (stored, Some(record)) => {
-                edits.put(&EngineKey::Data(key), Some(record));
+                let namespace =
+                    self.element_changes.namespace.clone().filter(|_| record.extent().count > 0);
+                let placed = namespace.is_some().then(|| Record { namespace, ..record.clone() });
+                edits.put(&EngineKey::Data(key), placed.as_ref().or(Some(record)));
                 if stored != Some(record.header()) || self.stored_length != record.indexed_length()
                 {
                     edits.put(&hash(), Some(&record.index_entry()));
@@ -147,6 +142,7 @@ impl BufferedKey {
         let expiry_bytes = EngineKey::Expiry(Timestamp(0), key).size_bytes();
         EngineKey::Data(key).size_bytes()
             + current.map_or(0, Record::size_bytes)
+            + self.element_changes.namespace.as_ref().map_or(0, |it| size_of::<u32>() + it.len())
             + hash * (EngineKey::Hash(0, key).size_bytes() + header_bytes + size_of::<u32>())
             + expires(self.stored) * expiry_bytes
             + expires(header) * (expiry_bytes + header_bytes)
@@ -166,6 +162,16 @@ impl KeyEntry<'_> {
     /// As [`KeyEntry::element_changes`], to change more.
     pub(super) fn element_changes_mut(&mut self) -> &mut ElementChanges {
         &mut self.key.element_changes
+    }
+
+    /// Has to precede the first element of a collection that has none.
+    pub(super) fn begin_elements(&mut self) {
+        let (changes, ledger) = (&mut self.key.element_changes, &mut *self.ledger);
+        if ledger.is_kept() && ledger.is_workspace {
+            changes.clear();
+        } else {
+            changes.move_to(self.name, ledger.is_kept().then(|| ledger.new_namespace()));
+        }
     }
 
     /// Counts memory that the entry takes besides its record.
@@ -189,7 +195,7 @@ impl KeyEntry<'_> {
         }
         *self.memory_bytes += record.value.len();
         let new = record.header();
-        let old = self.key.current.replace(record);
+        let old = self.key.current.replace(record.without_namespace());
         self.key.note_change();
         match &old {
             Some(old) => {

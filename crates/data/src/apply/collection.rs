@@ -105,6 +105,9 @@ impl Collection<'_> {
 
     /// Puts an element that is known to be absent, without a read.
     pub fn insert_new(&mut self, element: Bytes, value: Bytes) {
+        if self.extent.count == 0 {
+            self.entry.begin_elements();
+        }
         self.extent.count += 1;
         self.extent.bytes += (element.len() + value.len()) as u64;
         self.change(element, Some(value));
@@ -146,14 +149,7 @@ impl Collection<'_> {
     }
 
     fn merged(&self) -> MergedElements<'_> {
-        let changes = self.entry.element_changes();
-        MergedElements {
-            reader: self.reader,
-            partition: self.partition,
-            key: &self.key,
-            changes: Some(changes),
-            cleared: changes.is_cleared(),
-        }
+        self.entry.element_changes().over(self.reader, self.partition, &self.key)
     }
 
     fn subtract_bytes(&mut self, bytes: usize) {
@@ -199,7 +195,14 @@ impl Collection<'_> {
             true => self.entry.next_version(),
             false => self.record().and_then(|record| record.version),
         };
-        let record = Record { kind: self.kind, expires, layout: self.layout, version, value };
+        let record = Record {
+            kind: self.kind,
+            expires,
+            layout: self.layout,
+            version,
+            namespace: None,
+            value,
+        };
         if self.entry.record() != Some(&record) {
             self.entry.set(record);
         }

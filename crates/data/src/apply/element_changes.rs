@@ -1,21 +1,28 @@
 //! Changes of a collection's elements that are not in the engine yet, and the elements as those changes leave them.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 
-use crate::keys::{EngineKey, element_of, element_range};
+use crate::keys::{EngineKey, Record, element_of, element_range};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::PartitionId;
 use flin_storage::merge::{Direction, merge};
 
 /// If a removed collection has more elements, they are deleted as one range; every range tombstone slows down later reads a little.
-const ELEMENTS_DELETED_MAX: usize = 64;
+const ELEMENTS_DELETED_MAX: u64 = 64;
 
 /// What a run has changed about the elements of a key.
 #[derive(Default)]
 pub(crate) struct ElementChanges {
+    /// See [`Record::namespace`]; `None`: the user key.
+    pub namespace: Option<Bytes>,
+    /// How many elements the engine has there for this key.
+    stored: u64,
+    /// The removals in the namespaces that the key has left in this run.
+    left: Vec<ElementChanges>,
     /// Whether the engine's elements are removed.
     cleared: bool,
     /// Elements that the run has put (`Some`) or removed (`None`).
@@ -23,6 +30,55 @@ pub(crate) struct ElementChanges {
 }
 
 impl ElementChanges {
+    /// No changes of the elements of the engine's `record`.
+    pub fn new(record: Option<&Record>) -> Self {
+        ElementChanges {
+            namespace: record.and_then(|record| record.namespace.clone()),
+            stored: record.map_or(0, |record| record.extent().count),
+            cleared: record.is_none(),
+            ..ElementChanges::default()
+        }
+    }
+
+    /// Goes on in another namespace, which is empty. All elements so far are removed.
+    pub fn move_to(&mut self, key: &[u8], namespace: Option<Bytes>) {
+        if namespace != self.namespace {
+            let mut old =
+                mem::replace(self, ElementChanges { namespace, ..ElementChanges::new(None) });
+            self.left = mem::take(&mut old.left);
+            if old.stored > 0 {
+                self.left.push(old.detached(key));
+            }
+        }
+    }
+
+    /// The same changes, for another key than `key` to hold.
+    pub fn detached(self, key: &[u8]) -> Self {
+        ElementChanges {
+            namespace: self.namespace.or_else(|| Some(Bytes::copy_from_slice(key))),
+            ..self
+        }
+    }
+
+    /// The elements of `key` with these changes.
+    pub fn over<'a>(
+        &'a self,
+        reader: &'a dyn Reader,
+        partition: PartitionId,
+        key: &'a [u8],
+    ) -> MergedElements<'a> {
+        MergedElements {
+            reader,
+            partition,
+            namespace: self.namespace.as_deref().unwrap_or(key),
+            changes: self,
+        }
+    }
+
+    fn has_stored(&self) -> bool {
+        self.stored > 0 && !self.cleared
+    }
+
     /// Whether the engine's elements are removed.
     pub fn is_cleared(&self) -> bool {
         self.cleared
@@ -30,7 +86,8 @@ impl ElementChanges {
 
     /// Removes all elements.
     pub fn clear(&mut self) {
-        *self = ElementChanges { cleared: true, changed: BTreeMap::new() };
+        self.cleared = true;
+        self.changed.clear();
     }
 
     /// The length of the value that the run has put for an element, or 0.
@@ -48,71 +105,60 @@ impl ElementChanges {
         self.changed.into_iter().collect()
     }
 
-    /// Adds the edits that bring the engine up to date; it has `stored` elements at `key`, if that is known.
+    /// Adds the edits that bring the engine up to date.
     pub fn write(
         self,
         key: &[u8],
-        stored: Option<u64>,
         reader: &dyn Reader,
         partition: PartitionId,
         out: &mut WriteBatch,
     ) -> Result<()> {
-        match stored {
-            _ if !self.cleared => {}
-            Some(0) => {}
-            Some(count) if count > ELEMENTS_DELETED_MAX as u64 => {
-                out.edits.push(Edit::delete_range(element_range(partition, key)))
-            }
-            _ => delete_all(key, reader, partition, out)?,
+        let (namespace, has_stored) = (self.namespace.as_deref().unwrap_or(key), self.has_stored());
+        self.left.into_iter().try_for_each(|left| left.write(key, reader, partition, out))?;
+        if self.cleared && self.stored > ELEMENTS_DELETED_MAX {
+            out.edits.push(Edit::delete_range(element_range(partition, namespace)));
+        } else if self.cleared && self.stored > 0 {
+            delete_all(namespace, reader, partition, out)?;
         }
-        let edits = self.changed.into_iter().map(|(element, value)| {
-            Edit::of(EngineKey::Element(key, &element).to_bytes(partition), value)
+        let changed = self.changed.into_iter().filter(|(_, value)| has_stored || value.is_some());
+        let edits = changed.map(|(element, value)| {
+            Edit::of(EngineKey::Element(namespace, &element).to_bytes(partition), value)
         });
         out.edits.extend(edits);
         Ok(())
     }
 }
 
-/// Adds the edits that remove every element that the engine holds of the collection at `key`.
+/// Adds the edits that remove every element that the engine holds in `namespace`.
 fn delete_all(
-    key: &[u8],
+    namespace: &[u8],
     reader: &dyn Reader,
     partition: PartitionId,
     out: &mut WriteBatch,
 ) -> Result<()> {
-    let (from, to) = element_range(partition, key);
-    let mut found = Vec::new();
+    let (from, to) = element_range(partition, namespace);
     reader.scan(&from, &to, &mut |engine_key, _| {
-        found.push(Edit::Delete { key: Bytes::copy_from_slice(engine_key) });
-        let few = found.len() <= ELEMENTS_DELETED_MAX;
-        if few { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    if found.len() > ELEMENTS_DELETED_MAX {
-        found = vec![Edit::DeleteRange { from: from.into(), to: to.into() }];
-    }
-    out.edits.append(&mut found);
-    Ok(())
+        out.edits.push(Edit::Delete { key: Bytes::copy_from_slice(engine_key) });
+        ControlFlow::Continue(())
+    })
 }
 
 /// The elements of a key as a run sees them: its changes merged with what the engine holds.
 pub(crate) struct MergedElements<'a> {
-    pub reader: &'a dyn Reader,
-    pub partition: PartitionId,
-    pub key: &'a [u8],
-    /// The changes of the run, if it has any of the key.
-    pub changes: Option<&'a ElementChanges>,
-    /// Whether everything that the engine holds is removed.
-    pub cleared: bool,
+    reader: &'a dyn Reader,
+    partition: PartitionId,
+    namespace: &'a [u8],
+    changes: &'a ElementChanges,
 }
 
 impl MergedElements<'_> {
     pub fn get(&self, element: &[u8]) -> Result<Option<Bytes>> {
-        match self.changes.and_then(|changes| changes.changed.get(element)) {
+        match self.changes.changed.get(element) {
             Some(changed) => Ok(changed.clone()),
-            None if self.cleared => Ok(None),
-            None => {
-                self.reader.get(&EngineKey::Element(self.key, element).to_bytes(self.partition))
-            }
+            None if !self.changes.has_stored() => Ok(None),
+            None => self
+                .reader
+                .get(&EngineKey::Element(self.namespace, element).to_bytes(self.partition)),
         }
     }
 
@@ -128,18 +174,17 @@ impl MergedElements<'_> {
             return Ok(());
         }
         let range = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
-        let changed = self.changes.map(|changes| changes.changed.range::<[u8], _>(range));
-        let changed = direction.order(changed.into_iter().flatten());
+        let changed = direction.order(self.changes.changed.range::<[u8], _>(range));
         let scan_stored = |visit: Visit<'_>| {
-            if self.cleared {
+            if !self.changes.has_stored() {
                 return Ok(());
             }
             let engine_key =
-                |element| EngineKey::Element(self.key, element).to_bytes(self.partition);
-            let end = || Bytes::from(element_range(self.partition, self.key).1);
+                |element| EngineKey::Element(self.namespace, element).to_bytes(self.partition);
+            let end = || Bytes::from(element_range(self.partition, self.namespace).1);
             let (from, to) = (engine_key(from), to.map_or_else(end, engine_key));
             direction.scan(self.reader, &from, &to, &mut |key, value| {
-                visit(element_of(key, self.key), value)
+                visit(element_of(key, self.namespace), value)
             })
         };
         merge(

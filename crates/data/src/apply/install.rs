@@ -20,15 +20,19 @@ impl WriteBuffer<'_> {
             return Ok(());
         };
         let header = record.header();
-        entry.set(record);
+        let had_elements =
+            entry.set(record).is_some_and(|old| old.kind == header.kind && old.extent().count > 0);
         if !header.has_elements() {
             return Ok(());
         }
         entry.add_memory_bytes(bytes);
-        let changes = entry.element_changes_mut();
         if clears {
-            changes.clear();
+            entry.element_changes_mut().clear();
         }
+        if clears || !had_elements {
+            entry.begin_elements();
+        }
+        let changes = entry.element_changes_mut();
         elements.into_iter().for_each(|(element, value)| changes.set(element, value));
         if let Some(collection) = self.collection(&key, header.kind, now)? {
             collection.touch();

@@ -1,5 +1,7 @@
 //! Writes that work on keys of every data type.
 
+use std::mem;
+
 use bytes::Bytes;
 
 use crate::apply::context::ApplyContext;
@@ -29,6 +31,39 @@ pub(super) fn delete(context: &mut ApplyContext<'_>, keys: &[Bytes]) -> Result<R
         }
     }
     Ok(Reply::of_size(deleted))
+}
+
+pub(super) fn rename(context: &mut ApplyContext<'_>, from: &Bytes, to: &Bytes) -> Result<Reply> {
+    let (now, buffer) = (context.now(), &mut context.buffer);
+    // A new key of a lower level would share the namespace of the renamed one.
+    if !buffer.ledger.is_kept() || buffer.ledger.is_workspace {
+        return Ok(Refusal::NotInBatch.into());
+    }
+    let Some(record) = buffer.entry(from, now)?.record().cloned() else {
+        return Ok(Refusal::NoSuchKey.into());
+    };
+    let kinds = [Some(record.kind), buffer.entry_without_value(to, now)?.kind()];
+    if kinds.iter().any(|kind| matches!(kind, Some(Kind::Queue | Kind::Topic))) {
+        return Ok(Refusal::WrongType.into());
+    }
+    if from == to {
+        return Ok(Reply::Ok);
+    }
+
+    // The keys exchange their elements, and those of the target are removed with the source.
+    let moved = mem::take(buffer.entry(from, now)?.element_changes_mut()).detached(from);
+    let (bytes, mut target) = (record.value.len(), buffer.entry_without_value(to, now)?.0);
+    target.set(record);
+    let mut replaced = mem::replace(target.element_changes_mut(), moved).detached(to);
+    replaced.clear();
+    let mut source = buffer.entry(from, now)?;
+    source.remove();
+    *source.element_changes_mut() = replaced;
+
+    buffer.event_log.record(from, "rename_from");
+    buffer.event_log.record(to, "rename_to");
+    context.count_replaced_value(to, bytes);
+    Ok(Reply::Ok)
 }
 
 pub(super) fn change_databases(

@@ -1,9 +1,10 @@
-//! What each change of a record updates from feature level 3 on: its version, the partition's bytes, and the stamps of removals.
+//! What each change of a record updates from feature level 3 on: its version and namespace, the partition's bytes, and the stamps of removals.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::database::Database;
 use crate::keys::removals::{ALL_KEYS, bucket_of, stamp_of_expiry};
 use crate::keys::{DataSize, EngineKey};
 use flin_storage::engine::{Edit, WriteBatch};
@@ -16,6 +17,10 @@ pub(crate) struct Ledger {
     /// The version of the current write; `None` below feature level 3.
     pub version: Option<u64>,
     pub size: DataSize,
+    /// Whether the changes are those of a transaction's workspace, which knows no namespaces.
+    pub is_workspace: bool,
+    /// The index of the current entry, and how many namespaces it has made.
+    namespaces: (LogIndex, u32),
     now: Timestamp,
     /// The stamps that the run has left, by bucket.
     removals: BTreeMap<u16, u64>,
@@ -23,7 +28,14 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub fn new(size: DataSize) -> Self {
-        Ledger { version: None, size, now: Timestamp(0), removals: BTreeMap::new() }
+        Ledger {
+            version: None,
+            size,
+            is_workspace: false,
+            namespaces: Default::default(),
+            now: Timestamp(0),
+            removals: BTreeMap::new(),
+        }
     }
 
     /// Begins a command in a partition with so many `keys`.
@@ -35,7 +47,7 @@ impl Ledger {
         keys: u64,
     ) {
         self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
-        self.now = now;
+        (self.now, self.namespaces) = (now, (index, 0));
         if !self.is_kept() {
             self.size = DataSize::default();
         } else if keys == 0 {
@@ -50,6 +62,14 @@ impl Ledger {
     /// Whether the current command is of feature level 3 or later.
     pub fn is_kept(&self) -> bool {
         self.version.is_some()
+    }
+
+    /// A namespace that the partition has never had. It looks like a key that neither clients nor nodes write.
+    pub fn new_namespace(&mut self) -> Bytes {
+        self.namespaces.1 += 1;
+        let (index, number) = self.namespaces;
+        Database::SYSTEM
+            .key(&[&b"\0"[..], &index.0.to_be_bytes()[2..], &number.to_be_bytes()].concat().into())
     }
 
     pub fn note_removal(&mut self, key: &[u8], expires: Option<Timestamp>) {

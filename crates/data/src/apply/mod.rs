@@ -326,6 +326,7 @@ impl<'a> Apply<'a> {
             Write::Topic { key, write } => topic::apply::apply(context, &key, write),
             Write::Delete { keys } => keys::delete(context, &keys),
             Write::Expire { key, at, condition } => keys::expire(context, &key, at, condition),
+            Write::Rename { key, to } => keys::rename(context, &key, &to),
             Write::Persist { key } => keys::persist(context, &key),
             Write::Ask(read) => read_in_transaction(context, &read),
             Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. } => {

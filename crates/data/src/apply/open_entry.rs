@@ -31,7 +31,7 @@ pub struct OpenEntry<'a> {
     pub(crate) reader: &'a MeteredReader<'a>,
     before: PartitionStates<'a>,
     stamp: Timestamp,
-    level: FeatureLevel,
+    pub(crate) level: FeatureLevel,
     sections: BTreeMap<PartitionId, Box<OpenSection<'a>>>,
     event_log: EventLog,
     write_bytes: usize,

@@ -220,8 +220,6 @@ impl<'a> WriteBuffer<'a> {
         let needs_size = self.ledger.is_kept() && buffered.stored_length.is_none();
         if buffered.without_value && (with_value || needs_size) {
             buffered.current = load(self.reader, self.partition, key, &mut self.scratch)?;
-            buffered.stored_elements =
-                buffered.current.as_ref().map(|record| record.extent().count);
             buffered.without_value = false;
             self.memory_bytes += buffered.value_bytes();
         }
@@ -284,9 +282,9 @@ impl<'a> WriteBuffer<'a> {
         let locked = due.extract_if(.., |(_, key, _)| transactions.is_locked(key));
         let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
         for (_, key, header) in &due {
-            // The expiry index spares a read, but it has neither the size of a key nor the expiries of its fields.
+            // The expiry index spares a read, but says nothing of the size of a key or of its elements.
             if !self.ledger.is_kept()
-                && header.kind != Kind::Hash
+                && !header.header().has_elements()
                 && let Entry::Vacant(entry) = self.keys.entry(key.clone())
             {
                 self.memory_bytes += KEY_OVERHEAD_BYTES + key.len();
@@ -378,8 +376,7 @@ impl<'a> WriteBuffer<'a> {
         let mut edits = RecordEdits::new(self.partition, capacity, out);
         changed().for_each(|(key, buffered)| buffered.write(key, &mut edits));
         for (key, buffered) in self.keys {
-            let stored = buffered.stored_elements;
-            buffered.element_changes.write(&key, stored, self.reader, self.partition, out)?;
+            buffered.element_changes.write(&key, self.reader, self.partition, out)?;
         }
         Ok(())
     }
@@ -417,8 +414,8 @@ fn load_header(
         }
         header => Ok(match parse(partition, header)? {
             None => BufferedKey::new(None),
-            // The value of a hash is short, and has the expiries of its fields.
-            Some(entry) if entry.kind == Kind::Hash => {
+            // Such a record is short, and says where its elements are.
+            Some(entry) if entry.header().has_elements() => {
                 BufferedKey::new(load(reader, partition, key, scratch)?)
             }
             Some(entry) => BufferedKey::of_index(&entry),

@@ -55,7 +55,7 @@ pub enum Space {
 pub enum EngineKey<'a> {
     /// The record of a user key.
     Data(&'a [u8]),
-    /// A user key and one of the elements of its collection.
+    /// The [namespace](super::Record::namespace) of a collection, and one of its elements.
     Element(&'a [u8], &'a [u8]),
     /// The hash of a user key, and the key.
     Hash(u64, &'a [u8]),

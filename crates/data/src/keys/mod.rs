@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! partition + 1 (2 bytes, big endian) | space (1 byte) | rest
-//!   D  data:          user key                            -> record (tag, expiry, version, value)
-//!   E  elements:      length (3 bytes, big endian) user key element -> value; of collections and chunked strings
+//!   D  data:          user key                            -> record (tag, expiry, version, namespace, value)
+//!   E  elements:      length (3 bytes, big endian) namespace element -> value; of collections and chunked strings
 //!   H  hash index:    hash (6 bytes, big endian) user key -> record without value; in the order of SCAN
 //!   I  as `H` for other databases than 0, with the number of the database (1 byte) before the hash
 //!   M  the partition's own record                         -> PartitionState
@@ -15,6 +15,11 @@
 //! 00 00 M                                                 -> GroupState of the meta group
 //! FF FF G | group (2 bytes, big endian)                   -> GroupState
 //! ```
+//!
+//! The namespace of a collection is its user key, unless its record names another one. From feature level 3 on a collection gets a
+//! new id as its namespace with its first element, and keeps its namespace when it is renamed. The invariant: **no two records
+//! with elements have the same namespace, and a record without elements has none.** So the rows under the name of an absent or
+//! empty key may belong to another key.
 //!
 //! The elements of hashes and sets are ordered by hash too: hash (6 bytes, big endian) and member. Those of lists are
 //! positions (8 bytes, big endian).

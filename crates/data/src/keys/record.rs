@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use bytes::{BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decoder, Malformed};
@@ -118,6 +118,7 @@ pub enum Layout {
 /// The flags in the first byte of a record, from format 3 on.
 const HAS_VERSION: u8 = 0x80;
 const HAS_BLOCKS: u8 = 0x40;
+const HAS_NAMESPACE: u8 = 0x20;
 
 /// The record of a user key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,11 +131,14 @@ pub struct Record {
     pub layout: Layout,
     /// Identifies the last write of the key, if that was of feature level 3 or later.
     pub version: Option<u64>,
+    /// What the engine keys of its elements have in place of the user key, from format 3 on. It never leaves the partition:
+    /// transactions and backups see all elements under their user keys.
+    pub namespace: Option<Bytes>,
     /// The value of a plain string; of anything else its [`Extent`](super::Extent).
     pub value: Bytes,
 }
 
-/// A record without its version and value.
+/// A record without version, namespace and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
     /// The data type of the value.
@@ -159,14 +163,19 @@ impl RecordHeader {
     /// The header of a record, and the offset of its value; `None` for bytes that no build has written.
     pub(crate) fn parse(bytes: &[u8]) -> Option<(RecordHeader, usize)> {
         let (tag, rest) = bytes.split_first()?;
-        let kind = Kind::of((tag & !(HAS_VERSION | HAS_BLOCKS)).div_ceil(2))?;
+        let kind = Kind::of((tag & !(HAS_VERSION | HAS_BLOCKS | HAS_NAMESPACE)).div_ceil(2))?;
         let layout = if tag & HAS_BLOCKS == 0 { Layout::Plain } else { Layout::Blocks };
         let expires = match tag.is_multiple_of(2) {
             false => None,
             true => Some(Timestamp(u64::from_be_bytes(*rest.first_chunk::<8>()?))),
         };
         let header = RecordHeader { kind, expires, layout };
-        let start = header.size_bytes() + if tag & HAS_VERSION == 0 { 0 } else { size_of::<u64>() };
+        let mut start =
+            header.size_bytes() + if tag & HAS_VERSION == 0 { 0 } else { size_of::<u64>() };
+        if tag & HAS_NAMESPACE != 0 {
+            start +=
+                size_of::<u32>() + u32::from_be_bytes(*bytes.get(start..)?.first_chunk()?) as usize;
+        }
         (start <= bytes.len()).then_some((header, start))
     }
 }
@@ -179,6 +188,7 @@ impl Record {
             expires,
             layout: Layout::Plain,
             version: None,
+            namespace: None,
             value: value.into(),
         }
     }
@@ -201,9 +211,14 @@ impl Record {
         RecordHeader { kind: self.kind, expires: self.expires, layout: self.layout }
     }
 
-    /// The same with an empty value and no version.
+    /// Its header as a record.
     pub fn without_value(&self) -> Record {
-        Record { version: None, value: Bytes::new(), ..*self }
+        Record { version: None, namespace: None, value: Bytes::new(), ..*self }
+    }
+
+    /// The same as it is seen outside of its partition.
+    pub(crate) fn without_namespace(self) -> Record {
+        Record { namespace: None, ..self }
     }
 
     /// What the hash index stores: the header, and the length of a plain string that has a version (4 bytes, big endian). So a
@@ -220,7 +235,7 @@ impl Record {
 
     /// A hash of the record, by which WATCH notices changes; never 0.
     pub(crate) fn mark(&self) -> u64 {
-        xxh3_64(&self.encode()).max(1)
+        xxh3_64(&self.clone().without_namespace().encode()).max(1)
     }
 
     /// The persisted form, see [`Record::write`].
@@ -232,14 +247,21 @@ impl Record {
 
     /// The number of bytes that [`Record::write`] appends.
     pub fn size_bytes(&self) -> usize {
-        self.header().size_bytes() + self.version.map_or(0, |_| size_of::<u64>()) + self.value.len()
+        self.header().size_bytes()
+            + self.version.map_or(0, |_| size_of::<u64>())
+            + self.namespace.as_ref().map_or(0, |namespace| size_of::<u32>() + namespace.len())
+            + self.value.len()
     }
 
     /// Appends the persisted form to `out`: twice the number of the data type, less one if the key has no expiry, else followed by
-    /// the expiry (8 bytes, big endian); then the version (likewise) and the value. The first byte also has the flags.
+    /// the expiry (8 bytes, big endian); then the version (likewise), the namespace behind its length (4 bytes), and the value.
+    /// The first byte also has the flags.
     pub fn write(&self, out: &mut impl BufMut) {
         let blocks = if self.layout == Layout::Blocks { HAS_BLOCKS } else { 0 };
-        let tag = (2 * self.kind as u8) | blocks | self.version.map_or(0, |_| HAS_VERSION);
+        let tag = (2 * self.kind as u8)
+            | blocks
+            | self.version.map_or(0, |_| HAS_VERSION)
+            | self.namespace.as_ref().map_or(0, |_| HAS_NAMESPACE);
         match self.expires {
             None => out.put_u8(tag - 1),
             Some(moment) => {
@@ -248,6 +270,10 @@ impl Record {
             }
         }
         self.version.iter().for_each(|version| out.put_u64(*version));
+        if let Some(namespace) = &self.namespace {
+            out.put_u32(namespace.len() as u32);
+            out.put_slice(namespace);
+        }
         out.put_slice(&self.value);
     }
 
@@ -255,9 +281,10 @@ impl Record {
     /// wrote.
     pub fn parse(bytes: &Bytes) -> Option<Record> {
         let (header @ RecordHeader { kind, expires, layout }, start) = RecordHeader::parse(bytes)?;
-        let version =
-            bytes[header.size_bytes()..start].first_chunk().copied().map(u64::from_be_bytes);
-        Some(Record { kind, expires, layout, version, value: bytes.slice(start..) })
+        let mut rest = &bytes[header.size_bytes()..start];
+        let version = (bytes[0] & HAS_VERSION != 0).then(|| rest.get_u64());
+        let namespace = rest.get(size_of::<u32>()..).map(|namespace| bytes.slice_ref(namespace));
+        Some(Record { kind, expires, layout, version, namespace, value: bytes.slice(start..) })
     }
 }
 
@@ -277,8 +304,9 @@ mod tests {
         fn records_round_trip(
             kind in prop::sample::select(Kind::ALL.to_vec()), expires: Option<u64>, value: Vec<u8>,
             layout in prop::sample::select(vec![Layout::Plain, Layout::Blocks]), version: Option<u64>,
+            namespace in prop::option::of(any::<Vec<u8>>().prop_map(Bytes::from)),
         ) {
-            let record = Record { kind, expires: expires.map(Timestamp), layout, version, value: value.into() };
+            let record = Record { kind, expires: expires.map(Timestamp), layout, version, namespace, value: value.into() };
             let mut out = Vec::new();
             record.write(&mut out);
             prop_assert_eq!(out.len(), record.size_bytes());

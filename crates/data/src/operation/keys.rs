@@ -58,7 +58,9 @@ impl Write {
     pub fn keys(&self) -> Vec<Bytes> {
         match self {
             Write::Database(write) => write.keys().to_vec(),
-            Write::List { key, write: ListWrite::Move { to, .. } } => vec![key.clone(), to.clone()],
+            Write::List { key, write: ListWrite::Move { to, .. } } | Write::Rename { key, to } => {
+                vec![key.clone(), to.clone()]
+            }
             Write::Set { key, .. }
             | Write::GetDel { key }
             | Write::GetEx { key, .. }

@@ -79,6 +79,11 @@ impl Wire for Write {
                 at.put(out);
                 out.push(condition.number());
             }
+            Write::Rename { key, to } => {
+                out.push(41);
+                put_bytes(out, key);
+                put_bytes(out, to);
+            }
             Write::Persist { key } => {
                 out.push(10);
                 put_bytes(out, key);
@@ -195,6 +200,7 @@ impl Wire for Write {
                 let condition = ExpireCondition::of(input.byte()?).ok_or(error)?;
                 Write::Expire { key, at, condition }
             }
+            41 => Write::Rename { key: input.bytes()?, to: input.bytes()? },
             10 => Write::Persist { key: input.bytes()? },
             11 => {
                 let (key, expected) = (input.bytes()?, input.optional()?);
@@ -261,6 +267,7 @@ impl Wire for Write {
             | Write::Increment { key, .. }
             | Write::Expire { key, .. }
             | Write::Persist { key } => key.len(),
+            Write::Rename { key, to } => key.len() + to.len(),
             Write::Flush | Write::ExpireDue { .. } => 0,
         };
         content + OVERHEAD_BYTES

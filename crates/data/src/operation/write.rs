@@ -99,6 +99,13 @@ pub enum Write {
         /// The key.
         key: Bytes,
     },
+    /// Gives a value and its expiry another key, in place of whatever that holds. Neither may be a queue or a topic. Returns `Ok`.
+    Rename {
+        /// The key.
+        key: Bytes,
+        /// The other key, in the same partition.
+        to: Bytes,
+    },
     /// Replaces the value and removes the expiry, but only if the value is the expected one. Returns `Ok`, or
     /// the actual value: `Bytes` or `Nil`.
     CompareAndSet {
@@ -225,7 +232,8 @@ impl Write {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
-            Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::Evict { .. })
+            Write::Rename { .. }
+            | Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::Evict { .. })
             | Write::Restore { write: RestoreWrite::InquireFormat3, .. } => FeatureLevel::THIRD,
             Write::Database(_) | Write::Restore { .. } => FeatureLevel::SECOND,
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
@@ -292,6 +300,9 @@ impl Write {
         match self {
             Write::List { key, write: ListWrite::Push { values, .. } } => note(key, values.len()),
             Write::List { write: ListWrite::Move { to, .. }, .. } => note(to, 1),
+            Write::Rename { key, to } => {
+                [key, to].into_iter().for_each(|key| note(key, usize::MAX))
+            }
             Write::Queue { key, write } => match write {
                 QueueWrite::Push { messages, .. } => note(key, messages.len()),
                 QueueWrite::Return { receipts, .. } => note(key, receipts.len()),
@@ -316,7 +327,7 @@ impl Write {
     /// others free space.
     pub fn grows(&self) -> bool {
         match self {
-            Write::Database(_) => false,
+            Write::Database(_) | Write::Rename { .. } => false,
             Write::Restore { write, .. } => !write.rows().is_empty(),
             Write::Set { .. }
             | Write::SetMany { .. }
@@ -376,6 +387,7 @@ impl Write {
             Write::Queue { key, write } => check_key(key).and_then(|()| write.check()),
             Write::Stream { key, write } => check_key(key).and_then(|()| write.check()),
             Write::Topic { key, write } => check_key(key).and_then(|()| write.check(key)),
+            Write::Rename { key, to } => check_key(key).and(check_key(to)),
             Write::Delete { keys } => keys.iter().try_for_each(check_key),
             Write::GetDel { key }
             | Write::GetEx { key, .. }

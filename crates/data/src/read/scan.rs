@@ -12,8 +12,8 @@ use crate::database::Database;
 use crate::database::operation::DatabaseRead;
 use crate::glob;
 use crate::keys::{
-    EngineKey, Kind, RecordHeader, Space, element_bytes, expiry_range, field_expiry_range,
-    hash_range, space_range, unreadable_record, user_key_of_data,
+    EngineKey, Kind, RecordHeader, Space, expiry_range, field_expiry_range, hash_range,
+    space_range, unreadable_record, user_key_of_data,
 };
 use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
@@ -69,9 +69,7 @@ pub(super) fn read(view: &PartitionView<'_>, read: &DatabaseRead) -> ReadResult<
         DatabaseRead::Browse(request) => browse::page(view, request)?,
         DatabaseRead::Catalog { from } => catalog::page(view, from)?,
         DatabaseRead::Size(key) => view.record(key)?.map_or(Reply::Nil, |record| {
-            Reply::of_count(
-                (key.len() + record.size_bytes()) as u64 + element_bytes(&record.encode()),
-            )
+            Reply::of_count((key.len() + record.header().size_bytes()) as u64 + record.data_bytes())
         }),
     })
 }

@@ -6,9 +6,12 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::codec::{Decoder, Malformed, put_bytes};
-use crate::keys::{EngineKey, Space, space_range};
+use crate::keys::{
+    EngineKey, PartitionState, Record, RecordHeader, Space, element_of, element_range, space_range,
+    unreadable_record, user_key_of_data,
+};
 use crate::limits::PAGE_BYTES_MAX;
-use flin_storage::engine::{self, Reader};
+use flin_storage::engine::{self, KeyRange, Reader};
 use flin_storage::ids::PartitionId;
 
 /// A key of the engine with its value.
@@ -56,37 +59,111 @@ impl Row {
     }
 }
 
-/// Calls `take` with the rows of a partition in pages of about 1 MiB: the indexes of expiries, intents, removals, elements, and last the
-/// records. A restore builds all indexes anew, and reads these only to know early which keys expire while it replays the log.
+/// Calls `take` with the rows of a partition in pages of about 1 MiB: the indexes of expiries, intents, removals, and the keys. Elements
+/// are under their user keys, and come before their record. A restore builds all indexes anew, and reads these
+/// only to know early which keys expire while it replays the log.
 ///
 /// # Errors
 /// The outer one is that of the engine, the inner one that of `take`.
 pub fn read_pages<E>(
     reader: &dyn Reader,
     partition: PartitionId,
-    mut take: impl FnMut(Bytes) -> Result<(), E>,
+    take: impl FnMut(Bytes) -> Result<(), E>,
 ) -> engine::Result<Result<(), E>> {
-    let (mut page, mut taken) = (Vec::new(), Ok(()));
-    for space in [
-        Space::Expiry,
-        Space::FieldExpiry,
-        Space::Intent,
-        Space::Removal,
-        Space::Element,
-        Space::Data,
-    ] {
-        let (from, to) = space_range(partition, space);
-        reader.scan(&from, &to, &mut |key, value| {
-            Row::put(&mut page, key, value);
-            if page.len() >= PAGE_BYTES_MAX {
-                let next = Vec::with_capacity(PAGE_BYTES_MAX + PAGE_BYTES_MAX / 16);
-                taken = take(mem::replace(&mut page, next).into());
-            }
-            if taken.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        if taken.is_err() {
-            return Ok(taken);
+    let mut pages = Pages { reader, partition, page: Vec::new(), take, taken: Ok(()) };
+    for space in [Space::Expiry, Space::FieldExpiry, Space::Intent, Space::Removal] {
+        pages.add_space(space)?;
+    }
+    // Otherwise no record has a namespace, and a running restore has elements that no record leads to yet.
+    let state = PartitionState::load(reader, partition)?;
+    if state.is_some_and(|state| state.is_separate() && !state.restore.is_running) {
+        pages.add_keys()?;
+    } else {
+        pages.add_space(Space::Element)?;
+        pages.add_space(Space::Data)?;
+    }
+    let Pages { page, mut take, taken, .. } = pages;
+    Ok(taken.and_then(|()| if page.is_empty() { Ok(()) } else { take(page.into()) }))
+}
+
+struct Pages<'a, T, E> {
+    reader: &'a dyn Reader,
+    partition: PartitionId,
+    page: Vec<u8>,
+    take: T,
+    taken: Result<(), E>,
+}
+
+impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
+    fn add(&mut self, key: &[u8], value: &[u8]) -> ControlFlow<()> {
+        Row::put(&mut self.page, key, value);
+        if self.page.len() >= PAGE_BYTES_MAX && self.taken.is_ok() {
+            let next = Vec::with_capacity(PAGE_BYTES_MAX + PAGE_BYTES_MAX / 16);
+            self.taken = (self.take)(mem::replace(&mut self.page, next).into());
+        }
+        if self.taken.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    }
+
+    fn scan(
+        &mut self,
+        (from, to): KeyRange,
+        mut visit: impl FnMut(&mut Self, &[u8], &[u8]) -> ControlFlow<()>,
+    ) -> engine::Result<()> {
+        let reader = self.reader;
+        if self.taken.is_err() {
+            Ok(())
+        } else {
+            reader.scan(&from, &to, &mut |key, value| visit(self, key, value))
         }
     }
-    Ok(if page.is_empty() { Ok(()) } else { take(page.into()) })
+
+    fn add_space(&mut self, space: Space) -> engine::Result<()> {
+        self.scan(space_range(self.partition, space), Self::add)
+    }
+
+    /// An engine need not allow a scan during another one, so records with elements are put aside, a page of them at a time.
+    fn add_keys(&mut self) -> engine::Result<()> {
+        let (start, end) = space_range(self.partition, Space::Data);
+        let mut next = Some(start);
+        while let Some(from) = next.take() {
+            let (mut aside, mut bytes) = (Vec::new(), 0);
+            self.scan((from, end.clone()), |pages, key, value| {
+                if bytes >= PAGE_BYTES_MAX {
+                    next = Some(key.to_vec());
+                    return ControlFlow::Break(());
+                }
+                if !has_element_rows(value) {
+                    return pages.add(key, value);
+                }
+                bytes += key.len() + value.len();
+                aside.push(Row {
+                    key: Bytes::copy_from_slice(key),
+                    value: Bytes::copy_from_slice(value),
+                });
+                ControlFlow::Continue(())
+            })?;
+            aside.iter().try_for_each(|row| self.add_collection(row))?;
+        }
+        Ok(())
+    }
+
+    fn add_collection(&mut self, row: &Row) -> engine::Result<()> {
+        let (partition, key) = (self.partition, user_key_of_data(&row.key));
+        let record = Record::parse(&row.value).ok_or_else(|| unreadable_record(partition))?;
+        let namespace = record.namespace.as_deref().unwrap_or(key);
+        self.scan(element_range(partition, namespace), |pages, element, value| {
+            pages.add(
+                &EngineKey::Element(key, element_of(element, namespace)).to_bytes(partition),
+                value,
+            )
+        })?;
+        let _ = self.add(&row.key, &record.without_namespace().encode());
+        Ok(())
+    }
+}
+
+/// An extent begins with the number of elements.
+fn has_element_rows(record: &[u8]) -> bool {
+    RecordHeader::parse(record)
+        .is_some_and(|(header, start)| header.has_elements() && record.get(start) != Some(&0))
 }

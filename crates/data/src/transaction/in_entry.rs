@@ -189,6 +189,10 @@ impl Scope for InEntry<'_, '_> {
         Err(Abort::Declined)
     }
 
+    fn renames(&self) -> bool {
+        self.entry.level >= FeatureLevel::THIRD
+    }
+
     /// No write of the log copies a key.
     fn copy(&mut self, _: &Bytes, _: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
         Err(Abort::Declined)

@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
-use crate::apply::element_changes::MergedElements;
+use crate::apply::element_changes::ElementChanges;
+use crate::keys::Record;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::operation::Read;
 use crate::read::view::{PartitionView, ReadResult};
@@ -56,7 +57,8 @@ impl Prepare {
 pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResult<Reply> {
     Ok(match read {
         TransactionRead::Rows { key, fetch } => {
-            let (record, page) = (view.record(key)?, elements(view, key, fetch)?);
+            let record = view.record(key)?;
+            let page = elements(view, key, record.as_ref(), fetch)?;
             let absent_mark = view
                 .state
                 .is_separate()
@@ -65,7 +67,7 @@ pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResu
                 applied: view.state.applied,
                 index_offset: view.state.restore.index_offset,
                 time: view.state.last_time,
-                record,
+                record: record.map(Record::without_namespace),
                 page,
                 absent_mark: absent_mark.transpose()?,
             }
@@ -77,9 +79,14 @@ pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResu
     })
 }
 
-fn elements(view: &PartitionView<'_>, key: &[u8], fetch: &Fetch) -> Result<PairPage> {
-    let PartitionView { reader, partition, .. } = *view;
-    let stored = MergedElements { reader, partition, key, changes: None, cleared: false };
+fn elements(
+    view: &PartitionView<'_>,
+    key: &[u8],
+    record: Option<&Record>,
+    fetch: &Fetch,
+) -> Result<PairPage> {
+    let unchanged = ElementChanges::new(record);
+    let stored = unchanged.over(view.reader, view.partition, key);
     let mut page = PairPage::default();
     match fetch {
         Fetch::Record => {}

@@ -37,6 +37,10 @@ pub(super) trait Scope {
     fn used_keys(&self, partition: PartitionId) -> Vec<Bytes>;
     fn expect(&mut self, keys: Vec<Bytes>);
     fn has_expiring_fields(&mut self, key: &Bytes, call: Call<'_>) -> Result<bool, Abort>;
+    /// Whether it can execute [`Write::Rename`].
+    fn renames(&self) -> bool {
+        false
+    }
     fn copy(&mut self, from: &Bytes, to: &Bytes, call: Call<'_>) -> Result<bool, Abort>;
 }
 
@@ -124,6 +128,21 @@ impl<'a> Transaction<'a> {
         if exists {
             self.event_log.record(to, "copy_to");
         }
+        Ok(exists)
+    }
+
+    /// As [`Transaction::copy`], but removes `from`, which is another key than `to`. Within a partition, a leader's entry does
+    /// that without touching an element.
+    pub fn rename(&mut self, from: &Bytes, to: &Bytes) -> Result<bool, Abort> {
+        let rename = Write::Rename { key: from.clone(), to: to.clone() };
+        if self.scope.renames() && self.check_keys(&rename.keys()).is_ok() {
+            // What was refused takes the other way, which reports why.
+            if self.write(rename)? == Reply::Ok {
+                return Ok(true);
+            }
+        }
+        let exists = self.copy(from, to)?;
+        self.write(Write::Delete { keys: vec![from.clone()] })?;
         Ok(exists)
     }
 

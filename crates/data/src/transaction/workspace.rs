@@ -293,6 +293,7 @@ impl Workspace {
         let context = &mut apply.context;
         context.begin_command(level, index, time);
         context.ids_given = share.ids_given;
+        context.buffer.ledger.is_workspace = true;
         context.buffer.version_all_kinds();
         context.buffer.swap_keys(&mut share.buffered);
         // Keys that are only read are loaded as well: they are validated, and removed if they have expired.

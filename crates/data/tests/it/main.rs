@@ -5,6 +5,7 @@ mod data_size;
 mod envelope;
 mod field_expiry;
 mod flush;
+mod formats;
 mod golden;
 mod inspection;
 mod kept;

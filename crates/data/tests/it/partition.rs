@@ -189,10 +189,11 @@ impl Partition {
         let collections = records.iter().filter(|(_, record)| record.header().has_elements());
         let extent = |(key, record): (&Vec<u8>, &Record)| {
             let (extent, _) = Extent::decode(record.value.clone()).expect("an extent");
-            (key.clone(), (extent.count, extent.bytes))
+            (record.namespace.as_deref().unwrap_or(key).to_vec(), (extent.count, extent.bytes))
         };
         // A queue without messages stays if it has settings.
         let extents_told = collections.map(extent).filter(|(_, extent)| *extent != (0, 0));
+        assert_eq!(extents.len(), extents_told.clone().count(), "each has its own namespace");
         assert_eq!(extents, extents_told.collect());
         let bytes = records.iter().map(|(key, record)| (key.len() + record.value.len()) as u64);
         let bytes: u64 = bytes.chain(extents.values().map(|(_, bytes)| *bytes)).sum();

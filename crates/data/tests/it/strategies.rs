@@ -235,6 +235,7 @@ pub fn any_write() -> impl Strategy<Value = Write> {
         3 => write(),
         1 => (prop::collection::vec((key(), any::<u64>()), 0..3), prop::collection::vec(single_write(), 0..3))
             .prop_map(|(marks, writes)| Write::IfUnchanged { marks, writes }),
+        1 => (key(), key()).prop_map(|(key, to)| Write::Rename { key, to }),
         1 => (key(), queue_write()).prop_map(|(key, write)| Write::Queue { key, write }),
         1 => (key(), stream_write()).prop_map(|(key, write)| Write::Stream { key, write }),
         1 => (key(), any::<[Option<u64>; 4]>())

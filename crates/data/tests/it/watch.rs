@@ -62,6 +62,7 @@ fn key_that_came_and_went_aborts() {
         vec![set(), delete("k")],
         vec![Write::Atomic(vec![set(), delete("k")])],
         vec![set(), Write::Flush],
+        vec![set(), Write::Rename { key: "k".into(), to: "other".into() }],
         vec![set_expiring()],
         vec![set_expiring(), Write::ExpireDue { limit: 9 }],
     ];

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::WriteBuffer;
+use super::{WriteBuffer, load};
 use crate::apply::buffered_key::BufferedKey;
 use crate::apply::element_changes::{ElementChanges, MergedElements};
 use crate::keys::{EngineKey, Record, element_of, element_range};
@@ -10,10 +10,19 @@ use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::merge::Direction;
 
 impl WriteBuffer<'_> {
-    fn elements<'o>(&'o self, key: &'o [u8]) -> MergedElements<'o> {
-        let changes = self.keys.get(key).map(|buffered| &buffered.element_changes);
-        let cleared = changes.map_or(self.flushed, ElementChanges::is_cleared);
-        MergedElements { reader: self.reader, partition: self.partition, key, changes, cleared }
+    fn with_elements<T>(
+        &self,
+        key: &[u8],
+        read: impl FnOnce(MergedElements<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let changes = match self.keys.get(key) {
+            Some(buffered) => &buffered.element_changes,
+            None if self.flushed => &ElementChanges::new(None),
+            None => &ElementChanges::new(
+                load(self.reader, self.partition, key, &mut Vec::new())?.as_ref(),
+            ),
+        };
+        read(changes.over(self.reader, self.partition, key))
     }
 
     fn scan_in(
@@ -28,14 +37,16 @@ impl WriteBuffer<'_> {
         };
         let (_, end) = element_range(self.partition, key);
         let last = Some(element_of(to, key)).filter(|_| *to < end[..]);
-        self.elements(key).visit(first, last, direction, &mut |element, value| {
-            visit(&EngineKey::Element(key, element).to_bytes(self.partition), value)
+        self.with_elements(key, |elements| {
+            elements.visit(first, last, direction, &mut |element, value| {
+                visit(&EngineKey::Element(key, element).to_bytes(self.partition), value)
+            })
         })
     }
 }
 
 /// The partition with the changes of the run, for reads in transactions. Only records, elements and removals are merged: of the indexes and
-/// the partition's own record it returns what the engine holds.
+/// the partition's own record it returns what the engine holds. Elements are under their user keys.
 impl Reader for WriteBuffer<'_> {
     fn get(&self, engine_key: &[u8]) -> Result<Option<Bytes>> {
         match EngineKey::parse(engine_key) {
@@ -44,13 +55,15 @@ impl Reader for WriteBuffer<'_> {
                     Ok(current.as_ref().map(Record::encode))
                 }
                 None if self.flushed => Ok(None),
-                _ => self.reader.get(engine_key),
+                _ => Ok(self.reader.get(engine_key)?.map(without_namespace)),
             },
             Some((_, EngineKey::Removal(bucket))) => self
                 .ledger
                 .removal(bucket)
                 .map_or_else(|| self.reader.get(engine_key), |row| Ok(Some(row))),
-            Some((_, EngineKey::Element(key, element))) => self.elements(key).get(element),
+            Some((_, EngineKey::Element(key, element))) => {
+                self.with_elements(key, |elements| elements.get(element))
+            }
             _ => self.reader.get(engine_key),
         }
     }
@@ -62,4 +75,9 @@ impl Reader for WriteBuffer<'_> {
     fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
         self.scan_in(Direction::Descending, from, to, visit)
     }
+}
+
+fn without_namespace(row: Bytes) -> Bytes {
+    let placed = Record::parse(&row).filter(|record| record.namespace.is_some());
+    placed.map_or(row, |record| record.without_namespace().encode())
 }
