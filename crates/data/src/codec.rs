@@ -78,6 +78,15 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
+/// Takes the output of [`put_bytes`] from the front of `rest`, if it begins with one.
+pub(crate) fn split_bytes<'b>(rest: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let (number, tail) = rest.split_at(1 + rest.iter().take(5).position(|byte| *byte < 0x80)?);
+    let length = number.iter().rev().fold(0, |high, byte| high << 7 | usize::from(byte & 0x7F));
+    let (bytes, tail) = tail.split_at_checked(length)?;
+    *rest = tail;
+    Some(bytes)
+}
+
 pub(crate) fn put_optional(out: &mut Vec<u8>, bytes: Option<&Bytes>) {
     match bytes {
         None => out.push(0),

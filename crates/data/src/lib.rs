@@ -20,6 +20,7 @@ mod glob;
 pub mod handover;
 mod key_map;
 pub mod keys;
+mod legacy;
 mod limits;
 mod list;
 mod members;

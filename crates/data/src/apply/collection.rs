@@ -1,5 +1,7 @@
 //! A collection that is being changed.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 
 use crate::apply::buffered_key::KeyEntry;
@@ -32,7 +34,7 @@ pub(crate) struct Collection<'o> {
     pub field_expiries: Option<FieldExpiries>,
     /// The version that a change gives it, if it has one.
     version: Option<LogIndex>,
-    is_changed: bool,
+    pub is_changed: bool,
 }
 
 /// Whether the metadata of such a collection begin with the index of the log entry that changed it last. Without it, WATCH would miss
@@ -86,6 +88,32 @@ impl Collection<'_> {
         self.entry.record()
     }
 
+    /// Whether the entry's feature level allows the layouts and algorithms of format 3.
+    pub fn allows_format_3(&self) -> bool {
+        self.entry.next_version().is_some()
+    }
+
+    /// Whether it is stored in blocks, or is new and will be.
+    pub fn uses_blocks(&self) -> bool {
+        self.layout == Layout::Blocks || (self.record().is_none() && self.allows_format_3())
+    }
+
+    /// Stores it in blocks, of which the record has `metadata`.
+    pub fn set_blocks(&mut self, metadata: impl Into<Bytes>) {
+        (self.layout, self.metadata, self.is_changed) = (Layout::Blocks, metadata.into(), true);
+    }
+
+    /// Removes all elements one by one, and returns them.
+    pub fn take_all(&mut self) -> Result<Vec<(Bytes, Bytes)>> {
+        let mut all = Vec::new();
+        self.visit(&[], &mut |element, value| {
+            all.push((Bytes::copy_from_slice(element), Bytes::copy_from_slice(value)));
+            ControlFlow::Continue(())
+        })?;
+        all.iter().for_each(|(element, value)| self.remove_existing(element.clone(), value.len()));
+        Ok(all)
+    }
+
     /// Puts an element; returns whether it is new.
     pub fn put(&mut self, element: Bytes, value: Bytes) -> Result<bool> {
         let old = self.get(&element)?;
@@ -123,6 +151,9 @@ impl Collection<'_> {
     /// Removes an element that is known to have a value of `value_bytes`, without a read.
     pub fn remove_existing(&mut self, element: Bytes, value_bytes: usize) {
         self.extent.count = self.extent.count.saturating_sub(1);
+        if self.kind.has_members() && self.allows_format_3() {
+            self.extent.first = if self.extent.count == 0 { 0 } else { self.extent.first + 1 };
+        }
         self.subtract_bytes(element.len() + value_bytes);
         self.change(element, None);
     }

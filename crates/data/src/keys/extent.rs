@@ -37,7 +37,8 @@ pub struct Extent {
     /// The bytes of their keys within the collection and of their values.
     pub bytes: u64,
     /// The position of a list's first element; the others follow it without a gap. Data types with metadata of their own keep
-    /// their version here: the index of the log entry that changed them last.
+    /// their version here: the index of the log entry that changed them last. From format 3 on, a hash or set counts the
+    /// elements that were removed from its namespace.
     pub first: u64,
 }
 

@@ -4,18 +4,23 @@ use bytes::Bytes;
 
 use crate::apply::collection::Collection;
 use crate::apply::context::ApplyContext;
+use crate::apply::expiry::holds;
 use crate::collection::Elements;
 use crate::keys::Kind;
+use crate::legacy;
 use crate::limits::{KEY_BYTES_MAX, REPLY_BYTES_MAX};
-use crate::members::expiry::apply::ExpiringHash;
+use crate::members::expiry::apply::{ExpiringHash, field_expiry};
 use crate::members::expiry::layout::RESERVED;
-use crate::members::layout::{decode, element_of, encode, value_of};
-use crate::members::operation::{MemberPart, MembersWrite};
-use crate::members::{random, read};
+use crate::members::layout::{decode, element_of};
+use crate::members::operation::{MemberPart, MembersWrite, NO_EXPIRY, NO_FIELD};
+use crate::members::random::Draws;
+use crate::members::read;
+use crate::members::table::MemberTable;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::string::apply::integer;
 use crate::string::float::LongDouble;
+use crate::string::operation::{ExpireCondition, ExpireTime};
 use flin_storage::engine::Result;
 
 pub(crate) fn apply(
@@ -28,12 +33,12 @@ pub(crate) fn apply(
     let Some(collection) = context.collection(key, kind)? else {
         return Ok(Refusal::WrongType.into());
     };
-    let mut members = ExpiringHash::new(collection, now);
-    let reply = match prepare(&mut members, kind, &write)? {
+    let mut members = MemberTable::open(collection, now)?;
+    let reply = match prepare(&mut members.rows, kind, &write)? {
         Some(refusal) => refusal.into(),
         None => change(&mut members, write)?,
     };
-    let has_expired = members.expired > 0;
+    let has_expired = members.rows.expired > 0;
     members.finish()?;
     if has_expired {
         context.buffer.event_log.record(key, "hexpired");
@@ -67,68 +72,93 @@ fn prepare(
     Ok(None)
 }
 
-fn change(hash: &mut ExpiringHash<'_>, write: MembersWrite) -> Result<Reply> {
-    let collection = &mut hash.collection;
+fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> Result<Reply> {
     match write {
-        MembersWrite::Expire { members, at, condition } => hash.expire(&members, at, condition),
-        MembersWrite::Persist { members } => members
-            .iter()
-            .map(|member| hash.persist(member))
-            .collect::<Result<_>>()
-            .map(Reply::Array),
+        MembersWrite::Expire { members, at, condition } => expire(table, &members, at, condition),
+        MembersWrite::Persist { members } => {
+            let persist = |member: &Bytes| match &table.packed {
+                Some(packed) => Ok(packed.get(member).map_or(NO_FIELD, |_| NO_EXPIRY)),
+                None => table.rows.persist(member),
+            };
+            members.iter().map(persist).collect::<Result<_>>().map(Reply::Array)
+        }
         MembersWrite::Put { members, if_absent } => {
             let mut new = 0;
             for (member, value) in members {
-                let element = element_of(&member);
-                if if_absent && collection.get(&element)?.is_some() {
-                    continue;
+                if !(if_absent && table.get(&member)?.is_some()) {
+                    new += usize::from(table.put(&member, value)?);
                 }
-                new += usize::from(collection.put(element, encode(&member, value))?);
             }
             Ok(Reply::of_size(new))
         }
         MembersWrite::Remove { members } => {
-            let mut removed = 0;
-            for member in members {
-                removed += usize::from(collection.remove(element_of(&member))?.is_some());
-            }
-            Ok(Reply::of_size(removed))
+            let removed = members.iter().map(|member| table.remove(member).map(usize::from));
+            removed.sum::<Result<_>>().map(Reply::of_size)
         }
         MembersWrite::Increment { member, by } => {
-            let element = element_of(&member);
-            let old = value_of(collection, &member)?.map_or(Some(0), |value| integer(&value));
+            let old = table.get(&member)?.map_or(Some(0), |value| integer(&value));
             let Some(old) = old else { return Ok(Refusal::MemberNotAnInteger.into()) };
             let Some(sum) = old.checked_add(by) else { return Ok(Refusal::Overflow.into()) };
-            collection.put(element, encode(&member, sum.to_string().into()))?;
+            table.put(&member, sum.to_string().into())?;
             Ok(Reply::Int(sum))
         }
         MembersWrite::IncrementFloat { member, by } => {
-            let element = element_of(&member);
-            let old = LongDouble::parse(value_of(collection, &member)?.as_deref().unwrap_or(b"0"));
+            let old = LongDouble::parse(table.get(&member)?.as_deref().unwrap_or(b"0"));
             match old.ok_or(Refusal::MemberNotAFloat).and_then(|old| old.plus(&by)) {
-                Ok(sum) => {
-                    collection.put(element, encode(&member, sum.clone())).map(|_| Reply::Bytes(sum))
-                }
+                Ok(sum) => table.put(&member, sum.clone()).map(|_| Reply::Bytes(sum)),
                 Err(refusal) => Ok(refusal.into()),
             }
         }
         MembersWrite::Pop { count, dice } => {
-            if u64::from(count) >= collection.extent.count {
-                let all = read::all(collection, MemberPart::Member)?;
-                if let Reply::Array(_) = all {
-                    collection.clear();
-                }
-                return Ok(all);
-            }
-            pop(collection, count, dice)
+            let draws = Draws { count: count.into(), may_repeat: false, seed: dice };
+            let Some(packed) = &table.packed else {
+                return pop_rows(&mut table.rows.collection, draws);
+            };
+            let chosen = draws.among(packed.pairs().map(|(member, _)| member).collect());
+            let chosen: Vec<_> = chosen.into_iter().map(Bytes::copy_from_slice).collect();
+            let pop = |member: Bytes| table.remove(&member).map(|_| Reply::Bytes(member));
+            chosen.into_iter().map(pop).collect::<Result<_>>().map(Reply::Array)
         }
     }
 }
 
-/// Removes some of the members.
-fn pop(collection: &mut Collection<'_>, count: u32, seed: u64) -> Result<Reply> {
+/// Only fields with rows have expiries, so a hash leaves its record when it gets the first one.
+fn expire(
+    table: &mut MemberTable<'_>,
+    fields: &[Bytes],
+    at: ExpireTime,
+    condition: ExpireCondition,
+) -> Result<Reply> {
+    let Some(expires) = field_expiry(at, table.rows.now) else {
+        return Ok(Refusal::InvalidExpire.into());
+    };
+    if let Some(packed) = &table.packed {
+        let unchanged = |field: &Bytes| match packed.get(field) {
+            None => Some(NO_FIELD),
+            Some(_) => (!holds(condition, None, expires)).then_some(Reply::Int(0)),
+        };
+        if let Some(replies) = fields.iter().map(unchanged).collect() {
+            return Ok(Reply::Array(replies));
+        }
+    }
+    table.unpack();
+    table.rows.expire(fields, expires, condition)
+}
+
+fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> Result<Reply> {
+    if draws.count >= collection.extent.count {
+        let all = read::all(collection, MemberPart::Member)?;
+        if let Reply::Array(_) = all {
+            collection.clear();
+        }
+        return Ok(all);
+    }
+    let elements = match collection.allows_format_3() {
+        true => draws.of_rows(collection)?,
+        false => Vec::from_iter(legacy::random::distinct(collection, draws.count, draws.seed)?),
+    };
     let (mut chosen, mut popped, mut long_bytes) = (Vec::new(), Vec::new(), 0);
-    for element in random::distinct(collection, u64::from(count), seed)? {
+    for element in elements {
         let stored = collection.get(&element)?.unwrap_or_default();
         let member = decode(&element, &stored).0.into_owned();
         // Short members do not count, because version 0.1.0 has no limit here.

@@ -76,6 +76,6 @@ pub(super) fn hash_of_element(element: &[u8]) -> u64 {
 }
 
 /// Where the elements begin that have this hash or a greater one.
-pub(super) fn start_of_hash(hash: u64) -> [u8; HASH_BYTES] {
+pub(crate) fn start_of_hash(hash: u64) -> [u8; HASH_BYTES] {
     *hash.to_be_bytes().last_chunk().expect("a hash has fewer than 8 bytes")
 }

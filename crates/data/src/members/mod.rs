@@ -2,7 +2,9 @@
 
 pub(crate) mod apply;
 pub(crate) mod expiry;
-mod layout;
+pub(crate) mod layout;
 pub(crate) mod operation;
-mod random;
+mod packed;
+pub(crate) mod random;
 pub(crate) mod read;
+mod table;

@@ -1,4 +1,10 @@
 //! Random members of hashes and sets. The random numbers follow from a seed in the operation, so that all replicas choose alike.
+//!
+//! Rows are ordered by hash, and the gaps between hashes differ. So a draw picks one of equal ranges of hashes and a slot in it,
+//! and is repeated if the range has no member in that slot (rejection sampling). All members have the same chance while no range
+//! has more members than slots. One in a million has; the slots are widened when a draw meets one. A range that is
+//! empty or too full may also mean that a client has removed members in the order of a scan: the ranges then begin again at the
+//! first member.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -7,26 +13,32 @@ use bytes::Bytes;
 
 use crate::collection::Elements;
 use crate::keys::HASH_BITS;
-use crate::limits::SCAN_COUNT_MAX;
-use crate::members::layout::start_of_hash;
-use flin_storage::engine::{EngineError, Result};
+use crate::members::layout::{hash_of_element, start_of_hash};
+use flin_storage::engine::Result;
 
-/// In collections of at most this size every member is equally likely.
-const UNIFORM_MAX: u64 = 64;
+/// The members of a range on average, and its slots.
+const RANGE_MEMBERS: u64 = 8;
+const RANGE_SLOTS: u64 = 24;
+/// After so many misses in a row all members are listed instead.
+const MISSES_MAX: u32 = 256;
 
-/// In a larger collection the choice is one of this many members that follow a random hash. That evens out most of the differences
-/// between the gaps of hashes.
-const NEIGHBOURS: u64 = 16;
+/// How many members are wanted.
+#[derive(Clone, Copy)]
+pub(super) struct Draws {
+    pub count: u64,
+    pub may_repeat: bool,
+    pub seed: u64,
+}
 
 /// A deterministic random number generator: SplitMix64, as its authors published it.
-pub(super) struct Random(u64);
+pub(crate) struct Random(u64);
 
 impl Random {
     pub fn new(seed: u64) -> Self {
         Random(seed)
     }
 
-    fn below(&mut self, limit: u64) -> u64 {
+    pub fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
@@ -34,53 +46,80 @@ impl Random {
     }
 }
 
-/// The elements of `count` different random members. The collection has more members than that.
-pub(super) fn distinct(members: &dyn Elements, count: u64, seed: u64) -> Result<BTreeSet<Bytes>> {
-    let mut random = Random::new(seed);
-    let mut chosen = BTreeSet::new();
-    let member_count = members.extent().count;
-    // When most members are wanted, single random choices would mostly find members that are chosen already.
-    if count > member_count / 2 || count > u64::from(SCAN_COUNT_MAX) {
-        let mut all = Vec::new();
-        members.visit(&[], &mut |element, _| {
-            all.push(Bytes::copy_from_slice(element));
-            ControlFlow::Continue(())
-        })?;
-        while (chosen.len() as u64) < count && !all.is_empty() {
+impl Draws {
+    /// Random items of `all`.
+    pub fn among<T: Clone>(self, mut all: Vec<T>) -> Vec<T> {
+        let (mut random, mut chosen) = (Random::new(self.seed), Vec::new());
+        while (chosen.len() as u64) < self.count && !all.is_empty() {
             let index = random.below(all.len() as u64) as usize;
-            chosen.insert(all.swap_remove(index));
+            chosen.push(if self.may_repeat { all[index].clone() } else { all.swap_remove(index) });
         }
-        return Ok(chosen);
+        chosen
     }
-    while (chosen.len() as u64) < count {
-        chosen.extend(one(members, &mut random)?);
+
+    /// The elements of random members.
+    pub fn of_rows(self, members: &dyn Elements) -> Result<Vec<Bytes>> {
+        // A draw reads about as many rows as a range has slots.
+        if self.count < members.extent().count / RANGE_SLOTS
+            && let Some(chosen) = self.sample(members)?
+        {
+            return Ok(chosen);
+        }
+        Ok(self.among(elements(members, 0, 1 << HASH_BITS)?))
     }
-    Ok(chosen)
+
+    fn sample(self, members: &dyn Elements) -> Result<Option<Vec<Bytes>>> {
+        let ranges = members.extent().count / RANGE_MEMBERS;
+        let mut first = None;
+        let (mut random, mut slots, mut misses) = (Random::new(!self.seed), RANGE_SLOTS, 0);
+        let (mut chosen, mut seen) = (Vec::new(), BTreeSet::new());
+        while (chosen.len() as u64) < self.count {
+            let low = first.unwrap_or(0);
+            let start = |range: u64| {
+                low + (u128::from(range) * u128::from((1_u64 << HASH_BITS) - low)
+                    / u128::from(ranges)) as u64
+            };
+            let range = random.below(ranges);
+            let found = elements(members, start(range), start(range + 1))?;
+            if first.is_none() && !(1..=slots).contains(&(found.len() as u64)) {
+                first = Some(first_hash(members)?);
+                continue;
+            }
+            if found.len() as u64 > slots {
+                slots = 2 * found.len() as u64;
+            }
+            match found.into_iter().nth(random.below(slots) as usize) {
+                Some(element) if self.may_repeat || seen.insert(element.clone()) => {
+                    chosen.push(element);
+                    misses = 0;
+                }
+                _ if misses == MISSES_MAX => return Ok(None),
+                _ => misses += 1,
+            }
+        }
+        Ok(Some(chosen))
+    }
 }
 
-/// The element of a random member; `None` if there is none.
-pub(super) fn one(members: &dyn Elements, random: &mut Random) -> Result<Option<Bytes>> {
-    let member_count = members.extent().count;
-    let (hash, skipped) = if member_count <= UNIFORM_MAX {
-        (0, random.below(member_count.max(1)))
-    } else {
-        (random.below(1 << HASH_BITS), random.below(NEIGHBOURS))
-    };
-    let (mut found, mut left) = (None, skipped);
-    let mut search = |from: &[u8]| {
-        members.visit(from, &mut |element, _| {
-            found = Some(Bytes::copy_from_slice(element));
-            if left == 0 {
-                return ControlFlow::Break(());
-            }
-            left -= 1;
+fn first_hash(members: &dyn Elements) -> Result<u64> {
+    let mut first = 0;
+    members.visit(&[], &mut |element, _| {
+        first = hash_of_element(element);
+        ControlFlow::Break(())
+    })?;
+    Ok(first)
+}
+
+/// The elements with `from <= hash < to`.
+fn elements(members: &dyn Elements, from: u64, to: u64) -> Result<Vec<Bytes>> {
+    let (mut found, end) = (Vec::new(), start_of_hash(to));
+    members.visit_range(
+        &start_of_hash(from),
+        (to < 1 << HASH_BITS).then_some(&end),
+        &mut |element, _| {
+            found.push(Bytes::copy_from_slice(element));
             ControlFlow::Continue(())
-        })?;
-        Ok::<bool, EngineError>(found.is_some())
-    };
-    // Behind the last hash the search goes on with the first.
-    if !search(&start_of_hash(hash))? {
-        search(&[])?;
-    }
+        },
+    )?;
     Ok(found)
 }

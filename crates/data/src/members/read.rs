@@ -7,16 +7,22 @@ use bytes::Bytes;
 use crate::collection::Elements;
 use crate::collection::page::PageBuilder;
 use crate::glob;
-use crate::keys::Kind;
+use crate::keys::{Kind, Layout};
 use crate::limits::{KEY_BYTES_MAX, REPLY_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::members::expiry::read::LiveMembers;
 use crate::members::layout::{decode, hash_of_element, start_of_hash, value_of};
-use crate::members::operation::{MemberPart, MembersRead};
-use crate::members::random::{self, Random};
+use crate::members::operation::{MemberPart, MembersRead, NO_EXPIRY, NO_FIELD};
+use crate::members::packed::Packed;
+use crate::members::random::Draws;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::{KeyPage, Reply};
 use flin_storage::engine::Result;
+
+enum Members<'a> {
+    Packed(Packed),
+    Rows(LiveMembers<'a>),
+}
 
 pub(crate) fn read(
     view: &PartitionView<'_>,
@@ -24,12 +30,16 @@ pub(crate) fn read(
     kind: Kind,
     read: &MembersRead,
 ) -> ReadResult<Reply> {
-    let members = LiveMembers::new(view, view.collection(key, kind)?, read.members())?;
+    let stored = view.collection(key, kind)?;
+    let members = match stored.layout {
+        Layout::Blocks => Members::Packed(Packed::decode(stored.metadata)?),
+        Layout::Plain => Members::Rows(LiveMembers::new(view, stored, read.members())?),
+    };
     Ok(reply_to(&members, read)?)
 }
 
-fn reply_to(members: &LiveMembers<'_>, read: &MembersRead) -> Result<Reply> {
-    let value = |member: &Bytes| value_of(members, member);
+fn reply_to(members: &Members<'_>, read: &MembersRead) -> Result<Reply> {
+    let value = |member: &Bytes| members.get(member);
     let many = |wanted: &[Bytes], reply: fn(Option<Bytes>) -> Reply| {
         let mut replies = Replies::default();
         for member in wanted {
@@ -40,7 +50,7 @@ fn reply_to(members: &LiveMembers<'_>, read: &MembersRead) -> Result<Reply> {
         Ok(Reply::Array(replies.all))
     };
     match read {
-        MembersRead::Count => Ok(Reply::of_count(members.extent().count)),
+        MembersRead::Count => Ok(Reply::of_count(members.count())),
         MembersRead::Get { member } => Ok(Reply::of_value(value(member)?)),
         MembersRead::GetMany { members } => many(members, Reply::of_value),
         MembersRead::Has { members } => {
@@ -54,12 +64,91 @@ fn reply_to(members: &LiveMembers<'_>, read: &MembersRead) -> Result<Reply> {
             .map(|member| members.ttl(member, *absolute))
             .collect::<Result<_>>()
             .map(Reply::Array),
-        MembersRead::All { part } => all(members, *part),
-        MembersRead::Random { count, dice, part } => random_members(members, *count, *dice, *part),
+        MembersRead::All { part } => members.all(*part),
+        MembersRead::Random { count, dice, part } => members.random(*count, *dice, *part),
         MembersRead::Scan { position, count, pattern, part } => {
-            scan(members, *position, *count, pattern.as_deref(), *part).map(Reply::Keys)
+            members.scan(*position, *count, pattern.as_deref(), *part).map(Reply::Keys)
         }
     }
+}
+
+impl Members<'_> {
+    fn count(&self) -> u64 {
+        match self {
+            Members::Packed(packed) => packed.count() as u64,
+            Members::Rows(rows) => rows.extent().count,
+        }
+    }
+
+    fn get(&self, member: &[u8]) -> Result<Option<Bytes>> {
+        match self {
+            Members::Packed(packed) => Ok(packed.get(member)),
+            Members::Rows(rows) => value_of(rows, member),
+        }
+    }
+
+    fn ttl(&self, member: &[u8], absolute: bool) -> Result<Reply> {
+        match self {
+            Members::Packed(packed) => Ok(packed.get(member).map_or(NO_FIELD, |_| NO_EXPIRY)),
+            Members::Rows(rows) => rows.ttl(member, absolute),
+        }
+    }
+
+    fn all(&self, part: MemberPart) -> Result<Reply> {
+        match self {
+            Members::Packed(packed) => Ok(array(packed.pairs(), part)),
+            Members::Rows(rows) => all(rows, part),
+        }
+    }
+
+    /// A negative `count` allows repeated members.
+    fn random(&self, count: i64, seed: u64, part: MemberPart) -> Result<Reply> {
+        let draws = Draws { count: count.unsigned_abs(), may_repeat: count < 0, seed };
+        if self.count() == 0 || (!draws.may_repeat && draws.count >= self.count()) {
+            return self.all(part);
+        }
+        if draws.may_repeat && draws.count > u64::from(SCAN_COUNT_MAX) {
+            return Ok(Refusal::ReplyTooLarge.into());
+        }
+        match self {
+            Members::Packed(packed) => Ok(array(draws.among(packed.pairs().collect()), part)),
+            Members::Rows(rows) => random(rows, draws, part),
+        }
+    }
+
+    /// What is in the record comes in one page, wherever a scan of its rows had got to.
+    fn scan(
+        &self,
+        position: u64,
+        count: u32,
+        pattern: Option<&[u8]>,
+        part: MemberPart,
+    ) -> Result<KeyPage> {
+        match self {
+            Members::Packed(packed) => {
+                let wanted = packed
+                    .pairs()
+                    .filter(|(member, _)| pattern.is_none_or(|it| glob::matches(it, member)));
+                let keys = wanted.flat_map(|pair| parts(pair, part)).map(Bytes::copy_from_slice);
+                Ok(KeyPage { keys: keys.collect(), next: None })
+            }
+            Members::Rows(rows) => scan(rows, position, count, pattern, part),
+        }
+    }
+}
+
+/// The wanted parts of a member with its value.
+fn parts<'p>(
+    (member, value): (&'p [u8], &'p [u8]),
+    part: MemberPart,
+) -> impl Iterator<Item = &'p [u8]> {
+    let member = (part != MemberPart::Value).then_some(member);
+    member.into_iter().chain((part != MemberPart::Member).then_some(value))
+}
+
+fn array<'p>(pairs: impl IntoIterator<Item = (&'p [u8], &'p [u8])>, part: MemberPart) -> Reply {
+    let parts = pairs.into_iter().flat_map(|pair| parts(pair, part));
+    Reply::Array(parts.map(|bytes| Reply::Bytes(Bytes::copy_from_slice(bytes))).collect())
 }
 
 /// The items of one array reply, as long as it is not too large.
@@ -80,12 +169,8 @@ impl Replies {
     /// Adds the wanted part of a member.
     fn push_part(&mut self, element: &[u8], stored: &[u8], part: MemberPart) -> bool {
         let (member, value) = decode(element, stored);
-        let mut push = |bytes: &[u8]| self.push(Reply::Bytes(Bytes::copy_from_slice(bytes)));
-        match part {
-            MemberPart::Member => push(&member),
-            MemberPart::Value => push(value),
-            MemberPart::Both => push(&member) && push(value),
-        }
+        parts((&member, value), part)
+            .all(|bytes| self.push(Reply::Bytes(Bytes::copy_from_slice(bytes))))
     }
 }
 
@@ -99,37 +184,9 @@ pub(super) fn all(members: &dyn Elements, part: MemberPart) -> Result<Reply> {
     Ok(if fits { Reply::Array(replies.all) } else { Refusal::ReplyTooLarge.into() })
 }
 
-fn random_members(
-    members: &dyn Elements,
-    count: i64,
-    seed: u64,
-    part: MemberPart,
-) -> Result<Reply> {
-    let member_count = members.extent().count;
-    if member_count == 0 || count == 0 {
-        return Ok(Reply::Array(Vec::new()));
-    }
-    // A negative count allows repeated members.
-    let distinct = u64::try_from(count).ok();
-    if distinct.is_some_and(|count| count >= member_count) {
-        return all(members, part);
-    }
-    let chosen = match distinct {
-        Some(count) => random::distinct(members, count, seed)?.into_iter().collect(),
-        None => {
-            let mut random = Random::new(seed);
-            let mut chosen = Vec::new();
-            if count.unsigned_abs() > u64::from(SCAN_COUNT_MAX) {
-                return Ok(Refusal::ReplyTooLarge.into());
-            }
-            for _ in 0..count.unsigned_abs() {
-                chosen.extend(random::one(members, &mut random)?);
-            }
-            chosen
-        }
-    };
+fn random(members: &dyn Elements, draws: Draws, part: MemberPart) -> Result<Reply> {
     let mut replies = Replies::default();
-    for element in chosen {
+    for element in draws.of_rows(members)? {
         let value = members.get(&element)?.unwrap_or_default();
         if !replies.push_part(&element, &value, part) {
             return Ok(Refusal::ReplyTooLarge.into());
@@ -152,14 +209,9 @@ fn scan(
         // Long members fill a page also if they do not match.
         page.add_bytes(member.len().saturating_sub(KEY_BYTES_MAX));
         if pattern.is_none_or(|pattern| glob::matches(pattern, &member)) {
-            let mut push = |part: &[u8]| {
+            for part in parts((&member, value), part) {
                 page.add_bytes(part.len());
                 page.push(part);
-            };
-            match part {
-                MemberPart::Member => push(&member),
-                MemberPart::Value => push(value),
-                MemberPart::Both => [&member[..], value].into_iter().for_each(push),
             }
         }
         ControlFlow::Continue(())

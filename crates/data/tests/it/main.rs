@@ -1,6 +1,7 @@
 //! Tests of the state machines from outside, on a store that is nothing but a sorted map.
 
 mod codec;
+mod costs;
 mod data_size;
 mod envelope;
 mod field_expiry;
@@ -10,6 +11,7 @@ mod golden;
 mod inspection;
 mod kept;
 mod limits;
+mod members;
 mod model;
 mod partition;
 mod properties;

@@ -45,12 +45,17 @@ pub(crate) fn remove_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Re
     Ok(next)
 }
 
+/// The expiry of a field, if it is a valid one.
+pub(crate) fn field_expiry(at: ExpireTime, now: Timestamp) -> Option<Timestamp> {
+    resolve(at, now).ok().filter(|at| *at <= EXPIRY_MAX)
+}
+
 /// A hash that is being changed, with the expiries of its fields.
 pub(crate) struct ExpiringHash<'o> {
     pub collection: Collection<'o>,
     /// How many fields were removed because they had expired.
     pub expired: usize,
-    now: Timestamp,
+    pub now: Timestamp,
     /// Whether the earliest or the latest expiry was removed.
     has_loose_bounds: bool,
 }
@@ -81,12 +86,9 @@ impl<'o> ExpiringHash<'o> {
     pub fn expire(
         &mut self,
         members: &[Bytes],
-        at: ExpireTime,
+        expires: Timestamp,
         condition: ExpireCondition,
     ) -> Result<Reply> {
-        let Some(expires) = resolve(at, self.now).ok().filter(|at| *at <= EXPIRY_MAX) else {
-            return Ok(Refusal::InvalidExpire.into());
-        };
         if self.collection.field_expiries.is_none() && self.has_reserved_element()? {
             return Ok(Refusal::ReservedField.into());
         }

@@ -1,0 +1,71 @@
+//! The members that `SPOP` chooses below feature level 3. Their chances are not equal.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::collection::Elements;
+use crate::keys::HASH_BITS;
+use crate::limits::SCAN_COUNT_MAX;
+use crate::members::layout::start_of_hash;
+use crate::members::random::Random;
+use flin_storage::engine::{EngineError, Result};
+
+/// In collections of at most this size every member is equally likely.
+const UNIFORM_MAX: u64 = 64;
+
+/// In a larger collection the choice is one of this many members that follow a random hash. That evens out most of the differences
+/// between the gaps of hashes.
+const NEIGHBOURS: u64 = 16;
+
+/// The elements of `count` different random members. The collection has more members than that.
+pub(crate) fn distinct(members: &dyn Elements, count: u64, seed: u64) -> Result<BTreeSet<Bytes>> {
+    let mut random = Random::new(seed);
+    let mut chosen = BTreeSet::new();
+    let member_count = members.extent().count;
+    // When most members are wanted, single random choices would mostly find members that are chosen already.
+    if count > member_count / 2 || count > u64::from(SCAN_COUNT_MAX) {
+        let mut all = Vec::new();
+        members.visit(&[], &mut |element, _| {
+            all.push(Bytes::copy_from_slice(element));
+            ControlFlow::Continue(())
+        })?;
+        while (chosen.len() as u64) < count && !all.is_empty() {
+            let index = random.below(all.len() as u64) as usize;
+            chosen.insert(all.swap_remove(index));
+        }
+        return Ok(chosen);
+    }
+    while (chosen.len() as u64) < count {
+        chosen.extend(one(members, &mut random)?);
+    }
+    Ok(chosen)
+}
+
+/// The element of a random member; `None` if there is none.
+fn one(members: &dyn Elements, random: &mut Random) -> Result<Option<Bytes>> {
+    let member_count = members.extent().count;
+    let (hash, skipped) = if member_count <= UNIFORM_MAX {
+        (0, random.below(member_count.max(1)))
+    } else {
+        (random.below(1 << HASH_BITS), random.below(NEIGHBOURS))
+    };
+    let (mut found, mut left) = (None, skipped);
+    let mut search = |from: &[u8]| {
+        members.visit(from, &mut |element, _| {
+            found = Some(Bytes::copy_from_slice(element));
+            if left == 0 {
+                return ControlFlow::Break(());
+            }
+            left -= 1;
+            ControlFlow::Continue(())
+        })?;
+        Ok::<bool, EngineError>(found.is_some())
+    };
+    // Behind the last hash the search goes on with the first.
+    if !search(&start_of_hash(hash))? {
+        search(&[])?;
+    }
+    Ok(found)
+}
