@@ -22,7 +22,7 @@
 //! empty key may belong to another key.
 //!
 //! The elements of hashes and sets are ordered by hash too: hash (6 bytes, big endian) and member. Those of lists are
-//! positions (8 bytes, big endian).
+//! ids of nodes, or before format 3 positions (8 bytes, big endian).
 //!
 //! Every `D` has exactly one `H` or `I`, and one `T` if and only if it has an expiry. A partition is one contiguous range,
 //! whichever group owns it.

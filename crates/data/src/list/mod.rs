@@ -1,7 +1,8 @@
-//! Lists.
+//! Lists. From format 3 on a list is a [`tree`], whose root is in the record.
 
 pub(crate) mod apply;
-mod layout;
+mod node;
 pub(crate) mod operation;
 pub(crate) mod read;
-mod search;
+pub(crate) mod sequence;
+mod tree;

@@ -2,12 +2,13 @@
 
 use std::ops::ControlFlow;
 
-use crate::collection::Elements;
-use crate::keys::Kind;
+use crate::keys::{Kind, Layout};
+use crate::legacy::list::PositionalList;
 use crate::limits::REPLY_BYTES_MAX;
-use crate::list::layout::{element, index_range, values};
 use crate::list::operation::ListRead;
-use crate::list::search::visit_matches;
+use crate::list::sequence::Sequence;
+use crate::list::tree::ListTree;
+use crate::read::collection::StoredCollection;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
@@ -16,22 +17,29 @@ use flin_storage::engine::Result;
 /// The most indexes in a reply.
 const INDEXES_MAX: usize = REPLY_BYTES_MAX / size_of::<Reply>();
 
-pub(crate) fn read(list: &dyn Elements, read: &ListRead) -> Result<Reply> {
+pub(crate) fn read(stored: StoredCollection<'_>, read: &ListRead) -> Result<Reply> {
+    match stored.layout {
+        Layout::Blocks => reply_to(&ListTree::open(stored.metadata.clone(), stored)?, read),
+        Layout::Plain => reply_to(&PositionalList::new(stored), read),
+    }
+}
+
+fn reply_to(list: &dyn Sequence, read: &ListRead) -> Result<Reply> {
     Ok(match read {
-        ListRead::Length => Reply::of_count(list.extent().count),
-        ListRead::Get { index } => match index_range(list, *index, *index) {
-            found if found.is_empty() => Reply::Nil,
-            found => Reply::of_value(list.get(&element(list, found.start))?),
-        },
+        ListRead::Length => Reply::of_count(list.length()),
+        ListRead::Get { index } => {
+            let found = list.values(list.index_range(*index, *index), usize::MAX)?;
+            Reply::of_value(found.and_then(|mut values| values.pop()))
+        }
         ListRead::Range { start, stop } => {
-            match values(list, index_range(list, *start, *stop), REPLY_BYTES_MAX)? {
+            match list.values(list.index_range(*start, *stop), REPLY_BYTES_MAX)? {
                 Some(values) => Reply::Array(values.into_iter().map(Reply::Bytes).collect()),
                 None => Refusal::ReplyTooLarge.into(),
             }
         }
         ListRead::Find { value, from, skip, count, within } => {
             let (wanted, mut seen, mut found) = (*skip..skip.saturating_add(*count), 0, Vec::new());
-            visit_matches(list, value, (*from, *within), |index| {
+            list.find(value, list.at_end(*from, *within), *from, &mut |index| {
                 found.extend(wanted.contains(&seen).then(|| Reply::of_count(index)));
                 seen += 1;
                 let is_done = seen >= wanted.end || found.len() > INDEXES_MAX;
@@ -47,5 +55,5 @@ pub(crate) fn read(list: &dyn Elements, read: &ListRead) -> Result<Reply> {
 
 /// Whether the list at `key` has a value to pop.
 pub(crate) fn has_values(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<bool> {
-    Ok(view.collection(key, Kind::List)?.extent().count > 0)
+    Ok(view.record_of_kind(key, Kind::List)?.is_some())
 }

@@ -101,7 +101,7 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
         Read::Length { key } => string::read::length(view, key)?,
         Read::GetRange { key, start, end } => string::read::get_range(view, key, *start, *end)?,
         Read::Members { key, kind, read } => members::read::read(view, key, *kind, read)?,
-        Read::List { key, read } => list::read::read(&view.collection(key, Kind::List)?, read)?,
+        Read::List { key, read } => list::read::read(view.collection(key, Kind::List)?, read)?,
         Read::SortedSet { key, read } => {
             sorted_set::read::read(view.collection(key, Kind::SortedSet)?, read)?
         }

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::keys::PartitionState;
-use flin_data::operation::{MemberPart, MembersRead, MembersWrite, Reply, Write};
+use flin_data::operation::{
+    End, ListRead, ListWrite, MemberPart, MembersRead, MembersWrite, Read, Reply, Write,
+};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, Term, Timestamp};
 
@@ -114,5 +116,51 @@ fn fields_that_came_and_went_do_not_add_up() {
             engine.assert_at_most(2_100, members::write(MembersWrite::Remove { members }));
             engine.assert_at_most(read_rows, read_all());
         }
+    }
+}
+
+fn list(write: ListWrite) -> Write {
+    Write::List { key: "k".into(), write }
+}
+
+fn push(values: Vec<Bytes>, end: End) -> Write {
+    list(ListWrite::Push { values, end, if_present: false })
+}
+
+#[test]
+fn change_in_a_long_list_costs_its_search_and_a_few_nodes() {
+    let mut engine = Metered::default();
+    engine.cost(push(names(0..100_000), End::Back));
+    let value = Bytes::from("name:50000");
+    let read = ListRead::Find {
+        value: value.clone(),
+        from: End::Front,
+        skip: 0,
+        count: 1,
+        within: u64::MAX,
+    };
+    let search = engine.cost(Write::Ask(Read::List { key: "k".into(), read }));
+    engine.assert_at_most(
+        search + 10,
+        list(ListWrite::Insert { pivot: value.clone(), value: "new".into(), before: true }),
+    );
+    engine.assert_at_most(search + 10, list(ListWrite::Remove { count: 1, value: value.clone() }));
+    engine.assert_at_most(10, list(ListWrite::Set { index: 70_000, value }));
+    engine.assert_at_most(50_000 / 150, list(ListWrite::Trim { start: 50_000, stop: -1 }));
+    for _ in 0..500 {
+        engine.assert_at_most(10, push(names(0..1), End::Front));
+        engine.assert_at_most(12, list(ListWrite::Pop { count: 1, end: End::Back }));
+    }
+    engine.cost(list(ListWrite::Trim { start: 0, stop: 4 }));
+    assert_eq!(engine.cost(push(names(0..1), End::Back)), 2, "a short list is one row");
+}
+
+#[test]
+fn large_value_in_a_list_is_not_touched_by_its_neighbours() {
+    let mut engine = Metered::default();
+    engine.cost(push(vec![vec![7; 1 << 20].into()], End::Back));
+    for end in [End::Front, End::Back] {
+        engine.assert_at_most(3, push(names(0..1), end));
+        engine.assert_at_most(4, list(ListWrite::Pop { count: 1, end }));
     }
 }

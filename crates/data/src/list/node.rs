@@ -1,0 +1,82 @@
+//! The nodes of a list's tree. Persisted: keep stable.
+//!
+//! A node is a sequence of slots, so two nodes of the same height are merged by concatenating them.
+//!
+//! | height | slot |
+//! |---|---|
+//! | 0, a leaf | a value behind its length |
+//! | above, a branch | a [`Child`]: id (6 bytes), count (6 bytes) and size (4 bytes), big endian |
+
+use bytes::{Buf, BufMut, Bytes};
+
+use crate::codec::split_bytes;
+use flin_storage::engine::{EngineError, Result};
+
+pub(super) const CHILD_BYTES: usize = 16;
+
+/// What a branch knows of a child.
+#[derive(Clone, Copy)]
+pub(super) struct Child {
+    pub id: u64,
+    /// The number of values in its leaves.
+    pub count: u64,
+    /// The size of its row, so that it can be removed without a read.
+    pub bytes: usize,
+}
+
+impl Child {
+    pub fn element(self) -> Bytes {
+        Bytes::copy_from_slice(&self.id.to_be_bytes())
+    }
+
+    pub fn put(self, out: &mut Vec<u8>) {
+        out.put_uint(self.id, 6);
+        out.put_uint(self.count, 6);
+        out.put_u32(self.bytes as u32);
+    }
+}
+
+/// A larger node is split, unless it is a single value. A write rewrites one node of each height.
+pub(super) fn bytes_max(height: u8) -> usize {
+    if height == 0 { 2_048 } else { 64 * CHILD_BYTES }
+}
+
+pub(super) fn children(branch: &[u8]) -> impl DoubleEndedIterator<Item = Child> {
+    branch.as_chunks::<CHILD_BYTES>().0.iter().map(|slot| {
+        let mut slot = &slot[..];
+        Child { id: slot.get_uint(6), count: slot.get_uint(6), bytes: slot.get_u32() as usize }
+    })
+}
+
+/// What follows the first `count` values of a leaf.
+pub(super) fn skip(mut leaf: &[u8], count: u64) -> Result<&[u8]> {
+    for _ in 0..count {
+        split_bytes(&mut leaf).ok_or_else(corrupt)?;
+    }
+    Ok(leaf)
+}
+
+/// Divides slots into nodes of about the same size, each with its number of values.
+pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
+    let limit = bytes_max(height);
+    let target = slots.len().div_ceil(slots.len().div_ceil(limit).max(1));
+    let (mut nodes, mut start, mut end, mut count) = (Vec::new(), 0, 0, 0);
+    while end < slots.len() {
+        let (next, values) = match height {
+            0 => (slots.len() - skip(&slots[end..], 1)?.len(), 1),
+            _ => (end + CHILD_BYTES, children(&slots[end..]).next().ok_or_else(corrupt)?.count),
+        };
+        if end > start && (end - start >= target || next - start > limit) {
+            nodes.push((&slots[start..end], count));
+            (start, count) = (end, 0);
+        }
+        (end, count) = (next, count + values);
+    }
+    nodes.extend((end > start).then_some((&slots[start..], count)));
+    Ok(nodes)
+}
+
+/// The error for rows that no build has written.
+pub(super) fn corrupt() -> EngineError {
+    EngineError::new("read a list", "its nodes are inconsistent")
+}
