@@ -21,6 +21,7 @@ use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::group_commit::GroupCommit;
 use crate::options::Durability;
+use crate::records_only::RecordsOnly;
 
 /// All keys are in a cluster's first partition, and the log is that of its first group.
 const PARTITION: PartitionId = PartitionId(0);
@@ -138,8 +139,10 @@ impl Database {
 
     /// Reads one key, or one page of a range.
     pub fn read(&self, read: &Read) -> Result<Reply> {
-        let state = PartitionState::initial();
-        read_at(&*self.dependencies.engine, state, self.dependencies.clock.now(), read)
+        let records = RecordsOnly::new(&*self.dependencies.engine);
+        let reply =
+            read_at(&records, PartitionState::initial(), self.dependencies.clock.now(), read);
+        if records.was_refused() { self.read_snapshot(read) } else { reply }
     }
 
     /// Reads several keys from a snapshot.

@@ -40,6 +40,7 @@ mod maintenance;
 mod open;
 mod options;
 mod queue;
+mod records_only;
 mod scan;
 mod stream;
 

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use flin_data::operation::{
-    BitField, BitFieldAction, BitRange, BitmapRead, Overflow, Read, Reply, StringWrite,
-    VALUE_BYTES_MAX, Write,
+    BitField, BitFieldAction, BitRange, BitmapRead, Overflow, Read, Reply, StringWrite, Write,
 };
 use flin_resp::Value;
 use flin_resp::commands::Command;
@@ -53,8 +52,7 @@ fn read_bitmap(key: &Bytes, read: BitmapRead, format: Format) -> Plan {
 /// An offset that is given in units of so many `bits`.
 fn offset(argument: &Bytes, bits: u8) -> Result<u32, Value> {
     let units = integer(argument).ok().and_then(|units| u32::try_from(units).ok());
-    let offset = units.and_then(|units| units.checked_mul(bits.into()));
-    offset.filter(|offset| *offset as usize / 8 < VALUE_BYTES_MAX).ok_or(INVALID_OFFSET)
+    units.and_then(|units| units.checked_mul(bits.into())).ok_or(INVALID_OFFSET)
 }
 
 /// `[start [end [BYTE|BIT]]]`

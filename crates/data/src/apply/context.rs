@@ -100,6 +100,12 @@ impl<'a> ApplyContext<'a> {
         self.count_value_bytes(bytes.saturating_sub(before));
     }
 
+    /// Counts `bytes` that were rewritten in the value of `key`, but no more than its `total_bytes` in all.
+    pub fn count_replaced_part(&mut self, key: &Bytes, bytes: usize, total_bytes: usize) {
+        let before = self.replaced_bytes.get(key).copied().unwrap_or(0);
+        self.count_replaced_value(key, total_bytes.min(before + bytes));
+    }
+
     /// Whether the command keeps more than [`COMMAND_BYTES_MAX`] in memory.
     pub fn is_command_too_large(&self) -> bool {
         self.command_bytes > COMMAND_BYTES_MAX

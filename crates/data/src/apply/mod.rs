@@ -32,7 +32,7 @@ use crate::command::{Command, Committed, Content};
 use crate::database::operation::DatabaseWrite;
 use crate::envelope::Section;
 use crate::event::{EventLog, of_write};
-use crate::keys::{Kind, Owner, PartitionState};
+use crate::keys::{Owner, PartitionState};
 use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_partition};
 use crate::refusal::Refusal;
@@ -296,8 +296,11 @@ impl<'a> Apply<'a> {
         }
         if let Some(key) = write.string_key() {
             let entry = context.buffer.entry(key, context.state.last_time)?;
-            if entry.record().is_some_and(|record| record.kind != Kind::String) {
-                return Ok(string::apply::refusal_of_other_type(&write, context.now()).into());
+            if let Some(record) = entry.record()
+                && let Some(refusal) =
+                    string::apply::refusal(&write, record, context.state.last_time)?
+            {
+                return Ok(refusal.into());
             }
         }
         match write {

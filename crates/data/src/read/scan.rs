@@ -12,12 +12,14 @@ use crate::database::Database;
 use crate::database::operation::DatabaseRead;
 use crate::glob;
 use crate::keys::{
-    EngineKey, Kind, RecordHeader, Space, expiry_range, field_expiry_range, hash_range,
+    EngineKey, Kind, Record, RecordHeader, Space, expiry_range, field_expiry_range, hash_range,
     space_range, unreadable_record, user_key_of_data,
 };
 use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
 use crate::reply::{KeyPage, PairPage, Reply};
+use crate::string;
+use crate::string::chunks::length_of;
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{PartitionId, Timestamp};
 
@@ -148,21 +150,21 @@ pub(super) fn range(
     to: Option<&[u8]>,
     limit: u32,
 ) -> ReadResult<PairPage> {
-    let mut page = PairPage::default();
+    let (mut found, mut next) = (Vec::new(), None);
     let limit = limit.clamp(1, SCAN_COUNT_MAX) as usize;
     let (mut examined, mut bytes, mut result) = (0, 0, Ok(()));
     scan_default_database(view, from, to, &mut |engine_key, record| {
         let key = user_key_of_data(engine_key);
-        if page.pairs.len() >= limit || bytes >= PAGE_BYTES_MAX || examined >= SCAN_COUNT_MAX {
-            page.next = Some(Bytes::copy_from_slice(key));
+        if found.len() >= limit || bytes >= PAGE_BYTES_MAX || examined >= SCAN_COUNT_MAX {
+            next = Some(Bytes::copy_from_slice(key));
             return ControlFlow::Break(());
         }
         examined += 1;
-        match string_value(view, record) {
+        match string_record(view, record) {
             Ok(None) => ControlFlow::Continue(()),
-            Ok(Some(value)) => {
-                bytes += key.len() + value.len();
-                page.pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+            Ok(Some((record, length))) => {
+                bytes += key.len() + length;
+                found.push((Bytes::copy_from_slice(key), record));
                 ControlFlow::Continue(())
             }
             Err(error) => {
@@ -171,7 +173,12 @@ pub(super) fn range(
             }
         }
     })?;
-    result.map(|()| page)
+    result?;
+    // An engine need not allow the lookups of chunks during a scan.
+    let pair = |(key, record): (Bytes, Record)| {
+        string::read::whole(view, &key, record).map(|value| (key, value))
+    };
+    Ok(PairPage { pairs: found.into_iter().map(pair).collect::<ReadResult<_>>()?, next })
 }
 
 /// Visits the records with `from <= key < to`, and jumps over those of other databases than 0.
@@ -198,12 +205,15 @@ fn scan_default_database(
     Ok(())
 }
 
-/// The value of a record; `None` if it is not a string or has expired.
-fn string_value<'r>(view: &PartitionView<'_>, record: &'r [u8]) -> ReadResult<Option<&'r [u8]>> {
-    let (header, start) =
-        RecordHeader::parse(record).ok_or_else(|| unreadable_record(view.partition))?;
-    let wanted = header.kind == Kind::String && !view.has_expired(header.expires)?;
-    Ok(if wanted { Some(&record[start..]) } else { None })
+/// A record with the length of its value; `None` if it is not a string or has expired.
+fn string_record(view: &PartitionView<'_>, row: &[u8]) -> ReadResult<Option<(Record, usize)>> {
+    let record = Record::parse(&Bytes::copy_from_slice(row))
+        .ok_or_else(|| unreadable_record(view.partition))?;
+    if record.kind != Kind::String || view.has_expired(record.expires)? {
+        return Ok(None);
+    }
+    let length = length_of(&record)?;
+    Ok(Some((record, length)))
 }
 
 fn without_expired(

@@ -5,11 +5,12 @@ use flin_mutant::{Bug, is_active};
 
 use crate::apply::context::ApplyContext;
 use crate::apply::expiry::resolve_expiry;
-use crate::keys::{Kind, Record};
-use crate::limits::VALUE_BYTES_MAX;
+use crate::keys::{Kind, Layout, Record};
+use crate::limits::{REPLY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::operation::Write;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::string::chunks::{change_in_place, length_of, whole_value};
 use crate::string::content::StringWrite;
 use crate::string::operation::{Condition, Expiry};
 use flin_storage::engine::Result;
@@ -24,11 +25,7 @@ pub(crate) fn set(
     return_old: bool,
 ) -> Result<Reply> {
     let now = context.now();
-    let old = if return_old {
-        context.buffer.entry(key, now)?.record().map(|record| record.value.clone())
-    } else {
-        None
-    };
+    let old = if return_old { whole_value(context, key)? } else { None };
     let mut entry = context.buffer.entry_without_value(key, now)?;
     let old_expires = entry.expires();
     let expires = match resolve_expiry(expiry, old_expires.flatten(), now) {
@@ -75,8 +72,22 @@ pub(crate) fn set_many(
     Ok(Reply::Ok)
 }
 
-/// Why a write of a string fails at a key of another type. As in Redis, `SET` checks its expiry first.
-pub(crate) fn refusal_of_other_type(write: &Write, now: Timestamp) -> Refusal {
+/// Why a write that depends on the value of a string cannot be made at a key with this `record`.
+pub(crate) fn refusal(write: &Write, record: &Record, now: Timestamp) -> Result<Option<Refusal>> {
+    Ok(match write {
+        _ if record.kind != Kind::String => Some(refusal_of_other_type(write, now)),
+        _ if record.layout == Layout::Plain => None,
+        Write::Increment { .. } => Some(Refusal::NotAnInteger),
+        Write::Append { .. }
+        | Write::SetRange { .. }
+        | Write::String { write: StringWrite::BitFields(_), .. } => None,
+        // All others read the whole value.
+        _ => (length_of(record)? > REPLY_BYTES_MAX).then_some(Refusal::ReplyTooLarge),
+    })
+}
+
+/// As in Redis, `SET` checks its expiry first.
+fn refusal_of_other_type(write: &Write, now: Timestamp) -> Refusal {
     match write {
         Write::Set { expiry, .. }
         | Write::String { write: StringWrite::SetIfEqual { expiry, .. }, .. } => {
@@ -88,20 +99,20 @@ pub(crate) fn refusal_of_other_type(write: &Write, now: Timestamp) -> Refusal {
 
 pub(crate) fn get_del(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Reply> {
     let now = context.now();
-    let old = context.buffer.entry(key, now)?.remove();
-    context.count_value_bytes(old.as_ref().map_or(0, |record| record.value.len()));
-    Ok(Reply::of_value(old.map(|record| record.value)))
+    let old = whole_value(context, key)?;
+    context.buffer.entry(key, now)?.remove();
+    context.count_value_bytes(old.as_ref().map_or(0, Bytes::len));
+    Ok(Reply::of_value(old))
 }
 
 pub(crate) fn get_ex(context: &mut ApplyContext<'_>, key: &Bytes, expiry: Expiry) -> Result<Reply> {
-    let now = context.now();
+    let (now, value) = (context.now(), whole_value(context, key)?.unwrap_or_default());
     let mut entry = context.buffer.entry(key, now)?;
     let Some(record) = entry.record().cloned() else { return Ok(Reply::Nil) };
     let expires = match resolve_expiry(expiry, record.expires, now) {
         Ok(expires) => expires,
         Err(refusal) => return Ok(refusal.into()),
     };
-    let value = record.value.clone();
     if expires != record.expires {
         entry.set_unless_due(Record { expires, ..record }, now);
     }
@@ -129,17 +140,8 @@ pub(crate) fn append(context: &mut ApplyContext<'_>, key: &Bytes, tail: &Bytes) 
         entry.set(Record::string(None, tail.clone()));
         return Ok(Reply::of_size(tail.len()));
     };
-    let length = record.value.len() + tail.len();
-    if length > VALUE_BYTES_MAX {
-        return Ok(Refusal::ValueTooLong.into());
-    }
-    let mut value = BytesMut::with_capacity(length);
-    value.extend_from_slice(&record.value);
-    value.extend_from_slice(tail);
-    let expires = record.expires;
-    entry.set(Record::string(expires, value));
-    context.count_value_bytes(length);
-    Ok(Reply::of_size(length))
+    let length = length_of(record)?;
+    overwrite(context, key, length, length, tail)
 }
 
 pub(crate) fn set_range(
@@ -152,16 +154,32 @@ pub(crate) fn set_range(
         return Ok(Refusal::OffsetOutOfRange.into());
     };
     let now = context.now();
-    let mut entry = context.buffer.entry(key, now)?;
-    let old = entry.record().map_or(&[][..], |record| &record.value);
+    let length = context.buffer.entry(key, now)?.record().map_or(Ok(0), length_of)?;
     if part.is_empty() {
-        return Ok(Reply::of_size(old.len()));
+        return Ok(Reply::of_size(length));
     }
+    overwrite(context, key, length, offset, part)
+}
+
+/// Writes a `part` of the string at `key`, which has `old_length` bytes.
+fn overwrite(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    old_length: usize,
+    offset: usize,
+    part: &[u8],
+) -> Result<Reply> {
     let end = offset.saturating_add(part.len());
-    if end > VALUE_BYTES_MAX {
+    if end > VALUE_BYTES_MAX.max(old_length) {
         return Ok(Refusal::ValueTooLong.into());
     }
-    let length = old.len().max(end);
+    let length = old_length.max(end);
+    if change_in_place(context, key, length, |string| string.write(offset, part))?.is_some() {
+        return Ok(Reply::of_size(length));
+    }
+
+    let mut entry = context.buffer.entry(key, context.state.last_time)?;
+    let old = entry.record().map_or(&[][..], |record| &record.value);
     let mut value = BytesMut::zeroed(length);
     value[..old.len()].copy_from_slice(old);
     value[offset..end].copy_from_slice(part);
@@ -178,13 +196,12 @@ pub(crate) fn compare_and_set(
     value: Option<Bytes>,
 ) -> Result<Reply> {
     let now = context.now();
-    let mut entry = context.buffer.entry(key, now)?;
-    let current = entry.record().map(|record| &record.value);
-    if current != expected && !is_active(Bug::IgnoreExpected) {
-        let current = current.cloned();
+    let current = whole_value(context, key)?;
+    if current.as_ref() != expected && !is_active(Bug::IgnoreExpected) {
         context.count_value_bytes(current.as_ref().map_or(0, Bytes::len));
         return Ok(Reply::of_value(current));
     }
+    let mut entry = context.buffer.entry(key, now)?;
     match value {
         Some(value) => entry.set(Record::string(None, value)),
         None => entry.remove(),

@@ -1,8 +1,10 @@
 //! Strings as bitmaps. Bit 0 is the most significant one of the first byte, and bits behind the end are 0.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use crate::codec::{Decoder, Malformed, put_signed, put_varint};
+use crate::string::chunks::StringValue;
+use flin_storage::engine;
 
 /// An integer in a bitmap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,9 +69,14 @@ impl BitField {
         self.bits
     }
 
-    /// The length of the shortest string that holds it.
-    pub(super) fn end_bytes(self) -> usize {
-        self.positions().end.div_ceil(8)
+    /// The bytes of a string that hold it.
+    pub(super) fn bytes(self) -> Range<usize> {
+        bytes_of(&self.positions())
+    }
+
+    /// The same field in a string of only [those bytes](BitField::bytes).
+    pub(super) fn in_its_bytes(self) -> Self {
+        self.at(self.offset % 8)
     }
 
     pub(super) fn get(self, bitmap: &[u8]) -> i64 {
@@ -156,31 +163,49 @@ impl BitFieldAction {
 
 impl BitRange {
     /// The number of ones.
-    pub(super) fn count(self, bitmap: &[u8]) -> usize {
-        let Range { start, end } = self.positions(bitmap);
-        if start >= end || (self.start < 0 && self.end.is_some_and(|end| end < self.start)) {
-            return 0;
+    pub(super) fn count(self, bitmap: &StringValue<'_>) -> engine::Result<usize> {
+        let (positions, mut ones) = (self.positions(bitmap), 0);
+        if positions.is_empty() || (self.start < 0 && self.end.is_some_and(|end| end < self.start))
+        {
+            return Ok(0);
         }
-        let bytes = &bitmap[start / 8..end.div_ceil(8)];
-        let outside = (start / 8 * 8..start).chain(end..end.next_multiple_of(8));
-        bytes.iter().map(|byte| byte.count_ones() as usize).sum::<usize>()
-            - outside.filter(|at| is_set(bitmap, *at)).count()
+        bitmap.visit(bytes_of(&positions), &mut |offset, part| {
+            let outside =
+                (offset * 8..positions.start).chain(positions.end..(offset + part.len()) * 8);
+            ones += part.iter().map(|byte| byte.count_ones() as usize).sum::<usize>();
+            ones -= outside.filter(|at| is_set(part, at - offset * 8)).count();
+            ControlFlow::Continue(())
+        })?;
+        Ok(ones)
     }
 
     /// The position of the first such bit.
-    pub(super) fn find(self, bitmap: &[u8], bit: bool) -> Option<usize> {
-        let positions = Some(self.positions(bitmap)).filter(|positions| !positions.is_empty())?;
+    pub(super) fn find(self, bitmap: &StringValue<'_>, bit: bool) -> engine::Result<Option<usize>> {
+        let positions = self.positions(bitmap);
+        if positions.is_empty() {
+            return Ok(None);
+        }
         let skipped = if bit { 0 } else { u8::MAX };
-        (positions.start / 8..positions.end.div_ceil(8))
-            .filter(|byte| bitmap[*byte] != skipped)
-            .flat_map(|byte| byte * 8..byte * 8 + 8)
-            .find(|at| positions.contains(at) && is_set(bitmap, *at) == bit)
-            .or((!bit && self.end.is_none()).then_some(positions.end))
+        // `next` follows the bits that were searched. Unless a part begins there, it is a zero.
+        let (mut next, mut found) = (positions.start, None);
+        bitmap.visit(bytes_of(&positions), &mut |offset, part| {
+            if !bit && offset * 8 > next {
+                return ControlFlow::Break(());
+            }
+            found = (offset..)
+                .zip(part)
+                .filter(|(_, byte)| **byte != skipped)
+                .flat_map(|(byte, _)| byte * 8..byte * 8 + 8)
+                .find(|at| positions.contains(at) && is_set(part, at - offset * 8) == bit);
+            next = positions.end.min((offset + part.len()) * 8);
+            if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok(found.or((!bit && (next < positions.end || self.end.is_none())).then_some(next)))
     }
 
-    fn positions(self, bitmap: &[u8]) -> Range<usize> {
+    fn positions(self, bitmap: &StringValue<'_>) -> Range<usize> {
         let unit = if self.in_bits { 1 } else { 8 };
-        let length = (bitmap.len() * 8 / unit) as i64;
+        let length = (bitmap.length() * 8 / unit) as i64;
         let from_front = |at: i64| if at < 0 { (at + length).max(0) } else { at.min(length) };
         let end = (from_front(self.end.unwrap_or(-1)) + 1).min(length);
         from_front(self.start) as usize * unit..end as usize * unit
@@ -198,6 +223,10 @@ impl BitRange {
         let end = if input.flag()? { Some(input.signed()?) } else { None };
         Ok(BitRange { start, end, in_bits: input.flag()? })
     }
+}
+
+fn bytes_of(positions: &Range<usize>) -> Range<usize> {
+    positions.start / 8..positions.end.div_ceil(8)
 }
 
 fn is_set(bitmap: &[u8], position: usize) -> bool {

@@ -2,6 +2,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod bitmap;
+pub(crate) mod chunks;
 pub(crate) mod content;
 pub(crate) mod float;
 pub(crate) mod hyperloglog;

@@ -1,22 +1,25 @@
 //! Reads of strings.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
-use crate::keys::{Kind, Record};
+use crate::keys::{Kind, Layout, Record};
 use crate::limits::REPLY_BYTES_MAX;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::string::chunks::{StringValue, length_of};
 use crate::string::content::BitmapRead;
 
 pub(crate) fn get(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply> {
-    Ok(Reply::of_value(value(view, key)?))
+    Ok(Reply::of_value(string(view, key)?.map(|record| whole(view, key, record)).transpose()?))
 }
 
 pub(crate) fn get_with_ttl(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply> {
     let Some(record) = string(view, key)? else { return Ok(Reply::Nil) };
     let ttl = record.expires.map_or(Reply::Nil, |at| Reply::Int(view.ttl_ms(at)));
-    Ok(Reply::Array(vec![Reply::Bytes(record.value), ttl]))
+    Ok(Reply::Array(vec![Reply::Bytes(whole(view, key, record)?), ttl]))
 }
 
 pub(crate) fn get_many(view: &PartitionView<'_>, keys: &[Bytes]) -> ReadResult<Reply> {
@@ -24,7 +27,7 @@ pub(crate) fn get_many(view: &PartitionView<'_>, keys: &[Bytes]) -> ReadResult<R
     let mut replies = Vec::with_capacity(keys.len());
     for key in keys {
         let record = view.record(key)?.filter(|record| record.kind == Kind::String);
-        let value = record.map(|record| record.value);
+        let value = record.map(|record| whole(view, key, record)).transpose()?;
         bytes += value.as_ref().map_or(0, Bytes::len);
         if bytes > REPLY_BYTES_MAX {
             return Ok(Refusal::ReplyTooLarge.into());
@@ -35,7 +38,7 @@ pub(crate) fn get_many(view: &PartitionView<'_>, keys: &[Bytes]) -> ReadResult<R
 }
 
 pub(crate) fn length(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply> {
-    Ok(Reply::of_size(value(view, key)?.map_or(0, |value| value.len())))
+    Ok(Reply::of_size(string(view, key)?.as_ref().map_or(Ok(0), length_of)?))
 }
 
 pub(crate) fn get_range(
@@ -44,47 +47,85 @@ pub(crate) fn get_range(
     start: i64,
     end: i64,
 ) -> ReadResult<Reply> {
-    Ok(Reply::Bytes(substring(&value(view, key)?.unwrap_or_default(), start, end)))
+    with_value(view, key, string(view, key)?, |value| {
+        slice(value, substring(value.length(), start, end))
+    })
+    .map(Reply::Bytes)
 }
 
 pub(crate) fn bitmap(view: &PartitionView<'_>, key: &[u8], read: &BitmapRead) -> ReadResult<Reply> {
-    let value = value(view, key)?;
-    let bitmap = value.as_deref().unwrap_or_default();
-    Ok(match read {
-        BitmapRead::Fields(fields) => {
-            Reply::Array(fields.iter().map(|field| Reply::Int(field.get(bitmap))).collect())
-        }
-        BitmapRead::Count(range) => Reply::of_size(range.count(bitmap)),
-        BitmapRead::Find(false, _) if value.is_none() => Reply::Int(0),
-        BitmapRead::Find(bit, range) => {
-            range.find(bitmap, *bit).map_or(Reply::Int(-1), Reply::of_size)
-        }
+    let record = string(view, key)?;
+    let is_absent = record.is_none();
+    with_value(view, key, record, |bitmap| {
+        Ok(match read {
+            BitmapRead::Fields(fields) => {
+                let values = fields.iter().map(|field| {
+                    Ok(Reply::Int(field.in_its_bytes().get(&bitmap.slice(field.bytes())?)))
+                });
+                Reply::Array(values.collect::<ReadResult<_>>()?)
+            }
+            BitmapRead::Count(range) => Reply::of_size(range.count(bitmap)?),
+            BitmapRead::Find(false, _) if is_absent => Reply::Int(0),
+            BitmapRead::Find(bit, range) => {
+                range.find(bitmap, *bit)?.map_or(Reply::Int(-1), Reply::of_size)
+            }
+        })
     })
 }
 
-fn value(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Option<Bytes>> {
-    Ok(string(view, key)?.map(|record| record.value))
+/// The value of the string that has `record`, unless it is too long for a reply.
+pub(crate) fn whole(view: &PartitionView<'_>, key: &[u8], record: Record) -> ReadResult<Bytes> {
+    match record.layout {
+        Layout::Plain => Ok(record.value),
+        Layout::Blocks => {
+            with_value(view, key, Some(record), |value| slice(value, 0..value.length()))
+        }
+    }
+}
+
+fn slice(value: &StringValue<'_>, range: Range<usize>) -> ReadResult<Bytes> {
+    if range.len() > REPLY_BYTES_MAX {
+        Err(Refusal::ReplyTooLarge.into())
+    } else {
+        Ok(value.slice(range)?)
+    }
+}
+
+/// Calls `read` with the string that has `record`, which is empty without one.
+fn with_value<T>(
+    view: &PartitionView<'_>,
+    key: &[u8],
+    record: Option<Record>,
+    read: impl FnOnce(&StringValue<'_>) -> ReadResult<T>,
+) -> ReadResult<T> {
+    match record {
+        Some(record) if record.layout == Layout::Blocks => read(&StringValue::Chunked {
+            length: length_of(&record)?,
+            chunks: &view.collection_of(key, Some(record))?,
+        }),
+        record => read(&StringValue::Whole(record.map(|record| record.value).unwrap_or_default())),
+    }
 }
 
 fn string(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Option<Record>> {
     view.record_of_kind(key, Kind::String)
 }
 
-/// The part of `value` from `start` to `end` as in GETRANGE: both included, negative ones counted
+/// The part of a string from `start` to `end` as in GETRANGE: both included, negative ones counted
 /// from the end, and one before the beginning taken as the beginning.
-fn substring(value: &Bytes, start: i64, end: i64) -> Bytes {
-    let length = i64::try_from(value.len()).unwrap_or(i64::MAX);
+fn substring(length: usize, start: i64, end: i64) -> Range<usize> {
+    let length = i64::try_from(length).unwrap_or(i64::MAX);
     if length == 0 || (start < 0 && end < 0 && start > end) {
-        return Bytes::new();
+        return 0..0;
     }
     let from_front =
         |index: i64| if index < 0 { index.saturating_add(length).max(0) } else { index };
     let (start, end) = (from_front(start), from_front(end).min(length - 1));
     if start > end {
-        return Bytes::new();
+        return 0..0;
     }
     let offset = |index: i64| usize::try_from(index).expect("from zero to the length");
-    value.slice(offset(start)..=offset(end))
+    offset(start)..offset(end) + 1
 }
 
 #[cfg(test)]
@@ -107,8 +148,8 @@ mod tests {
             (i64::MIN, i64::MAX, "This is a string"),
             (i64::MAX, i64::MIN, ""),
         ] {
-            assert_eq!(substring(&value, start, end), expected, "{start} {end}");
+            assert_eq!(value.slice(substring(value.len(), start, end)), expected, "{start} {end}");
         }
-        assert_eq!(substring(&Bytes::new(), 0, -1), "");
+        assert_eq!(substring(0, 0, -1), 0..0);
     }
 }

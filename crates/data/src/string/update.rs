@@ -1,15 +1,19 @@
 //! Writes that compute a string from its old content.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::apply::buffered_key::KeyEntry;
 use crate::apply::context::ApplyContext;
 use crate::apply::expiry::resolve_expiry;
 use crate::keys::Record;
-use crate::limits::VALUE_BYTES_MAX;
+use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::string::bitmap::{BitField, BitFieldAction};
+use crate::string::chunks::{CHUNK_BYTES, change_in_place, whole_value};
 use crate::string::content::StringWrite;
 use crate::string::float::LongDouble;
 use crate::string::hyperloglog::HyperLogLog;
@@ -22,15 +26,22 @@ pub(crate) fn apply(
     key: &Bytes,
     write: StringWrite,
 ) -> engine::Result<Reply> {
+    let old = match &write {
+        StringWrite::BitFields(actions) => match change_fields_in_place(context, key, actions)? {
+            Some(reply) => return Ok(reply),
+            None => None,
+        },
+        _ => whole_value(context, key)?,
+    };
     let now = context.now();
     let mut entry = context.buffer.entry(key, now)?;
     let result = match write {
         StringWrite::SetIfEqual { expected, value, expiry } => {
-            set_if_equal(&mut entry, &expected, value, expiry, now)
+            set_if_equal(&mut entry, old, &expected, value, expiry, now)
         }
-        StringWrite::IncrementFloat { by } => increment_float(&mut entry, &by),
+        StringWrite::IncrementFloat { by } => increment_float(&mut entry, old, &by),
         StringWrite::BitFields(actions) => change_fields(&mut entry, &actions),
-        StringWrite::AddToHyperLogLog { hashes } => add_hashes(&mut entry, &hashes),
+        StringWrite::AddToHyperLogLog { hashes } => add_hashes(&mut entry, old, &hashes),
     };
     let (reply, bytes) =
         (result.unwrap_or_else(Reply::Refused), value(&entry).map_or(0, <[u8]>::len));
@@ -41,13 +52,13 @@ pub(crate) fn apply(
 
 fn set_if_equal(
     entry: &mut KeyEntry<'_>,
+    old: Option<Bytes>,
     expected: &Bytes,
     new: Bytes,
     expiry: Expiry,
     now: Timestamp,
 ) -> Result<Reply, Refusal> {
     let expires = resolve_expiry(expiry, entry.record().and_then(|record| record.expires), now)?;
-    let old = entry.record().map(|record| record.value.clone());
     if old.as_ref() != Some(expected) {
         return Ok(Reply::Array(vec![Reply::Nil, Reply::of_value(old)]));
     }
@@ -55,19 +66,55 @@ fn set_if_equal(
     Ok(Reply::Array(vec![Reply::Ok, Reply::of_value(old)]))
 }
 
-fn increment_float(entry: &mut KeyEntry<'_>, by: &[u8]) -> Result<Reply, Refusal> {
-    let old = LongDouble::parse(value(entry).unwrap_or(b"0")).ok_or(Refusal::NotAFloat)?;
+fn increment_float(
+    entry: &mut KeyEntry<'_>,
+    old: Option<Bytes>,
+    by: &[u8],
+) -> Result<Reply, Refusal> {
+    let old = LongDouble::parse(old.as_deref().unwrap_or(b"0")).ok_or(Refusal::NotAFloat)?;
     let sum = old.plus(by)?;
     replace(entry, sum.clone());
     Ok(Reply::Bytes(sum))
+}
+
+/// The bytes of each field that is written.
+fn written(actions: &[(BitField, BitFieldAction)]) -> impl Iterator<Item = Range<usize>> {
+    actions
+        .iter()
+        .filter(|(_, action)| *action != BitFieldAction::Get)
+        .map(|(field, _)| field.bytes())
+}
+
+/// `None` if the bitmap stays in its record.
+fn change_fields_in_place(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    actions: &[(BitField, BitFieldAction)],
+) -> engine::Result<Option<Reply>> {
+    let chunks: BTreeSet<_> = written(actions).map(|bytes| bytes.start / CHUNK_BYTES).collect();
+    if chunks.len() * CHUNK_BYTES > COMMAND_BYTES_MAX / 2 && context.buffer.ledger.is_kept() {
+        return Ok(Some(Refusal::BatchTooLarge.into()));
+    }
+    let length = written(actions).map(|bytes| bytes.end).max().unwrap_or(0);
+    change_in_place(context, key, length, |bitmap| {
+        let replies = actions.iter().map(|(field, action)| {
+            let old = bitmap.value().slice(field.bytes())?;
+            let mut new = old.to_vec();
+            let result = field.in_its_bytes().apply(*action, &mut new);
+            if new != old {
+                bitmap.write(field.bytes().start, &new)?;
+            }
+            Ok(result.map_or(Reply::Nil, Reply::Int))
+        });
+        replies.collect::<engine::Result<_>>().map(Reply::Array)
+    })
 }
 
 fn change_fields(
     entry: &mut KeyEntry<'_>,
     actions: &[(BitField, BitFieldAction)],
 ) -> Result<Reply, Refusal> {
-    let writes = actions.iter().filter(|(_, action)| *action != BitFieldAction::Get);
-    let length = writes.map(|(field, _)| field.end_bytes()).max().unwrap_or(0);
+    let length = written(actions).map(|bytes| bytes.end).max().unwrap_or(0);
     if length > VALUE_BYTES_MAX {
         return Err(Refusal::ValueTooLong);
     }
@@ -80,8 +127,12 @@ fn change_fields(
     Ok(Reply::Array(replies))
 }
 
-fn add_hashes(entry: &mut KeyEntry<'_>, hashes: &[u64]) -> Result<Reply, Refusal> {
-    let old = value(entry).map(HyperLogLog::decode).transpose()?;
+fn add_hashes(
+    entry: &mut KeyEntry<'_>,
+    old: Option<Bytes>,
+    hashes: &[u64],
+) -> Result<Reply, Refusal> {
+    let old = old.as_deref().map(HyperLogLog::decode).transpose()?;
     let (mut is_changed, mut sketch) = (old.is_none(), old.unwrap_or_default());
     hashes.iter().for_each(|hash| is_changed |= sketch.add(*hash));
     if is_changed {

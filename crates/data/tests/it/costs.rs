@@ -8,13 +8,14 @@ use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::keys::PartitionState;
 use flin_data::operation::{
-    End, ListRead, ListWrite, MemberPart, MembersRead, MembersWrite, Read, Reply, Write,
+    BitField, BitFieldAction, BitRange, BitmapRead, End, ListRead, ListWrite, MemberPart,
+    MembersRead, MembersWrite, Overflow, Read, Refusal, Reply, StringWrite, Write,
 };
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, Term, Timestamp};
 
 use crate::members::{self, names, put};
-use crate::partition::{PARTITION, Store};
+use crate::partition::{PARTITION, Partition, Store};
 
 /// A row counts once more for so many bytes.
 const ROW_BYTES: usize = 4_096;
@@ -163,4 +164,34 @@ fn large_value_in_a_list_is_not_touched_by_its_neighbours() {
         engine.assert_at_most(3, push(names(0..1), end));
         engine.assert_at_most(4, list(ListWrite::Pop { count: 1, end }));
     }
+}
+
+fn set_bit(offset: u32) -> Write {
+    let action = (BitField::bit(offset), BitFieldAction::Set(1, Overflow::Wrap));
+    Write::String { key: "k".into(), write: StringWrite::BitFields(vec![action]) }
+}
+
+#[test]
+fn change_in_a_long_string_touches_one_chunk() {
+    let (mut engine, key) = (Metered::default(), || Bytes::from("k"));
+    engine.cost(Write::set("k", vec![7; 1 << 20]));
+    engine.cost(set_bit(0));
+    engine.assert_at_most(8, set_bit(800_000));
+    engine.assert_at_most(6, Write::Append { key: key(), value: "tail".into() });
+    engine.assert_at_most(6, Write::SetRange { key: key(), offset: 9_000, value: "part".into() });
+    engine.assert_at_most(4, Write::Ask(Read::GetRange { key: key(), start: 9_000, end: 9_100 }));
+    engine.assert_at_most(6, set_bit(u32::MAX));
+}
+
+#[test]
+fn longest_bitmap_takes_one_chunk_and_is_read_in_parts_only() {
+    let (mut partition, key) = (Partition::of_format_3(), || Bytes::from("k"));
+    partition.write(1, set_bit(u32::MAX));
+    assert!(partition.state.data_bytes().unwrap() < 5_000);
+    assert_eq!(partition.read(1, &Read::Get { key: key() }), Refusal::ReplyTooLarge.into());
+    assert_eq!(partition.write(1, Write::GetDel { key: key() }), Refusal::ReplyTooLarge.into());
+    assert_eq!(partition.read(1, &Read::Length { key: key() }), Reply::Int(512 << 20));
+    let read = BitmapRead::Find(true, BitRange::default());
+    assert_eq!(partition.read(1, &Read::Bitmap { key: key(), read }), Reply::Int(u32::MAX.into()));
+    assert_eq!(Partition::default().write(1, set_bit(u32::MAX)), Refusal::ValueTooLong.into());
 }

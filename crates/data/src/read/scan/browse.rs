@@ -7,19 +7,19 @@ use bytes::Bytes;
 use super::scan_default_database;
 use crate::database::Database;
 use crate::database::operation::Browse;
-use crate::keys::{
-    EngineKey, Kind, RecordHeader, element_bytes, prefix_end, unreadable_record, user_key_of_data,
-};
+use crate::keys::{EngineKey, Kind, Record, prefix_end, unreadable_record, user_key_of_data};
 use crate::limits::PAGE_BYTES_MAX;
-use crate::read::view::PartitionView;
+use crate::read::view::{PartitionView, ReadResult};
 use crate::reply::Reply;
+use crate::string;
+use crate::string::chunks::length_of;
 use flin_storage::engine::{Result, Visit};
 
 const EXAMINED_MAX: u32 = 500;
 
 /// See [`DatabaseRead::Browse`](crate::operation::DatabaseRead::Browse). Records come with their values, so large ones end a
 /// page early.
-pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> Result<Reply> {
+pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult<Reply> {
     let (mut left, mut bytes) = (request.count.clamp(1, EXAMINED_MAX), 0);
     let (mut found, mut is_unreadable) = (Vec::new(), false);
     let mut next = Some(request.from.clone().max(request.prefix.clone()));
@@ -30,16 +30,19 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> Result<Reply> 
         scan(view, request, &from, &mut |name, record| {
             (left, bytes) = (left - 1, bytes + name.len() + record.len());
             if let Some(folder) = folder_of(name, request) {
-                found.push(row(request, folder, None, &[], 0));
+                found.push((Bytes::copy_from_slice(folder), None));
                 next = prefix_end(folder).map(Bytes::from);
                 return ControlFlow::Break(());
             }
-            match RecordHeader::parse(record) {
+            match Record::parse(&Bytes::copy_from_slice(record)) {
                 None => is_unreadable = true,
-                Some((header, _)) if header.expires.is_some_and(|at| at <= view.now) => {}
-                Some((header, start)) => {
-                    let size = (record.len() - start) as u64 + element_bytes(record);
-                    found.push(row(request, name, Some(header), &record[start..], size));
+                Some(record) if record.is_due(view.now) => {}
+                Some(record) => {
+                    if request.with_values && record.kind == Kind::String {
+                        // The chunks of a string are read after the scan.
+                        bytes += length_of(&record).unwrap_or(0).saturating_sub(record.value.len());
+                    }
+                    found.push((Bytes::copy_from_slice(name), Some(record)));
                 }
             }
             if left > 0 && bytes < PAGE_BYTES_MAX {
@@ -50,9 +53,10 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> Result<Reply> 
         })?;
     }
     if is_unreadable {
-        return Err(unreadable_record(view.partition));
+        return Err(unreadable_record(view.partition).into());
     }
-    Ok(Reply::Array(vec![Reply::of_value(next), Reply::Array(found)]))
+    let rows = found.into_iter().map(|(name, record)| row(view, request, name, record));
+    Ok(Reply::Array(vec![Reply::of_value(next), Reply::Array(rows.collect::<ReadResult<_>>()?)]))
 }
 
 /// Visits the names with the prefix, from `from` on, and their records.
@@ -80,21 +84,25 @@ fn folder_of<'n>(name: &'n [u8], request: &Browse) -> Option<&'n [u8]> {
     Some(&name[..=start + at])
 }
 
+/// A key with its record, or a folder.
 fn row(
+    view: &PartitionView<'_>,
     request: &Browse,
-    name: &[u8],
-    header: Option<RecordHeader>,
-    value: &[u8],
-    bytes: u64,
-) -> Reply {
-    let kind = header.map(|header| header.kind);
-    let string = || (kind == Some(Kind::String)).then(|| Bytes::copy_from_slice(value));
-    let description = [
-        Reply::Bytes(Bytes::copy_from_slice(name)),
-        Reply::Type(kind),
-        Reply::of_count(header.and_then(|header| header.expires).map_or(0, |at| at.0)),
-        Reply::of_count(bytes),
+    name: Bytes,
+    record: Option<Record>,
+) -> ReadResult<Reply> {
+    let key = request.database.key(&name);
+    let mut row = vec![
+        Reply::Bytes(name),
+        Reply::Type(record.as_ref().map(|record| record.kind)),
+        Reply::of_count(record.as_ref().and_then(|record| record.expires).map_or(0, |at| at.0)),
+        Reply::of_count(record.as_ref().map_or(0, Record::data_bytes)),
     ];
-    let value = request.with_values.then(|| Reply::of_value(string()));
-    Reply::Array(description.into_iter().chain(value).collect())
+    if request.with_values {
+        let record = record.filter(|record| record.kind == Kind::String);
+        row.push(Reply::of_value(
+            record.map(|record| string::read::whole(view, &key, record)).transpose()?,
+        ));
+    }
+    Ok(Reply::Array(row))
 }

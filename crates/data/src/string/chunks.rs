@@ -1,0 +1,184 @@
+//! Long strings that are changed in place, from format 3 on.
+//!
+//! The record's metadata are the length (8 bytes, big endian), and each element is the number of a chunk (4 bytes, big endian).
+//! A chunk may be short or missing: what it lacks are zeros. So a bitmap takes space only where bits were set.
+//!
+//! A string that is set as a whole is one row, because most are only read and replaced. Its first change in place divides it.
+
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
+
+use crate::apply::collection::Collection;
+use crate::apply::context::ApplyContext;
+use crate::collection::Elements;
+use crate::keys::{Extent, Kind, Layout, Record};
+use flin_storage::engine::{EngineError, Result};
+
+pub(super) const CHUNK_BYTES: usize = 4_096;
+/// A string of at most this length is not divided. It holds a HyperLogLog.
+const WHOLE_BYTES_MAX: usize = 4 * CHUNK_BYTES;
+
+/// Called with the offset and the bytes of a part of a string until it breaks.
+pub(super) type VisitPart<'a> = &'a mut dyn FnMut(usize, &[u8]) -> ControlFlow<()>;
+
+/// A string to read, in either layout.
+pub(crate) enum StringValue<'a> {
+    Whole(Bytes),
+    Chunked { chunks: &'a dyn Elements, length: usize },
+}
+
+/// The length of the string that has this record.
+pub(crate) fn length_of(record: &Record) -> Result<usize> {
+    match record.layout {
+        Layout::Plain => Ok(record.value.len()),
+        Layout::Blocks => record
+            .value
+            .last_chunk()
+            .map(|length| u64::from_be_bytes(*length) as usize)
+            .ok_or_else(|| EngineError::new("read a string", "its record is cut")),
+    }
+}
+
+impl StringValue<'_> {
+    pub fn length(&self) -> usize {
+        match self {
+            StringValue::Whole(value) => value.len(),
+            StringValue::Chunked { length, .. } => *length,
+        }
+    }
+
+    /// The bytes of `range`, as far as the string reaches.
+    pub fn slice(&self, range: Range<usize>) -> Result<Bytes> {
+        let range = range.start.min(self.length())..range.end.min(self.length());
+        if let StringValue::Whole(value) = self {
+            return Ok(value.slice(range));
+        }
+        let mut bytes = vec![0; range.len()];
+        self.visit(range.clone(), &mut |offset, part| {
+            bytes[offset - range.start..][..part.len()].copy_from_slice(part);
+            ControlFlow::Continue(())
+        })?;
+        Ok(bytes.into())
+    }
+
+    /// Visits the stored parts of `range` in ascending order. Between them are zeros.
+    pub(super) fn visit(&self, range: Range<usize>, visit: VisitPart<'_>) -> Result<()> {
+        let mut visit = |offset: usize, stored: &[u8]| {
+            let (start, end) = (range.start.max(offset), range.end.min(offset + stored.len()));
+            if start < end {
+                visit(start, &stored[start - offset..end - offset])
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        let numbers = range.start / CHUNK_BYTES..range.end.div_ceil(CHUNK_BYTES);
+        match self {
+            _ if range.is_empty() => {}
+            StringValue::Whole(value) => _ = visit(0, value),
+            StringValue::Chunked { chunks, .. } if numbers.len() == 1 => {
+                _ = visit(
+                    numbers.start * CHUNK_BYTES,
+                    &chunks.get(&element(numbers.start))?.unwrap_or_default(),
+                );
+            }
+            StringValue::Chunked { chunks, .. } => {
+                chunks.visit_range(
+                    &element(numbers.start),
+                    Some(&element(numbers.end)),
+                    &mut |element, chunk| {
+                        let number =
+                            element.iter().fold(0, |high, byte| high << 8 | usize::from(*byte));
+                        visit(number * CHUNK_BYTES, chunk)
+                    },
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A string in chunks that is being changed.
+pub(super) struct ChunkedString<'o> {
+    chunks: Collection<'o>,
+    length: usize,
+    written_bytes: usize,
+}
+
+impl ChunkedString<'_> {
+    pub fn value(&self) -> StringValue<'_> {
+        StringValue::Chunked { chunks: &self.chunks, length: self.length }
+    }
+
+    /// Overwrites a part, which lies within the length.
+    pub fn write(&mut self, mut offset: usize, mut rest: &[u8]) -> Result<()> {
+        while !rest.is_empty() {
+            let (element, start) = (element(offset / CHUNK_BYTES), offset % CHUNK_BYTES);
+            let (part, after) = rest.split_at(rest.len().min(CHUNK_BYTES - start));
+            let old = self.chunks.get(&element)?;
+            let mut chunk = old.as_deref().unwrap_or_default().to_vec();
+            chunk.resize(chunk.len().max(start + part.len()), 0);
+            chunk[start..][..part.len()].copy_from_slice(part);
+            self.written_bytes += chunk.len();
+            match old {
+                Some(old) => self.chunks.replace(element, old.len(), chunk.into()),
+                None => self.chunks.insert_new(element, chunk.into()),
+            }
+            (offset, rest) = (offset + part.len(), after);
+        }
+        Ok(())
+    }
+}
+
+/// Pads the string at `key` to at least `length` bytes, and lets `change` work on its chunks. Returns `None` and does nothing if
+/// the string stays in its record.
+pub(super) fn change_in_place<T>(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    length: usize,
+    change: impl FnOnce(&mut ChunkedString<'_>) -> Result<T>,
+) -> Result<Option<T>> {
+    let mut entry = context.buffer.entry(key, context.state.last_time)?;
+    let old = entry.record().cloned().unwrap_or_else(|| Record::string(None, Bytes::new()));
+    let length = length.max(length_of(&old)?);
+    if old.layout == Layout::Plain {
+        if length <= WHOLE_BYTES_MAX || entry.next_version().is_none() {
+            return Ok(None);
+        }
+        entry.set(Record {
+            layout: Layout::Blocks,
+            value: Extent::default().encode(&[]),
+            ..old.without_value()
+        });
+    }
+
+    let chunks = context.collection(key, Kind::String)?.expect("the caller has checked the type");
+    let mut string = ChunkedString { chunks, length, written_bytes: 0 };
+    if old.layout == Layout::Plain {
+        string.write(0, &old.value)?;
+    }
+    let result = change(&mut string)?;
+
+    let ChunkedString { mut chunks, written_bytes, .. } = string;
+    let stored_bytes = chunks.extent.bytes as usize;
+    chunks.set_blocks((length as u64).to_be_bytes().to_vec());
+    chunks.finish();
+    context.count_replaced_part(key, written_bytes, stored_bytes);
+    Ok(Some(result))
+}
+
+/// The whole string at `key`, which holds no other type.
+pub(super) fn whole_value(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Option<Bytes>> {
+    let length = match context.buffer.entry(key, context.state.last_time)?.record() {
+        Some(record) if record.layout == Layout::Blocks => length_of(record)?,
+        record => return Ok(record.map(|record| record.value.clone())),
+    };
+    let chunks = context.collection(key, Kind::String)?;
+    chunks
+        .map(|chunks| StringValue::Chunked { chunks: &chunks, length }.slice(0..length))
+        .transpose()
+}
+
+fn element(number: usize) -> Bytes {
+    Bytes::copy_from_slice(&(number as u32).to_be_bytes())
+}
