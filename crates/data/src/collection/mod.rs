@@ -1,4 +1,4 @@
-//! Collections: values of many elements, each with an engine key of its own.
+//! Collections: values of many elements, each with an engine key of its own. An element may be a block of values.
 //!
 //! [`Elements`] is how lookups see a collection, whether it is being changed by a run of writes or read from the engine.
 

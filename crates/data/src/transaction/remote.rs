@@ -1,12 +1,13 @@
 //! A partition as a coordinator reads it: row by row, each key in one version.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use crate::key_map::KeyMap;
-use crate::keys::{EngineKey, Record, element_of, element_range};
+use crate::keys::{EngineKey, Layout, Record, element_of, element_range, prefix_end};
 use crate::operation::Read;
 use crate::reply::{PairPage, Reply};
 use crate::transaction::fetch::{Fetch, Rows};
@@ -20,6 +21,9 @@ const PAGE_ELEMENTS: u32 = 8;
 const ROW_OVERHEAD_BYTES: usize = 96;
 /// No more elements are cached once a partition's rows take so much memory.
 const CACHE_BYTES: usize = 1 << 20;
+/// An operation that has looked up so many blocks walks along a list, and gets their neighbours with them, up to so many bytes.
+const SINGLE_LOOKUPS_MAX: usize = 16;
+const READ_AHEAD_BYTES: usize = 4 << 20;
 
 /// Why an attempt to run a transaction ends early. It has changed nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -114,13 +118,28 @@ impl ReadSet {
 pub(super) struct RemoteReader<'a> {
     source: &'a dyn Source,
     read_set: RefCell<&'a mut ReadSet>,
+    ahead: RefCell<ReadAhead>,
     /// The cause of the last error.
     pub abort: Cell<Abort>,
 }
 
+/// The blocks that one operation has fetched before it needs them.
+#[derive(Default)]
+struct ReadAhead {
+    lookups: usize,
+    /// The engine keys of neighbours differ only in their last byte. Each such prefix is fetched once.
+    prefixes: BTreeSet<Vec<u8>>,
+    rows: BTreeMap<Vec<u8>, Bytes>,
+}
+
 impl<'a> RemoteReader<'a> {
     pub fn new(source: &'a dyn Source, read_set: &'a mut ReadSet) -> Self {
-        RemoteReader { source, read_set: read_set.into(), abort: Abort::Unavailable.into() }
+        RemoteReader {
+            source,
+            read_set: read_set.into(),
+            ahead: RefCell::default(),
+            abort: Abort::Unavailable.into(),
+        }
     }
 
     fn fail(&self, abort: Abort) -> EngineError {
@@ -162,6 +181,31 @@ impl<'a> RemoteReader<'a> {
         Ok(rows.page)
     }
 
+    /// A block, if it has come with its neighbours.
+    fn read_ahead(&self, engine_key: &[u8]) -> engine::Result<Option<Bytes>> {
+        let (mut ahead, prefix) = (self.ahead.borrow_mut(), &engine_key[..engine_key.len() - 1]);
+        ahead.lookups += 1;
+        if ahead.lookups > SINGLE_LOOKUPS_MAX
+            && ahead.prefixes.insert(prefix.to_vec())
+            && let Some(end) = prefix_end(prefix)
+        {
+            if ahead.rows.values().map(Bytes::len).sum::<usize>() > READ_AHEAD_BYTES {
+                ahead.rows.clear();
+            }
+            let mut bytes = 0;
+            self.scan(prefix, &end, &mut |key, value| {
+                ahead.rows.insert(key.to_vec(), Bytes::copy_from_slice(value));
+                bytes += value.len();
+                if bytes < READ_AHEAD_BYTES {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            })?;
+        }
+        Ok(ahead.rows.remove(engine_key))
+    }
+
     fn visit(
         &self,
         from: &[u8],
@@ -196,6 +240,11 @@ impl Reader for RemoteReader<'_> {
         match EngineKey::parse(engine_key) {
             Some((_, EngineKey::Data(key))) => Ok(self.record(key)?.1.as_ref().map(Record::encode)),
             Some((_, EngineKey::Element(key, element))) => {
+                if self.record(key)?.1.is_some_and(|record| record.layout == Layout::Blocks)
+                    && let Some(block) = self.read_ahead(engine_key)?
+                {
+                    return Ok(Some(block));
+                }
                 let mut page = self.page(key, Fetch::Element(Bytes::copy_from_slice(element)))?;
                 Ok(page.pairs.pop().map(|(_, value)| value))
             }

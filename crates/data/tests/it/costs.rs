@@ -11,8 +11,9 @@ use flin_data::operation::{
     BitField, BitFieldAction, BitRange, BitmapRead, End, ListRead, ListWrite, MemberPart,
     MembersRead, MembersWrite, Overflow, Read, Refusal, Reply, StringWrite, Write,
 };
+use flin_data::transaction::{Abort, Fetch, Rows, Source, Workspace};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
-use flin_storage::ids::{FeatureLevel, Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};
 
 use crate::members::{self, names, put};
 use crate::partition::{PARTITION, Partition, Store};
@@ -163,6 +164,34 @@ fn large_value_in_a_list_is_not_touched_by_its_neighbours() {
     for end in [End::Front, End::Back] {
         engine.assert_at_most(3, push(names(0..1), end));
         engine.assert_at_most(4, list(ListWrite::Pop { count: 1, end }));
+    }
+}
+
+/// A partition that counts the requests of a coordinator.
+struct Remote(Partition, Cell<usize>);
+
+impl Source for Remote {
+    fn fetch(&self, key: &Bytes, fetch: Fetch) -> std::result::Result<Rows, Abort> {
+        self.1.set(self.1.get() + 1);
+        self.0.fetch(key, fetch)
+    }
+
+    fn read(&self, _: PartitionId, _: Read) -> std::result::Result<Reply, Abort> {
+        Err(Abort::Declined)
+    }
+}
+
+#[test]
+fn transaction_fetches_a_long_list_in_pages() {
+    for end in [End::Front, End::Back] {
+        let mut remote = Remote(Partition::of_format_3(), Cell::new(0));
+        (0..1_000).for_each(|number| {
+            drop(remote.0.write(1, push(vec![format!("{number:1500}").into()], end)))
+        });
+        let read = Read::List { key: "k".into(), read: ListRead::Range { start: 0, stop: -1 } };
+        let expected = remote.0.read(1, &read);
+        assert!(Workspace::new(1, Timestamp(1)).transaction(&remote).read(read) == Ok(expected));
+        assert!(remote.1.get() < 40, "{:?} requests", remote.1);
     }
 }
 
