@@ -11,6 +11,7 @@ use flin_storage::ids::NodeId;
 use flin_storage::log::Log;
 
 use crate::clock::Clock;
+use crate::eviction_policy::EvictionPolicy;
 use crate::membership::build::Build;
 use crate::metrics::RaftMetrics;
 use crate::routing::cluster_view::ClusterView;
@@ -44,8 +45,8 @@ pub struct Dependencies {
     pub catch_up_window: CatchUpWindow,
     /// The size above which the log is compacted, unless followers need it.
     pub log_budget_bytes: u64,
-    /// The live data of all partitions together, in bytes, above which keys with a time to live are evicted.
-    pub evict_above_bytes: Option<u64>,
+    /// The limit and the policy of a cache.
+    pub eviction: Option<EvictionPolicy>,
     /// Runs reads that may wait for a disk.
     pub blocking: Blocking,
     /// The seed of the election timeouts.

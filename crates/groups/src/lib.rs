@@ -29,6 +29,7 @@
 pub mod clock;
 mod dependencies;
 mod error;
+pub mod eviction_policy;
 pub mod executor;
 mod handover;
 mod mailbox;

@@ -111,7 +111,7 @@ fn executors(
         unsent_replies: unsent_replies.clone(),
         blocking: deps.blocking,
         disk_reads: disk_read_permits(deps.answer_bytes_max),
-        evicts: deps.evict_above_bytes.is_some(),
+        evicts: deps.eviction.is_some(),
         follower_reads: deps.metrics.follower_reads.clone(),
     });
     let queues = groups.executors.queues();
@@ -128,7 +128,7 @@ fn executors(
         cluster: None,
         next_estimate: 0,
         next_mismatch_log_ms: 0,
-        evict_above_bytes: deps.evict_above_bytes,
+        eviction: deps.eviction,
         unsent_replies: unsent_replies.clone(),
         uncommitted_writes: InFlightBytes::new(deps.write_bytes_max / queues.len() as u64),
     };

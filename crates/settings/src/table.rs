@@ -213,10 +213,19 @@ settings! {
     /// 512MiB and at most 1GiB, and never more than half of the volume.
     disk_reserve_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: TIB };
     /// For caches: the size of the live data of the whole cluster, keys and values counted once,
-    /// above which keys are evicted. Only keys with a time to live are evicted, those that expire
-    /// soonest first; a key that was read lately is spared once. If it is not set, nothing is
-    /// evicted. It must be the same on all nodes.
+    /// above which keys are evicted. If it is not set, nothing is evicted. It must be the same on
+    /// all nodes.
     evict_above_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: 1024 * TIB }, in_spec;
+    /// Which keys are evicted above `evict_above_bytes`, as `maxmemory-policy` in Redis. `volatile`
+    /// policies take only keys with a time to live; `allkeys` policies also others, except queues,
+    /// streams and topics. `ttl` takes those that expire soonest. `lru` samples four keys for each
+    /// that it evicts, and takes those written longest ago; `lfu` does the same. All but `random`
+    /// spare a key that was read since they last looked at it, if its record is cached (up to 4 KiB).
+    /// It must be the same on all nodes.
+    eviction_policy: String = Some("volatile-ttl"), Kind::OneOf(&[
+        "noeviction", "volatile-ttl", "volatile-lru", "volatile-lfu", "volatile-random",
+        "allkeys-lru", "allkeys-lfu", "allkeys-random",
+    ]), in_spec;
 
     /// The length of a raft tick in milliseconds.
     tick_ms: u64 = Some("100"), Kind::Number { min: 10, max: 10_000 };

@@ -17,6 +17,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use flin_groups::clock::Clock;
+use flin_groups::eviction_policy::EvictionPolicy;
 use flin_groups::membership::form::form;
 use flin_groups::membership::rebalance::rebalance;
 use flin_groups::routing::cluster_view::ClusterView;
@@ -262,7 +263,9 @@ impl Node {
             apply_bytes_max: memory.writing_bytes / 4,
             catch_up_window: CatchUpWindow::new(CATCH_UP_BYTES),
             log_budget_bytes: settings.log_budget_bytes,
-            evict_above_bytes: settings.evict_above_bytes,
+            eviction: settings
+                .evict_above_bytes
+                .and_then(|bytes| EvictionPolicy::new(&settings.eviction_policy, bytes)),
             blocking: |work| tokio::task::block_in_place(work),
             seed: rand::random(),
             build: Build::current(),

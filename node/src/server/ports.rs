@@ -223,12 +223,13 @@ fn front_options(node: &Node, mode: Mode) -> RespOptions {
 
 /// What CONFIG GET shows: the names that Redis clients ask for, and every setting of this node.
 fn shown_settings(node: &Node) -> Vec<(String, String)> {
+    let limit = node.settings.evict_above_bytes;
     let known_to_redis: [(&str, String); 7] = [
         ("appendfsync", "always".into()),
         ("appendonly", "yes".into()),
         ("maxclients", node.settings.max_connections.to_string()),
-        ("maxmemory", "0".into()),
-        ("maxmemory-policy", "noeviction".into()),
+        ("maxmemory", limit.unwrap_or(0).to_string()),
+        ("maxmemory-policy", limit.map_or("noeviction", |_| &node.settings.eviction_policy).into()),
         ("proto-max-bulk-len", VALUE_BYTES_MAX.to_string()),
         ("save", String::new()),
     ];

@@ -268,7 +268,7 @@ impl Machine {
             apply_bytes_max: FLOW_CONTROL_BYTES,
             catch_up_window: CatchUpWindow::new(FLOW_CONTROL_BYTES),
             log_budget_bytes: log_size.budget_bytes,
-            evict_above_bytes: None,
+            eviction: None,
             blocking: |work| work(),
             seed,
             build: Build { version: String::new(), feature_level: self.feature_level },

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flin_backup::{
     Archiver, Error, Position, Positions, Repository, Result, Selection, Source, Until,
 };
-use flin_data::operation::Write;
+use flin_data::operation::{DatabaseWrite, End, ListWrite, Read, Reply, Write};
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use crate::cluster::Cluster;
@@ -38,6 +38,51 @@ fn log_with_and_without_sections_is_restored_into_another_number_of_partitions()
     Archiver::new(&repository, &source).round(|reason| panic!("{reason}")).unwrap();
     repository.verify(&Selection::default()).unwrap();
     assert_eq!(Cluster::restored(&repository, Until::Latest).rows(), source.rows());
+}
+
+#[test]
+fn replay_decides_as_the_cluster_did_by_marks_sizes_and_namespaces() {
+    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let push = |key: &'static str| {
+        let write = ListWrite::Push {
+            values: vec![key.repeat(900).into(); 200],
+            end: End::Back,
+            if_present: false,
+        };
+        source.write(Write::List { key: key.into(), write })
+    };
+    let rename = |key: &'static str, to: &'static str| {
+        assert_eq!(source.write(Write::Rename { key: key.into(), to: to.into() }), Reply::Ok)
+    };
+    let watch = |key: &'static str| {
+        (
+            key.into(),
+            source.read(Read::Mark { key: key.into() }).to_integer().unwrap().cast_unsigned(),
+        )
+    };
+    push("a");
+    rename("a", "b");
+    push("u");
+    let marks = vec![watch("a"), watch("b")];
+    repository.create(source.at(10), None).unwrap();
+
+    source.at(20).write(Write::IfUnchanged {
+        marks,
+        writes: vec![Write::set("x", "1"), Write::set("y", "1")],
+    });
+    rename("b", "c");
+    push("b");
+    push("c");
+    let down_to_bytes = source.lock().groups[0].0.data_bytes().unwrap() - 1;
+    source.write(Write::Database(DatabaseWrite::Evict {
+        keys: vec!["x".into(), "y".into()],
+        down_to_bytes,
+        all_keys: true,
+    }));
+    assert_eq!(source.existing("abcuxy"), "bcuy");
+
+    Archiver::new(&repository, &source).round(|reason| panic!("{reason}")).unwrap();
+    assert!(Cluster::restored(&repository, Until::Latest).rows() == source.rows());
 }
 
 #[test]

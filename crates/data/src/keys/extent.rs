@@ -3,18 +3,7 @@
 use bytes::Bytes;
 
 use crate::codec::{Decoder, Malformed, put_varint};
-use crate::keys::{Record, RecordHeader};
-
-/// The total size of the elements that belong to a persisted record; 0 for a plain string.
-pub fn element_bytes(record: &[u8]) -> u64 {
-    match RecordHeader::parse(record) {
-        Some((header, start)) if header.has_elements() => {
-            let value = Bytes::copy_from_slice(&record[start..]);
-            Extent::decode(value).map_or(0, |(extent, _)| extent.bytes)
-        }
-        _ => 0,
-    }
-}
+use crate::keys::Record;
 
 impl Record {
     /// The size of its elements, which are none for a plain string.

@@ -219,11 +219,7 @@ pub fn space_range(partition: PartitionId, space: Space) -> (Vec<u8>, Vec<u8>) {
 }
 
 /// The range of the hash index of `database` from `position` on; the end is excluded.
-pub(crate) fn hash_range(
-    partition: PartitionId,
-    database: Database,
-    position: u64,
-) -> (Bytes, Vec<u8>) {
+pub fn hash_range(partition: PartitionId, database: Database, position: u64) -> (Bytes, Vec<u8>) {
     let prefix = database.key(&Bytes::new());
     let from = EngineKey::Hash(position, &prefix).to_bytes(partition);
     let to = prefix_end(&from[..from.len() - prefix.len() - HASH_BYTES]);

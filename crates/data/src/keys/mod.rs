@@ -37,16 +37,16 @@ mod record;
 pub(crate) mod removals;
 
 pub use data_size::DataSize;
-pub use extent::{Extent, element_bytes};
+pub use extent::Extent;
 pub(crate) use field_expiries::FieldExpiries;
 pub use group_state::GroupState;
 pub use layout::{
     CLUSTER_KEY, EngineKey, HASH_BITS, Space, expiry_range, group_key, group_range, hash_of,
-    is_user_record, may_hold_user_records, partition_of_row, partition_range, prefix_end,
-    space_range,
+    hash_range, is_user_record, may_hold_user_records, partition_of_row, partition_range,
+    prefix_end, space_range,
 };
 pub(crate) use layout::{
-    element_of, element_range, field_expiry_range, hash_range, prefix_of, user_key_of_data,
+    element_of, element_range, field_expiry_range, prefix_of, user_key_of_data,
 };
 pub use partition_state::{Owner, PartitionState, PartitionVersion};
 pub(crate) use record::unreadable_record;

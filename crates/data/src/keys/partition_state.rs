@@ -148,7 +148,7 @@ impl PartitionState {
     }
 
     /// The number of records of `database`.
-    pub(crate) fn keys_in(&self, database: Database) -> u64 {
+    pub fn keys_in(&self, database: Database) -> u64 {
         match database {
             Database::DEFAULT => {
                 self.database_keys.values().fold(self.keys, |rest, keys| rest.saturating_sub(*keys))

@@ -69,6 +69,7 @@ use self::reads::WaitingReads;
 use self::task::Task;
 use crate::clock::Clock;
 use crate::error::Fatal;
+use crate::eviction_policy::EvictionPolicy;
 use crate::mailbox::{Groups, Input};
 use crate::metrics::RaftMetrics;
 use crate::read::lease::Lease;
@@ -99,8 +100,8 @@ pub(crate) struct Executor {
     pub(crate) next_estimate: usize,
     /// No digest mismatch is logged before this time of the monotonic clock.
     pub(crate) next_mismatch_log_ms: u64,
-    /// The live data of all partitions together, in bytes, above which keys are evicted.
-    pub(crate) evict_above_bytes: Option<u64>,
+    /// The limit and the policy of a cache.
+    pub(crate) eviction: Option<EvictionPolicy>,
     /// The bytes of values that were read and not sent to clients yet.
     pub(crate) unsent_replies: InFlightBytes,
     /// The bytes of large writes that are executed and not committed yet.

@@ -128,7 +128,7 @@ fn offline_executor(
         uncommitted_writes: InFlightBytes::new(0),
         next_estimate: 0,
         next_mismatch_log_ms: 0,
-        evict_above_bytes: None,
+        eviction: None,
         unsent_replies: InFlightBytes::new(0),
     };
     executor.worker.ownership.lock().add_all(&states);

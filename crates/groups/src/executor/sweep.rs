@@ -1,10 +1,10 @@
-//! Expires keys that nobody reads, evicts keys of a full cache, and estimates how large partitions are.
+//! Expires keys that nobody reads, evicts keys of a full cache, and reports how large partitions are.
 //!
 //! State machines have no clock, so a key is not gone when its time to live has passed but when a command
 //! removes it, at the same index on all replicas. The leader's executor looks for such keys from time to time,
 //! and proposes that command.
 
-use flin_data::operation::Write;
+use flin_data::operation::{DatabaseWrite, Write};
 use flin_data::read::first_due;
 use flin_storage::ids::{GroupId, PartitionId};
 
@@ -16,30 +16,43 @@ use crate::routing::completion::ReplySender;
 
 /// The most keys that one command removes.
 const EXPIRED_PER_COMMAND: u32 = 1_000;
-/// The most partitions whose size one sweep estimates.
+/// The most partitions with uncounted keys that one sweep estimates, and lets count some more.
 const ESTIMATES_PER_SWEEP: usize = 16;
 
 impl Executor {
     /// Looks after the partitions of `groups`, which are led here.
     pub(crate) fn sweep(&mut self, groups: &[GroupId]) -> Result<(), Fatal> {
         let machines = groups.iter().filter_map(|group| self.groups.get(group));
-        let partitions = Vec::from_iter(machines.flat_map(|machine| &machine.partitions));
-        for (partition, state) in &partitions {
+        let partitions = machines.flat_map(|machine| &machine.partitions);
+        let led = Vec::from_iter(partitions.map(|(partition, state)| (*partition, state)));
+        let mut uncounted = Vec::new();
+        for &(partition, state) in &led {
             let now = self.clock.now().max(state.last_time);
-            if first_due(&*self.engine, **partition, state.due_from)?.is_some_and(|due| due <= now)
-            {
-                self.propose_expiration(**partition);
+            if first_due(&*self.engine, partition, state.due_from)?.is_some_and(|due| due <= now) {
+                self.propose_expiration(partition);
             }
-            self.evict(**partition, state.keys, state.due_from)?;
+            match state.data_bytes() {
+                Some(bytes) => self.cluster_view.set_estimated_bytes(partition, bytes),
+                None => uncounted.push((partition, state)),
+            }
         }
 
-        let start = self.next_estimate.checked_rem(partitions.len()).unwrap_or(0);
-        let count = ESTIMATES_PER_SWEEP.min(partitions.len());
-        for (partition, state) in partitions.iter().cycle().skip(start).take(count) {
-            let bytes = estimate_bytes(&*self.engine, **partition, state.keys)?;
-            self.cluster_view.set_estimated_bytes(**partition, bytes);
+        let start = self.next_estimate.checked_rem(uncounted.len()).unwrap_or(0);
+        uncounted.rotate_left(start);
+        for (turn, (partition, state)) in uncounted.into_iter().enumerate() {
+            // Eviction must not act twice on one estimate.
+            if turn < ESTIMATES_PER_SWEEP || self.eviction.is_some() {
+                self.cluster_view.set_estimated_bytes(
+                    partition,
+                    estimate_bytes(&*self.engine, partition, state)?,
+                );
+            }
+            if turn < ESTIMATES_PER_SWEEP && state.is_separate() && !state.restore.is_running {
+                self.propose(partition, vec![Write::Database(DatabaseWrite::CountBytes)]);
+            }
         }
-        self.next_estimate = start + count;
+        self.eviction.map_or(Ok(()), |policy| self.evict(policy, &led))?;
+        self.next_estimate = start + ESTIMATES_PER_SWEEP;
         Ok(())
     }
 

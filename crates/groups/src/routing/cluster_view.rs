@@ -351,6 +351,11 @@ impl ClusterView {
         observed.bytes.get(&partition).copied().or_else(reported).unwrap_or_default()
     }
 
+    /// The live data of a partition as its leader reported.
+    pub(crate) fn reported_bytes(&self, partition: PartitionId) -> u64 {
+        self.observed.read().expect(POISON).partitions.get(&partition).map_or(0, |load| load.bytes)
+    }
+
     pub(crate) fn set_estimated_bytes(&self, partition: PartitionId, bytes: u64) {
         self.observed.write().expect(POISON).bytes.insert(partition, bytes);
     }

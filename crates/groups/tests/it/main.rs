@@ -1,6 +1,7 @@
 //! The raft store of one node, run step by step.
 
 mod catch_up;
+mod eviction;
 mod executor;
 mod follower_reads;
 mod handovers;
@@ -155,7 +156,7 @@ fn large_writes_wait_until_earlier_ones_are_applied() {
 
 #[test]
 fn full_cache_evicts_keys_that_expire_soonest_but_not_recently_read_ones_or_those_without_ttl() {
-    let mut node = TestNode::cache_of(200 << 10);
+    let mut node = TestNode::cache_of("volatile-ttl", 200 << 10);
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
     let hours = |hours: i64| Expiry::In(hours * 3_600_000);

@@ -15,6 +15,7 @@ use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memory::MemoryEngine;
 use flin_engine::table::{Table, TableOptions};
 use flin_groups::clock::{Clock, Sleep};
+use flin_groups::eviction_policy::EvictionPolicy;
 use flin_groups::metrics::RaftMetrics;
 use flin_groups::raft::log_compaction::flush;
 use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
@@ -171,7 +172,7 @@ impl TestNode {
             apply_bytes_max: FLOW_CONTROL_BYTES,
             catch_up_window: CatchUpWindow::new(FLOW_CONTROL_BYTES),
             log_budget_bytes: LOG_BUDGET_BYTES,
-            evict_above_bytes: None,
+            eviction: None,
             blocking: |work| work(),
             seed: 1,
             build: Build::current(),
@@ -197,11 +198,11 @@ impl TestNode {
     }
 
     /// A single node that evicts keys when it has more than `bytes`.
-    pub fn cache_of(bytes: u64) -> Self {
+    pub fn cache_of(policy: &str, bytes: u64) -> Self {
         Self::configured(NodeId(1), 1, |deps| {
             let options = TableOptions { dirty_bytes: 1 << 16, cache_bytes: 1 << 20 };
             deps.engine = Arc::new(Table::new(MemoryEngine::new(), options));
-            deps.evict_above_bytes = Some(bytes);
+            deps.eviction = EvictionPolicy::new(policy, bytes);
         })
     }
 

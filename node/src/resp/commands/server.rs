@@ -152,11 +152,15 @@ fn clients<R>(port: &Port<R>) -> Fields {
     ]
 }
 
-/// The resident memory of the process. Data are on disk, so no limit of memory evicts them.
+/// The resident memory of the process. Data are on disk, and `maxmemory` is their limit.
 fn memory(options: &RespOptions) -> Fields {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let kib = |name| status.split_once(name)?.1.split_whitespace().next()?.parse::<u64>().ok();
     let [used, peak] = ["VmRSS:", "VmHWM:"].map(|name| kib(name).unwrap_or(0) << 10);
+    let setting = |name, default: &str| {
+        let found = options.settings.iter().find(|(other, _)| other == name);
+        found.map_or(default, |(_, value)| value).to_owned()
+    };
     let human = |bytes: u64| format!("{:.2}M", bytes as f64 / f64::from(1 << 20));
     vec![
         ("used_memory", used.to_string()),
@@ -166,8 +170,8 @@ fn memory(options: &RespOptions) -> Fields {
         ("used_memory_peak_human", human(peak)),
         ("used_memory_peak_perc", format!("{:.2}%", 100.0 * used as f64 / peak.max(1) as f64)),
         ("mem_clients_normal", options.memory.reserved_bytes().to_string()),
-        ("maxmemory", "0".into()),
-        ("maxmemory_policy", "noeviction".into()),
+        ("maxmemory", setting("maxmemory", "0")),
+        ("maxmemory_policy", setting("maxmemory-policy", "noeviction")),
     ]
 }
 
