@@ -4,7 +4,7 @@
 //! see are left out.
 
 use flin_acl::User;
-use flin_data::keys::HASH_BITS;
+use flin_data::keys::{HASH_BITS, hash_of};
 use flin_data::operation::{KeyPage, REPLY_BYTES_MAX, Refusal, SCAN_COUNT_MAX};
 use flin_data::slot::PARTITIONS_MAX;
 use flin_resp::Value;
@@ -25,6 +25,9 @@ const WIDTH_MAX: usize = 8;
 const VISITS_MAX: usize = 64;
 /// Among how many neighbours a random key is chosen.
 const CANDIDATES: u32 = 32;
+/// The keys in a range of hashes on average: so few that it hardly ever has more than the candidates.
+const RANGE_KEYS: u64 = 12;
+const DRAWS_MAX: u32 = 32;
 
 /// The keys that a filter selects and a user sees.
 #[derive(Clone, Copy)]
@@ -130,11 +133,38 @@ pub(super) async fn keys<P: Partitions>(
     Ok(Value::Array(keys))
 }
 
-/// A key behind a random position of a random partition that has some.
+/// A random key, each with the same chance. A partition is chosen by its number of keys; in it a range of hashes and a slot, again
+/// and again until the range has a key in that slot.
 pub(super) async fn random_key<P: Partitions>(
     partitions: &P,
     wanted: Wanted<'_>,
 ) -> Result<Value, P::Error> {
+    let included = partitions.included();
+    let counts: Vec<_> =
+        included.iter().map(|it| partitions.count(*it, wanted.filter.database)).collect();
+    let counts: Vec<_> = included.into_iter().zip(try_join_all(counts).await?).collect();
+    let Ok(&(partition, keys)) =
+        counts.choose_weighted(&mut rand::rng(), |(_, keys)| *keys.max(&0))
+    else {
+        return any_key(partitions, wanted).await;
+    };
+    let ranges = keys.unsigned_abs().div_ceil(RANGE_KEYS);
+    let width = (1_u64 << HASH_BITS).div_ceil(ranges);
+    for _ in 0..DRAWS_MAX {
+        let start = width * rand::random_range(0..ranges);
+        let mut page = wanted.page(partitions, partition, start, CANDIDATES).await?;
+        page.keys.retain(|name| hash_of(&wanted.filter.database.key(name)) < start + width);
+        if let Some(key) =
+            page.keys.get(rand::random_range(0..keys.min(CANDIDATES.into()) as usize))
+        {
+            return Ok(Value::Bulk(key.clone()));
+        }
+    }
+    any_key(partitions, wanted).await
+}
+
+/// A key behind a random position of a random partition that has some. It serves users who see few keys.
+async fn any_key<P: Partitions>(partitions: &P, wanted: Wanted<'_>) -> Result<Value, P::Error> {
     let mut included = partitions.included();
     included.shuffle(&mut rand::rng());
     for partition in included {
