@@ -29,7 +29,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("move", 3, &[Write], Generic).over(ONE_KEY, Scope::Partition).says("key db", "Moves a key to another database unless it exists there, with the limits of `COPY`; returns 1 or 0."),
     command("object", -2, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("subcommand", "Describes keys.").with(OBJECT),
     command("randomkey", 1, &[ReadOnly], Generic).over(Keys::None, Scope::Partitions).says("", "Returns a random key."),
-    command("rename", 3, &[Write], Generic).over(TWO_KEYS, Scope::Partition).says("source destination", "Renames a key. It copies the value, with the limits of `COPY`."),
+    command("rename", 3, &[Write], Generic).over(TWO_KEYS, Scope::Partition).says("source destination", "Renames a key. Between partitions it copies the value, with the limits of `COPY`."),
     command("renamenx", 3, &[Write], Generic).over(TWO_KEYS, Scope::Partition).says("source destination", "The same as `RENAME` unless the destination exists; returns 1 or 0."),
     command("sort", -2, &[Write, DenyOom], Generic).over(ONE_KEY, Scope::Partition).says("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]", "Sorts the elements of a list, set or sorted set; `ALPHA` compares bytes."),
     command("sort_ro", -2, &[ReadOnly], Generic).over(ONE_KEY, Scope::Partition).says("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]", "The same as `SORT`, without `STORE`."),
