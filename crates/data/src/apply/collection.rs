@@ -199,8 +199,10 @@ impl Collection<'_> {
         let field_expiries =
             self.field_expiries.map(|it| FieldExpiries { of_key: self.key_expiry, ..it });
         if self.layout == Layout::Blocks {
-            // The version of the record is enough.
-            self.extent.first = 0;
+            // Below level 3 the record has no version of its own, and must change with its blocks all the same.
+            if let Some(version) = version {
+                self.extent.first = if self.allows_format_3() { 0 } else { version.0 };
+            }
         } else if keeps_last_change(self.kind) {
             if self.extent.count == 0 {
                 self.metadata = Bytes::new();

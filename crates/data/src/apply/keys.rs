@@ -8,7 +8,7 @@ use crate::apply::context::ApplyContext;
 use crate::apply::expiry::{holds, resolve};
 use crate::database::Database;
 use crate::database::operation::DatabaseWrite;
-use crate::keys::{Kind, Record};
+use crate::keys::{Kind, Layout, Record};
 use crate::queue::state::has_several_shards;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
@@ -130,7 +130,7 @@ pub(super) fn expire(
     if expires > now && record.field_expiries().is_some() {
         return set_hash_expiry(context, key, Some(expires));
     }
-    let bytes = record.value.len();
+    let bytes = counted_bytes(&record);
     if record.expires != Some(expires) {
         entry.set_unless_due(Record { expires: Some(expires), ..record }, now);
     }
@@ -148,10 +148,15 @@ pub(super) fn persist(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Rep
     if record.field_expiries().is_some() {
         return set_hash_expiry(context, key, None);
     }
-    let bytes = record.value.len();
+    let bytes = counted_bytes(&record);
     entry.set(Record { expires: None, ..record });
     context.count_value_bytes(bytes);
     Ok(Reply::Int(1))
+}
+
+/// What a new expiry counts against the limit of a command. A record with blocks is short, and no write of it counts.
+fn counted_bytes(record: &Record) -> usize {
+    if record.layout == Layout::Blocks { 0 } else { record.value.len() }
 }
 
 fn set_hash_expiry(

@@ -11,7 +11,7 @@ use flin_data::operation::{
     BitField, BitFieldAction, BitRange, BitmapRead, End, ListRead, ListWrite, MemberPart,
     MembersRead, MembersWrite, Overflow, Read, Refusal, Reply, StringWrite, Write,
 };
-use flin_data::transaction::{Abort, Fetch, Rows, Source, Workspace};
+use flin_data::transaction::{self, Abort, Fetch, Rows, Workspace};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};
 
@@ -170,7 +170,7 @@ fn large_value_in_a_list_is_not_touched_by_its_neighbours() {
 /// A partition that counts the requests of a coordinator.
 struct Remote(Partition, Cell<usize>);
 
-impl Source for Remote {
+impl transaction::Source for Remote {
     fn fetch(&self, key: &Bytes, fetch: Fetch) -> std::result::Result<Rows, Abort> {
         self.1.set(self.1.get() + 1);
         self.0.fetch(key, fetch)

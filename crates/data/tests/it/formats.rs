@@ -13,8 +13,7 @@ use flin_data::operation::{
 use flin_data::restore::{RestoreWrite, Row, read_pages};
 use flin_data::transaction::{Status, TransactionWrite, Workspace};
 use flin_storage::ids::{FeatureLevel, Timestamp};
-use proptest::prelude::Rng;
-use proptest::test_runner::{RngAlgorithm, TestRng};
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::partition::{PARTITION, Partition};
 use crate::transactions::{NOW, step};
@@ -22,14 +21,15 @@ use crate::transactions::{NOW, step};
 const KEYS: [&str; 3] = ["a", "b", "c"];
 
 struct Generator {
-    random: TestRng,
+    random: u64,
     /// Most writes are of this type, so that values live long enough to grow.
     kind: Kind,
 }
 
 impl Generator {
     fn below(&mut self, limit: u64) -> u64 {
-        self.random.next_u64() % limit
+        self.random = xxh3_64(&self.random.to_be_bytes());
+        self.random % limit
     }
 
     fn one_of<T: Copy>(&mut self, choices: &[T]) -> T {
@@ -252,9 +252,8 @@ fn content(partition: &mut Partition, kind: Kind) -> Vec<Reply> {
     content
 }
 
-fn compare(kind: Kind, seed: u8) {
-    let mut generator =
-        Generator { random: TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]), kind };
+fn compare(kind: Kind, seed: u64) {
+    let mut generator = Generator { random: seed, kind };
     // The two replicas cut their log into other runs.
     let (mut old, mut replicas) =
         (Partition::default(), [Partition::default(), Partition::default()]);
@@ -321,4 +320,31 @@ fn lists_are_the_same_in_both_formats() {
 #[test]
 fn strings_are_the_same_in_both_formats() {
     (0..12).for_each(|seed| compare(Kind::String, seed));
+}
+
+/// Nodes of version 0.2.0 apply the same entries, so the hash must never change.
+#[test]
+fn entries_below_level_3_give_the_rows_and_replies_of_format_2() {
+    let mut hash = Xxh3::new();
+    for kind in [Kind::Hash, Kind::Set, Kind::List, Kind::String] {
+        let mut generator = Generator { random: 7, kind };
+        let mut partition = Partition::default();
+        for number in 0..500 {
+            let write = match generator.write() {
+                Write::Rename { key, .. } => Write::Members {
+                    key,
+                    kind: Kind::Set,
+                    write: MembersWrite::Pop { count: 3, dice: number },
+                },
+                _ if number % 20 == 0 => Write::ExpireDue { limit: 2 },
+                write => write,
+            };
+            hash.update(&Reply::encode_all(&[partition.write(NOW + number / 6, write)]));
+            for (key, value) in partition.store.0.iter().filter(|_| number % 10 == 0) {
+                hash.update(key);
+                hash.update(value);
+            }
+        }
+    }
+    assert_eq!(hash.digest(), 2_119_038_303_852_822_561);
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use flin_data::keys::{HASH_BITS, hash_of};
 use flin_data::operation::{
-    KeyPage, Kind, MemberPart, MembersRead, MembersWrite, Read, Reply, Write,
+    ExpireCondition, ExpireTime, KeyPage, Kind, MemberPart, MembersRead, MembersWrite, Read, Reply,
+    Write,
 };
 
 use crate::partition::Partition;
@@ -36,6 +37,25 @@ fn small_hash_comes_in_one_page_in_the_order_of_insertion() {
     partition.write(1, put(&keys[5..9]));
     let scan = MembersRead::Scan { position: 0, count: 1, pattern: None, part: MemberPart::Member };
     assert_eq!(partition.read(1, &read(scan)), Reply::Keys(KeyPage { keys, next: None }));
+}
+
+#[test]
+fn expiries_of_small_hashes_do_not_fill_a_batch() {
+    let mut partition = Partition::of_format_3();
+    let members = (0..128)
+        .map(|number| Bytes::from(format!("{number:64}")))
+        .map(|it| (it.clone(), it))
+        .collect();
+    partition.write(1, write(MembersWrite::Put { members, if_absent: false }));
+    let expire = Write::Expire {
+        key: "k".into(),
+        at: ExpireTime::In(9),
+        condition: ExpireCondition::Always,
+    };
+    assert!(
+        partition.write(1, Write::Atomic(vec![expire; 9_000]))
+            == Reply::Array(vec![Reply::Int(1); 9_000])
+    );
 }
 
 /// Draws 40 times for each member, and makes a chi-squared test with a margin of five standard deviations.

@@ -2,7 +2,7 @@
 
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
 use flin_data::transaction::{Status, TransactionWrite, Workspace};
-use flin_storage::ids::Timestamp;
+use flin_storage::ids::{FeatureLevel, Timestamp};
 
 use crate::partition::Partition;
 use crate::transactions::{COMMIT, NOW, run, step};
@@ -106,4 +106,17 @@ fn key_that_came_and_went_in_a_transaction_fails_only_prepares_that_watch_it() {
         assert_eq!(partition.read(NOW, &reads[0]) == expected[0], status == Status::Committed);
         assert_eq!(step(&mut partition, nonce, TransactionWrite::Prepare(prepare.into())), status);
     }
+}
+
+/// A transaction can copy such a key into a partition whose leader has not learnt of level 3 yet.
+#[test]
+fn entry_of_a_lower_level_changes_the_mark_of_a_key_with_blocks() {
+    let mut partition = Partition::of_format_3();
+    let marks = [(3, "a"), (2, "b"), (2, "c")].map(|(level, value)| {
+        partition.level = FeatureLevel(level);
+        partition
+            .write(NOW, Write::SetRange { key: "k".into(), offset: 50_000, value: value.into() });
+        watch(&mut partition, NOW)
+    });
+    assert_ne!(marks[1], marks[2]);
 }
