@@ -44,9 +44,10 @@ pub struct State {
     pub users: Option<Vec<User>>,
 }
 
+/// The value is too long for the record, so the field has a row.
 pub fn put_field(key: &str, field: &str) -> Write {
     let write = MembersWrite::Put {
-        members: vec![(field.to_owned().into(), "value".into())],
+        members: vec![(field.to_owned().into(), vec![7; 5_000].into())],
         if_absent: false,
     };
     Write::Members { key: key.to_owned().into(), kind: Kind::Hash, write }

@@ -16,7 +16,7 @@ fn backed_up(field: &str) -> (Cluster, Repository) {
     (source, repository)
 }
 
-/// Two partitions take ten writes: two each to inquire, to begin, for elements, for records and to finish.
+/// Two partitions take ten writes: two each to inquire, to begin, for the element and record of each key, and to finish.
 fn interrupted(repository: &Repository, writes: usize) -> Cluster {
     let target = Cluster::new(2);
     target.lock().restore_writes_left = Some(writes);
@@ -50,8 +50,8 @@ fn restore_that_was_interrupted_anywhere_can_be_repeated() {
 
 #[test]
 fn unfinished_restore_hides_parts_of_keys_and_refuses_writes_until_a_flush() {
-    let target = interrupted(&backed_up("field").1, 6);
-    assert_eq!((target.rows().len(), target.existing("ab")), (2, String::new()));
+    let target = interrupted(&backed_up("field").1, 7);
+    assert_eq!((target.rows().len(), target.existing("ab")), (3, "a".into()));
     assert_eq!(target.write(Write::set("a", "1")), Refusal::Restoring.into());
     write_to_both(&target, &Write::Flush);
     assert_eq!(target.rows(), []);

@@ -4,6 +4,7 @@
 //! while they do, so leaders agree on it although their reports of each other are late. A leader chooses the keys, and the
 //! command that removes them stops at the ceiling, however often it is proposed.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -31,13 +32,22 @@ impl Executor {
     /// Evicts keys of the partitions that are `led` here, whose sizes the view of the cluster has.
     pub(super) fn evict(&self, policy: EvictionPolicy, led: &[LedPartition<'_>]) -> Result<()> {
         let (view, topology) = (&self.cluster_view, self.cluster_view.topology());
-        let size = |(number, leader): (u16, &Option<_>)| match *leader == Some(topology.node) {
-            true => view.estimated_bytes(PartitionId(number)),
-            false => view.reported_bytes(PartitionId(number)),
-        };
-        let sizes = Vec::from_iter((0..).zip(&topology.leaders).map(size));
-        let mut total_excess = sizes.iter().sum::<u64>().saturating_sub(policy.above_bytes);
-        let ceiling = ceiling(sizes, policy.above_bytes);
+        let size =
+            |(partition, leader): (PartitionId, &Option<_>)| match *leader == Some(topology.node) {
+                true => (partition, view.estimated_bytes(partition)),
+                false => (partition, view.reported_bytes(partition)),
+            };
+        let mut sizes =
+            BTreeMap::from_iter((0..).map(PartitionId).zip(&topology.leaders).map(size));
+        // The topology may not know yet that they are led here.
+        sizes.extend(
+            led.iter().map(|(partition, _)| (*partition, view.estimated_bytes(*partition))),
+        );
+        let mut total_excess = sizes.values().sum::<u64>().saturating_sub(policy.above_bytes);
+        let ceiling = ceiling(sizes.into_values().collect(), policy.above_bytes);
+        // A key that was meant to stay is not given up for an estimate.
+        let all_keys = policy.all_keys && led.iter().all(|(_, state)| state.data_bytes().is_some());
+        let policy = EvictionPolicy { all_keys, ..policy };
 
         for &(partition, state) in led {
             let bytes = view.estimated_bytes(partition);
@@ -45,9 +55,7 @@ impl Executor {
             if excess == 0 {
                 continue;
             }
-            // A key that was meant to stay is not given up for an estimate.
             let is_counted = state.data_bytes().is_some();
-            let policy = EvictionPolicy { all_keys: policy.all_keys && is_counted, ..policy };
             let count = excess.div_ceil((bytes / state.keys.max(1)).max(1)).min(EVICTED_MAX);
             let candidates = self.candidates(
                 policy,
