@@ -23,6 +23,8 @@ use crate::routing::requests::RequestError;
 
 /// Reads of more keys are left to the executor, since they would block the connection's thread for long.
 const KEYS_MAX: usize = 256;
+/// A small record can give a larger reply than this, such as repeated random members. That has to count as unsent.
+const UNTRACKED_BYTES_MAX: usize = 16 << 10;
 
 /// What reads on any thread need.
 pub(crate) struct LocalReader {
@@ -94,7 +96,9 @@ impl LocalReader {
         }
         let engine = MemoryReader(&*self.engine);
         match read_partition(&engine, partition, state, self.clock.now(), read) {
-            Ok(ReadOutcome::Reply(reply)) => Some(reply),
+            Ok(ReadOutcome::Reply(reply)) => {
+                (reply.value_bytes() <= UNTRACKED_BYTES_MAX).then_some(reply)
+            }
             Ok(ReadOutcome::ExpireFirst) | Err(_) => None,
         }
     }

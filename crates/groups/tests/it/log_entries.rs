@@ -21,9 +21,9 @@ fn increment() -> Write {
 fn log_increment(cluster: &mut TestCluster, leader: usize) -> Entry {
     let written = cluster.nodes[leader].write(increment());
     cluster.wait(written).expect("the leader has a majority");
+    let last = cluster.nodes[leader].log.last_index(GROUP);
     (0..5).for_each(|_| cluster.run_tick());
     let log = &cluster.nodes[leader].log;
-    let last = log.last_index(GROUP);
     log.entries(GROUP, last, last.next(), u64::MAX).expect("it is in the log").remove(0)
 }
 

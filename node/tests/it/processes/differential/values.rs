@@ -109,7 +109,7 @@ async fn strings_are_compared_and_set_together_as_in_redis() {
 #[tokio::test]
 async fn bitmaps_work_as_in_redis() {
     compare(
-        "SETBIT %key %index 0|1|1|2; GETBIT %key %offset; GET %key; SET a|b %text; DEL a|b|c|d; SETBIT a 134217728 1;
+        "SETBIT %key %index 0|1|1|2; GETBIT %key %offset; GET %key; SET a|b %text; DEL a|b|c|d; SETBIT a 4294967296 1;
          BITCOUNT %key; BITCOUNT %key %index %index BIT|byte; BITPOS %key 0|1|2; BITPOS %key 0|1 %index;
          BITPOS %key 0|1 %index %index bit|BYTE; BITOP AND|or|XOR|NOT|x a|b %key %key; BITOP NOT c %key;
          BITFIELD %key OVERFLOW WRAP|sat|FAIL SET|INCRBY %type %offset %number GET i8|u63 0|300;
