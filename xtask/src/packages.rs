@@ -79,11 +79,18 @@ const CLUSTER: &[Requirement] = &[
 ];
 
 /// What tests also need.
-const TEST: &[Requirement] = &[Requirement {
-    present: || find("strace").is_some(),
-    package: "strace",
-    purpose: "recording what RocksDB does to its files",
-}];
+const TEST: &[Requirement] = &[
+    Requirement {
+        present: || find("strace").is_some(),
+        package: "strace",
+        purpose: "recording what RocksDB does to its files",
+    },
+    Requirement {
+        present: || find("prometheus-redis-exporter").is_some(),
+        package: "prometheus-redis-exporter",
+        purpose: "testing what INFO tells to monitoring",
+    },
+];
 
 /// The Redis that tests and benchmarks compare Flin with.
 const PEERS: &[Requirement] = &[Requirement {

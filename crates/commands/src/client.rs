@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_acl::User;
+use flin_resp::Value;
 use flin_resp::commands::Command;
 use futures::future::BoxFuture;
 
@@ -36,4 +37,13 @@ pub trait Caller: Send + Sync {
     /// # Errors
     /// The right that is missing, in words.
     fn authorize_call(&self, command: &Command, request: &[Bytes]) -> Result<(), String>;
+
+    /// The node's reply to INFO, PUBSUB or OBJECT IDLETIME with the arguments `rest`; `None` if the client has no RESP port.
+    fn ask_node(
+        &self,
+        _command: &'static Command,
+        _rest: &[Bytes],
+    ) -> Option<BoxFuture<'static, Value>> {
+        None
+    }
 }

@@ -28,7 +28,7 @@ pub struct Dependencies {
 
 /// Delivers what transactions send after their commit. No method may block.
 pub trait Messages: Send + Sync {
-    /// How many subscribers of this node would get `publication`.
+    /// How many subscribers of all nodes would get `publication`.
     fn subscribers(&self, publication: &Publication) -> u64;
 
     /// Sends it to the subscribers of all nodes.

@@ -30,6 +30,7 @@ pub mod redis;
 mod reply;
 mod single_key;
 pub mod transaction;
+mod usage;
 
 use std::sync::Arc;
 
@@ -40,6 +41,7 @@ use flin_resp::commands::Command;
 pub use client::{Caller, Client, Mode};
 pub use dependencies::{Dependencies, Messages};
 pub use single_key::SingleKeyRequest;
+pub use usage::Lookups;
 
 use crate::client_memory::ClientMemory;
 use crate::keyspace::atomic_reads::CommitCounts;
@@ -47,6 +49,7 @@ use crate::keyspace::shard_counts::ShardCounts;
 use crate::redis::scripting::Scripting;
 use crate::transaction::backoff::Backoff;
 use crate::transaction::{TransactionMetrics, Transactions};
+use crate::usage::{KeyUsage, now_s};
 
 /// The dependencies and caches of commands. A node has one for all its ports.
 pub struct Services {
@@ -62,6 +65,7 @@ pub struct Services {
     scripting: Scripting,
     shard_counts: ShardCounts,
     commit_counts: CommitCounts,
+    usage: KeyUsage,
 }
 
 impl Services {
@@ -69,6 +73,7 @@ impl Services {
     pub fn new(dependencies: Dependencies) -> Arc<Self> {
         let Dependencies { clock, messages, memory, metrics, transactions } = dependencies;
         Arc::new(Services {
+            usage: KeyUsage::new(now_s(&*clock)),
             clock,
             messages,
             memory,
@@ -90,6 +95,16 @@ impl Services {
     /// `SCRIPT KILL` or `FUNCTION KILL`, which must not wait for other transactions.
     pub fn kill_script(&self, container: &Command) -> Value {
         self.scripting.kill(container)
+    }
+
+    /// The hits and misses of the reads that have run through this node.
+    pub fn lookups(&self) -> Lookups {
+        self.usage.lookups()
+    }
+
+    /// For at least so many seconds no command has used `key` through this node.
+    pub fn idle_seconds(&self, key: &[u8]) -> u32 {
+        self.usage.idle_s(key, now_s(&*self.clock))
     }
 
     /// `TIME`

@@ -11,6 +11,7 @@ use crate::keyspace::{Keyspace, OperationError};
 use crate::operation::Operation;
 use crate::transaction::Call;
 use crate::transaction::exec::{Exec, Step, StepReply};
+use crate::usage::Lookups;
 
 /// A request that is one operation on one key, and never waits.
 pub struct SingleKeyRequest {
@@ -63,7 +64,7 @@ impl SingleKeyRequest {
                 }
             }
         };
-        Ok(match StepReply::collect(self.replies, replies) {
+        Ok(match StepReply::collect(self.replies, replies, &mut Lookups::default()) {
             Value::Array(mut values) => values.pop(),
             value => Some(value),
         })

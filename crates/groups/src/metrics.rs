@@ -11,10 +11,14 @@ pub struct RaftMetrics {
     pub(crate) proposals: Counter,
     pub(crate) entries_committed: Counter,
     pub(crate) commit_seconds: Histogram,
-    pub(crate) entries_applied: Counter,
+    /// Log entries applied here.
+    pub entries_applied: Counter,
     /// Log entries of which a replica here has computed another result than the leader.
     pub digest_mismatches: Counter,
-    pub(crate) keys_evicted: Counter,
+    /// Keys that leaders here removed before their time.
+    pub keys_evicted: Counter,
+    /// Keys that leaders here removed after their time.
+    pub keys_expired: Counter,
     pub(crate) follower_reads: Counter,
     pub(crate) log_syncs: Counter,
     pub(crate) log_sync_seconds: Histogram,
@@ -47,6 +51,7 @@ impl RaftMetrics {
             entries_applied: Counter::default(),
             digest_mismatches: Counter::default(),
             keys_evicted: Counter::default(),
+            keys_expired: Counter::default(),
             follower_reads: Counter::default(),
             log_syncs: Counter::default(),
             log_sync_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 14)),
@@ -76,6 +81,7 @@ impl RaftMetrics {
                 &m.digest_mismatches,
             ),
             ("keys_evicted", "Keys that leaders here removed before their time", &m.keys_evicted),
+            ("keys_expired", "Keys that leaders here removed after their time", &m.keys_expired),
             (
                 "follower_reads",
                 "Linearizable reads that followers here answered",

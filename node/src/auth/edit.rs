@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_acl::{RuleError, User};
+use flin_acl::{RuleError, User, needs_third_level};
 use flin_groups::routing::requests::RequestError;
 use flin_meta::{Change, ClusterState, Rejected, StoredUser};
 use flin_storage::ids::FeatureLevel;
@@ -79,6 +79,13 @@ impl Login {
         let account = |stored| Account::new(name, stored, &self.auth.secrets);
         let expected = state.users.get(name);
         let user = edit.apply(name, manager, account(expected))?;
+        if !state.allows(FeatureLevel::THIRD)
+            && let Some(rule) =
+                user.iter().flat_map(|it| &it.rules).find(|it| needs_third_level(it))
+        {
+            let reason = format!("'{rule}' needs feature level 3: finalize the upgrade first");
+            return Err(RequestError::Refused(reason).into());
+        }
         let edited =
             Edited { has_changed: user.as_ref() != expected, account: account(user.as_ref()) };
         // Also a change without effect is committed: this node's state may be old.

@@ -8,7 +8,7 @@ use flin_proto::peer::NodeLoad;
 use flin_resp::commands::{self, Flag};
 use tokio::time::{Instant, sleep};
 
-use crate::resp::{LATENCY_BOUNDS_US, Stats};
+use crate::resp::{LATENCY_BOUNDS_US, Stats, percentile_us};
 
 type Buckets = [u64; LATENCY_BOUNDS_US.len() + 1];
 
@@ -56,17 +56,8 @@ impl Totals {
     }
 }
 
-/// Interpolates within a bucket, as `histogram_quantile` of Prometheus does; 0 without calls.
 fn p99_us(buckets: Buckets) -> u64 {
-    let mut rank = (buckets.iter().sum::<u64>() * 99).div_ceil(100);
-    let mut lower = 0;
-    for (count, upper) in buckets.into_iter().zip(LATENCY_BOUNDS_US) {
-        if rank <= count {
-            return lower + (upper - lower) * rank / count.max(1);
-        }
-        (rank, lower) = (rank - count, upper);
-    }
-    lower
+    percentile_us(&buckets, 990)
 }
 
 #[cfg(test)]

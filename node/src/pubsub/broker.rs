@@ -1,19 +1,37 @@
 //! Delivers messages to the subscribers of this node, and passes them on to all others.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
-use flin_proto::peer::{BrokerBatch, BrokerRequest, BrokerResponse, BrokerResponses, Publication};
+use flin_proto::peer::{
+    BrokerBatch, BrokerRequest, BrokerResponse, BrokerResponses, PortReply, PortRequest,
+    Publication,
+};
 use flin_storage::ids::NodeId;
 use futures::future::join_all;
 use prometheus_client::metrics::counter::Counter;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::event_filter::{EventFilter, EventSetting};
 use super::link::{Link, QueuedRequest};
 use super::monitors::Monitors;
+use super::peer_subscribers::PeerSubscribers;
 use super::subscriptions::Subscriptions;
+
+/// The most commands that ask all nodes at a time. Their replies can be large, and have to fit into one message.
+const PORT_REQUESTS_MAX: usize = 4;
+
+/// Executes the requests of other nodes for port 6380.
+type PortHandler = Box<dyn Fn(&PortRequest) -> Option<PortReply> + Send + Sync>;
+
+struct PortPermits(Semaphore);
+
+impl Default for PortPermits {
+    fn default() -> Self {
+        PortPermits(Semaphore::new(PORT_REQUESTS_MAX))
+    }
+}
 
 /// Publish and subscribe on one node; its ports share it.
 #[derive(Default)]
@@ -22,6 +40,9 @@ pub struct Broker {
     links: Mutex<Vec<Arc<Link>>>,
     /// The sender and the sequence number of the last batch from each node.
     last_batches: Mutex<HashMap<NodeId, (u64, u64)>>,
+    peer_subscribers: Mutex<HashMap<NodeId, PeerSubscribers>>,
+    pub(crate) port_handler: OnceLock<PortHandler>,
+    port_permits: PortPermits,
     pub(crate) monitors: Monitors,
     pub(crate) event_setting: EventSetting,
     /// Messages that were published on this node, and that were queued for its subscribers.
@@ -35,8 +56,8 @@ impl Broker {
     }
 
     /// Adds another node, until the receiver is dropped.
-    pub(super) fn add_link(&self) -> (Arc<Link>, mpsc::Receiver<QueuedRequest>) {
-        let (link, requests) = Link::new();
+    pub(super) fn add_link(&self, node: NodeId) -> (Arc<Link>, mpsc::Receiver<QueuedRequest>) {
+        let (link, requests) = Link::new(node);
         let mut links = self.links.lock().expect(POISON);
         links.retain(|link| !link.is_closed());
         links.push(link.clone());
@@ -52,12 +73,57 @@ impl Broker {
             return BrokerResponses::default();
         }
         (*sender, *sequence) = (batch.sender, batch.sequence);
+        let lacks_subscribers =
+            !self.peer_subscribers.lock().expect(POISON).entry(from).or_default().update(batch);
         let responses = batch.requests.iter().map(|request| self.execute(request));
-        BrokerResponses { responses: responses.collect() }
+        BrokerResponses { responses: responses.collect(), lacks_subscribers }
+    }
+
+    pub(super) fn forget_subscribers(&self, node: NodeId) {
+        self.peer_subscribers.lock().expect(POISON).remove(&node);
+    }
+
+    /// How many would receive a message, on this node and on those that respond.
+    pub(super) fn count_subscribers(&self, publication: &Publication) -> u64 {
+        let own = self.subscriptions().count(publication);
+        let (links, peers) = (self.open_links(), self.peer_subscribers.lock().expect(POISON));
+        let others = links
+            .iter()
+            .filter(|link| link.is_responsive())
+            .filter_map(|link| peers.get(&link.node));
+        own + others.map(|peer| peer.count(publication)).sum::<u64>()
+    }
+
+    /// The nodes that are left out of all counts, because they are down or slow.
+    pub(crate) fn unresponsive_nodes(&self) -> Vec<NodeId> {
+        self.open_links()
+            .iter()
+            .filter(|link| !link.is_responsive())
+            .map(|link| link.node)
+            .collect()
+    }
+
+    /// The reply of each other node, if it comes in time. An unresponsive node is not asked: it would act much later.
+    pub(crate) async fn ask_ports(&self, request: PortRequest) -> Vec<(NodeId, Option<PortReply>)> {
+        let _permit = self.port_permits.0.acquire().await;
+        let request = &BrokerRequest { port_request: Some(request), ..BrokerRequest::default() };
+        let ask = |link: Arc<Link>| async move {
+            let response = if link.is_responsive() { link.call(request).await } else { None };
+            (link.node, response.and_then(|response| response.port_reply))
+        };
+        join_all(self.open_links().into_iter().map(ask)).await
+    }
+
+    fn open_links(&self) -> Vec<Arc<Link>> {
+        self.links.lock().expect(POISON).iter().filter(|link| !link.is_closed()).cloned().collect()
     }
 
     /// Executes a request on this node.
     pub(crate) fn execute(&self, request: &BrokerRequest) -> BrokerResponse {
+        if let Some(request) = &request.port_request {
+            let port_reply = self.port_handler.get().and_then(|execute| execute(request));
+            return BrokerResponse { port_reply, ..BrokerResponse::default() };
+        }
         if let Some(bits) = request.event_filter {
             self.event_setting.set(EventFilter(bits));
         }
@@ -73,14 +139,14 @@ impl Broker {
             request.publications.iter().map(|publication| subscriptions.deliver(publication));
         let counts: Vec<u64> = counts.collect();
         self.delivered.inc_by(counts.iter().sum());
-        BrokerResponse { counts, names: Vec::new() }
+        BrokerResponse { counts, ..BrokerResponse::default() }
     }
 
     /// Executes a request on all nodes, and merges the responses that arrive in time.
     pub(crate) async fn broadcast(&self, request: BrokerRequest) -> BrokerResponse {
         self.published.inc_by(request.publications.len() as u64);
         let mut merged = self.execute(&request);
-        let links = self.links.lock().expect(POISON).clone();
+        let links = self.open_links();
         for response in
             join_all(links.iter().map(|link| link.call(&request))).await.into_iter().flatten()
         {
@@ -125,7 +191,7 @@ mod tests {
     #[test]
     fn lines_for_monitors_leave_room_for_messages() {
         let broker = Broker::default();
-        let (_link, mut queue) = broker.add_link();
+        let (_link, mut queue) = broker.add_link(NodeId(2));
         (0..100_000).for_each(|_| broker.feed_monitors(Bytes::from_static(b"line\r\n")));
         broker.publish(vec![Publication::default()]);
         let last = std::iter::from_fn(|| queue.try_recv().ok()).last().unwrap();

@@ -62,6 +62,11 @@ fn class(name: &str) -> char {
 /// Replaces the events of the writes that a command is made of by those of the command.
 pub(crate) fn of_command(command: &'static str, mut steps: Vec<KeyEvent>) -> Vec<KeyEvent> {
     let name = match command {
+        // Unlike for SET, Redis announces the expiry first.
+        "msetex" => {
+            steps.sort_by_key(|event| event.name != "expire");
+            return steps;
+        }
         "georadius" | "georadiusbymember" => "georadiusstore",
         "pfmerge" => "pfadd",
         _ if command.ends_with("store") && command != "restore" => command,

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use flin_proto::peer::{BrokerRequest, BrokerResponse};
+use flin_storage::ids::NodeId;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
@@ -17,6 +18,7 @@ pub(super) const RESPONSE_TIME: Duration = Duration::from_millis(500);
 
 /// The sending end of the queue.
 pub(super) struct Link {
+    pub(super) node: NodeId,
     queue: mpsc::Sender<QueuedRequest>,
     room: Arc<Semaphore>,
     is_responsive: AtomicBool,
@@ -30,10 +32,10 @@ pub(super) struct QueuedRequest {
 }
 
 impl Link {
-    pub(super) fn new() -> (Arc<Self>, mpsc::Receiver<QueuedRequest>) {
+    pub(super) fn new(node: NodeId) -> (Arc<Self>, mpsc::Receiver<QueuedRequest>) {
         let (queue, requests) = mpsc::channel(QUEUE_REQUESTS_MAX);
         let room = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
-        (Arc::new(Link { queue, room, is_responsive: AtomicBool::new(false) }), requests)
+        (Arc::new(Link { node, queue, room, is_responsive: AtomicBool::new(false) }), requests)
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -44,6 +46,10 @@ impl Link {
     pub(super) fn is_busy(&self) -> bool {
         self.queue.capacity() < QUEUE_REQUESTS_MAX / 4 * 3
             || self.room.available_permits() < QUEUE_BYTES_MAX / 4 * 3
+    }
+
+    pub(super) fn is_responsive(&self) -> bool {
+        self.is_responsive.load(Relaxed)
     }
 
     /// Sets whether clients wait for the node's responses.
@@ -66,7 +72,7 @@ impl Link {
 
     /// Queues a request, and returns the response unless the node is down or slow.
     pub(super) async fn call(&self, request: &BrokerRequest) -> Option<BrokerResponse> {
-        let response = self.send(request).filter(|_| self.is_responsive.load(Relaxed))?;
+        let response = self.send(request).filter(|_| self.is_responsive())?;
         timeout(RESPONSE_TIME, response)
             .await
             .inspect_err(|_| self.set_responsive(false))

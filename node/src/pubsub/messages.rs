@@ -13,7 +13,7 @@ use crate::resp::monitor;
 
 impl Messages for Broker {
     fn subscribers(&self, publication: &Publication) -> u64 {
-        self.subscriptions().count(publication)
+        self.count_subscribers(publication)
     }
 
     fn publish(&self, publication: Publication) {

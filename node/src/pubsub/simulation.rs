@@ -160,10 +160,10 @@ async fn run(seed: u64, erases_sequence: bool) -> Result<(), &'static str> {
     let inboxes = brokers.each_ref().map(|broker| subscribe(broker));
     let mut routes = tokio::task::JoinSet::new();
     for (node, broker) in (1..).zip(&brokers) {
-        for to in brokers.iter().filter(|to| !Arc::ptr_eq(to, broker)).cloned() {
+        for (other, to) in (1..).zip(brokers.clone()).filter(|(other, _)| *other != node) {
             let random = SmallRng::from_rng(&mut seeds);
             let route = Route { from: NodeId(node), to, random, start, erases_sequence };
-            routes.spawn(route.run(Sender::new(broker, KEEP_ALIVE_INTERVAL)));
+            routes.spawn(route.run(Sender::new(broker, NodeId(other), KEEP_ALIVE_INTERVAL)));
         }
     }
     let publishers = (0..PUBLISHERS).map(|publisher| {

@@ -1,11 +1,13 @@
 //! Which connections of this node subscribe to what.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use flin_data::read::matches;
-use flin_proto::peer::{BrokerResponse, Publication, SubscriptionKind, SubscriptionQuery};
+use flin_proto::peer::{
+    BrokerResponse, Publication, SubscriberCount, SubscriptionKind, SubscriptionQuery,
+};
 use flin_resp::{Protocol, Value};
 
 use super::event_channel::key_of_event;
@@ -14,9 +16,17 @@ use super::inbox::{Inbox, Subject};
 /// Inboxes by the id of their connection.
 type Subscribers = BTreeMap<u64, Arc<Inbox>>;
 
-/// The subscribers of each name, for each [`SubscriptionKind`].
+/// About the most bytes of changes that another node gets at a time.
+const CHANGES_BYTES: usize = 4 << 20;
+
+/// The subscriptions of this node.
 #[derive(Default)]
-pub(crate) struct Subscriptions([HashMap<Bytes, Subscribers>; 3]);
+pub(crate) struct Subscriptions {
+    /// The subscribers of each name, for each [`SubscriptionKind`].
+    by_kind: [HashMap<Bytes, Subscribers>; 3],
+    /// The kinds and names that have changed since the last batch of each sender. One whose call times out is removed.
+    unreported: HashMap<u64, BTreeSet<(usize, Bytes)>>,
+}
 
 impl Subscriptions {
     pub(crate) fn insert(
@@ -26,11 +36,13 @@ impl Subscriptions {
         id: u64,
         inbox: Arc<Inbox>,
     ) {
-        self.0[kind as usize].entry(name).or_default().insert(id, inbox);
+        self.note_change(kind, &name);
+        self.by_kind[kind as usize].entry(name).or_default().insert(id, inbox);
     }
 
     pub(crate) fn remove(&mut self, kind: SubscriptionKind, name: &Bytes, id: u64) {
-        let names = &mut self.0[kind as usize];
+        self.note_change(kind, name);
+        let names = &mut self.by_kind[kind as usize];
         let Some(subscribers) = names.get_mut(name) else { return };
         subscribers.remove(&id);
         if subscribers.is_empty() {
@@ -38,9 +50,55 @@ impl Subscriptions {
         }
     }
 
+    fn note_change(&mut self, kind: SubscriptionKind, name: &Bytes) {
+        for changes in self.unreported.values_mut() {
+            changes.insert((kind as usize, name.clone()));
+        }
+    }
+
+    /// Lets `sender` report all subscriptions, and their changes from now on.
+    pub(super) fn start_reporting(&mut self, sender: u64) {
+        let kinds = self.by_kind.iter().enumerate();
+        let all =
+            kinds.flat_map(|(kind, names)| names.keys().map(move |name| (kind, name.clone())));
+        self.unreported.insert(sender, all.collect());
+    }
+
+    pub(super) fn stop_reporting(&mut self, sender: u64) {
+        self.unreported.remove(&sender);
+    }
+
+    pub(super) fn has_changes(&self, sender: u64) -> bool {
+        self.unreported.get(&sender).is_some_and(|changes| !changes.is_empty())
+    }
+
+    /// The changes for the next batch of `sender`.
+    pub(super) fn take_changes(&mut self, sender: u64) -> Vec<SubscriberCount> {
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let Some(changes) = self.unreported.get_mut(&sender) else { return taken };
+        while bytes < CHANGES_BYTES
+            && let Some((kind, name)) = changes.pop_first()
+        {
+            bytes += size_of::<SubscriberCount>() + name.len();
+            let count =
+                self.by_kind[kind].get(&name).map_or(0, |subscribers| subscribers.len() as u64);
+            taken.push(SubscriberCount { kind: kind as i32, name, count });
+        }
+        taken
+    }
+
+    /// The numbers of channels, patterns and shard channels that have subscribers.
+    pub(crate) fn name_counts(&self) -> [usize; 3] {
+        self.by_kind.each_ref().map(HashMap::len)
+    }
+
     /// The number of all subscriptions.
     pub(crate) fn total(&self) -> u64 {
-        self.0.iter().flat_map(HashMap::values).map(|subscribers| subscribers.len() as u64).sum()
+        self.by_kind
+            .iter()
+            .flat_map(HashMap::values)
+            .map(|subscribers| subscribers.len() as u64)
+            .sum()
     }
 
     /// How many would receive a message.
@@ -64,7 +122,7 @@ impl Subscriptions {
     }
 
     pub(super) fn query(&self, query: &SubscriptionQuery) -> BrokerResponse {
-        let all = &self.0[query.kind() as usize];
+        let all = &self.by_kind[query.kind() as usize];
         let count = |name| all.get(name).map_or(0, |subscribers| subscribers.len() as u64);
         let names = query
             .pattern
@@ -73,6 +131,7 @@ impl Subscriptions {
         BrokerResponse {
             counts: query.names.iter().map(count).collect(),
             names: names.cloned().collect(),
+            port_reply: None,
         }
     }
 
@@ -81,7 +140,7 @@ impl Subscriptions {
         &self,
         publication: &Publication,
     ) -> impl Iterator<Item = (Option<&Bytes>, &Subscribers)> {
-        let [channels, patterns, shard_channels] = &self.0;
+        let [channels, patterns, shard_channels] = &self.by_kind;
         let Publication { channel, is_sharded, .. } = publication;
         let channels = if *is_sharded { shard_channels } else { channels };
         let patterns =

@@ -3,27 +3,36 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use flin_acl::User;
 use flin_commands::{Caller, Client};
+use flin_groups::routing::requests::Requests;
+use flin_resp::Value;
+use flin_resp::commands::Command;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
+use super::Port;
 use super::clients::Blocking;
+use super::commands::local;
 use super::session::Session;
+use crate::auth::Login;
 
 /// Requests that the client has sent make the stream readable, too, so that waiting for that would not help.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The client of a pipeline.
-pub(super) struct ConnectedClient<'a> {
+pub(super) struct ConnectedClient<'a, R> {
+    pub(super) port: &'a Arc<Port<R>>,
     pub(super) stream: &'a TcpStream,
     pub(super) session: &'a Session,
 }
 
-impl Client for ConnectedClient<'_> {
+impl<R: Requests> Client for ConnectedClient<'_, R> {
     fn caller(&self) -> Option<Arc<dyn Caller>> {
-        Some(Arc::new(self.session.login.clone()?))
+        Some(Arc::new(PortCaller { port: self.port.clone(), login: self.session.login.clone()? }))
     }
 
     /// Resolves once the client has closed its side, or the connection is to be closed. Also after CLIENT UNBLOCK, and when the
@@ -31,23 +40,44 @@ impl Client for ConnectedClient<'_> {
     fn gone(&self) -> BoxFuture<'_, ()> {
         let Session { info, login, blocking_request, .. } = self.session;
         Box::pin(async {
-            let closed = async {
-                while !self
-                    .stream
-                    .ready(Interest::READABLE)
-                    .await
-                    .is_ok_and(|it| it.is_read_closed())
-                {
-                    sleep(LOOK_INTERVAL).await;
-                }
-            };
             let mut blocking = info.blocking.subscribe();
             let revoked = login.as_ref().map(|login| login.revoked(blocking_request));
             tokio::select! {
                 _ = OptionFuture::from(revoked) => {}
-                _ = info.close.run_until_cancelled(closed) => {}
+                _ = info.close.run_until_cancelled(closed(self.stream)) => {}
                 _ = blocking.wait_for(|it| matches!(it, Blocking::TimedOut | Blocking::Failed)) => {}
             }
         })
+    }
+}
+
+/// Resolves once the client has closed its side.
+pub(super) async fn closed(stream: &TcpStream) {
+    while !stream.ready(Interest::READABLE).await.is_ok_and(|it| it.is_read_closed()) {
+        sleep(LOOK_INTERVAL).await;
+    }
+}
+
+/// A user at a port.
+struct PortCaller<R> {
+    port: Arc<Port<R>>,
+    login: Login,
+}
+
+impl<R: Requests> Caller for PortCaller<R> {
+    fn user(&self) -> &User {
+        self.login.user()
+    }
+
+    fn authorize_call(&self, command: &Command, request: &[Bytes]) -> Result<(), String> {
+        self.login.authorize_call(command, request)
+    }
+
+    fn ask_node(
+        &self,
+        command: &'static Command,
+        rest: &[Bytes],
+    ) -> Option<BoxFuture<'static, Value>> {
+        local::reply_in_transaction(&self.port, &self.login, command, rest)
     }
 }

@@ -128,9 +128,13 @@ impl ConnectionInfo {
         self.labels.lock().expect("no thread panics while it holds a connection's labels")
     }
 
+    /// Notes when requests have arrived.
+    pub(super) fn received(&self, now: Instant) {
+        self.last_request_ms.store((now - self.opened).as_millis() as u64, Relaxed);
+    }
+
     /// Notes a request: `command` is its place in the table.
     pub(super) fn requested(&self, command: Option<usize>) {
-        self.last_request_ms.store(self.age_ms(), Relaxed);
         self.last_command.store(command.unwrap_or(usize::MAX), Relaxed);
     }
 

@@ -10,6 +10,7 @@ mod dispatch;
 mod input;
 mod monitor;
 mod output;
+mod pause;
 mod pubsub;
 mod tracking;
 
@@ -36,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::client::ConnectedClient;
 use super::clients::{Blocking, ConnectionInfo, connection_id};
+use super::commands::LaterReply;
 use super::diagnostics::sampler::Sampler;
 use super::session::Session;
 use super::stats::Latency;
@@ -82,6 +84,9 @@ pub(super) async fn run<R: Requests>(
         may_block: false,
         transaction_keys: BTreeSet::new(),
         publications: Vec::new(),
+        has_changed_subscriptions: false,
+        after_exec: Vec::new(),
+        is_paused: false,
         reads_max: READS_MIN,
         reservation: port.options.memory.reservation_above(INPUT_BYTES_MIN as u64),
         backlog: None,
@@ -97,7 +102,7 @@ pub(super) async fn run<R: Requests>(
 }
 
 struct Connection<'a, R> {
-    port: &'a Port<R>,
+    port: &'a Arc<Port<R>>,
     stream: Socket,
     session: Session,
     decoder: RequestDecoder,
@@ -109,6 +114,11 @@ struct Connection<'a, R> {
     postponed: Option<Vec<Bytes>>,
     /// The messages that leave when the pipeline has run, each with the place of its reply.
     publications: Vec<(usize, Publication)>,
+    has_changed_subscriptions: bool,
+    /// The commands on all nodes in the EXEC that ends the pipeline, each with its place in the reply.
+    after_exec: Vec<(usize, LaterReply)>,
+    /// Whether CLIENT PAUSE holds back the postponed request.
+    is_paused: bool,
     /// The places of the replies that CLIENT REPLY leaves out, ascending.
     muted: Vec<usize>,
     /// Whether the pipeline begins with a blocking command.
@@ -176,6 +186,7 @@ impl<R: Requests> Connection<'_, R> {
             self.send_messages().await?;
             while !self.input.is_empty() || self.postponed.is_some() {
                 let began = Instant::now();
+                self.session.info.received(began);
                 let (pipeline, flow) = self.decode();
                 if flow == Flow::Drop {
                     return Ok(());
@@ -197,7 +208,11 @@ impl<R: Requests> Connection<'_, R> {
                 if is_last {
                     return self.part().await;
                 }
-                if !more {
+                if mem::take(&mut self.is_paused) {
+                    if !Box::pin(self.wait_out_pause()).await? {
+                        return Ok(());
+                    }
+                } else if !more {
                     break;
                 }
                 // Reads from memory never wait, so a long backlog of them would keep the thread.
@@ -228,6 +243,7 @@ impl<R: Requests> Connection<'_, R> {
             && pipeline.reads() < self.reads_max
             && bytes < PIPELINE_BYTES_MAX
             && !pipeline.is_closed()
+            && self.after_exec.is_empty()
             && !self.session.tracking.as_ref().is_some_and(|tracking| tracking.is_starting)
         {
             self.decoder.set_limits(self.session.limits(options));
@@ -266,10 +282,11 @@ impl<R: Requests> Connection<'_, R> {
     async fn answer(&mut self, mut pipeline: Pipeline, began: Instant) -> io::Result<()> {
         self.begin_pipeline(&mut pipeline).await;
         let stats = &self.port.options.stats;
-        let reads = pipeline.reads();
+        let (reads, requests) = (pipeline.reads(), pipeline.len());
         // Until the last reply is sent.
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
-        let client = &ConnectedClient { stream: self.stream.tcp(), session: &self.session };
+        let client =
+            &ConnectedClient { port: self.port, stream: self.stream.tcp(), session: &self.session };
         let replies = pipeline.run(&self.port.requests, &reservation, client).await;
         let may_block = mem::take(&mut self.may_block);
         let is_unblocked =
@@ -295,9 +312,13 @@ impl<R: Requests> Connection<'_, R> {
             if is_unblocked && place == 0 && matches!(reply.value, Value::Null | Value::NullArray) {
                 reply.value = errors::constant("UNBLOCKED client unblocked via CLIENT UNBLOCK");
             }
-            has_failed |= reply.is_error();
+            if !self.after_exec.is_empty() && place + 1 == requests {
+                Box::pin(self.finish_exec(&mut reply.value, &reservation)).await;
+            }
+            let is_error = reply.error().inspect(|text| stats.replied_error(text)).is_some();
+            has_failed |= is_error;
             if let Some(position) = reply.command {
-                stats.called(position, reply.is_error(), latency);
+                stats.called(position, is_error, latency);
             }
             if muted.binary_search(&place).is_err() || matches!(reply.value, Value::Push(_)) {
                 reply.encode(&mut self.output);

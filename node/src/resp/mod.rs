@@ -11,6 +11,8 @@ mod commands;
 mod connection;
 mod diagnostics;
 pub(crate) mod monitor;
+mod pause;
+mod rates;
 mod session;
 mod stale_reads;
 mod stats;
@@ -25,6 +27,7 @@ use std::time::Duration;
 
 use flin_commands::{Mode, Services};
 use flin_groups::clock::Clock;
+use flin_groups::metrics::RaftMetrics;
 use flin_groups::routing::requests::Requests;
 use flin_resp::Limits;
 use rustix::net::sockopt;
@@ -37,6 +40,7 @@ use tracing::debug;
 
 pub(crate) use diagnostics::redaction::{redacted_words, sees_recorded_key};
 pub(crate) use diagnostics::report::diagnose;
+pub(crate) use stats::percentile_us;
 pub use stats::{CommandCounts, LATENCY_BOUNDS_US, LatencyCounts, Stats};
 
 use crate::auth::Auth;
@@ -44,6 +48,7 @@ use crate::listener::{Incoming, Listener};
 use crate::pubsub::Broker;
 use clients::Connections;
 use flin_commands::client_memory::ClientMemory;
+use rates::Rates;
 use tracking::tracker::Tracker;
 
 /// The options of a RESP port.
@@ -69,6 +74,8 @@ pub struct RespOptions {
     pub clock: Arc<dyn Clock>,
     /// The counters; the ports of a node share them.
     pub stats: Arc<Stats>,
+    /// The counters of replication, for INFO.
+    pub raft_metrics: RaftMetrics,
     /// Publish and subscribe; the ports of a node share it.
     pub broker: Arc<Broker>,
 }
@@ -84,6 +91,7 @@ struct Port<R> {
     started: Instant,
     services: Arc<Services>,
     tracker: Arc<Tracker>,
+    rates: Rates,
 }
 
 /// The least room made for a read. Every connection has so much for requests, and for replies, without borrowing it.
@@ -124,11 +132,17 @@ pub async fn serve<R: Requests>(
         started: Instant::now(),
         services: services.clone(),
         tracker: Arc::default(),
+        rates: Rates::default(),
     });
     let (mut background, tracker, requests) =
         (JoinSet::new(), port.tracker.clone(), port.requests.clone());
     background.spawn(async move { tracker.run(requests).await });
     background.spawn(access::close_revoked(port.clone()));
+    let measured = port.clone();
+    background.spawn(async move { measured.rates.measure(&measured.options.stats).await });
+    if port.options.mode == Mode::Proxy {
+        commands::all_nodes::serve_peers(&port);
+    }
     port.options.auth.started().await;
     accept(listener, port).await;
     background.shutdown().await;

@@ -1,5 +1,6 @@
 //! What the RESP ports count, for metrics and INFO. Counters only grow, except for open connections.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -10,12 +11,31 @@ use flin_resp::commands;
 use super::clients::{ConnectionInfo, Connections};
 use super::diagnostics::hot_keys::HotKeys;
 use super::diagnostics::slow_log::SlowLog;
+use super::pause::Pause;
 
 /// The upper bounds of the latency buckets, in microseconds; the last bucket has none.
 pub const LATENCY_BOUNDS_US: [u64; 14] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 5_000_000,
 ];
+
+/// Scripts can make up codes of errors. Those beyond these limits count as `ERR`.
+const ERROR_CODES_MAX: usize = 128;
+const ERROR_CODE_BYTES_MAX: usize = 32;
+
+/// The time within which so many thousandths of the calls have ended; 0 without calls. It interpolates within a bucket, as
+/// `histogram_quantile` of Prometheus does.
+pub(crate) fn percentile_us(buckets: &[u64], permille: u64) -> u64 {
+    let mut rank = (buckets.iter().sum::<u64>() * permille).div_ceil(1_000);
+    let mut lower = 0;
+    for (&count, upper) in buckets.iter().zip(LATENCY_BOUNDS_US) {
+        if rank <= count {
+            return lower + (upper - lower) * rank / count.max(1);
+        }
+        (rank, lower) = (rank - count, upper);
+    }
+    lower
+}
 
 /// The counters of a node's RESP ports.
 #[derive(Debug)]
@@ -34,6 +54,9 @@ pub struct Stats {
     pub(crate) transactions: TransactionMetrics,
     pub(crate) slow_log: SlowLog,
     pub(super) hot_keys: HotKeys,
+    pub(super) pause: Pause,
+    /// The error replies by their first word.
+    error_codes: Mutex<BTreeMap<String, u64>>,
     /// The clients of each port.
     ports: Mutex<Vec<Weak<Connections>>>,
 }
@@ -118,6 +141,8 @@ impl Default for Stats {
             transactions: TransactionMetrics::default(),
             slow_log: SlowLog::default(),
             hot_keys: HotKeys::default(),
+            pause: Pause::default(),
+            error_codes: Mutex::default(),
             ports: Mutex::default(),
         }
     }
@@ -219,6 +244,22 @@ impl Stats {
         if failed {
             counts.errors.fetch_add(1, Relaxed);
         }
+    }
+
+    /// Counts an error reply with this `text`.
+    pub(super) fn replied_error(&self, text: &[u8]) {
+        let mut codes = self.error_codes.lock().unwrap_or_else(PoisonError::into_inner);
+        let word = text.split(u8::is_ascii_whitespace).next().unwrap_or_default();
+        let code = str::from_utf8(word).ok().filter(|code| {
+            (1..=ERROR_CODE_BYTES_MAX).contains(&code.len())
+                && word.iter().all(u8::is_ascii_uppercase)
+                && (codes.len() < ERROR_CODES_MAX || codes.contains_key(*code))
+        });
+        *codes.entry(code.unwrap_or("ERR").to_owned()).or_default() += 1;
+    }
+
+    pub(super) fn error_codes(&self) -> BTreeMap<String, u64> {
+        self.error_codes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(super) fn unknown_command(&self) {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flin_commands::client_memory::MemoryReservation;
 use flin_commands::errors;
 use flin_commands::redis::pubsub::check_name;
-use flin_proto::peer::SubscriptionKind;
+use flin_proto::peer::{BrokerRequest, SubscriptionKind};
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
@@ -115,6 +115,10 @@ impl Drop for Subscriber {
             [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::ShardChannel];
         for (kind, names) in kinds.into_iter().zip(&self.names) {
             names.iter().for_each(|name| self.broker.subscriptions().remove(kind, name, self.id));
+        }
+        if self.counts() != [0; 3] {
+            // Any batch carries the changes to the other nodes.
+            self.broker.send(&BrokerRequest::default());
         }
     }
 }

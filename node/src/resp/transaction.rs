@@ -41,6 +41,10 @@ impl Transaction {
         self.requests.as_ref().map(Vec::len)
     }
 
+    pub(super) fn requests(&self) -> &[Vec<Bytes>] {
+        self.requests.as_deref().unwrap_or_default()
+    }
+
     /// `MULTI`
     pub(super) fn begin(&mut self) -> Value {
         if self.is_open() {

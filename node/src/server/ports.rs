@@ -218,6 +218,7 @@ fn front_options(node: &Node, mode: Mode) -> RespOptions {
         clock: node.clock.clone(),
         broker: node.peers.broker.clone(),
         stats: node.metrics.resp.clone(),
+        raft_metrics: node.metrics.core.clone(),
     }
 }
 

@@ -18,7 +18,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends until told to stop, and reconnects whenever necessary. What cannot be sent is dropped.
 pub(super) async fn send_loop(context: PeerContext, broker: Arc<Broker>) {
-    let mut sender = Sender::new(&broker, KEEP_ALIVE_INTERVAL);
+    let mut sender = Sender::new(&broker, context.peer.node, KEEP_ALIVE_INTERVAL);
     let work = async {
         loop {
             let status = connect_and_send(&context, &mut sender).await;

@@ -178,3 +178,16 @@ fn rules_can_name_every_category_of_a_command() {
         assert!(command.categories.iter().all(|it| CATEGORIES.contains(it)), "{}", command.name);
     }
 }
+
+#[test]
+fn comparing_a_value_needs_the_right_to_read_it() {
+    let writer = user("+@all %W~*");
+    let allows =
+        |line: &'static str| writer.check(&Vec::from_iter(line.split(' ').map(Into::into))).is_ok();
+    assert!(["SET k v", "DELEX k", "MSETEX 1 k v"].into_iter().all(allows));
+    assert!(
+        !["SET k v IFNE a", "SET k v IFDEQ a", "DELEX k IFEQ a", "DIGEST k"]
+            .into_iter()
+            .any(allows)
+    );
+}

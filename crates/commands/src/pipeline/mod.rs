@@ -35,6 +35,7 @@ use crate::reply::value;
 use crate::transaction::exec::StepReply;
 use crate::transaction::request::{Content, TransactionRequest};
 use crate::transaction::{Call, Exec};
+use crate::usage::{Lookups, now_s};
 use crate::{Mode, Services};
 
 /// So many bytes of replies are read from memory at once, for which nothing is reserved.
@@ -62,6 +63,9 @@ pub struct Pipeline {
     /// How many requests are transactions. Only others of these can follow them.
     transactions: usize,
     services: Arc<Services>,
+    began_s: u32,
+    /// Those of the reads from memory.
+    lookups: Lookups,
 }
 
 /// A request on keys.
@@ -89,6 +93,8 @@ impl Pipeline {
             reads: 0,
             read_bytes: 0,
             transactions: 0,
+            lookups: Lookups::default(),
+            began_s: now_s(&*services.clock),
             services,
         }
     }
@@ -215,7 +221,12 @@ impl Pipeline {
         let Some((operations, replies)) = operations else {
             return self.push_transaction(Content::Exec(exec), protocol);
         };
-        let Some(slot) = slot else { return Err(StepReply::collect(replies, Vec::new())) };
+        let Some(slot) = slot else {
+            return Err(StepReply::collect(replies, Vec::new(), &mut Lookups::default()));
+        };
+        for call in exec.calls() {
+            call.keys().for_each(|key| self.services.usage.touch(call.command, &key, self.began_s));
+        }
         let (route, first) = (self.route(false), self.operations);
         let only_reads = operations.iter().all(|operation| matches!(operation, Operation::Read(_)));
         let is_atomic = !(only_reads && exec.watched.is_empty());
@@ -325,7 +336,9 @@ impl Pipeline {
     ) -> Result<ReplySource, Value> {
         let Request { command, arguments, database, stale_reads } = request;
         let partitions = self.partitions().unwrap_or(1);
-        let slot = self.slot(command.keys(&in_database(command, arguments, database)))?;
+        let touch = |key: &&Bytes| self.services.usage.touch(command, key, self.began_s);
+        let slot =
+            self.slot(command.keys(&in_database(command, arguments, database)).inspect(touch))?;
         let (route, first) = (self.route(stale_reads), self.operations);
         let (operations, merge) = match plan {
             Plan::One(operation, format) => {
@@ -333,7 +346,9 @@ impl Pipeline {
                 let partition = partition_of(slot, partitions);
                 if let Operation::Read(read) = &operation {
                     if let Some(reply) = self.read_now(requests, partition, read) {
-                        return Err(value(reply, format, command));
+                        let reply = value(reply, format, command);
+                        self.lookups.count(command, &reply);
+                        return Err(reply);
                     }
                     self.reads += 1;
                 }
@@ -377,11 +392,12 @@ impl Pipeline {
         Route { forward: self.mode == Mode::Proxy, stale_reads }
     }
 
-    /// The slot of the first key; on port 6384 all keys must share it.
-    fn slot(&self, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<Option<u16>, Value> {
-        let mut slots = keys.map(|key| slot_of(key.as_ref()));
-        let Some(first) = slots.next() else { return Ok(None) };
-        if self.mode == Mode::Redirect && slots.any(|slot| slot != first) {
+    /// The slot of the first key; on port 6384 all keys must share it. It goes through all `keys`.
+    fn slot(&self, mut keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<Option<u16>, Value> {
+        let Some(first) = keys.next().map(|key| slot_of(key.as_ref())) else { return Ok(None) };
+        let apart =
+            keys.filter(|key| self.mode == Mode::Redirect && slot_of(key.as_ref()) != first);
+        if apart.count() > 0 {
             return Err(CROSSSLOT);
         }
         Ok(Some(first))

@@ -16,6 +16,7 @@ use crate::redis::{Merge, Procedure};
 use crate::reply::{Format, value};
 use crate::transaction::exec::StepReply;
 use crate::transaction::request::TransactionRequest;
+use crate::usage::Lookups;
 
 /// A reply that waits for its operations.
 pub(crate) struct PendingReply {
@@ -82,9 +83,14 @@ pub struct FinishedReply {
 }
 
 impl FinishedReply {
-    /// Whether it is an error.
-    pub fn is_error(&self) -> bool {
-        self.encoded.as_ref().map_or(self.value.is_error(), |bytes| bytes.starts_with(b"-"))
+    /// Its text, if it is an error.
+    #[inline]
+    pub fn error(&self) -> Option<&[u8]> {
+        match (&self.encoded, &self.value) {
+            (Some(bytes), _) => bytes.strip_prefix(b"-"),
+            (None, Value::Error(text)) => Some(text.as_bytes()),
+            (None, _) => None,
+        }
     }
 
     /// Appends it to `out`, in the protocol of its request.
@@ -115,15 +121,20 @@ impl ReplySource {
         self,
         results: &mut Results,
         watched: &mut Vec<(Bytes, u64)>,
+        lookups: &mut Lookups,
         mode: Mode,
         topology: &Topology,
     ) -> Value {
+        let mut counted = |command, value| {
+            lookups.count(command, &value);
+            value
+        };
         match self {
             ReplySource::Ready(value) => value,
             ReplySource::Encoded(_) => Value::Null,
             ReplySource::One { command, slot, operation, format } => {
                 match results.take(operation) {
-                    Ok(reply) => value(reply, format, command),
+                    Ok(reply) => counted(command, value(reply, format, command)),
                     Err(error) => errors::operation(&error, command, Some(slot), mode, topology),
                 }
             }
@@ -137,7 +148,7 @@ impl ReplySource {
                     false => results.collect(),
                 };
                 match replies {
-                    Ok(replies) => merge(replies, command),
+                    Ok(replies) => counted(command, merge(replies, command)),
                     Err(error) => errors::operation(&error, command, slot, mode, topology),
                 }
             }
@@ -160,9 +171,9 @@ impl ReplySource {
                     (Err(error), _) => {
                         errors::operation(&error, command, Some(slot), mode, topology)
                     }
-                    (Ok(found), false) => StepReply::collect(replies, found),
+                    (Ok(found), false) => StepReply::collect(replies, found, lookups),
                     (Ok(mut found), true) => match found.pop() {
-                        Some(Reply::Array(found)) => StepReply::collect(replies, found),
+                        Some(Reply::Array(found)) => StepReply::collect(replies, found, lookups),
                         Some(Reply::Refused(refusal)) => errors::refused(refusal, command),
                         // A watched key has changed.
                         _ => Value::NullArray,

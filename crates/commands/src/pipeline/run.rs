@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
+use flin_storage::ids::FeatureLevel;
 
 use super::Pipeline;
 use super::batches::execute;
@@ -32,8 +33,9 @@ impl Pipeline {
                 other => *source = other,
             }
         }
-        let submission =
+        let mut submission =
             Submission::new(self.services.clone(), Origin::Client(client.caller()), self.mode);
+        submission.has_third_level = self.topology.allows(FeatureLevel::THIRD);
         // Boxed, since most pipelines have no transaction.
         let Outcome { forwarded, mut replies, error } =
             Box::pin(transaction::run_all(cluster, &self.topology, submission, requests)).await;
@@ -68,7 +70,7 @@ impl Pipeline {
         if self.transactions > 0 {
             self.run_transactions(requests, reservation, client).await;
         }
-        let Pipeline { mode, topology, mut replies, services, .. } = self;
+        let Pipeline { mode, topology, mut replies, services, mut lookups, .. } = self;
         if let Some(last) = replies.last_mut()
             && matches!(last.source, ReplySource::Procedure { .. } | ReplySource::Future(_))
         {
@@ -78,7 +80,7 @@ impl Pipeline {
                         topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
                     let (keyspace, topology, services) =
                         (Keyspace::new(requests, partitions), &topology, &services);
-                    procedure
+                    let value = procedure
                         .run(Context {
                             command,
                             keyspace,
@@ -88,7 +90,9 @@ impl Pipeline {
                             topology,
                             services,
                         })
-                        .await
+                        .await;
+                    lookups.count(command, &value);
+                    value
                 }
                 ReplySource::Future(reply) => reply.await,
                 _ => unreachable!("it was one of these above"),
@@ -101,7 +105,8 @@ impl Pipeline {
             let mut watched = Vec::new();
             let encoded =
                 if let ReplySource::Encoded(bytes) = &source { Some(bytes.clone()) } else { None };
-            let value = source.finish(&mut results, &mut watched, mode, &topology);
+            let value = source.finish(&mut results, &mut watched, &mut lookups, mode, &topology);
+            services.usage.add(std::mem::take(&mut lookups));
             FinishedReply { command, protocol, value, encoded, watched }
         })
     }

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use flin_data::operation::Expiry;
 use flin_resp::Value;
 
 use crate::errors::{self, NOT_AN_INTEGER, NOT_POSITIVE, SYNTAX};
@@ -25,6 +26,12 @@ pub(super) fn natural(argument: &Bytes) -> Result<u32, Value> {
         Ok(number) if number >= 0 => Ok(u32::try_from(number).unwrap_or(u32::MAX)),
         _ => Err(NOT_POSITIVE),
     }
+}
+
+/// The number of the keys, fields or ids that follow; `None` unless it is positive and fits into 31 bits.
+pub(super) fn item_count(argument: &Bytes) -> Option<usize> {
+    let count = i32::try_from(integer(argument).ok()?).ok()?;
+    usize::try_from(count).ok().filter(|count| *count > 0)
 }
 
 /// The allowed values of a number without an upper limit.
@@ -95,5 +102,32 @@ impl<'a> Options<'a> {
     /// The value of the option just taken.
     pub fn value(&mut self) -> Result<&'a Bytes, Value> {
         self.rest.next().ok_or(SYNTAX)
+    }
+}
+
+/// One of several options that exclude each other. As in Redis it may be repeated, and its last value is parsed only after all
+/// options are read.
+#[derive(Default)]
+pub(super) struct Choice<'a> {
+    /// Empty if none is given.
+    pub(super) name: String,
+    pub(super) value: Option<&'a Bytes>,
+}
+
+impl<'a> Choice<'a> {
+    pub(super) fn choose(&mut self, name: String, value: Option<&'a Bytes>) -> Result<(), Value> {
+        if !self.name.is_empty() && self.name != name {
+            return Err(SYNTAX);
+        }
+        *self = Choice { name, value };
+        Ok(())
+    }
+
+    pub(super) fn into_expiry(self, command: &str) -> Result<Expiry, Value> {
+        let Some(time) = self.value else {
+            return Ok(if self.name == "KEEPTTL" { Expiry::Keep } else { Expiry::None });
+        };
+        let ms = positive_milliseconds(time, self.name.starts_with("EX"), command)?;
+        Ok(if self.name.ends_with("AT") { Expiry::At(ms) } else { Expiry::In(ms) })
     }
 }

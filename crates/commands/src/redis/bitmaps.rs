@@ -128,6 +128,9 @@ fn combine(name: &[u8], destination: Bytes, keys: Vec<Bytes>) -> Result<Plan, Va
         b"AND" => (u8::MAX, |a, b| a & b),
         b"OR" => (0, |a, b| a | b),
         b"XOR" => (0, |a, b| a ^ b),
+        name @ (b"DIFF" | b"DIFF1" | b"ANDOR" | b"ONE") => {
+            return super::bitmap_algebra::plan(name, destination, keys);
+        }
         b"NOT" if keys.len() == 1 => (0, |_, b| !b),
         b"NOT" => {
             return Err(errors::constant("ERR BITOP NOT must be called with a single source key."));

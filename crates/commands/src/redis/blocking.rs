@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{
-    EntryId, Read, Refusal, Reply, StreamRead, WaitFor, WaiterId, WaiterRequest, WaiterStep,
+    ConsumerGroupWrite, EntryId, Read, Refusal, Reply, StreamRead, StreamWrite, WaitFor, WaiterId,
+    WaiterRequest, WaiterStep, Write,
 };
 use flin_groups::routing::requests::{RequestError, Requests, Route};
 use flin_resp::Value;
@@ -231,9 +232,15 @@ impl<R: Requests> Run<'_, R> {
 
     /// Returns when the sources are worth another try.
     async fn wait(&self, sources: &[Source], deadline: Deadline) {
+        let mut slice = deadline.next_slice();
+        for source in sources {
+            if let Ok(Some(time)) = self.time_until_claim(source).await {
+                slice = slice.min(time.max(RETRY_PAUSE));
+            }
+        }
         let awaited: Vec<_> =
             sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
-        if self.keyspace.wait_as(self.waiter, awaited, deadline.next_slice()).await.is_err() {
+        if self.keyspace.wait_as(self.waiter, awaited, slice).await.is_err() {
             sleep(RETRY_PAUSE.min(deadline.next_slice())).await;
         }
     }
@@ -337,9 +344,30 @@ impl<R: Requests> Run<'_, R> {
         }
     }
 
+    /// The least time until `XREADGROUP CLAIM` finds an idle entry; `None` for other commands.
+    async fn time_until_claim(&self, source: &Source) -> Result<Option<Duration>, OperationError> {
+        let Operation::Write(Write::Stream { key, write: StreamWrite::Group { name, write } }) =
+            &source.operation
+        else {
+            return Ok(None);
+        };
+        let ConsumerGroupWrite::ClaimAndDeliver { idle_ms, .. } = *write else { return Ok(None) };
+        let read = StreamRead::LongestIdle { group: name.clone() };
+        let ms = match self.keyspace.read(key, Read::Stream { key: key.clone(), read }).await? {
+            Reply::Int(longest_ms) => idle_ms.saturating_sub(longest_ms.cast_unsigned()),
+            _ => idle_ms.max(1),
+        };
+        Ok(Some(Duration::from_millis(ms)))
+    }
+
     async fn has_something(&self, source: &Source) -> Result<bool, KeyError> {
         let (key, what) = (source.key.clone(), source.awaited.clone());
-        match self.keyspace.read(&source.key, Read::Await { key, what, ms: 0 }).await {
+        let wait_ms = match self.time_until_claim(source).await {
+            Ok(Some(Duration::ZERO)) => return Ok(true),
+            Ok(_) => self.keyspace.read(&source.key, Read::Await { key, what, ms: 0 }).await,
+            Err(error) => Err(error),
+        };
+        match wait_ms {
             Ok(reply) => Ok(reply == Reply::Int(0)),
             Err(error) if self.outlasts(source, &error) => Ok(false),
             Err(error) => Err((source.key.clone(), error)),

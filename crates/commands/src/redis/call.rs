@@ -17,6 +17,8 @@ impl Atomic<'_, '_> {
         arguments: &[Bytes],
     ) -> Result<Value, Stop> {
         let arguments = in_database(command, arguments, self.database);
+        let now_s = (self.submission.received_us / 1_000_000) as u32;
+        command.keys(&arguments).for_each(|key| self.services.usage.touch(command, key, now_s));
         match plan(command, &arguments, self.transaction.partitions(), self.database) {
             Ok(plan) => self
                 .with_events(command, |atomic| atomic.follow(command, &arguments[1..], plan))

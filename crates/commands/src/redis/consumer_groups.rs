@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use flin_data::operation::{
-    Claim, ConsumerGroupWrite, Delivered, EntryId, StartPosition, StreamRead, StreamWrite,
+    Claim, ConsumerGroupWrite, Delivered, EntryId, StartPosition, StreamRead, StreamWrite, Write,
 };
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
-use super::Plan;
 use super::arguments::integer;
 use super::stream_arguments::{count, end, id, ids, read_stream, start, write_stream};
+use super::{Plan, atomic};
 use crate::errors::{self, SYNTAX};
 use crate::reply::{entries, plain};
 
@@ -45,13 +45,14 @@ fn administer(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
         b"-" | b"+" if subcommand.name == "setid" => start(id).map(StartPosition::After),
         _ => self::id(id, 0).map(StartPosition::After),
     };
+    let mut entries_read = None;
     let write = match (subcommand.name, rest) {
         ("create", [id, options @ ..]) => {
-            let create = options_of_group(options, true)?.ok_or_else(syntax)?;
+            let create = options_of_group(options, true, &mut entries_read)?.ok_or_else(syntax)?;
             ConsumerGroupWrite::Create { since: since(id)?, create }
         }
         ("setid", [id, options @ ..]) => {
-            options_of_group(options, false)?.ok_or_else(syntax)?;
+            options_of_group(options, false, &mut entries_read)?.ok_or_else(syntax)?;
             ConsumerGroupWrite::Set { since: since(id)? }
         }
         ("destroy", []) => ConsumerGroupWrite::Delete,
@@ -63,13 +64,25 @@ fn administer(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
         }
         _ => return Err(syntax()),
     };
-    let write = StreamWrite::Group { name: group.clone(), write };
-    Ok(write_stream(key, write, plain))
+    let of_group = |write| StreamWrite::Group { name: group.clone(), write };
+    let Some(count) = entries_read else { return Ok(write_stream(key, of_group(write), plain)) };
+    let [write, set_count] = [write, ConsumerGroupWrite::SetEntriesRead { count }]
+        .map(|write| Write::Stream { key: key.clone(), write: of_group(write) });
+    Ok(atomic(move |atomic| {
+        atomic.write(write.clone())?;
+        if atomic.submission.has_third_level {
+            atomic.write(set_count.clone())?;
+        }
+        Ok(Value::OK)
+    }))
 }
 
-/// `[MKSTREAM] [ENTRIESREAD count]`; returns whether a missing stream is created, or `None` for other options. ENTRIESREAD is
-/// ignored: Flin counts the entries itself.
-fn options_of_group(mut options: &[Bytes], creates: bool) -> Result<Option<bool>, Value> {
+/// `[MKSTREAM] [ENTRIESREAD count]`; returns whether a missing stream is created, or `None` for other options.
+fn options_of_group(
+    mut options: &[Bytes],
+    creates: bool,
+    entries_read: &mut Option<u64>,
+) -> Result<Option<bool>, Value> {
     let mut create = false;
     while let [name, rest @ ..] = options {
         let is = |word: &str| name.eq_ignore_ascii_case(word.as_bytes());
@@ -84,6 +97,7 @@ fn options_of_group(mut options: &[Bytes], creates: bool) -> Result<Option<bool>
                         "ERR value for ENTRIESREAD must be positive or -1",
                     ));
                 }
+                *entries_read = u64::try_from(integer(count)?).ok();
                 rest
             }
             _ => return Ok(None),

@@ -11,11 +11,7 @@ use crate::reply::plain;
 
 /// `time [NX|XX|GT|LT] FIELDS count field ...`
 pub(super) fn expire(name: &str, arguments: &[Bytes]) -> Result<MembersWrite, Value> {
-    let ms = milliseconds(&arguments[0], !name.starts_with("hp"), name)?;
-    if ms < 0 {
-        return Err(errors::constant("ERR invalid expire time, must be >= 0"));
-    }
-    let at = if name.ends_with("at") { ExpireTime::At(ms) } else { ExpireTime::In(ms) };
+    let at = time(&arguments[0], !name.starts_with("hp"), name.ends_with("at"), name)?;
     let condition = match arguments[1].to_ascii_lowercase().as_slice() {
         b"nx" => ExpireCondition::Nx,
         b"xx" => ExpireCondition::Xx,
@@ -25,6 +21,20 @@ pub(super) fn expire(name: &str, arguments: &[Bytes]) -> Result<MembersWrite, Va
     };
     let used = if condition == ExpireCondition::Always { 1 } else { 2 };
     Ok(MembersWrite::Expire { members: fields(&arguments[used..])?, at, condition })
+}
+
+/// When a field expires.
+pub(super) fn time(
+    text: &Bytes,
+    in_seconds: bool,
+    is_absolute: bool,
+    command: &str,
+) -> Result<ExpireTime, Value> {
+    match milliseconds(text, in_seconds, command)? {
+        ..0 => Err(errors::constant("ERR invalid expire time, must be >= 0")),
+        ms if is_absolute => Ok(ExpireTime::At(ms)),
+        ms => Ok(ExpireTime::In(ms)),
+    }
 }
 
 /// `FIELDS count field ...`

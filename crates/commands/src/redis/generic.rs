@@ -10,7 +10,10 @@ use flin_resp::commands::Command;
 
 use super::arguments::{Options, integer, milliseconds};
 use super::databases::DatabaseCommand;
-use super::{Plan, Procedure, by_partition, copy, dump, operations, read, sort, sum, write};
+use super::steps::kind_of;
+use super::{
+    Plan, Procedure, atomic, by_partition, copy, dump, operations, read, sort, sum, write,
+};
 use crate::errors::{self, SYNTAX};
 use crate::operation::Operation;
 
@@ -33,7 +36,7 @@ pub(super) fn plan(
         "expiretime" | "pexpiretime" | "ttl" | "pttl" => ttl(command.name, arguments),
         "memory" => memory_usage(arguments)?,
         "move" => copy::move_to_database(arguments)?,
-        "object" => object(arguments)?,
+        "object" => object(command, arguments)?,
         "persist" => write(Write::Persist { key: arguments[0].clone() }),
         "rename" | "renamenx" => copy::rename(arguments, command.name == "rename"),
         "restore" => dump::restore(arguments)?,
@@ -107,9 +110,16 @@ fn memory_usage(arguments: &[Bytes]) -> Result<Plan, Value> {
     Ok(read(Read::Database(DatabaseRead::Size(key.clone()))))
 }
 
-/// `ENCODING key` or `REFCOUNT key`
-fn object(arguments: &[Bytes]) -> Result<Plan, Value> {
+/// `ENCODING key`, `IDLETIME key` or `REFCOUNT key`
+fn object(command: &'static Command, arguments: &[Bytes]) -> Result<Plan, Value> {
     let [subcommand, key] = arguments else { return Err(SYNTAX) };
+    if subcommand.eq_ignore_ascii_case(b"idletime") {
+        let arguments = arguments.to_vec();
+        return Ok(atomic(move |atomic| match kind_of(atomic, &arguments[1])? {
+            Some(_) => atomic.ask_node(command, &arguments),
+            None => Ok(Value::Null),
+        }));
+    }
     let format = if subcommand.eq_ignore_ascii_case(b"encoding") { encoding } else { references };
     Ok(Plan::One(Operation::Read(Read::Type { key: key.clone() }), format))
 }

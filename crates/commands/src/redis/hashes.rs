@@ -7,10 +7,10 @@ use flin_data::operation::{
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
-use super::Plan;
 use super::arguments::{Options, integer};
 use super::field_expiry::{expire, fields, seconds};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
+use super::{Plan, field_updates};
 use crate::errors::{self, SYNTAX};
 use crate::operation::Operation;
 use crate::reply::{Format, first, map, ok, page, pairs, plain};
@@ -23,7 +23,7 @@ pub(super) fn write_members(kind: Kind, key: &Bytes, write: MembersWrite, format
     Plan::One(Operation::Write(Write::Members { key: key.clone(), kind, write }), format)
 }
 
-pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
+pub(super) fn plan(command: &'static Command, arguments: &[Bytes]) -> Result<Plan, Value> {
     let (key, rest) = (&arguments[0], &arguments[1..]);
     let read = |read, format| Ok(read_members(Kind::Hash, key, read, format));
     let write = |write, format| Ok(write_members(Kind::Hash, key, write, format));
@@ -43,6 +43,8 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
         }
         "hget" => read(MembersRead::Get { member: field() }, plain),
         "hgetall" => read(MembersRead::All { part: MemberPart::Both }, map),
+        "hgetdel" => Ok(field_updates::get_and_delete(command, key.clone(), fields(rest)?)),
+        "hgetex" => field_updates::get_and_expire(command, key.clone(), rest),
         "hincrby" => {
             let by = integer(&rest[1])?;
             write(MembersWrite::Increment { member: field(), by }, plain)
@@ -75,6 +77,7 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
             read(MembersRead::Random { count, dice: rand::random(), part }, format)
         }
         "hscan" => scan(Kind::Hash, key, rest, MemberPart::Both),
+        "hsetex" => field_updates::set_and_expire(command, key.clone(), rest),
         "hsetnx" => {
             let members = vec![(field(), rest[1].clone())];
             write(MembersWrite::Put { members, if_absent: true }, plain)

@@ -4,14 +4,18 @@
 //! Everything about a request that does not depend on state is checked here, so that an invalid one never reaches a log.
 
 pub mod arguments;
+mod bitmap_algebra;
 mod bitmaps;
 mod blocking;
+mod bounded_counter;
 mod call;
+mod comparison;
 mod consumer_groups;
 mod copy;
 pub mod databases;
 mod dump;
 mod field_expiry;
+mod field_updates;
 mod generic;
 mod geo;
 mod hashes;
@@ -33,6 +37,7 @@ mod steps;
 mod stream_arguments;
 mod stream_info;
 mod stream_reads;
+mod stream_removal;
 mod streams;
 mod strings;
 mod topics;
@@ -256,7 +261,8 @@ mod tests {
                 continue;
             }
             // The test of forwarding sends each of these.
-            if command.syntax.contains("FIELDS numfields") {
+            if command.syntax.contains("FIELDS numfields") || command.syntax.contains("IDS numids")
+            {
                 continue;
             }
             let count = usize::try_from(command.arity.unsigned_abs()).expect("small");

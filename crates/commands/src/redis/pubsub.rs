@@ -39,7 +39,7 @@ pub fn check_name(kind: SubscriptionKind, name: &[u8]) -> Result<(), Value> {
     Ok(())
 }
 
-/// The reply is needed before the message leaves, so it counts the subscribers of the client's node only.
+/// It runs on the node of the client, so that the messages of one connection stay in order.
 fn publish_after_commit(publication: Publication) -> Plan {
     atomic(move |atomic| {
         atomic.require_clients_node()?;

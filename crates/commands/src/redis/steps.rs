@@ -1,7 +1,7 @@
 //! The steps of commands that work on keys of any type.
 
 use bytes::Bytes;
-use flin_data::operation::{Kind, Read, Reply};
+use flin_data::operation::{Condition, Expiry, Kind, Read, Reply, Write};
 use flin_resp::{Value, commands};
 
 use crate::transaction::atomic::{Atomic, Stop};
@@ -9,6 +9,23 @@ use crate::transaction::atomic::{Atomic, Stop};
 pub(super) fn kind_of(atomic: &mut Atomic<'_, '_>, key: &Bytes) -> Result<Option<Kind>, Stop> {
     let reply = atomic.read(Read::Type { key: key.clone() })?;
     Ok(if let Reply::Type(kind) = reply { kind } else { None })
+}
+
+pub(super) fn get_string(atomic: &mut Atomic<'_, '_>, key: &Bytes) -> Result<Option<Bytes>, Stop> {
+    let reply = atomic.read(Read::Get { key: key.clone() })?;
+    Ok(if let Reply::Bytes(value) = reply { Some(value) } else { None })
+}
+
+pub(super) fn set_string(key: Bytes, value: Bytes, expiry: Expiry) -> Write {
+    Write::Set { key, value, expiry, condition: Condition::Always, return_old: false }
+}
+
+/// Executes a later write of a command. If it is refused, the earlier ones do not stay.
+pub(super) fn write_or_roll_back(atomic: &mut Atomic<'_, '_>, write: Write) -> Result<Reply, Stop> {
+    atomic.write(write).map_err(|stop| match stop {
+        Stop::Refused(refusal) => Stop::Rollback(Value::error(refusal.error_for(""))),
+        stop => stop,
+    })
 }
 
 /// Executes the command `name` on `key`, which has no prefix; its error ends the caller.

@@ -25,9 +25,10 @@ struct Options<'a> {
     /// The group and the consumer that read.
     group: Option<(&'a Bytes, &'a Bytes)>,
     acknowledged: bool,
+    claim_idle_ms: Option<u64>,
 }
 
-/// `[GROUP group consumer] [COUNT count] [BLOCK ms] [NOACK] STREAMS key [key ...] id [id ...]`
+/// `[GROUP group consumer] [COUNT count] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS key [key ...] id [id ...]`
 pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
     let is_for_group = command.name == "xreadgroup";
     let mut options = Options::default();
@@ -42,6 +43,11 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
             }
             [most, rest @ ..] if is("count") => {
                 options.count = count(most)?;
+                rest
+            }
+            [_, ..] if is("claim") && !is_for_group => return Err(only_for_groups("CLAIM")),
+            [ms, rest @ ..] if is("claim") => {
+                options.claim_idle_ms = Some(least_idle_ms(ms)?);
                 rest
             }
             [_, ..] if is("streams") => break following,
@@ -130,11 +136,17 @@ fn deliver(
     after: &Bytes,
     group: &Bytes,
     consumer: &Bytes,
-    &Options { count, acknowledged, .. }: &Options<'_>,
+    &Options { count, acknowledged, claim_idle_ms, .. }: &Options<'_>,
 ) -> Result<Source, Value> {
     let consumer = consumer.clone();
     let (write, replies_always) = match &after[..] {
-        b">" => (ConsumerGroupWrite::Deliver { consumer, count, acknowledged }, false),
+        b">" => match claim_idle_ms {
+            None => (ConsumerGroupWrite::Deliver { consumer, count, acknowledged }, false),
+            Some(idle_ms) => (
+                ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms },
+                false,
+            ),
+        },
         b"$" => {
             return Err(errors::constant(
                 "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
@@ -151,6 +163,12 @@ fn deliver(
         operation: Operation::Write(Write::Stream { key: key.clone(), write }),
         replies_always,
     })
+}
+
+fn least_idle_ms(ms: &Bytes) -> Result<u64, Value> {
+    let no_number = |_| errors::constant("ERR min-idle-time is not an integer or out of range");
+    let negative = |_| errors::constant("ERR min-idle-time must be a positive integer");
+    u64::try_from(integer(ms).map_err(no_number)?).map_err(negative)
 }
 
 /// Milliseconds; 0 means no timeout.

@@ -1,13 +1,16 @@
 //! Commands on streams.
 
 use bytes::Bytes;
-use flin_data::operation::{EntryId, NewEntryId, StreamRead, StreamWrite, Trim, TrimStrategy};
+use flin_data::operation::{
+    EntryId, NewEntryId, StreamRead, StreamWrite, Trim, TrimStrategy, Write,
+};
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
 use super::arguments::integer;
 use super::stream_arguments::{count, end, id, ids, read_stream, start, write_stream};
-use super::{Plan, consumer_groups, stream_info, stream_reads};
+use super::stream_removal::{self, Policy, needs_transaction};
+use super::{Plan, atomic, consumer_groups, stream_info, stream_reads};
 use crate::errors::{self, SYNTAX};
 use crate::reply::{fields, plain, table};
 
@@ -17,12 +20,14 @@ const LIMIT_NEEDS_TILDE: Value =
 /// The default of LIMIT for approximate trimming, as in Redis.
 const TRIMMED_ROUGHLY_MAX: u64 = 10_000;
 
-pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
+pub(super) fn plan(command: &'static Command, arguments: &[Bytes]) -> Result<Plan, Value> {
     let (key, rest) = (&arguments[0], &arguments[1..]);
     let write = |write| Ok(write_stream(key, write, plain));
     match command.name {
+        "xackdel" => stream_removal::delete(key.clone(), Some(rest[0].clone()), &rest[1..]),
         "xadd" => add(command, key, rest),
         "xdel" => write(StreamWrite::Delete { ids: ids(rest)? }),
+        "xdelex" => stream_removal::delete(key.clone(), None, rest),
         "xinfo" => info(command, arguments),
         "xlen" => Ok(read_stream(key, StreamRead::Length, plain)),
         "xrange" => range(key, (&rest[0], &rest[1]), &rest[2..], false),
@@ -31,7 +36,11 @@ pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value
         "xsetid" => write(set_last_id(rest)?),
         "xtrim" => {
             let options = Options::take(rest, false)?;
+            let (key, policy) = (key.clone(), options.policy.unwrap_or_default());
             match options.trim()? {
+                Some(trim) if needs_transaction(&trim, policy) => {
+                    Ok(atomic(move |atomic| stream_removal::trim(atomic, &key, trim, policy)))
+                }
                 Some(trim) => write(StreamWrite::Trim(trim)),
                 None => Err(errors::constant(
                     "ERR syntax error, XTRIM must be called with a trimming strategy",
@@ -62,7 +71,7 @@ fn range(
 }
 
 /// `[options] id|* field value [field value ...]`
-fn add(command: &Command, key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
+fn add(command: &'static Command, key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
     let options = Options::take(arguments, true)?;
     let (id, fields) = match options.rest {
         [] => return Err(errors::wrong_arity(command, None)),
@@ -79,7 +88,16 @@ fn add(command: &Command, key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Valu
         return Err(errors::constant("ERR The ID specified in XADD must be greater than 0-0"));
     }
     let (fields, if_present) = (fields.to_vec(), options.if_present);
-    Ok(write_stream(key, StreamWrite::Add { id, fields, trim, if_present }, plain))
+    let policy = options.policy.unwrap_or_default();
+    let Some(trim) = trim.filter(|trim| needs_transaction(trim, policy)) else {
+        return Ok(write_stream(key, StreamWrite::Add { id, fields, trim, if_present }, plain));
+    };
+    let (key, add) = (key.clone(), StreamWrite::Add { id, fields, trim: None, if_present });
+    Ok(atomic(move |atomic| {
+        let id = atomic.write(Write::Stream { key: key.clone(), write: add.clone() })?;
+        stream_removal::trim(atomic, &key, trim, policy)?;
+        Ok(plain(id, command))
+    }))
 }
 
 /// `id [ENTRIESADDED count] [MAXDELETEDID id]`
@@ -119,11 +137,12 @@ struct Options<'a> {
     roughly: bool,
     limit: Option<u64>,
     if_present: bool,
+    policy: Option<Policy>,
     rest: &'a [Bytes],
 }
 
 impl<'a> Options<'a> {
-    /// `[NOMKSTREAM] [MAXLEN|MINID [=|~] threshold] [LIMIT count]`; other arguments may only follow if `is_followed`.
+    /// `[NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold] [LIMIT count]`; other arguments may only follow if `is_followed`.
     fn take(arguments: &'a [Bytes], is_followed: bool) -> Result<Self, Value> {
         let mut options = Options { rest: arguments, ..Options::default() };
         while let [name, rest @ ..] = options.rest {
@@ -137,6 +156,10 @@ impl<'a> Options<'a> {
                 }
                 rest if is_followed && is("nomkstream") => {
                     options.if_present = true;
+                    rest
+                }
+                rest if options.policy.is_none() && Policy::parse(name).is_some() => {
+                    options.policy = Policy::parse(name);
                     rest
                 }
                 _ if is_followed => break,

@@ -7,8 +7,12 @@ use flin_data::operation::{
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
-use super::arguments::{Options, integer, positive_milliseconds};
-use super::{Merge, Plan, all_ok, atomic, by_partition, lcs, operations, read, write};
+use super::arguments::{Choice, Options, integer, item_count, positive_milliseconds};
+use super::comparison::{self, Comparison};
+use super::steps::{set_string, write_or_roll_back};
+use super::{
+    Merge, Plan, all_ok, atomic, bounded_counter, by_partition, lcs, operations, read, write,
+};
 use crate::errors::{self, SYNTAX};
 use crate::operation::Operation;
 use crate::reply::{Format, first, ok_or_null, one_or_zero, plain};
@@ -23,7 +27,9 @@ pub(super) fn plan(
         "append" => write(Write::Append { key: key(), value: arguments[1].clone() }),
         "decr" => write(Write::Increment { key: key(), by: -1 }),
         "decrby" => decrement_by(arguments)?,
+        "delex" => comparison::delete(command, arguments)?,
         "delifeq" => delete_if_equal(arguments),
+        "digest" => Plan::One(Operation::Read(Read::Get { key: key() }), comparison::digest),
         "get" => read(Read::Get { key: key() }),
         "getdel" => write(Write::GetDel { key: key() }),
         "getex" => get_and_expire(arguments)?,
@@ -34,10 +40,15 @@ pub(super) fn plan(
         "incrbyfloat" => {
             write_string(&key(), StringWrite::IncrementFloat { by: arguments[1].clone() }, plain)
         }
+        "increx" => bounded_counter::plan(arguments)?,
         "lcs" => lcs::plan(arguments)?,
         "mget" => get_many(arguments, partitions),
         "mset" => set_many(command, arguments, partitions)?,
-        "msetnx" => set_many_if_absent(command, arguments)?,
+        "msetex" => set_many_with_options(arguments)?,
+        "msetnx" => match arguments.as_chunks() {
+            (pairs, []) => set_all(pairs.to_vec(), Some(false), Expiry::None),
+            _ => return Err(errors::wrong_arity(command, None)),
+        },
         "psetex" | "setex" => set_with_expiry(command.name, arguments)?,
         "set" => set(arguments)?,
         "setnx" => set_if_absent(arguments),
@@ -51,7 +62,7 @@ pub(super) fn write_string(key: &Bytes, write: StringWrite, format: Format) -> P
     Plan::One(Operation::Write(Write::String { key: key.clone(), write }), format)
 }
 
-/// `key value [NX|XX|IFEQ value] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
+/// `key value [NX|XX|IFEQ value|IFNE value|IFDEQ digest|IFDNE digest] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
 fn set(arguments: &[Bytes]) -> Result<Plan, Value> {
     let (key, value) = (arguments[0].clone(), arguments[1].clone());
     let (mut expiry, mut condition) = (Choice::default(), Choice::default());
@@ -60,7 +71,9 @@ fn set(arguments: &[Bytes]) -> Result<Plan, Value> {
     while let Some(name) = options.name() {
         match name.as_str() {
             "NX" | "XX" => condition.choose(name, None)?,
-            "IFEQ" => condition.choose(name, Some(options.value()?))?,
+            "IFEQ" | "IFNE" | "IFDEQ" | "IFDNE" => {
+                condition.choose(name, Some(options.value()?))?
+            }
             "GET" => return_old = true,
             "KEEPTTL" => expiry.choose(name, None)?,
             "EX" | "PX" | "EXAT" | "PXAT" => expiry.choose(name, Some(options.value()?))?,
@@ -69,8 +82,11 @@ fn set(arguments: &[Bytes]) -> Result<Plan, Value> {
     }
     let expiry = expiry.into_expiry("set")?;
     let condition = match (condition.name.as_str(), condition.value) {
-        (_, Some(expected)) => {
+        ("IFEQ", Some(expected)) => {
             return Ok(set_if_equal(key, expected.clone(), value, expiry, return_old));
+        }
+        (name, Some(operand)) => {
+            return Ok(Comparison::new(name, operand)?.set(key, value, expiry, return_old));
         }
         ("NX", _) => Condition::IfAbsent,
         ("XX", _) => Condition::IfPresent,
@@ -191,24 +207,44 @@ fn set_many(command: &Command, arguments: &[Bytes], partitions: u16) -> Result<P
     Ok(Plan::ByPartition(operations(parts, set), all_ok()))
 }
 
-fn set_many_if_absent(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let (pairs, []) = arguments.as_chunks::<2>() else {
-        return Err(errors::wrong_arity(command, None));
-    };
-    let sets: Vec<_> =
-        pairs.iter().map(|[key, value]| Write::set(key.clone(), value.clone())).collect();
-    Ok(atomic(move |atomic| {
+/// `count key value [key value ...] [NX|XX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
+fn set_many_with_options(arguments: &[Bytes]) -> Result<Plan, Value> {
+    let count = item_count(&arguments[0]).ok_or(errors::constant("ERR invalid numkeys value"))?;
+    let (pairs, rest) = arguments[1..]
+        .split_at_checked(2 * count)
+        .ok_or(errors::constant("ERR wrong number of key-value pairs"))?;
+    let (mut expiry, mut condition) = (Choice::default(), Choice::default());
+    let mut options = Options::new(rest);
+    while let Some(name) = options.name() {
+        match name.as_str() {
+            "NX" | "XX" => condition.choose(name, None)?,
+            "KEEPTTL" => expiry.choose(name, None)?,
+            "EX" | "PX" | "EXAT" | "PXAT" => expiry.choose(name, Some(options.value()?))?,
+            _ => return Err(SYNTAX),
+        }
+    }
+    let must_exist = (!condition.name.is_empty()).then(|| condition.name == "XX");
+    Ok(set_all(pairs.as_chunks().0.to_vec(), must_exist, expiry.into_expiry("msetex")?))
+}
+
+/// Sets all keys, or none if the existence of one differs from `must_exist`.
+fn set_all(pairs: Vec<[Bytes; 2]>, must_exist: Option<bool>, expiry: Expiry) -> Plan {
+    let sets = Vec::from_iter(pairs.into_iter().map(|[key, value]| set_string(key, value, expiry)));
+    atomic(move |atomic| {
         for set in &sets {
             set.check()?;
-            if atomic.read(Read::Exists { keys: set.keys() })? != Reply::Int(0) {
+            if let Some(must_exist) = must_exist
+                && atomic.read(Read::Exists { keys: set.keys() })? != Reply::Int(must_exist.into())
+            {
                 return Ok(Value::Integer(0));
             }
         }
-        for set in &sets {
-            atomic.write(set.clone())?;
+        atomic.write(sets[0].clone())?;
+        for set in &sets[1..] {
+            write_or_roll_back(atomic, set.clone())?;
         }
         Ok(Value::Integer(1))
-    }))
+    })
 }
 
 fn decrement_by(arguments: &[Bytes]) -> Result<Plan, Value> {
@@ -230,31 +266,4 @@ fn set_range(arguments: &[Bytes]) -> Result<Plan, Value> {
     }
     let (key, value) = (arguments[0].clone(), arguments[2].clone());
     Ok(write(Write::SetRange { key, offset, value }))
-}
-
-/// One of several options that exclude each other. As in Redis it may be repeated, and its last value is parsed only after all
-/// options are read.
-#[derive(Default)]
-struct Choice<'a> {
-    /// Empty if none is given.
-    name: String,
-    value: Option<&'a Bytes>,
-}
-
-impl<'a> Choice<'a> {
-    fn choose(&mut self, name: String, value: Option<&'a Bytes>) -> Result<(), Value> {
-        if !self.name.is_empty() && self.name != name {
-            return Err(SYNTAX);
-        }
-        *self = Choice { name, value };
-        Ok(())
-    }
-
-    fn into_expiry(self, command: &str) -> Result<Expiry, Value> {
-        let Some(time) = self.value else {
-            return Ok(if self.name == "KEEPTTL" { Expiry::Keep } else { Expiry::None });
-        };
-        let ms = positive_milliseconds(time, self.name.starts_with("EX"), command)?;
-        Ok(if self.name.ends_with("AT") { Expiry::At(ms) } else { Expiry::In(ms) })
-    }
 }

@@ -13,6 +13,7 @@ use super::call::Call;
 use super::optimistic::{Interrupt, Scheduling};
 use super::submission::{Origin, Submission};
 use crate::operation::Operation;
+use crate::usage::Lookups;
 use crate::{Services, errors};
 
 /// What a command does in a transaction. It may run several times, so all other effects belong in [`Atomic::after_commit`].
@@ -33,6 +34,8 @@ pub(crate) struct Atomic<'a, 't> {
     pub(crate) scheduling: Scheduling,
     /// Whether the running commands are steps of another one, which gives their keyspace events other names.
     pub(crate) renames_events: bool,
+    /// Those of the commands of the client and its scripts.
+    pub(crate) lookups: Lookups,
     effects: Vec<Effect>,
     monitored_bytes: usize,
 }
@@ -93,6 +96,7 @@ impl<'a, 't> Atomic<'a, 't> {
             database: Database::DEFAULT,
             scheduling,
             renames_events: false,
+            lookups: Lookups::default(),
             effects: Vec::new(),
             monitored_bytes: 0,
         }
@@ -102,15 +106,34 @@ impl<'a, 't> Atomic<'a, 't> {
     pub(super) fn run(&mut self, call: &Call) -> Result<Value, Stop> {
         self.database = call.database;
         self.call(call.command, &call.arguments)
+            .inspect(|reply| self.lookups.count(call.command, reply))
     }
 
-    pub(super) fn into_effects(self) -> Vec<Effect> {
+    pub(super) fn into_effects(mut self) -> Vec<Effect> {
+        if self.lookups != Lookups::default() {
+            let (services, lookups) = (self.services.clone(), self.lookups);
+            self.after_commit(move || services.usage.add(lookups));
+        }
         self.effects
     }
 
     /// Stops a transaction that another node has forwarded: what follows needs the node of the client.
     pub(crate) fn require_clients_node(&self) -> Result<(), Stop> {
         if self.submission.is_forwarded() { Err(Stop::HandBack) } else { Ok(()) }
+    }
+
+    /// The reply of [`Caller::ask_node`](crate::Caller::ask_node). It may wait for other nodes, so the transaction runs alone.
+    pub(crate) fn ask_node(
+        &self,
+        command: &'static Command,
+        rest: &[Bytes],
+    ) -> Result<Value, Stop> {
+        let Origin::Client(caller) = &self.submission.origin else { return Err(Stop::HandBack) };
+        if self.scheduling != Scheduling::Alone {
+            return Err(Stop::Interrupted(Interrupt::Slow));
+        }
+        let reply = caller.as_ref().and_then(|caller| caller.ask_node(command, rest));
+        Ok(reply.map_or_else(|| errors::not_in_transaction(command), pollster::block_on))
     }
 
     /// Checks the client's right to a `request` that its script makes. `innermost` is the subcommand, or else the `command`.

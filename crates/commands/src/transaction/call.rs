@@ -17,7 +17,7 @@ pub struct Call {
 
 impl Call {
     /// The keys that it names, as they are stored.
-    pub(super) fn keys(&self) -> impl Iterator<Item = Bytes> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Bytes> {
         self.command.keys(&self.arguments).map(|key| self.database.key(key))
     }
 

@@ -10,6 +10,7 @@ use super::call::Call;
 use crate::errors;
 use crate::operation::Operation;
 use crate::redis::{self, Plan, Procedure, in_database};
+use crate::usage::Lookups;
 
 /// The requests between MULTI and EXEC.
 pub struct Exec {
@@ -41,7 +42,7 @@ impl Exec {
         watched.chain(self.calls().flat_map(Call::keys)).collect()
     }
 
-    pub(super) fn calls(&self) -> impl Iterator<Item = &Call> {
+    pub(crate) fn calls(&self) -> impl Iterator<Item = &Call> {
         self.steps
             .iter()
             .filter_map(|step| if let Step::Call(call) = step { Some(call) } else { None })
@@ -123,14 +124,22 @@ fn push_operation(
 
 impl StepReply {
     /// The reply of EXEC, from those to its operations.
-    pub(crate) fn collect(replies: Vec<Self>, operations: Vec<Reply>) -> Value {
+    pub(crate) fn collect(
+        replies: Vec<Self>,
+        operations: Vec<Reply>,
+        lookups: &mut Lookups,
+    ) -> Value {
         let mut operations = operations.into_iter();
         let value = |reply| match reply {
             StepReply::Known(value) => value,
             StepReply::Operation(command, format) => {
                 match operations.next().unwrap_or(Reply::Nil) {
                     Reply::Refused(refusal) => errors::refused(refusal, command),
-                    reply => format(reply),
+                    reply => {
+                        let value = format(reply);
+                        lookups.count(command, &value);
+                        value
+                    }
                 }
             }
         };

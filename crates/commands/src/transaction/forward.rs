@@ -1,7 +1,7 @@
 //! Sends the transactions of a pipeline, whole, to the node that leads their keys, and runs those of other nodes.
 //!
 //! The leader replies to as many as have committed. It *hands back* the others, undone, and the client's node runs them as an
-//! optimistic transaction. That happens if a transaction needs the client's node: it publishes, which counts the subscribers there,
+//! optimistic transaction. That happens if a transaction needs the client's node: it publishes, which is ordered only from there,
 //! it is refused a right, which is logged there, it changes the stored scripts, or it is so slow that it may be killed. It also
 //! happens if the replies are too large for one message.
 //!

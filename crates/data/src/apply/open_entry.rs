@@ -64,6 +64,8 @@ pub struct ExecutedSection {
     pub has_flushed: bool,
     /// What has expired, if events were recorded.
     pub expirations: Vec<KeyEvent>,
+    /// How many keys have expired.
+    pub expired_keys: u64,
 }
 
 impl<'a> OpenEntry<'a> {
@@ -210,6 +212,7 @@ impl<'a> OpenEntry<'a> {
                 bare = Some(command.into_entry(self.stamp));
             }
             let ApplyContext { state, buffer, intents, installed, has_flushed, .. } = apply.context;
+            let expired_keys = buffer.event_log.expired_keys;
             buffer.finish(&mut batch)?;
             intents.finish(&mut batch);
             sections.push(ExecutedSection {
@@ -219,6 +222,7 @@ impl<'a> OpenEntry<'a> {
                 installed,
                 has_flushed,
                 expirations,
+                expired_keys,
             });
         }
         let envelope =

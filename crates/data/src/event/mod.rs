@@ -30,11 +30,14 @@ pub struct EventLog {
     pub is_enabled: bool,
     /// In the order in which they happened.
     pub events: Vec<KeyEvent>,
+    /// How many keys have expired, also while it is not enabled.
+    pub expired_keys: u64,
 }
 
 impl EventLog {
     /// Adds an event if the log is enabled.
     pub fn record(&mut self, key: &Bytes, name: &'static str) {
+        self.expired_keys += u64::from(name == "expired");
         if self.is_enabled {
             self.events.push(KeyEvent { key: key.clone(), name });
         }

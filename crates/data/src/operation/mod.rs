@@ -40,6 +40,7 @@ pub use crate::stream::operation::{
 };
 pub use crate::string::bitmap::{BitField, BitFieldAction, BitRange, Overflow};
 pub use crate::string::content::{BitmapRead, StringWrite};
+pub use crate::string::float::LongDouble;
 pub use crate::string::hyperloglog::HyperLogLog;
 pub use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 pub use crate::topic::operation::{

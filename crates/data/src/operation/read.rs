@@ -189,6 +189,7 @@ impl Read {
         match self {
             Read::Members { read, .. } if read.needs_second_level() => FeatureLevel::SECOND,
             Read::Database(_) | Read::Changes(_) => FeatureLevel::SECOND,
+            Read::Stream { read: StreamRead::LongestIdle { .. }, .. } => FeatureLevel::THIRD,
             Read::SortedSet { .. }
             | Read::Await { what: WaitFor::Member, .. }
             | Read::ScanByHash { kind: Some(Kind::SortedSet), .. } => FeatureLevel::SECOND,

@@ -164,6 +164,12 @@ pub(super) fn first_ids(stream: &dyn Elements, from: EntryId) -> Result<Option<I
     Ok(found)
 }
 
+/// How many entries were ever added up to `id`, as clients see it. It includes those that are deleted by now.
+pub(super) fn added_until(stream: &dyn Elements, state: &StreamState, id: EntryId) -> Result<u64> {
+    let next = id.next().map_or(Ok(None), |from| first_ids(stream, from.max(state.first)))?;
+    Ok(next.map_or(state.added, |ids| ids.number - 1).saturating_add_signed(state.added_offset))
+}
+
 /// The last id of the batch that contains an entry; `None` if the entry is stored by itself or does not exist.
 pub(super) fn batch_of(
     stream: &dyn Elements,

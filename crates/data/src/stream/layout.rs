@@ -60,6 +60,8 @@ pub(super) struct Group {
     pub last: EntryId,
     pub consumers: u64,
     pub pending: u64,
+    /// By how much ENTRIESREAD has changed the number of read entries that clients see. It is 0 below feature level 3.
+    pub read_offset: i64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -95,6 +97,11 @@ pub(super) struct Entry {
 }
 
 impl StreamState {
+    /// How many entries were ever added, as clients see it.
+    pub fn shown_added(&self) -> u64 {
+        self.added.saturating_add_signed(self.added_offset)
+    }
+
     /// Whether only the last entry of each key is kept.
     pub fn is_compacted(&self) -> bool {
         let [.., compact] = self.limits;
@@ -159,11 +166,16 @@ impl Stored for Group {
         self.last.put(out);
         put_varint(out, self.consumers);
         put_varint(out, self.pending);
+        if self.read_offset != 0 {
+            put_signed(out, self.read_offset);
+        }
     }
 
     fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
         let last = EntryId::take(input)?;
-        Ok(Group { last, consumers: input.varint()?, pending: input.varint()? })
+        let (consumers, pending) = (input.varint()?, input.varint()?);
+        let read_offset = if input.is_at_end() { 0 } else { input.signed()? };
+        Ok(Group { last, consumers, pending, read_offset })
     }
 }
 

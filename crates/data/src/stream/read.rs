@@ -11,8 +11,10 @@ use crate::read::collection::StoredCollection;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::stream::claimable::longest_idle;
 use crate::stream::entries::{
-    EntryCollector, IdRange, ReadLimit, batches, end_of_batches, entries, first_entry, first_ids,
+    EntryCollector, IdRange, ReadLimit, added_until, batches, end_of_batches, entries, first_entry,
+    first_ids, visit_ids,
 };
 use crate::stream::layout::{
     Consumer, Entry, GROUPS, Group, Pending, StreamState, consumers, entry, entry_reply, group,
@@ -21,8 +23,20 @@ use crate::stream::layout::{
 use crate::stream::operation::{EntryId, StreamRead};
 use flin_storage::engine::Result;
 
-/// How many pending entries are looked up at a time.
+/// The most pending entries that are looked up at a time.
 const PENDING_PAGE: usize = 1_000;
+
+/// The most entries or batches that are counted one by one for a lag.
+const COUNTED_MAX: usize = 1_000;
+
+/// The entries after a position.
+struct Lag {
+    entries: u64,
+    /// If not, `entries` includes some that were deleted.
+    is_exact: bool,
+    /// The time in the id of the first of them.
+    oldest_ms: u64,
+}
 
 /// A stream as the engine holds it.
 struct Stream<'a> {
@@ -62,13 +76,10 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             None => Vec::new(),
             Some(from) => batches(&stream.elements, from.max(state.first), ReadLimit::of(*count))?,
         }),
-        StreamRead::Behind { id } => {
-            Reply::of_count(state.added - stream.added_until(&state, *id)?)
-        }
+        StreamRead::Behind { id } => Reply::of_count(stream.lag(&state, *id)?.entries),
         StreamRead::Lag { id } => {
-            let next = stream.ids_after(&state, *id)?;
-            let lag = next.map_or([0, 0], |ids| [state.added - (ids.number - 1), ids.first.ms]);
-            Reply::Array(lag.map(Reply::of_count).to_vec())
+            let Lag { entries, oldest_ms, .. } = stream.lag(&state, *id)?;
+            Reply::Array([entries, oldest_ms].map(Reply::of_count).to_vec())
         }
         StreamRead::Summary => match stream.state {
             None => Reply::Nil,
@@ -84,6 +95,12 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             existing()?;
             stream.group(group)?;
             stream.consumers(group, view.now.0)?
+        }
+        StreamRead::LongestIdle { group } => {
+            let found = longest_idle(&stream.elements, &state, group, u64::MAX, 1)?.pop();
+            found.map_or(Reply::Nil, |(_, entry)| {
+                Reply::of_count(view.now.0.saturating_sub(entry.delivered_ms))
+            })
         }
         StreamRead::Pending { group } => stream.pending(group)?,
         StreamRead::PendingRange { group, consumer, from, to, count, idle_ms } => {
@@ -197,7 +214,7 @@ impl Stream<'_> {
             Reply::Int(0),
             id_reply(state.last),
             id_reply(state.deleted),
-            Reply::of_count(state.added.saturating_add_signed(state.added_offset)),
+            Reply::of_count(state.shown_added()),
             id_reply(first_id),
             Reply::of_count(state.groups),
             optional_reply(oldest),
@@ -205,9 +222,33 @@ impl Stream<'_> {
         ]))
     }
 
-    /// How many entries were ever added up to `id`, including those that are deleted by now.
-    fn added_until(&self, state: &StreamState, id: EntryId) -> Result<u64> {
-        Ok(self.ids_after(state, id)?.map_or(state.added, |ids| ids.number - 1))
+    fn lag(&self, state: &StreamState, id: EntryId) -> Result<Lag> {
+        let Some(next) = self.ids_after(state, id)? else {
+            return Ok(Lag { entries: 0, is_exact: true, oldest_ms: 0 });
+        };
+        let entries = state.entries.min(state.added - (next.number - 1));
+        let lag = Lag { entries, is_exact: true, oldest_ms: next.first.ms };
+        if state.deleted < next.first || id < state.first {
+            return Ok(lag);
+        }
+
+        // Deleted entries have left gaps in the numbers.
+        let (mut entries, mut elements) = (0, 0);
+        visit_ids(&self.elements, next.first, &mut |ids, _| {
+            let is_past_gaps = ids.first > state.deleted;
+            entries += if is_past_gaps { state.added - (ids.number - 1) } else { ids.count() };
+            elements += 1;
+            if is_past_gaps || elements > COUNTED_MAX {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        })?;
+        Ok(if elements > COUNTED_MAX {
+            Lag { is_exact: false, ..lag }
+        } else {
+            Lag { entries, ..lag }
+        })
     }
 
     /// The first ids after `id`.
@@ -222,14 +263,17 @@ impl Stream<'_> {
         }
         let mut replies = Vec::new();
         for (name, group) in groups {
-            let read = self.added_until(&state, group.last)?;
+            let read = added_until(&self.elements, &state, group.last)?;
+            let lag = self.lag(&state, group.last)?;
             replies.push(Reply::Array(vec![
                 Reply::Bytes(name),
                 Reply::of_count(group.consumers),
                 Reply::of_count(group.pending),
                 id_reply(group.last),
-                Reply::of_count(read.saturating_add_signed(state.added_offset)),
-                Reply::of_count(state.added - read),
+                Reply::of_count(
+                    read.saturating_add_signed(group.read_offset).min(state.shown_added()),
+                ),
+                if lag.is_exact { Reply::of_count(lag.entries) } else { Reply::Nil },
             ]));
         }
         Ok(Reply::Array(replies))
@@ -283,13 +327,15 @@ impl Stream<'_> {
         matches: impl Fn(&Pending) -> bool,
         count: usize,
     ) -> Result<Vec<(EntryId, Pending)>> {
-        let mut found = Vec::new();
+        let (mut found, mut page_size) = (Vec::new(), 1);
         loop {
+            // Pages grow, so that a short range reads little.
+            page_size = PENDING_PAGE.min(page_size * 4);
             let element = match consumer {
                 None => pending(group, from),
                 Some(consumer) => pending_of_consumer(group, consumer, from),
             };
-            let page = ids_from(&self.elements, &element, PENDING_PAGE)?;
+            let page = ids_from(&self.elements, &element, page_size)?;
             for id in &page {
                 if *id > to || found.len() >= count {
                     return Ok(found);

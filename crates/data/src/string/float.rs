@@ -16,7 +16,7 @@ const INTEGER_EXPONENT: u32 = 16_383 + 63;
 
 /// A number that may be infinite, but not NaN.
 #[derive(Clone, Copy)]
-pub(crate) struct LongDouble(X87DoubleExtended);
+pub struct LongDouble(X87DoubleExtended);
 
 impl LongDouble {
     /// Parses a decimal number; `None` also for one that is too large or too small.
@@ -32,6 +32,7 @@ impl LongDouble {
         (parsed.value.is_finite() && !underflows).then_some(LongDouble(parsed.value))
     }
 
+    /// Whether it is not infinite.
     pub fn is_finite(self) -> bool {
         self.0.is_finite()
     }

@@ -63,6 +63,10 @@ pub fn group_write() -> impl Strategy<Value = ConsumerGroupWrite> {
             .prop_map(|(since, create)| ConsumerGroupWrite::Create { since, create }),
         1 => since().prop_map(|since| ConsumerGroupWrite::Set { since }),
         1 => Just(ConsumerGroupWrite::Delete),
+        1 => (0..9_u64).prop_map(|count| ConsumerGroupWrite::SetEntriesRead { count }),
+        3 => (consumer(), 0..4_u32, any::<bool>(), 0..9_u64).prop_map(|(consumer, count, acknowledged, idle_ms)| {
+            ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms }
+        }),
         1 => consumer().prop_map(|consumer| ConsumerGroupWrite::CreateConsumer { consumer }),
         1 => consumer().prop_map(|consumer| ConsumerGroupWrite::DeleteConsumer { consumer }),
         8 => (consumer(), 0..4_u32, prop::bool::weighted(0.1)).prop_map(

@@ -33,8 +33,6 @@ struct Model {
     is_there: bool,
     entries: BTreeMap<EntryId, Vec<Bytes>>,
     last: EntryId,
-    /// The greatest that was deleted by name: what is behind one before counts it.
-    deleted: Option<EntryId>,
     groups: BTreeMap<Bytes, Group>,
     /// What each producer said last.
     producers: BTreeMap<Bytes, u64>,
@@ -120,7 +118,7 @@ impl Model {
             StreamWrite::Delete { ids } => {
                 let there: Vec<_> =
                     ids.iter().filter(|id| self.entries.remove(id).is_some()).collect();
-                self.deleted = self.deleted.max(there.iter().copied().max().copied());
+
                 Reply::Int(there.len() as i64)
             }
             StreamWrite::Group { name, write } => self.change_group(name, write),
@@ -174,6 +172,36 @@ impl Model {
         };
         match write {
             ConsumerGroupWrite::Create { .. } => unreachable!("done above"),
+            ConsumerGroupWrite::SetEntriesRead { .. } => Reply::Ok,
+            ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms } => {
+                let row = |id: &EntryId, numbers: [u64; 2]| {
+                    let entry = told(*id, entries.get(id)).into_array().unwrap();
+                    Reply::Array([entry, numbers.map(Reply::of_count).into()].concat())
+                };
+                let delivered = |deliveries| Pending {
+                    consumer: consumer.clone(),
+                    delivered_ms: now,
+                    deliveries,
+                };
+                let (mut idle, mut rows) = (Vec::from_iter(&mut there.pending), Vec::new());
+                idle.retain(|(id, old)| {
+                    entries.contains_key(id) && now - old.delivered_ms >= *idle_ms
+                });
+                idle.sort_by_key(|(_, old)| old.delivered_ms);
+                for (id, old) in idle.into_iter().take(at_most(*count)) {
+                    rows.push(row(id, [now - old.delivered_ms, old.deliveries]));
+                    *old = delivered(old.deliveries + 1);
+                }
+                for (id, _) in
+                    entries.range(there.last.next().unwrap()..).take(at_most(*count) - rows.len())
+                {
+                    rows.push(row(id, [0, 0]));
+                    there.last = *id;
+                    there.pending.extend((!acknowledged).then(|| (*id, delivered(1))));
+                }
+                there.consumers.extend((!rows.is_empty()).then(|| (consumer.clone(), now)));
+                if rows.is_empty() { Reply::Nil } else { Reply::Array(rows) }
+            }
             ConsumerGroupWrite::Set { since } => {
                 there.last = match since {
                     StartPosition::Now => self.last,
@@ -351,9 +379,8 @@ proptest! {
             prop_assert!(two.len() >= told().count().min(2));
             prop_assert!(told().zip(&two).all(|(entry, found)| entry == *found));
             let lag = Reply::Int(behind().count() as i64);
-            let exact = model.deleted.is_none_or(|deleted| deleted <= one);
             let said = partition.read(now, &ask(StreamRead::Behind { id: one }));
-            prop_assert!(!exact || said == lag, "{:?} behind {}, and not {:?}", said, one, lag);
+            prop_assert_eq!(said, lag, "behind {}", one);
 
             let wait = Read::Await { key: key.clone(), what: WaitFor::Entry { after: one }, ms: 0 };
             let comes = model.entries.range(one..).any(|(id, _)| *id > one);

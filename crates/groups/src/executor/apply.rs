@@ -90,7 +90,8 @@ impl Executor {
                 };
                 follower.apply(commits.entries)?.applied
             } else {
-                machine.publish(group, commits.entries, feeds, &mut effects)?;
+                let expired_keys = machine.publish(group, commits.entries, feeds, &mut effects)?;
+                self.metrics.keys_expired.inc_by(expired_keys);
                 has_published = true;
                 Vec::new()
             };
@@ -176,15 +177,15 @@ impl StateMachine {
         }
     }
 
-    /// Takes over the rows of entries that this executor has made.
+    /// Takes over the rows of entries that this executor has made. Returns how many keys have expired in them.
     fn publish(
         &mut self,
         group: GroupId,
         entries: Vec<Entry>,
         (feeds, clock): (&ChangeFeeds, &dyn Clock),
         effects: &mut Effects,
-    ) -> Result<(), Fatal> {
-        let mut changed = Vec::new();
+    ) -> Result<u64, Fatal> {
+        let (mut changed, mut expired_keys) = (Vec::new(), 0);
         for entry in entries {
             let is_this = |own: &UncommittedEntry| {
                 (own.index, own.term, own.data_bytes, EntryKind::Command)
@@ -210,6 +211,7 @@ impl StateMachine {
                         &section.expirations,
                     );
                 }
+                expired_keys += section.expired_keys;
                 let installed = section.installed.into_iter().map(|key| (key, usize::MAX));
                 let filled = section.filled.into_iter().chain(installed);
                 effects.added.extend(filled.map(|(key, count)| AddedItems {
@@ -232,7 +234,7 @@ impl StateMachine {
         }
         self.state.save(group, &mut effects.batch);
         self.leader.uncommitted.release(self.state.applied);
-        Ok(())
+        Ok(expired_keys)
     }
 }
 

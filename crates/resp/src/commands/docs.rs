@@ -44,6 +44,20 @@ A connection still sees its own writes: port 6380 reads from leaders for 3 secon
 for reading. Cluster clients that are configured to read from replicas send `READONLY` themselves; they find
 replicas in `CLUSTER SLOTS` and `CLUSTER SHARDS` of port 6384.
 
+## Commands on all nodes
+
+Port 6380 is one server: `CLIENT LIST`, `KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE`, `PUBSUB`, and the reply of `PUBLISH` cover all
+nodes. On port 6384 `CLIENT` and `PUBSUB` cover one node, as in Redis Cluster. Inside `MULTI` both run after the commit.
+
+A node that does not answer is waited for once, for half a second.
+
+| command | if a node does not answer |
+|---|---|
+| `CLIENT LIST` | has a line with `id=0` and `missing-node=NAME` for it |
+| `CLIENT KILL`, `UNBLOCK`, `PAUSE`, `UNPAUSE` | act on the other nodes, and return an error that names it, unless the one connection that they address was found |
+| `OBJECT IDLETIME` | returns an error that names it |
+| `PUBLISH`, `PUBSUB` | leave out its subscribers, so that programs go on; `missing_nodes` of `INFO` names it |
+
 ## Databases
 
 Port 6380 has the databases 0 to 15; port 6384 and gRPC have database 0. Keys of the others are stored with a prefix of 12 bytes,
@@ -56,18 +70,26 @@ transaction's own changes, but are not isolated from keys that other clients add
 const NOT_SUPPORTED: &str = "
 ## Not supported
 
-| command of Redis 7.4 | reason |
+Flin reports the version 7.4.0, because Redis 8 also stands for modules such as JSON, search and vector sets. Modules aside, it has every
+command and option of Redis 8.8 except these:
+
+| command or option | reason |
 |---|---|
-| `LATENCY DOCTOR`, `LATENCY GRAPH`, `LATENCY HISTORY`, `LATENCY LATEST`, `LATENCY RESET` | they report stalls of the event loop of Redis: use `SLOWLOG` and the metrics |
+| `ARCOUNT`, `ARDEL`, `ARDELRANGE`, `ARGET`, `ARGETRANGE`, `ARGREP`, `ARINFO`, `ARINSERT`, `ARLASTITEMS`, `ARLEN`, `ARMGET`, `ARMSET`, `ARNEXT`, `AROP`, `ARRING`, `ARSCAN`, `ARSEEK`, `ARSET` | there is no array type: use a list, or a hash with numbers as fields |
+| `XADD IDMP`, `XADD IDMPAUTO`, `XCFGSET`, `XIDMPRECORD` | streams do not store the ids of producers' messages: [topics](TOPICS.md) have idempotent producers |
+| `XNACK` | every pending entry has a consumer: `XCLAIM` with `TIME 0` lets others claim it at once, and [queues](QUEUES.md) have `Q.NACK` |
+| `HOTKEYS` | `FLIN.HOTKEYS` is always on |
+| `LATENCY GRAPH` | `LATENCY HISTORY` has its numbers |
 | `MIGRATE` | nodes do not connect to other servers: use `DUMP` and `RESTORE` |
-| `CLIENT PAUSE`, `CLIENT UNPAUSE` | they stop writes for a manual failover, which Raft does without a pause |
-| `SWAPDB` | the database is a part of each stored key |
-| `OBJECT FREQ`, `OBJECT IDLETIME` | reads are not recorded |
-| `BGSAVE`, `BGREWRITEAOF` | every write is on disk, and the log is compacted automatically |
+| `SWAPDB` | the database is a part of each stored key, so a swap would rewrite both databases and could not be atomic |
+| `OBJECT FREQ` | there is no LFU policy, without which Redis refuses it too: use `FLIN.HOTKEYS` |
+| `BGREWRITEAOF` | the log is compacted automatically, as far as followers and backups allow |
+| `MEMORY DOCTOR`, `MEMORY MALLOC-STATS`, `MEMORY PURGE`, `MEMORY STATS` | they describe a heap that holds all keys; Flin's keys are on disk: use `INFO memory` and the [metrics](METRICS.md#disk-and-memory) |
+| `MODULE LOAD`, `MODULE LOADEX`, `MODULE UNLOAD` | modules are compiled against the internals of Redis |
 | `FAILOVER`, `PSYNC`, `REPLCONF`, `REPLICAOF`, `SLAVEOF`, `SYNC` | Raft replicates and fails over |
-| `CLUSTER ADDSLOTS`, `CLUSTER ADDSLOTSRANGE`, `CLUSTER BUMPEPOCH`, `CLUSTER DELSLOTS`, `CLUSTER DELSLOTSRANGE`, `CLUSTER FAILOVER`, `CLUSTER FLUSHSLOTS`, `CLUSTER FORGET`, `CLUSTER MEET`, `CLUSTER REPLICATE`, `CLUSTER RESET`, `CLUSTER SAVECONFIG`, `CLUSTER SET-CONFIG-EPOCH`, `CLUSTER SETSLOT`, `RESTORE-ASKING`, `SHUTDOWN` | the cluster places partitions itself; the operator and `flin cluster` manage nodes |
+| `CLUSTER ADDSLOTS`, `CLUSTER ADDSLOTSRANGE`, `CLUSTER BUMPEPOCH`, `CLUSTER DELSLOTS`, `CLUSTER DELSLOTSRANGE`, `CLUSTER FAILOVER`, `CLUSTER FLUSHSLOTS`, `CLUSTER FORGET`, `CLUSTER MEET`, `CLUSTER MIGRATION`, `CLUSTER REPLICATE`, `CLUSTER RESET`, `CLUSTER SAVECONFIG`, `CLUSTER SET-CONFIG-EPOCH`, `CLUSTER SETSLOT`, `CLUSTER SLOT-STATS`, `CLUSTER SYNCSLOTS`, `RESTORE-ASKING`, `SHUTDOWN`, `TRIMSLOTS` | the cluster places partitions itself; the operator and `flin cluster` manage nodes |
 | `CLUSTER COUNT-FAILURE-REPORTS`, `CLUSTER LINKS`, `CLUSTER MYSHARDID`, `CLUSTER REPLICAS`, `CLUSTER SLAVES` | there is no cluster bus, and every node is both leader and follower |
-| `DEBUG`, `LOLWUT`, `MODULE`, `PFDEBUG`, `PFSELFTEST`, `SCRIPT DEBUG`, `MEMORY DOCTOR`, `MEMORY MALLOC-STATS`, `MEMORY PURGE`, `MEMORY STATS` | they concern the internals of Redis |
+| `DEBUG`, `LOLWUT`, `PFDEBUG`, `PFSELFTEST`, `SCRIPT DEBUG` | they concern the internals of Redis |
 ";
 
 /// The whole of `docs/COMMANDS.md`.

@@ -93,6 +93,8 @@ pub enum Keys {
     },
     /// The first half of what follows the word `STREAMS`.
     BehindStreams,
+    /// As many as the first argument says, each followed by its value.
+    CountedPairs,
     /// As many as the argument before them says.
     Counted {
         /// The argument with their number.
@@ -253,12 +255,15 @@ impl Command {
 
     /// Where [`Command::keys`] are.
     pub fn key_positions(&self, arguments: &[Bytes]) -> impl Iterator<Item = usize> + use<> {
+        let count_at = |at: usize| str::from_utf8(arguments.get(at)?).ok()?.parse::<usize>().ok();
         let (range, step) = match self.keys {
             Keys::Counted { at, .. } => {
-                let count =
-                    arguments.get(at).and_then(|count| str::from_utf8(count).ok()?.parse().ok());
-                let count = count.filter(|count| *count < arguments.len() - at).unwrap_or(0);
+                let count = count_at(at).filter(|count| *count < arguments.len() - at).unwrap_or(0);
                 (at + 1..at + 1 + count, 1)
+            }
+            Keys::CountedPairs => {
+                let count = count_at(1).filter(|count| *count < arguments.len() / 2).unwrap_or(0);
+                (2..2 + 2 * count, 2)
             }
             Keys::None => (0..0, 1),
             Keys::Range { first, last, step } => {
@@ -288,7 +293,7 @@ fn behind_streams(arguments: &[Bytes]) -> usize {
         at += match () {
             () if is(b"streams") => return at + 1,
             () if is(b"group") => 3,
-            () if is(b"block") || is(b"count") => 2,
+            () if is(b"block") || is(b"claim") || is(b"count") => 2,
             () => 1,
         };
     }

@@ -12,6 +12,8 @@ pub(crate) mod registration;
 mod string;
 mod structs;
 
+use std::time::Instant;
+
 use mlua::chunk::ChunkMode;
 use mlua::{Error, Function, IntoLuaMulti, Lua, Nil, Result, Table, Value};
 
@@ -41,6 +43,8 @@ impl Sandbox {
         string::install(lua, &lua.globals().raw_get("string")?)?;
         random::install(lua, &lua.globals().raw_get("math")?)?;
         define(lua, &native, "register_function", registration::register_function)?;
+        let created = Instant::now();
+        define(lua, &native, "clock", move |_, _| Ok(created.elapsed().as_secs_f64()))?;
         define(lua, &native, "check", |lua, _| limits::check(lua))?;
         define(lua, &native, "caught", |lua, arguments| {
             errors::caught(lua, arguments.get(1).clone())

@@ -148,6 +148,8 @@ end
 for _, name in ipairs { "bit", "cjson", "cmsgpack", "coroutine", "math", "redis", "string", "struct", "table" } do
   globals[name] = read_only(native[name] or _G[name])
 end
+globals.os = read_only { clock = native.clock }
+globals.server = globals.redis -- Its name in Valkey.
 read_only({}, hidden)
 getmetatable("").__metatable = read_only { __index = globals.string }
 local _, lookup = read_only(strict(globals), environment)
@@ -156,7 +158,8 @@ local loading_api = { register_function = native.register_function, log = native
 for name, value in pairs(native.redis) do
   if name:find("^LOG_") or name:find("^REDIS_") then loading_api[name] = value end
 end
-local loading_globals = strict { redis = read_only(strict(loading_api)) }
+local loading_redis = read_only(strict(loading_api))
+local loading_globals = strict { redis = loading_redis, server = loading_redis }
 
 -- Returns a function that calls `body` with the globals `visible`. That returns whether `body` succeeded,
 -- its result or error, and the position of the error.

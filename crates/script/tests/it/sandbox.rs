@@ -6,8 +6,7 @@ use crate::host::{assert_fails, run};
 
 #[test]
 fn the_machine_is_out_of_reach() {
-    for name in
-        "os io debug package require dofile loadfile print getfenv setfenv newproxy".split(' ')
+    for name in "io debug package require dofile loadfile print getfenv setfenv newproxy".split(' ')
     {
         assert_fails(&format!("return {name}"), "nonexistent global variable");
         assert_fails(&format!("loadstring('return {name}')()"), "nonexistent global variable");

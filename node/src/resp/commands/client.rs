@@ -1,25 +1,24 @@
 //! CLIENT: this connection and the others of its port.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use flin_commands::errors::{self, SYNTAX};
+use flin_commands::redis::arguments::integer;
 use flin_resp::Value;
 
 use crate::resp::Port;
 use crate::resp::clients::{Blocking, ConnectionInfo};
+use crate::resp::pause::Pause;
 use crate::resp::session::{ReplyMode, Session, label};
 
 /// Answers `CLIENT name`; `arguments` begin with the subcommand's name, their number is right.
-pub(super) fn answer<R>(
-    port: &Port<R>,
-    session: &mut Session,
-    name: &str,
-    arguments: &[Bytes],
-) -> Value {
+pub(super) fn answer(session: &mut Session, name: &str, arguments: &[Bytes]) -> Value {
     let info = &session.info;
     match name {
-        "id" => integer(info.id),
+        "id" => Value::Integer(info.id.cast_signed()),
         "getname" => match info.labels().name.clone() {
             name if name.is_empty() => Value::Null,
             name => Value::bulk(name),
@@ -33,11 +32,7 @@ pub(super) fn answer<R>(
         },
         "setinfo" => set_info(info, &arguments[1], &arguments[2]),
         "info" => Value::Verbatim(format!("{}\n", info.line()).into()),
-        "list" => list(port, &arguments[1..]),
         "reply" => set_reply_mode(&mut session.reply_mode, &arguments[1]),
-        "unblock" => unblock(port, &arguments[1], &arguments[2..]).unwrap_or_else(|error| error),
-        "kill" if arguments.len() == 2 => kill_address(port, &arguments[1]),
-        "kill" => kill(port, info, &arguments[1..]),
         "no-evict" | "no-touch" => match &arguments[1] {
             choice if choice.eq_ignore_ascii_case(b"on") => Value::OK,
             choice if choice.eq_ignore_ascii_case(b"off") => Value::OK,
@@ -64,35 +59,25 @@ fn set_info(info: &ConnectionInfo, name: &Bytes, value: &Bytes) -> Value {
     Value::OK
 }
 
-fn list<R>(port: &Port<R>, filter: &[Bytes]) -> Value {
+/// `[TYPE type | ID client-id ...]`
+pub(super) fn list<R>(port: &Port<R>, filter: &[Bytes]) -> Result<String, Value> {
     let mut chosen = port.connections.cards();
-    let wanted: Option<Vec<u64>> = match filter {
-        [] => None,
-        [by, name] if by.eq_ignore_ascii_case(b"type") => match retain_type(&mut chosen, name) {
-            Ok(()) => None,
-            Err(error) => return error,
-        },
+    match filter {
+        [] => {}
+        [by, name] if by.eq_ignore_ascii_case(b"type") => retain_type(&mut chosen, name)?,
         [by, ids @ ..] if by.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
-            match ids.iter().map(client_id).collect() {
-                Some(ids) => Some(ids),
-                None => return errors::constant("ERR Invalid client ID"),
-            }
+            let ids: Option<BTreeSet<u64>> = ids.iter().map(client_id).collect();
+            let ids = ids.ok_or(errors::constant("ERR Invalid client ID"))?;
+            chosen.retain(|info| ids.contains(&info.id));
         }
-        _ => return SYNTAX,
-    };
-    let mut lines = String::new();
-    for info in chosen {
-        if wanted.as_ref().is_none_or(|ids| ids.contains(&info.id)) {
-            lines.push_str(&info.line());
-            lines.push('\n');
-        }
+        _ => return Err(SYNTAX),
     }
-    Value::Verbatim(lines.into())
+    Ok(chosen.iter().map(|info| info.line() + "\n").collect())
 }
 
 /// `ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | USER username | SKIPME yes|no ...`
-fn kill<R>(port: &Port<R>, own: &ConnectionInfo, filter: &[Bytes]) -> Value {
-    let (pairs, []) = filter.as_chunks::<2>() else { return SYNTAX };
+pub(super) fn kill<R>(port: &Port<R>, own_id: u64, filter: &[Bytes]) -> Result<u64, Value> {
+    let (pairs, []) = filter.as_chunks::<2>() else { return Err(SYNTAX) };
     let mut skip_me = true;
     let mut chosen: Vec<Arc<ConnectionInfo>> = port.connections.cards();
     for [name, value] in pairs {
@@ -100,41 +85,43 @@ fn kill<R>(port: &Port<R>, own: &ConnectionInfo, filter: &[Bytes]) -> Value {
         match name.to_ascii_lowercase().as_slice() {
             b"id" => match client_id(value) {
                 Some(id) => chosen.retain(|info| info.id == id),
-                None => return errors::constant("ERR client-id should be greater than 0"),
+                None => return Err(errors::constant("ERR client-id should be greater than 0")),
             },
             b"addr" => chosen.retain(|info| info.peer.to_string() == text),
-            b"type" => {
-                if let Err(error) = retain_type(&mut chosen, value) {
-                    return error;
-                }
-            }
+            b"type" => retain_type(&mut chosen, value)?,
             b"maxage" => match text.parse::<u64>() {
                 Ok(seconds @ 1..) => {
                     chosen.retain(|info| info.opened.elapsed().as_secs() >= seconds)
                 }
-                _ => return errors::constant("ERR maxage should be greater than 0"),
+                _ => return Err(errors::constant("ERR maxage should be greater than 0")),
             },
             b"user" => chosen.retain(|info| info.labels().user() == text),
             b"laddr" => chosen.retain(|info| info.local.to_string() == text),
             b"skipme" if text.eq_ignore_ascii_case("yes") => skip_me = true,
             b"skipme" if text.eq_ignore_ascii_case("no") => skip_me = false,
-            _ => return SYNTAX,
+            _ => return Err(SYNTAX),
         }
     }
-    chosen.retain(|info| !skip_me || info.id != own.id);
+    chosen.retain(|info| !skip_me || info.id != own_id);
     for info in &chosen {
         info.close.cancel();
     }
-    integer(chosen.len() as u64)
+    Ok(chosen.len() as u64)
 }
 
-fn kill_address<R>(port: &Port<R>, address: &Bytes) -> Value {
-    let connections = port.connections.cards();
-    let Some(info) = connections.iter().find(|info| *address == info.peer.to_string()) else {
-        return errors::constant("ERR No such client");
+/// `timeout-ms [WRITE|ALL]`
+pub(super) fn pause(pause: &Pause, ms: &Bytes, mode: &[Bytes]) -> Result<(), Value> {
+    let only_writes = match mode {
+        [] => false,
+        [mode] if mode.eq_ignore_ascii_case(b"all") => false,
+        [mode] if mode.eq_ignore_ascii_case(b"write") => true,
+        _ => return Err(errors::constant("ERR CLIENT PAUSE mode must be WRITE or ALL")),
     };
-    info.close.cancel();
-    Value::OK
+    let ms = integer(ms)
+        .map_err(|_| errors::constant("ERR timeout is not an integer or out of range"))?;
+    let ms = u64::try_from(ms).map_err(|_| errors::constant("ERR timeout is negative"))?;
+    pause.begin(Duration::from_millis(ms), only_writes);
+    Ok(())
 }
 
 fn retain_type(chosen: &mut Vec<Arc<ConnectionInfo>>, name: &[u8]) -> Result<(), Value> {
@@ -160,14 +147,14 @@ fn set_reply_mode(mode: &mut ReplyMode, name: &[u8]) -> Value {
     Value::OK
 }
 
-fn unblock<R>(port: &Port<R>, id: &Bytes, reason: &[Bytes]) -> Result<Value, Value> {
+pub(super) fn unblock<R>(port: &Port<R>, id: &Bytes, reason: &[Bytes]) -> Result<bool, Value> {
     let end = match reason {
         [] => Blocking::TimedOut,
         [reason] if reason.eq_ignore_ascii_case(b"timeout") => Blocking::TimedOut,
         [reason] if reason.eq_ignore_ascii_case(b"error") => Blocking::Failed,
         _ => return Err(errors::constant("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
-    let id = flin_commands::redis::arguments::integer(id)?.cast_unsigned();
+    let id = integer(id)?.cast_unsigned();
     let end_wait = |blocking: &mut Blocking| {
         let is_waiting = *blocking == Blocking::Waiting;
         if is_waiting {
@@ -176,13 +163,9 @@ fn unblock<R>(port: &Port<R>, id: &Bytes, reason: &[Bytes]) -> Result<Value, Val
         is_waiting
     };
     let found = port.connections.get(id);
-    Ok(Value::Integer(found.is_some_and(|info| info.blocking.send_if_modified(end_wait)).into()))
+    Ok(found.is_some_and(|info| info.blocking.send_if_modified(end_wait)))
 }
 
 fn client_id(digits: &Bytes) -> Option<u64> {
     std::str::from_utf8(digits).ok()?.parse().ok().filter(|id| *id > 0)
-}
-
-fn integer(number: u64) -> Value {
-    Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }

@@ -8,7 +8,7 @@ use flin_resp::Value;
 
 use crate::resp::RespOptions;
 use crate::resp::diagnostics::redaction::{redacted_words, sees_recorded_key};
-use crate::resp::diagnostics::slow_log::Entry;
+use crate::resp::diagnostics::slow_log::{Entry, History};
 use crate::resp::stats::{CommandCounts, LATENCY_BOUNDS_US};
 
 /// How many entries are returned unless the request says otherwise.
@@ -49,8 +49,42 @@ fn slow_entry(user: &User, (id, entry): (u64, Entry)) -> Value {
     ])
 }
 
+/// `LATENCY name arguments`
+pub(super) fn latency(options: &RespOptions, name: &str, arguments: &[Bytes]) -> Value {
+    const EVENT: &str = "command";
+    if name == "histogram" {
+        return histograms(options, arguments);
+    }
+    let log = &options.stats.slow_log;
+    let mut history = log.history();
+    let is_named = arguments.is_empty() || arguments.iter().any(|event| event == EVENT);
+    let integer = |number: u64| Value::Integer(number.cast_signed());
+    match (name, history.samples.back().copied().filter(|_| is_named)) {
+        ("doctor", None) => Value::Verbatim(
+            format!("No request to this node took {} ms or longer.\n", log.threshold_ms()).into(),
+        ),
+        ("doctor", Some([_, ms])) => {
+            let times = format!("took {ms} ms, the slowest {} ms", history.longest_ms);
+            Value::Verbatim(format!("The last slow request {times}. See SLOWLOG GET.\n").into())
+        }
+        ("history", Some(_)) => Value::Array(
+            history.samples.iter().map(|it| Value::Array(it.map(integer).into())).collect(),
+        ),
+        ("latest", Some([second, ms])) => {
+            let numbers = [second, ms, history.longest_ms].map(integer);
+            Value::Array(vec![Value::Array([&[Value::text(EVENT)], &numbers[..]].concat())])
+        }
+        ("reset", Some(_)) => {
+            *history = History::default();
+            Value::Integer(1)
+        }
+        ("reset", None) => Value::Integer(0),
+        _ => Value::Array(Vec::new()),
+    }
+}
+
 /// `LATENCY HISTOGRAM [command ...]`
-pub(super) fn histograms(options: &RespOptions, names: &[Bytes]) -> Value {
+fn histograms(options: &RespOptions, names: &[Bytes]) -> Value {
     let is_wanted = |counts: &CommandCounts| {
         let is_named = |name: &Bytes| name.eq_ignore_ascii_case(counts.name.as_bytes());
         counts.calls > 0 && (names.is_empty() || names.iter().any(is_named))

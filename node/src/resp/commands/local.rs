@@ -10,7 +10,10 @@ use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
-use super::{LaterReply, acl, client, cluster, diagnostics, pubsub, server, table, tracking};
+use super::{
+    LaterReply, acl, all_nodes, client, cluster, config, diagnostics, pubsub, server, table,
+    tracking,
+};
 use crate::auth::Login;
 use crate::resp::Port;
 use crate::resp::session::Session;
@@ -36,17 +39,22 @@ pub(in crate::resp) fn reply<R>(
         },
         "asking" => errors::constant("ERR ASKING is not needed: this server never answers ASK"),
         "auth" => session.auth(rest, &port.options),
-        "client" => sub(command, rest, |name| {
-            tracking::answer(port, session, topology, name, &rest[1..])
-                .unwrap_or_else(|| client::answer(port, session, name, rest))
-        }),
+        "bgsave" => server::background_save(rest),
+        "client" => match subcommand(command, rest) {
+            Ok(Command { name, .. }) if all_nodes::OF_CLIENT.contains(name) => return None,
+            Ok(Command { name, .. }) => tracking::answer(port, session, topology, name, &rest[1..])
+                .unwrap_or_else(|| client::answer(session, name, rest)),
+            Err(reply) => reply,
+        },
         "cluster" => sub(command, rest, |name| {
             cluster::answer(topology, port.options.mode, session, name, rest)
         }),
         "command" if rest.is_empty() => table::all(),
         "command" => sub(command, rest, |name| table::answer(name, rest)),
-        "config" if pubsub::sets_event_filter(rest) => return None,
-        "config" => sub(command, rest, |name| server::config(&port.options, name, rest)),
+        "config" => match subcommand(command, rest) {
+            Ok(Command { name, .. }) => return config::answer(&port.options, name, &rest[1..]),
+            Err(reply) => reply,
+        },
         "discard" => session.transaction.discard(),
         "echo" => Value::Bulk(rest[0].clone()),
         "flin.hotkeys" => user(session)
@@ -59,7 +67,10 @@ pub(in crate::resp) fn reply<R>(
         "hello" => session.hello(rest, &port.options),
         "info" => server::info(port, topology, rest),
         "lastsave" => server::last_save(&port.options),
-        "latency" => sub(command, rest, |_| diagnostics::histograms(&port.options, &rest[1..])),
+        "latency" => {
+            sub(command, rest, |name| diagnostics::latency(&port.options, name, &rest[1..]))
+        }
+        "module" => sub(command, rest, |_| Value::Array(Vec::new())),
         "monitor" => errors::constant("ERR MONITOR is not allowed inside MULTI"),
         "multi" => session.transaction.begin(),
         "ping" => match rest {
@@ -95,7 +106,7 @@ pub(in crate::resp) fn reply<R>(
 
 /// For a command without a [`reply`]: that of one that needs other nodes, or why it is invalid; `None` if it is about keys.
 pub(in crate::resp) fn reply_later<R: Requests>(
-    port: &Port<R>,
+    port: &Arc<Port<R>>,
     session: &Session,
     topology: &Arc<Topology>,
     command: &'static Command,
@@ -106,8 +117,32 @@ pub(in crate::resp) fn reply_later<R: Requests>(
         "acl" => {
             login().and_then(|login| acl::edit(login, port.options.mode, topology.clone(), rest))
         }
-        "config" => pubsub::set_event_filter(port, topology.clone(), command, &rest[2]),
+        "client" => Ok(all_nodes::reply(port.clone(), session.info.id, rest)),
+        "config" => pubsub::set_event_filter(
+            port,
+            topology.clone(),
+            command,
+            config::event_letters(&rest[1..])?,
+        ),
         "pubsub" => login().and_then(|login| pubsub::query(&port.options, login, command, rest)),
+        _ => return None,
+    })
+}
+
+/// The reply to a command that a running transaction leaves to the node. It has no effects, so it can be repeated.
+pub(in crate::resp) fn reply_in_transaction<R: Requests>(
+    port: &Arc<Port<R>>,
+    login: &Login,
+    command: &'static Command,
+    rest: &[Bytes],
+) -> Option<LaterReply> {
+    let ready = |reply| -> LaterReply { Box::pin(std::future::ready(reply)) };
+    Some(match command.name {
+        "info" => ready(server::info(port, &port.requests.topology(), rest)),
+        "object" => all_nodes::reply(port.clone(), 0, rest),
+        "pubsub" => subcommand(command, rest)
+            .and_then(|_| pubsub::query(&port.options, login.clone(), command, rest))
+            .unwrap_or_else(ready),
         _ => return None,
     })
 }

@@ -1,8 +1,10 @@
 //! Commands on the connection, the node, the topology and the users. Those on keys are in [`flin_commands::redis`].
 
 mod acl;
+pub(super) mod all_nodes;
 mod client;
 mod cluster;
+mod config;
 mod diagnostics;
 pub(super) mod local;
 pub(super) mod pubsub;

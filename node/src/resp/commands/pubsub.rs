@@ -17,17 +17,12 @@ use super::LaterReply;
 use crate::auth::Login;
 use crate::pubsub::Broker;
 use crate::pubsub::event_channel::key_in_channel;
-use crate::pubsub::event_filter::{self, EventFilter, EventSetting};
+use crate::pubsub::event_filter::{EventFilter, EventSetting};
 use crate::resp::{Port, RespOptions};
 
 const INVALID_FILTER: Value = errors::constant(
     "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
 );
-
-/// Whether these arguments of CONFIG choose keyspace events.
-pub(super) fn sets_event_filter(rest: &[Bytes]) -> bool {
-    matches!(rest, [set, name, _] if set.eq_ignore_ascii_case(b"set") && name.eq_ignore_ascii_case(event_filter::NAME.as_bytes()))
-}
 
 /// `PUBSUB`
 pub(super) fn query(

@@ -1,53 +1,19 @@
-//! INFO, CONFIG and TIME: what the node tells about itself.
+//! INFO and its kin: what the node tells about itself.
 
-use std::fmt::Write;
+use std::fmt::Display;
 
 use bytes::Bytes;
 use flin_commands::Mode;
 use flin_commands::errors;
 use flin_commands::redis::arguments::integer;
-use flin_data::database::Database;
-use flin_data::read::matches;
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
-use crate::pubsub::event_filter;
+use super::all_nodes::name_of;
 use crate::resp::clients::Blocking;
 use crate::resp::session::REDIS_VERSION;
+use crate::resp::stats::{CommandCounts, percentile_us};
 use crate::resp::{Port, RespOptions};
-
-/// Answers `CONFIG name`; `arguments` begin with the subcommand's name, their number is right.
-pub(super) fn config(options: &RespOptions, name: &str, arguments: &[Bytes]) -> Value {
-    match name {
-        "get" => get(options, &arguments[1..]),
-        "resetstat" => {
-            errors::constant("ERR CONFIG RESETSTAT is not supported: counters only grow")
-        }
-        "rewrite" => errors::constant(
-            "ERR CONFIG REWRITE is not supported: the configuration belongs to whoever runs the node",
-        ),
-        _ => errors::constant(
-            "ERR CONFIG SET is not supported: change the flag, environment variable or file and \
-             restart the node",
-        ),
-    }
-}
-
-fn get(options: &RespOptions, patterns: &[Bytes]) -> Value {
-    let wanted =
-        |name: &str| patterns.iter().any(|p| matches(&p.to_ascii_lowercase(), name.as_bytes()));
-    let events = (event_filter::NAME.to_owned(), options.broker.event_setting.get().to_string());
-    // With more than one, StackExchange.Redis stays a plain client although CLUSTER NODES replies.
-    let count = if options.mode == Mode::Proxy { Database::COUNT } else { 1 };
-    let databases = ("databases".to_owned(), count.to_string());
-    let pairs =
-        options.settings.iter().chain([&databases, &events]).filter(|(name, _)| wanted(name));
-    Value::Map(pairs.map(|(name, value)| (text(name), text(value))).collect())
-}
-
-fn text(text: &str) -> Value {
-    Value::bulk(text.to_owned())
-}
 
 /// `WAIT replicas timeout` and `WAITAOF local replicas timeout`. A majority has synced every write that was acknowledged.
 pub(super) fn wait(topology: &Topology, arguments: &[Bytes]) -> Value {
@@ -73,55 +39,64 @@ pub(super) fn last_save(options: &RespOptions) -> Value {
     Value::Integer((options.clock.now().0 / 1_000).cast_signed())
 }
 
+/// `BGSAVE [SCHEDULE]`. Libraries look for the first three words.
+pub(super) fn background_save(arguments: &[Bytes]) -> Value {
+    if arguments.len() > 1 || arguments.iter().any(|it| !it.eq_ignore_ascii_case(b"schedule")) {
+        return errors::SYNTAX;
+    }
+    Value::Simple(
+        "Background saving started and finished: all writes are on disk, no RDB file is made"
+            .into(),
+    )
+}
+
 /// Whether INFO with the arguments `sections` has the section `name`.
 pub(in crate::resp) fn is_wanted(name: &str, sections: &[Bytes]) -> bool {
     let is_named = |name: &str| sections.iter().any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
-    sections.is_empty() || [name, "all", "default", "everything"].into_iter().any(is_named)
+    (sections.is_empty() && !matches!(name, "Commandstats" | "Latencystats"))
+        || [name, "all", "default", "everything"].into_iter().any(is_named)
 }
 
 /// `INFO [section ...]`, without `Keyspace`.
 pub(super) fn info<R>(port: &Port<R>, topology: &Topology, sections: &[Bytes]) -> Value {
-    let mut text = String::new();
-    for (name, fields) in [
-        ("Server", server(port, topology)),
-        ("Clients", clients(port)),
-        ("Memory", memory(&port.options)),
-        ("Persistence", persistence(topology)),
-        ("Stats", stats(port)),
-        ("Replication", vec![("role", "master".into()), ("connected_slaves", "0".into())]),
-        ("Cluster", vec![("cluster_enabled", enabled(port).into())]),
-        ("Flin", flin(topology)),
-        ("Commandstats", Vec::new()),
-    ] {
-        if !is_wanted(name, sections) || (name == "Commandstats" && sections.is_empty()) {
-            continue;
-        }
-        if !text.is_empty() {
-            text.push_str("\r\n");
-        }
-        line(&mut text, format_args!("# {name}"));
-        for (field, value) in fields {
-            line(&mut text, format_args!("{field}:{value}"));
-        }
-        if name == "Commandstats" {
-            for counts in port.options.stats.commands().filter(|counts| counts.calls > 0) {
-                let (name, calls, errors) = (counts.name, counts.calls, counts.errors);
-                let (usec, mean) =
-                    (counts.latency.sum_us, counts.latency.sum_us as f64 / calls as f64);
-                line(
-                    &mut text,
-                    format_args!(
-                        "cmdstat_{name}:calls={calls},usec={usec},usec_per_call={mean:.2},\
-                         rejected_calls=0,failed_calls={errors}"
-                    ),
-                );
-            }
-        }
-    }
-    Value::Verbatim(text.into())
+    let options = &port.options;
+    let called = || options.stats.commands().filter(|counts| counts.calls > 0);
+    let error_stat = |(code, count)| (format!("errorstat_{code}"), format!("count={count}"));
+    let all: [(&str, &dyn Fn() -> String); 12] = [
+        ("Server", &|| lines(server(port, topology))),
+        ("Clients", &|| lines(clients(port))),
+        ("Memory", &|| lines(memory(options))),
+        ("Persistence", &|| lines(persistence(options, topology))),
+        ("Stats", &|| lines(stats(port))),
+        ("Replication", &|| lines(replication(options))),
+        ("CPU", &|| lines(cpu().unwrap_or_default())),
+        ("Errorstats", &|| lines(options.stats.error_codes().into_iter().map(error_stat))),
+        ("Cluster", &|| lines([("cluster_enabled", enabled(port).into())])),
+        ("Flin", &|| lines(flin(options, topology))),
+        ("Commandstats", &|| lines(called().map(command_stat))),
+        ("Latencystats", &|| lines(called().map(latency_stat))),
+    ];
+    let wanted = all.into_iter().filter(|(name, _)| is_wanted(name, sections));
+    let texts = Vec::from_iter(wanted.map(|(name, lines)| format!("# {name}\r\n{}", lines())));
+    Value::Verbatim(texts.join("\r\n").into())
 }
 
 type Fields = Vec<(&'static str, String)>;
+
+fn command_stat(CommandCounts { name, calls, errors, latency }: CommandCounts) -> (String, String) {
+    let (usec, mean) = (latency.sum_us, latency.sum_us as f64 / calls as f64);
+    let times = format!("calls={calls},usec={usec},usec_per_call={mean:.2}");
+    (format!("cmdstat_{name}"), format!("{times},rejected_calls=0,failed_calls={errors}"))
+}
+
+fn latency_stat(CommandCounts { name, latency, .. }: CommandCounts) -> (String, String) {
+    let [p50, p99, p999] =
+        [500, 990, 999].map(|permille| percentile_us(&latency.buckets, permille) as f64);
+    (
+        format!("latency_percentiles_usec_{name}"),
+        format!("p50={p50:.3},p99={p99:.3},p99.9={p999:.3}"),
+    )
+}
 
 fn server<R>(port: &Port<R>, topology: &Topology) -> Fields {
     let uptime_s = port.started.elapsed().as_secs();
@@ -134,29 +109,32 @@ fn server<R>(port: &Port<R>, topology: &Topology) -> Fields {
         ("process_id", std::process::id().to_string()),
         ("run_id", format!("{:040x}", topology.node.0)),
         ("tcp_port", port.address.port().to_string()),
+        ("server_time_usec", (port.options.clock.now().0 * 1_000).to_string()),
         ("uptime_in_seconds", uptime_s.to_string()),
         ("uptime_in_days", (uptime_s / 86_400).to_string()),
     ]
 }
 
 fn clients<R>(port: &Port<R>) -> Fields {
-    let blocked = port
-        .connections
-        .cards()
-        .into_iter()
-        .filter(|info| *info.blocking.borrow() == Blocking::Waiting);
+    let clients = port.options.stats.clients();
+    let blocked = clients.iter().filter(|info| *info.blocking.borrow() == Blocking::Waiting);
+    let subscribed = clients.iter().filter(|info| info.labels().subscriptions != [0; 3]);
     vec![
         ("connected_clients", port.options.stats.connections().to_string()),
         ("blocked_clients", blocked.count().to_string()),
+        ("pubsub_clients", subscribed.count().to_string()),
         ("maxclients", port.options.connections_max.to_string()),
     ]
 }
 
 /// The resident memory of the process. Data are on disk, and `maxmemory` is their limit.
 fn memory(options: &RespOptions) -> Fields {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = ["/proc/self/status", "/proc/meminfo"]
+        .map(|path| std::fs::read_to_string(path).unwrap_or_default())
+        .concat();
     let kib = |name| status.split_once(name)?.1.split_whitespace().next()?.parse::<u64>().ok();
-    let [used, peak] = ["VmRSS:", "VmHWM:"].map(|name| kib(name).unwrap_or(0) << 10);
+    let [used, peak, total] =
+        ["VmRSS:", "VmHWM:", "MemTotal:"].map(|name| kib(name).unwrap_or(0) << 10);
     let setting = |name, default: &str| {
         let found = options.settings.iter().find(|(other, _)| other == name);
         found.map_or(default, |(_, value)| value).to_owned()
@@ -169,35 +147,82 @@ fn memory(options: &RespOptions) -> Fields {
         ("used_memory_peak", peak.to_string()),
         ("used_memory_peak_human", human(peak)),
         ("used_memory_peak_perc", format!("{:.2}%", 100.0 * used as f64 / peak.max(1) as f64)),
+        ("total_system_memory", total.to_string()),
+        ("total_system_memory_human", human(total)),
+        // Redis defines it as `used_memory_rss` by `used_memory`, which are the same here.
+        ("mem_fragmentation_ratio", "1.00".into()),
         ("mem_clients_normal", options.memory.reserved_bytes().to_string()),
         ("maxmemory", setting("maxmemory", "0")),
         ("maxmemory_policy", setting("maxmemory-policy", "noeviction")),
     ]
 }
 
-fn persistence(topology: &Topology) -> Fields {
+/// Every acknowledged write is on disk, and a node that cannot write its log stops.
+fn persistence(options: &RespOptions, topology: &Topology) -> Fields {
     vec![
         ("loading", if topology.serving.is_ok() { "0" } else { "1" }.into()),
+        ("rdb_changes_since_last_save", "0".into()),
+        ("rdb_bgsave_in_progress", "0".into()),
+        ("rdb_last_save_time", (options.clock.now().0 / 1_000).to_string()),
+        ("rdb_last_bgsave_status", "ok".into()),
         ("aof_enabled", "1".into()),
+        ("aof_rewrite_in_progress", "0".into()),
+        ("aof_last_write_status", "ok".into()),
     ]
+}
+
+fn replication(options: &RespOptions) -> Fields {
+    vec![
+        ("role", "master".into()),
+        ("connected_slaves", "0".into()),
+        ("master_repl_offset", options.raft_metrics.entries_applied.get().to_string()),
+    ]
+}
+
+/// The processor time of the process; `None` without `/proc`.
+fn cpu() -> Option<Fields> {
+    /// `USER_HZ` of Linux.
+    const TICKS_PER_SECOND: f64 = 100.0;
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // The name of the program, in brackets, may have spaces.
+    let mut ticks = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let mut seconds =
+        || Some(format!("{:.6}", ticks.next()?.parse::<f64>().ok()? / TICKS_PER_SECOND));
+    Some(vec![("used_cpu_user", seconds()?), ("used_cpu_sys", seconds()?)])
 }
 
 fn stats<R>(port: &Port<R>) -> Fields {
     let stats = &port.options.stats;
     let calls: u64 = stats.commands().map(|counts| counts.calls).sum();
-    let errors: u64 = stats.commands().map(|counts| counts.errors).sum();
+    let errors: u64 = stats.error_codes().values().sum();
+    let ([commands, input, output], lookups) = (port.rates.get(), port.services.lookups());
+    let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1_024.0);
+    let [channels, patterns, shard_channels] = port.options.broker.subscriptions().name_counts();
     vec![
         ("total_connections_received", stats.connections_accepted().to_string()),
         ("rejected_connections", stats.connections_refused().to_string()),
         ("tracking_total_keys", port.tracker.key_count().to_string()),
         ("total_commands_processed", calls.to_string()),
-        ("total_error_replies", (errors + stats.unknown_commands()).to_string()),
+        ("total_error_replies", errors.to_string()),
         ("total_net_input_bytes", stats.input_bytes().to_string()),
         ("total_net_output_bytes", stats.output_bytes().to_string()),
+        ("instantaneous_ops_per_sec", commands.to_string()),
+        ("instantaneous_input_kbps", kib(input)),
+        ("instantaneous_output_kbps", kib(output)),
+        ("expired_keys", port.options.raft_metrics.keys_expired.get().to_string()),
+        ("evicted_keys", port.options.raft_metrics.keys_evicted.get().to_string()),
+        ("keyspace_hits", lookups.hits.to_string()),
+        ("keyspace_misses", lookups.misses.to_string()),
+        ("pubsub_channels", channels.to_string()),
+        ("pubsub_patterns", patterns.to_string()),
+        ("pubsubshard_channels", shard_channels.to_string()),
+        ("acl_access_denied_auth", stats.wrong_passwords().to_string()),
     ]
 }
 
-fn flin(topology: &Topology) -> Fields {
+fn flin(options: &RespOptions, topology: &Topology) -> Fields {
+    let missing =
+        options.broker.unresponsive_nodes().into_iter().map(|node| name_of(topology, node));
     let led = topology.leaders.iter().filter(|leader| **leader == Some(topology.node)).count();
     let leaderless = topology.leaders.iter().filter(|leader| leader.is_none()).count();
     let mut fields = vec![
@@ -212,6 +237,7 @@ fn flin(topology: &Topology) -> Fields {
             ("replication_factor", cluster.replication_factor.to_string()),
             ("partitions_led_here", led.to_string()),
             ("partitions_without_known_leader", leaderless.to_string()),
+            ("missing_nodes", Vec::from_iter(missing).join(",")),
         ]);
     }
     fields
@@ -224,6 +250,6 @@ fn enabled<R>(port: &Port<R>) -> &'static str {
     }
 }
 
-fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
-    write!(text, "{line}\r\n").expect("writing to a string cannot fail");
+fn lines(fields: impl IntoIterator<Item = (impl Display, String)>) -> String {
+    Vec::from_iter(fields.into_iter().map(|(name, value)| format!("{name}:{value}\r\n"))).concat()
 }

@@ -141,7 +141,7 @@ pub(super) fn map(fields: Vec<(&'static str, Value)>) -> Value {
 fn entry(command: &'static Command, container: Option<&'static Command>) -> Value {
     let (first, last, step) = match command.keys {
         Keys::Counted { destination: true, .. } => (1, 1, 1),
-        Keys::None | Keys::BehindStreams | Keys::Counted { .. } => (0, 0, 0),
+        Keys::None | Keys::BehindStreams | Keys::Counted { .. } | Keys::CountedPairs => (0, 0, 0),
         Keys::Range { first, last, step } => (signed(first), last as i64, signed(step)),
     };
     let category = |name| Value::Simple(format!("@{name}").into());
@@ -176,6 +176,7 @@ fn key_specifications(command: &Command) -> Vec<Value> {
     let range = |last, step, limit| {
         numbers("range", &[("lastkey", last), ("keystep", step), ("limit", limit)])
     };
+    let counted = |step| numbers("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", step)]);
     let access = if command.has(Flag::ReadOnly) { "RO" } else { "RW" };
     let specification = |begin, find| {
         let flags = Value::Set(vec![Value::Simple(access.into())]);
@@ -193,10 +194,10 @@ fn key_specifications(command: &Command) -> Vec<Value> {
             // The keys are one half of what follows.
             vec![specification(step("keyword", word), range(-1, 1, 2))]
         }
+        Keys::CountedPairs => vec![specification(index(1), counted(2))],
         Keys::Counted { at, destination } => {
-            let counted = numbers("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]);
             let destination = destination.then(|| specification(index(1), range(0, 1, 0)));
-            destination.into_iter().chain([specification(index(at), counted)]).collect()
+            destination.into_iter().chain([specification(index(at), counted(1))]).collect()
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Decides what becomes of a request: it is refused, queued for EXEC, answered at once, or added to the pipeline.
 
 use bytes::Bytes;
+use flin_commands::client_memory::MemoryReservation;
 use flin_commands::errors::{self, NOAUTH};
 use flin_commands::pipeline::{Pipeline, Request};
 use flin_commands::transaction::{Call, Exec, Step};
@@ -24,6 +25,12 @@ impl<R: Requests> Connection<'_, R> {
         }
         let position = commands::position(name);
         let command = position.map(|at| &commands::all()[at]);
+        if self.port.options.stats.pause.is_set()
+            && command.is_some_and(|it| self.is_held_back(it, arguments))
+        {
+            self.is_paused = true;
+            return Flow::Alone;
+        }
         let flags = command.map_or(&[][..], |command| command.flags);
         let is_queued = self.session.transaction.is_open()
             && command.is_none_or(|command| !command.has(commands::Flag::NoMulti));
@@ -156,11 +163,36 @@ impl<R: Requests> Connection<'_, R> {
             self.note_request(command, &arguments);
             self.feed_monitors(command, &arguments);
             let (session, topology) = (&mut self.session, pipeline.topology());
-            steps.push(match local::reply(self.port, session, topology, command, &arguments) {
+            let known =
+                local::reply(self.port, session, topology, command, &arguments).or_else(|| {
+                    // A change of users would not be atomic with the rest, so the transaction refuses it.
+                    let later =
+                        local::reply_later(self.port, session, topology, command, &arguments[1..])
+                            .filter(|_| command.name != "acl")?;
+                    let deferred = later.map(|reply| self.after_exec.push((steps.len(), reply)));
+                    Some(deferred.err().unwrap_or(Value::Null))
+                });
+            steps.push(match known {
                 Some(reply) => Step::Known(reply),
                 None => Step::Call(Call { command, database: session.database, arguments }),
             });
         }
         pipeline.push_exec(position, exec, self.session.protocol, Exec { steps, watched });
+    }
+
+    /// Runs the commands on all nodes if their transaction has committed, and puts their replies into that of EXEC.
+    pub(super) async fn finish_exec(&mut self, reply: &mut Value, reservation: &MemoryReservation) {
+        let commands = std::mem::take(&mut self.after_exec);
+        let Value::Array(replies) = reply else { return };
+        for (place, command) in commands {
+            let reply = command.await;
+            let is_listing = matches!(reply, Value::Verbatim(_) | Value::Array(_));
+            replies[place] = match reservation
+                .try_resize(reservation.bytes() + reply.approximate_bytes() as u64)
+            {
+                Err(error) if is_listing => errors::exhausted(error),
+                _ => reply,
+            };
+        }
     }
 }

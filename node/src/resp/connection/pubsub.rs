@@ -61,6 +61,7 @@ impl<R: Requests> Connection<'_, R> {
         command: &Command,
         names: &[Bytes],
     ) -> Flow {
+        self.has_changed_subscriptions = true;
         let session = &mut self.session;
         if session.subscriber.is_none() {
             session.subscriber = Some(Subscriber::new(session.info.id, &self.port.options));
@@ -83,7 +84,8 @@ impl<R: Requests> Connection<'_, R> {
 
     /// Publishes the messages of a pipeline that has run. Returns the place of each one's reply, and the number of its receivers.
     pub(super) async fn publish(&mut self) -> Vec<(usize, u64)> {
-        if self.publications.is_empty() {
+        // The other nodes count a subscription before it is confirmed: any batch carries it to them.
+        if !mem::take(&mut self.has_changed_subscriptions) && self.publications.is_empty() {
             return Vec::new();
         }
         let (places, publications): (Vec<_>, _) =

@@ -1,4 +1,4 @@
-//! The last slow pipelines of a node, for SLOWLOG.
+//! The last slow pipelines of a node, for SLOWLOG and LATENCY.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 /// As Redis has by default.
-const ENTRIES_MAX: usize = 128;
+pub(crate) const ENTRIES_MAX: usize = 128;
+const SAMPLES_MAX: usize = 160;
 
 /// The log, the newest entry first.
 #[derive(Debug, Default)]
@@ -17,6 +18,30 @@ pub(crate) struct SlowLog {
     threshold_ms: AtomicU64,
     next_id: AtomicU64,
     entries: Mutex<VecDeque<(u64, Entry)>>,
+    history: Mutex<History>,
+}
+
+/// When pipelines were slow.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    /// Unix seconds, ascending, each with the longest time in milliseconds.
+    pub(crate) samples: VecDeque<[u64; 2]>,
+    pub(crate) longest_ms: u64,
+}
+
+impl History {
+    fn push(&mut self, unix_seconds: u64, ms: u64) {
+        self.longest_ms = self.longest_ms.max(ms);
+        match self.samples.back_mut() {
+            Some([second, longest_ms]) if *second >= unix_seconds => {
+                *longest_ms = ms.max(*longest_ms)
+            }
+            _ => self.samples.push_back([unix_seconds, ms]),
+        }
+        if self.samples.len() > SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -34,11 +59,20 @@ impl SlowLog {
         self.threshold_ms.store(threshold_ms, Relaxed);
     }
 
+    pub(crate) fn threshold_ms(&self) -> u64 {
+        self.threshold_ms.load(Relaxed)
+    }
+
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn is_slow(&self, duration: Duration) -> bool {
-        duration >= Duration::from_millis(self.threshold_ms.load(Relaxed))
+        duration >= Duration::from_millis(self.threshold_ms())
     }
 
     pub(super) fn push(&self, entry: Entry) {
+        self.history().push(entry.unix_seconds, entry.duration.as_millis() as u64);
         let mut entries = self.entries();
         entries.truncate(ENTRIES_MAX - 1);
         entries.push_front((self.next_id.fetch_add(1, Relaxed), entry));

@@ -18,7 +18,8 @@ const PARTITIONS: u16 = 4;
 
 /// Requests that together have every command on keys, with replies of every form, by the first version that has their commands.
 /// `K` stands for the hash tag of the keys.
-const REQUESTS: [(&str, &str); 2] = [("0.1.0", SINCE_0_1_0), ("0.2.0", SINCE_0_2_0)];
+const REQUESTS: [(&str, &str); 3] =
+    [("0.1.0", SINCE_0_1_0), ("0.2.0", SINCE_0_2_0), ("0.3.0", SINCE_0_3_0)];
 
 /// The receipts, ids and generations are those of a queue, a stream and a topic that are new.
 const SINCE_0_1_0: &str = "
@@ -67,6 +68,12 @@ const SINCE_0_2_0: &str = "
     GEORADIUSBYMEMBER K:g a 1 km | GEORADIUSBYMEMBER_RO K:g a 1 km | GEOSEARCH K:g FROMMEMBER a BYRADIUS 1 km
     GEOSEARCHSTORE K:g2 K:g FROMMEMBER a BYRADIUS 1 km
     EVAL return(redis.call('XRANGE',KEYS[1],'-','+')) 1 K:x
+";
+
+const SINCE_0_3_0: &str = "
+    MSETEX 2 K:c 1 K:d 2 EX 100 | DIGEST K:c | DELEX K:c IFNE 2 | INCREX K:d UBOUND 9
+    HSETEX K:h EX 900 FIELDS 1 7 7 | HGETEX K:h PERSIST FIELDS 1 7 | HGETDEL K:h FIELDS 1 7
+    XGROUP SETID K:x g $ ENTRIESREAD 1 | XREADGROUP GROUP g one CLAIM 0 STREAMS K:x > | XACKDEL K:x g IDS 1 3-1 | XDELEX K:x IDS 1 3-1
 ";
 
 /// A transaction whose replies are nested deepest.

@@ -1,10 +1,12 @@
 //! What real processes promise each other and their clients.
 
 mod administration;
+mod all_nodes;
 mod backup;
 pub mod cluster;
 mod console;
 mod differential;
+mod exporter;
 mod followers;
 mod forwarded_transactions;
 mod forwarding;

@@ -6,11 +6,11 @@ use super::cluster::{Cluster, TIMEOUT};
 use super::settled;
 use crate::resp::wire::{Wire, shown};
 
-async fn connect(cluster: &Cluster, node: usize) -> Wire {
+pub(super) async fn connect(cluster: &Cluster, node: usize) -> Wire {
     Wire::connect(cluster.resp_address(node).parse().unwrap()).await
 }
 
-async fn wait_for_reply(wire: &mut Wire, request: &str, expected: &str) {
+pub(super) async fn wait_for_reply(wire: &mut Wire, request: &str, expected: &str) {
     let deadline = Instant::now() + TIMEOUT;
     while wire.ask(request).await != expected {
         assert!(Instant::now() < deadline, "{request} does not return {expected}");

@@ -18,6 +18,7 @@ use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::{TransactionTable, is_locked};
 use flin_engine::memory::MemoryEngine;
 use flin_groups::clock::{Clock, Sleep};
+use flin_groups::metrics::RaftMetrics;
 use flin_groups::routing::requests::{
     BatchResult, Operations, RequestError, Requests, Route, Topology,
 };
@@ -288,6 +289,7 @@ pub fn options(store: &Arc<Store>, mode: Mode) -> RespOptions {
         clock: store.clone(),
         broker: Arc::default(),
         stats: Arc::new(Stats::default()),
+        raft_metrics: RaftMetrics::unregistered(),
     }
 }
 

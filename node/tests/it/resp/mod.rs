@@ -14,6 +14,7 @@ mod pipeline;
 mod pubsub;
 mod replicas;
 mod scripts;
+mod server;
 mod session;
 mod streams;
 mod topics;

@@ -1,4 +1,4 @@
-//! What cannot be compared with Redis 7.0 about strings, hashes and streams.
+//! What cannot be compared with Redis about strings, hashes and streams.
 
 use super::fake::proxy;
 use super::wire::converse;
@@ -138,6 +138,72 @@ async fn tracking_options_are_checked_and_described() {
         CLIENT TRACKINGINFO => ["flags" ["on" "bcast" "noloop"] "redirect" :0 "prefixes" ["a" "b"]]
         RESET => RESET
         CLIENT GETREDIR => :-1
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn options_of_valkey_are_understood() {
+    check(
+        r#"
+        HSETEX h XX FIELDS 1 f v => :0
+        HSETEX h NX PX 500 FIELDS 1 f v => :1
+        HSETEX h NX FIELDS 1 g v => :0
+        HSETEX h XX FNX FIELDS 1 g v => :1
+        HPTTL h FIELDS 2 f g => [:500 :-1]
+        ZADD z 1 a => :1
+        ZSCAN z 0 NOSCORES => ["0" ["a"]]
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn lag_leaves_out_deleted_entries_and_entries_read_can_be_set() {
+    check(
+        r#"
+        EVAL "for id = 1, 1100 do redis.call('XADD', 's', id, 'f', 'v') end" 1 s => nil
+        XGROUP CREATE s g 4 ENTRIESREAD 3 => OK
+        XDEL s 7 8 => :2
+        XREADGROUP GROUP g c COUNT 1 NOACK STREAMS s > => [["s" [["5-0" ["f" "v"]]]]]
+        XINFO GROUPS s => [["name" "g" "consumers" :1 "pending" :0 "last-delivered-id" "5-0" "entries-read" :4 "lag" :1093]]
+        XDEL s 1099 => :1
+        XINFO GROUPS s => [["name" "g" "consumers" :1 "pending" :0 "last-delivered-id" "5-0" "entries-read" :4 "lag" nil]]
+        XGROUP SETID s g 1000 => OK
+        XINFO GROUPS s => [["name" "g" "consumers" :1 "pending" :0 "last-delivered-id" "1000-0" "entries-read" :1000 "lag" :99]]
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn rough_trim_with_a_small_limit_makes_progress() {
+    check(
+        r#"
+        EVAL "for id = 1, 220 do redis.call('XADD', 's', id, 'f', 'v') end" 1 s => nil
+        XTRIM s MAXLEN ~ 50 LIMIT 50 => :50
+        XADD s MAXLEN ~ 50 LIMIT 30 221 f v => "221-0"
+        XLEN s => :141
+        XTRIM s MAXLEN ~ 50 LIMIT 50 => :0
+        "#,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn group_claims_the_longest_idle_entries_before_it_reads_new_ones() {
+    check(
+        r#"
+        EVAL "for id = 1, 5 do redis.call('XADD', 's', id, 'f', 'v') end" 1 s => nil
+        XGROUP CREATE s g 3 => OK
+        XCLAIM s g one 0 1 IDLE 100 FORCE JUSTID => ["1-0"]
+        XCLAIM s g one 0 2 3 IDLE 200 FORCE JUSTID => ["2-0" "3-0"]
+        XDEL s 2 => :1
+        XREADGROUP GROUP g two COUNT 3 CLAIM 100 STREAMS s > => [["s" [["3-0" ["f" "v"] :200 :1] ["1-0" ["f" "v"] :100 :1] ["4-0" ["f" "v"] :0 :0]]]]
+        XREADGROUP GROUP g two CLAIM 100 NOACK STREAMS s > => [["s" [["5-0" ["f" "v"] :0 :0]]]]
+        XREADGROUP GROUP g two CLAIM 100 STREAMS s > => [nil]
+        XPENDING s g - + 9 two => [["1-0" "two" :0 :2] ["3-0" "two" :0 :2] ["4-0" "two" :0 :1]]
         "#,
     )
     .await;

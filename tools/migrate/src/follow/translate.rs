@@ -64,7 +64,7 @@ pub(super) fn translate(command: &[u8], request: &[Bytes]) -> Option<Vec<Step>> 
         b"xcfgset" | b"xidmprecord" => Some(Vec::new()),
         // These can set an expiry that is not postponed, or have no counterpart.
         b"restore" | b"restore-asking" | b"getex" | b"hgetex" | b"hexpire" | b"hexpireat"
-        | b"hpexpire" | b"xnack" => None,
+        | b"hpexpire" | b"increx" | b"xnack" => None,
         _ => Some(unchanged()),
     }
 }

@@ -145,9 +145,13 @@ impl TransactionHost<'_, '_, '_> {
                 Ok(Value::OK)
             }
             ("publish" | "spublish", _) => self.publish(command, request),
+            ("info" | "pubsub", rest) => self.atomic.ask_node(command, rest),
             _ if !is_allowed(command, innermost) => Ok(NOT_ALLOWED),
             _ if self.is_read_only && innermost.has(Flag::Write) => Ok(READ_ONLY),
-            _ => self.atomic.call(command, request),
+            _ => self
+                .atomic
+                .call(command, request)
+                .inspect(|reply| self.atomic.lookups.count(command, reply)),
         }
     }
 

@@ -33,6 +33,8 @@ struct Combination {
     keys: Vec<Bytes>,
     weights: Vec<f64>,
     aggregate: fn(f64, f64) -> f64,
+    /// Whether every score counts as 1.
+    counts: bool,
 }
 
 /// One of the sets that are combined.
@@ -108,10 +110,13 @@ impl Combination {
         };
         let (keys, rest) = arguments[1..].split_at_checked(count).ok_or(SYNTAX)?;
         let (keys, weights) = (keys.to_vec(), vec![1.0; count]);
-        Ok((Combination { operator, keys, weights, aggregate: sum }, Options::new(rest)))
+        Ok((
+            Combination { operator, keys, weights, aggregate: sum, counts: false },
+            Options::new(rest),
+        ))
     }
 
-    /// `WEIGHTS weight [weight ...]` or `AGGREGATE SUM|MIN|MAX`
+    /// `WEIGHTS weight [weight ...]` or `AGGREGATE SUM|MIN|MAX|COUNT`
     fn option(&mut self, name: &str, options: &mut Options<'_>) -> Result<(), Value> {
         const NO_WEIGHT: Value = errors::constant("ERR weight value is not a float");
         match name {
@@ -122,12 +127,16 @@ impl Combination {
                     *weight = score(text).map_err(|_| NO_WEIGHT)?.get();
                 }
             }
-            "AGGREGATE" => match options.name().as_deref() {
-                Some("SUM") => self.aggregate = sum,
-                Some("MIN") => self.aggregate = f64::min,
-                Some("MAX") => self.aggregate = f64::max,
-                _ => return Err(SYNTAX),
-            },
+            "AGGREGATE" => {
+                let name = options.name().unwrap_or_default();
+                self.counts = name == "COUNT";
+                self.aggregate = match name.as_str() {
+                    "SUM" | "COUNT" => sum,
+                    "MIN" => f64::min,
+                    "MAX" => f64::max,
+                    _ => return Err(SYNTAX),
+                };
+            }
             _ => return Err(SYNTAX),
         }
         Ok(())
@@ -153,18 +162,22 @@ impl Combination {
                 let Some(score) = found.get(member) else {
                     return self.operator == Operator::Difference;
                 };
-                *total = (self.aggregate)(*total, score * input.weight);
+                *total = (self.aggregate)(*total, self.weighted(*score, input));
                 self.operator == Operator::Intersection
             });
         }
         Ok(result)
     }
 
+    fn weighted(&self, score: f64, input: &Input<'_>) -> f64 {
+        if self.counts { input.weight } else { score * input.weight }
+    }
+
     fn union(&self, atomic: &mut Atomic<'_, '_>, inputs: &[Input<'_>]) -> Result<Scores, Stop> {
         let (mut result, mut bytes) = (Scores::new(), 0);
         for input in inputs {
             for (member, score) in input.all(atomic)? {
-                let score = zero_if_nan(score * input.weight);
+                let score = zero_if_nan(self.weighted(score, input));
                 if let Some(total) = result.get_mut(&member) {
                     *total = (self.aggregate)(*total, score);
                 } else {

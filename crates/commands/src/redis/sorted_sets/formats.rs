@@ -56,6 +56,12 @@ pub(super) fn page(reply: Reply, _: &'static Command) -> Value {
     scan_page(cursor.unsigned_abs(), scored_members(found).into_iter().flat_map(texts).collect())
 }
 
+pub(super) fn page_without_scores(reply: Reply, _: &'static Command) -> Value {
+    let Ok([Reply::Int(cursor), found]) = reply.into_parts() else { return Value::NullArray };
+    let members = scored_members(found).into_iter().map(|(member, _)| member);
+    scan_page(cursor.unsigned_abs(), members.collect())
+}
+
 pub(super) fn list(members: Vec<(Bytes, Score)>, with_scores: bool) -> Value {
     let pairs = members.into_iter().map(pair);
     if with_scores {

@@ -102,9 +102,13 @@ fn scan(key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
     let position = parse_cursor(&arguments[0])?;
     let mut shared = ScanOptions { count: SCAN_COUNT, pattern: None };
     let mut options = Options::new(&arguments[1..]);
+    let mut format: Format = formats::page;
     while let Some(name) = options.name() {
-        shared.option(&name, &mut options)?;
+        match name.as_str() {
+            "NOSCORES" => format = formats::page_without_scores,
+            name => shared.option(name, &mut options)?,
+        }
     }
     let ScanOptions { count, pattern } = shared;
-    Ok(read(key, SortedSetRead::Scan { position, count, pattern }, formats::page))
+    Ok(read(key, SortedSetRead::Scan { position, count, pattern }, format))
 }

@@ -8,7 +8,8 @@ use crate::collection::{Elements, Stored, load};
 use crate::limits::RUN_REPLY_BYTES;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::stream::entries::{ReadLimit, entries};
+use crate::stream::claimable::longest_idle;
+use crate::stream::entries::{ReadLimit, added_until, entries};
 use crate::stream::layout::{
     Group, Pending, entry_reply, group, id_reply, ids_from, pending, pending_of_consumer,
 };
@@ -107,6 +108,14 @@ impl ConsumerGroup<'_, '_> {
             ConsumerGroupWrite::Create { .. } | ConsumerGroupWrite::Delete => Reply::Nil,
             ConsumerGroupWrite::Set { since } => {
                 self.group.last = self.stream.last_before(since);
+                self.group.read_offset = 0;
+                Reply::Ok
+            }
+            ConsumerGroupWrite::SetEntriesRead { count } => {
+                let state = self.stream.state.unwrap_or_default();
+                let counted = added_until(&self.stream.elements, &state, self.group.last)?;
+                self.group.read_offset =
+                    count.min(state.shown_added()).wrapping_sub(counted).cast_signed();
                 Reply::Ok
             }
             ConsumerGroupWrite::CreateConsumer { consumer } => {
@@ -129,6 +138,9 @@ impl ConsumerGroup<'_, '_> {
             }
             ConsumerGroupWrite::Deliver { consumer, count, acknowledged } => {
                 self.deliver(&consumer, ReadLimit::of(count), acknowledged)?
+            }
+            ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms } => {
+                self.claim_and_deliver(&consumer, ReadLimit::of(count), acknowledged, idle_ms)?
             }
             ConsumerGroupWrite::Redeliver { consumer, after, count } => {
                 self.redeliver(&consumer, after, ReadLimit::of(count))?
@@ -178,6 +190,39 @@ impl ConsumerGroup<'_, '_> {
         }
         let replies = found.into_iter().map(|(id, entry)| entry_reply(id, Some(entry.fields)));
         Ok(Reply::Array(replies.collect()))
+    }
+
+    fn claim_and_deliver(
+        &mut self,
+        consumer: &Bytes,
+        mut limit: ReadLimit,
+        acknowledged: bool,
+        idle_ms: u64,
+    ) -> Result<Reply> {
+        let (now_ms, state) = (self.stream.now_ms, self.stream.state.unwrap_or_default());
+        let with_history = |entry: Reply, numbers: [u64; 2]| {
+            let parts = entry.into_array().unwrap_or_default().into_iter();
+            Reply::Array(parts.chain(numbers.map(Reply::of_count)).collect())
+        };
+        let (claim, until_ms) =
+            (Claim { idle_ms, ..Claim::default() }, now_ms.saturating_sub(idle_ms));
+        let mut replies = Vec::new();
+        for (id, old) in
+            longest_idle(&self.stream.elements, &state, &self.name, until_ms, limit.entries)?
+        {
+            if limit.bytes > 0
+                && let Claimed::Yes(entry) = self.claim(consumer, id, &claim)?
+            {
+                limit.entries -= 1;
+                limit.bytes = limit.bytes.saturating_sub(entry.value_bytes());
+                replies.push(with_history(entry, [now_ms - old.delivered_ms, old.deliveries]));
+            }
+        }
+        if limit.entries > 0 && limit.bytes > 0 {
+            let new = self.deliver(consumer, limit, acknowledged)?.into_array().unwrap_or_default();
+            replies.extend(new.into_iter().map(|entry| with_history(entry, [0, 0])));
+        }
+        Ok(if replies.is_empty() { Reply::Nil } else { Reply::Array(replies) })
     }
 
     fn redeliver(&mut self, consumer: &Bytes, after: EntryId, limit: ReadLimit) -> Result<Reply> {

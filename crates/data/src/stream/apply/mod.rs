@@ -29,9 +29,6 @@ use crate::stream::operation::{
 };
 use flin_storage::engine::Result;
 
-/// An approximate trim removes a multiple of this many entries.
-const APPROXIMATE_TRIM: u64 = 100;
-
 /// The most batches from which one operation deletes single entries. The entries of each, up to a megabyte, are written anew.
 const BATCHES_SPLIT_MAX: usize = COMMAND_BYTES_MAX / BATCH_BYTES_MAX;
 
@@ -289,7 +286,7 @@ impl Stream<'_> {
         let (count, end) = match keep {
             TrimStrategy::Length(length) => {
                 let excess = entries.saturating_sub(length).min(limit);
-                (excess - if roughly { excess % APPROXIMATE_TRIM } else { 0 }, EntryId::MAX)
+                (excess - if roughly { excess % Trim::ROUGH_STEP } else { 0 }, EntryId::MAX)
             }
             TrimStrategy::From(id) => match id.previous() {
                 Some(end) => (entries.min(limit), end),

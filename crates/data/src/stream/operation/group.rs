@@ -23,6 +23,11 @@ pub enum ConsumerGroupWrite {
         /// Where it continues to read.
         since: StartPosition,
     },
+    /// Sets how many entries the group is said to have read at its position (ENTRIESREAD). Returns `Ok`.
+    SetEntriesRead {
+        /// The number; at most that of the entries that were ever added counts.
+        count: u64,
+    },
     /// Removes the group. Returns `Int`: 1, or 0 if there was none.
     Delete,
     /// Creates a consumer. Returns `Int`: 1, or 0 if it exists.
@@ -43,6 +48,18 @@ pub enum ConsumerGroupWrite {
         count: u32,
         /// Acknowledge them at once (NOACK).
         acknowledged: bool,
+    },
+    /// As `Deliver`, but first claims idle entries, the longest idle first. Each entry has two more `Int`: for how many
+    /// milliseconds it was idle, and how often it was delivered before.
+    ClaimAndDeliver {
+        /// The name of the consumer.
+        consumer: Bytes,
+        /// The most entries of both kinds together, as in `Deliver`.
+        count: u32,
+        /// Acknowledge the new entries at once (NOACK).
+        acknowledged: bool,
+        /// Claim entries that were delivered at least this many milliseconds ago.
+        idle_ms: u64,
     },
     /// Delivers the pending entries of a consumer again. Returns an `Array` of them.
     Redeliver {
@@ -90,11 +107,13 @@ impl ConsumerGroupWrite {
             ConsumerGroupWrite::CreateConsumer { consumer }
             | ConsumerGroupWrite::DeleteConsumer { consumer }
             | ConsumerGroupWrite::Deliver { consumer, .. }
+            | ConsumerGroupWrite::ClaimAndDeliver { consumer, .. }
             | ConsumerGroupWrite::Redeliver { consumer, .. }
             | ConsumerGroupWrite::Claim { consumer, .. }
             | ConsumerGroupWrite::ClaimAll { consumer, .. } => Some(consumer),
             ConsumerGroupWrite::Create { .. }
             | ConsumerGroupWrite::Set { .. }
+            | ConsumerGroupWrite::SetEntriesRead { .. }
             | ConsumerGroupWrite::Delete
             | ConsumerGroupWrite::Acknowledge { .. } => None,
         }
@@ -112,6 +131,8 @@ impl ConsumerGroupWrite {
             ConsumerGroupWrite::Acknowledge { .. } => 8,
             ConsumerGroupWrite::Claim { .. } => 9,
             ConsumerGroupWrite::ClaimAll { .. } => 10,
+            ConsumerGroupWrite::SetEntriesRead { .. } => 11,
+            ConsumerGroupWrite::ClaimAndDeliver { .. } => 12,
         };
         out.push(number);
         self.consumer().into_iter().for_each(|consumer| put_bytes(out, consumer));
@@ -121,12 +142,18 @@ impl ConsumerGroupWrite {
                 out.push(u8::from(*create));
             }
             ConsumerGroupWrite::Set { since } => since.put(out),
+            ConsumerGroupWrite::SetEntriesRead { count } => put_varint(out, *count),
             ConsumerGroupWrite::Delete
             | ConsumerGroupWrite::CreateConsumer { .. }
             | ConsumerGroupWrite::DeleteConsumer { .. } => {}
             ConsumerGroupWrite::Deliver { count, acknowledged, .. } => {
                 put_varint(out, u64::from(*count));
                 out.push(u8::from(*acknowledged));
+            }
+            ConsumerGroupWrite::ClaimAndDeliver { count, acknowledged, idle_ms, .. } => {
+                put_varint(out, u64::from(*count));
+                out.push(u8::from(*acknowledged));
+                put_varint(out, *idle_ms);
             }
             ConsumerGroupWrite::Redeliver { after, count, .. } => {
                 after.put(out);
@@ -175,6 +202,12 @@ impl ConsumerGroupWrite {
                 let (consumer, from) = (input.bytes()?, EntryId::take(input)?);
                 let count = input.small()?;
                 ConsumerGroupWrite::ClaimAll { consumer, from, count, claim: Claim::take(input)? }
+            }
+            11 => ConsumerGroupWrite::SetEntriesRead { count: input.varint()? },
+            12 => {
+                let (consumer, count) = (input.bytes()?, input.small()?);
+                let (acknowledged, idle_ms) = (input.flag()?, input.varint()?);
+                ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms }
             }
             _ => return Err(error),
         })

@@ -205,6 +205,9 @@ impl NewEntryId {
 }
 
 impl Trim {
+    /// An approximate trim to a length removes a multiple of this many entries.
+    pub const ROUGH_STEP: u64 = 100;
+
     fn put(&self, out: &mut Vec<u8>) {
         match self.keep {
             TrimStrategy::Length(length) => {

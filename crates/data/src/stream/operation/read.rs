@@ -67,6 +67,11 @@ pub enum StreamRead {
         /// The name of the group.
         group: Bytes,
     },
+    /// Returns `Int`: the longest time in milliseconds for which an entry that can be claimed has been idle; `Nil` if there is none.
+    LongestIdle {
+        /// The name of the group.
+        group: Bytes,
+    },
     /// Returns an `Array` of pending entries, each an `Array` of its id, its consumer, the milliseconds since it was delivered
     /// and the number of deliveries.
     PendingRange {
@@ -112,7 +117,9 @@ impl StreamRead {
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         match self {
-            StreamRead::Consumers { group } | StreamRead::Pending { group } => check_key(group),
+            StreamRead::Consumers { group }
+            | StreamRead::Pending { group }
+            | StreamRead::LongestIdle { group } => check_key(group),
             StreamRead::PendingRange { group, consumer, .. } => {
                 consumer.iter().chain([group]).try_for_each(check_key)
             }
@@ -164,6 +171,10 @@ impl StreamRead {
                 out.push(13);
                 id.put(out);
             }
+            StreamRead::LongestIdle { group } => {
+                out.push(14);
+                put_bytes(out, group);
+            }
             StreamRead::Summary => out.push(10),
             StreamRead::Behind { id } => {
                 out.push(11);
@@ -197,13 +208,16 @@ impl StreamRead {
             11 => StreamRead::Behind { id: EntryId::take(input)? },
             12 => StreamRead::Batches { id: EntryId::take(input)?, count: input.small()? },
             13 => StreamRead::Lag { id: EntryId::take(input)? },
+            14 => StreamRead::LongestIdle { group: input.bytes()? },
             _ => return Err(error),
         })
     }
 
     pub(crate) fn size_hint(&self) -> usize {
         40 + match self {
-            StreamRead::Consumers { group } | StreamRead::Pending { group } => group.len(),
+            StreamRead::Consumers { group }
+            | StreamRead::Pending { group }
+            | StreamRead::LongestIdle { group } => group.len(),
             StreamRead::PendingRange { group, consumer, .. } => {
                 group.len() + consumer.as_ref().map_or(0, Bytes::len)
             }

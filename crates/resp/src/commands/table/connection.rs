@@ -23,17 +23,19 @@ command("getredir", 2, &[Loading], Connection).says("", "Returns the id of the c
         .says("", "Returns the id of this connection; ids are never reused while the node runs."),
     command("info", 2, &[Loading], Connection).says("", "Describes this connection."),
     command("kill", -3, &[Admin, Loading], Connection).says(
-        "ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | USER username | MAXAGE seconds | SKIPME yes|no ...",
-        "Closes connections of this port; an address alone is accepted too.",
+        "ID client-id | ADDR ip:port | LADDR ip:port | TYPE NORMAL|PUBSUB|MASTER|REPLICA|SLAVE | USER username | MAXAGE seconds | SKIPME YES|NO ...",
+        "Closes connections [on all nodes](#commands-on-all-nodes); an address alone is accepted too.",
     ),
     command("list", -2, &[Admin, Loading], Connection).says(
-        "[TYPE type] [ID client-id [client-id ...]]",
-        "Describes the connections of this port, one line each.",
+        "[TYPE NORMAL|PUBSUB|MASTER|REPLICA] [ID client-id [client-id ...]]",
+        "Describes the connections on all nodes, one line each.",
     ),
     command("no-evict", 3, &[Admin, Loading], Connection)
         .says("ON|OFF", "Accepted without effect: connections are never evicted."),
     command("no-touch", 3, &[Loading], Connection)
-        .says("ON|OFF", "Accepted without effect: reading a key does not change it."),
+        .says("ON|OFF", "Accepted without effect: eviction does not depend on reads."),
+    command("pause", -3, &[Admin, Loading], Connection)
+        .says("timeout-ms [WRITE|ALL]", "Holds back new commands, or only writes, on the RESP ports of all nodes. Running commands, gRPC and expiry go on."),
     command("reply", 3, &[Loading], Connection)
         .says("ON|OFF|SKIP", "Turns the replies of this connection on or off."),
     command("setinfo", 4, &[Loading], Connection)
@@ -44,6 +46,7 @@ command("tracking", -3, &[Loading], Connection).says("ON|OFF [REDIRECT client-id
 command("trackinginfo", 2, &[Loading], Connection).says("", "Describes the tracking of this connection."),
     command("unblock", -3, &[Admin, Loading], Connection).says(
         "client-id [TIMEOUT|ERROR]",
-        "Ends the blocking command of a connection of this port.",
+        "Ends the blocking command of a connection on any node.",
     ),
+    command("unpause", 2, &[Admin, Loading], Connection).says("", "Ends `CLIENT PAUSE`; it is never held back itself."),
 ];

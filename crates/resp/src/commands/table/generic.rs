@@ -47,5 +47,6 @@ const MEMORY: &[Command] = &[
 const OBJECT: &[Command] = &[
     command("encoding", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns the encoding that Redis has for large values of this type."),
     command("help", 2, &[Loading], Generic).says("", "Returns the subcommands."),
+    command("idletime", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns for at least how many seconds no Redis command has named the key, on any node. Keys share 262,144 clocks, which restart with a node, so it can be much too low. gRPC is not recorded."),
     command("refcount", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns 1: values are never shared."),
 ];

@@ -89,6 +89,12 @@ impl Generator {
                 request[at] = self.pick("1 2").into();
                 format!("{one} {other}")
             }
+            (_, Keys::CountedPairs) => {
+                request[1] = self.pick("1 2").into();
+                format!("{one} {other}")
+            }
+            // With a condition Flin also wants the right to read.
+            ("delex", _) => String::new(),
             // Redis 7.0 wants other numbers of arguments, and checks no key of a PFMERGE without sources.
             ("zrank" | "zrevrank", _) => String::new(),
             ("command|getkeys" | "command|getkeysandflags" | "pfmerge", _) => one.to_owned(),
@@ -115,12 +121,27 @@ fn verdict(reply: &Value) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_have_the_rights_that_redis_gives_them() {
-    let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 1, &[]));
+    // Redis 8 has added these to `@blocking`. In Flin they never block, and users keep their rights to them.
+    compare_rights(RedisServer::start().await, &["wait", "waitaof"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_have_the_rights_that_redis_7_gives_them() {
+    compare_rights(RedisServer::start_with("").await, &[]).await;
+}
+
+async fn compare_rights(server: RedisServer, left_out: &[&str]) {
+    let cluster = Cluster::start(1, 1, &[]).await;
     let (mut redis, mut flin) =
         (server.connect().await, Connection::tcp(&cluster.resp_address(0)).await);
     let known = names(&mut redis, "COMMAND LIST").await;
-    let commands = Vec::from_iter(CommandInfo::all().filter(|info| known.contains(&info.name)));
-    let categories = names(&mut redis, "ACL CAT").await;
+    let commands = Vec::from_iter(
+        CommandInfo::all()
+            .filter(|info| known.contains(&info.name) && !left_out.contains(&info.name.as_str())),
+    );
+    let mut categories = names(&mut redis, "ACL CAT").await;
+    // Flin does not have this type.
+    categories.remove("array");
     let mut differences = Vec::new();
     for request in categories.iter().map(|category| format!("ACL CAT {category}")) {
         let different = &names(&mut redis, &request).await ^ &names(&mut flin, &request).await;

@@ -11,7 +11,7 @@ use super::connection::Connection;
 use super::differences::{Difference, REQUESTS};
 use super::requests::{KEYS, Requests, Step, request};
 use super::server::RedisServer;
-use super::streams::blurred;
+use super::streams::{blurred, consumer_creation};
 use super::{Request, integer, name, shown};
 use crate::processes::cluster::TIMEOUT;
 
@@ -31,6 +31,8 @@ struct Pair {
 pub struct Comparison {
     requests: Requests,
     pairs: [Pair; 2],
+    /// Whether consumers are created before their first use, which Redis 8 does also if they get no entry.
+    creates_consumers: bool,
     compared: usize,
     declared: BTreeMap<&'static str, usize>,
     undeclared: Vec<String>,
@@ -47,6 +49,7 @@ impl Comparison {
         Comparison {
             requests: Requests::new(seed),
             pairs: [pair(Protocol::Resp2).await, pair(Protocol::Resp3).await],
+            creates_consumers: redis.is_recent().await,
             compared: 0,
             declared: BTreeMap::new(),
             undeclared: Vec::new(),
@@ -82,6 +85,13 @@ impl Comparison {
     async fn batch(&mut self, requests: Vec<Request>) {
         let mut together = Vec::new();
         for request in requests {
+            // Redis 8 leaves out the error of a login if earlier replies wait to be sent.
+            if matches!(name(&request).as_str(), "auth" | "hello") {
+                self.compare(std::mem::take(&mut together)).await;
+            }
+            if self.creates_consumers {
+                together.extend(consumer_creation(&request));
+            }
             if !REQUESTS.iter().any(|it| it.parts && (it.request)(&request)) {
                 together.push(request);
                 continue;

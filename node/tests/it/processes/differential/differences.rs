@@ -105,6 +105,27 @@ pub const REQUESTS: &[Difference] = &[
         },
     },
     Difference {
+        what: "an id with a space or a sign before it",
+        reason: "Redis reads it as the C library does; Flin takes it for the mistake that it is.",
+        parts: true,
+        request: |request| {
+            is(request, &["xack", "xclaim", "xdel"])
+                && request.last().is_some_and(|id| matches!(id[..], [b' ' | b'-', _, ..]))
+        },
+        replies: |redis, flin| !redis.is_error() && begins(flin, "ERR "),
+    },
+    Difference {
+        what: "XREAD and XREADGROUP with ids that do not fit",
+        reason: "Redis 8 has other words for it than Redis 7.0 and Flin.",
+        parts: false,
+        request: |request| is(request, &["xread", "xreadgroup"]),
+        replies: |redis, flin| {
+            (begins(redis, "ERR Unbalanced 'xread") && begins(flin, "ERR Unbalanced XREAD"))
+                || (begins(redis, "ERR The + ID is meaningless")
+                    && begins(flin, "ERR Invalid stream ID"))
+        },
+    },
+    Difference {
         what: "XRANGE and XREVRANGE with COUNT 0",
         reason: "Redis has a null for it where there is a stream, and no entries where there is none.",
         parts: false,

@@ -1,4 +1,4 @@
-//! HEXPIRE and its kin, which need a newer Redis than Debian has.
+//! HEXPIRE and its kin.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -10,8 +10,8 @@ use super::{seed, words};
 use crate::processes::cluster::Cluster;
 use crate::resp::wire::shown;
 
-/// `K` stands for a key, `F` for a field, `S` and `M` for a time in seconds and milliseconds, and `C` for a condition or nothing.
-const REQUESTS: [&str; 16] = [
+/// `K` stands for a key, `F` for a field, `S` and `M` for a time in seconds and milliseconds, and `C` and `E` for a condition or nothing.
+const REQUESTS: [&str; 25] = [
     "HSET K F 1",
     "HSET K F 1 F 2",
     "HSETNX K F 3",
@@ -26,6 +26,15 @@ const REQUESTS: [&str; 16] = [
     "HPERSIST K FIELDS 2 F F",
     "HEXPIRETIME K FIELDS 3 a b c",
     "HPEXPIRETIME K FIELDS 3 a b c",
+    "HGETDEL K FIELDS 2 F F",
+    "HGETEX K FIELDS 1 F",
+    "HGETEX K EXAT S FIELDS 2 F F",
+    "HGETEX K FIELDS 1 F PERSIST",
+    "HSETEX K E FIELDS 2 F 4 F 5",
+    "HSETEX K E PXAT M FIELDS 2 F 6 F 7",
+    "HSETEX K FIELDS 1 F 8 EXAT S E",
+    "HSETEX K E KEEPTTL FIELDS 2 F 8 F 9",
+    "HSETEX h EX 99999999999999 FIELDS 1 F 0",
     "COPY h i REPLACE",
     "RENAME i h",
 ];
@@ -39,6 +48,7 @@ fn random_request(rng: &mut StdRng) -> String {
             "F" => &["a", "b", "c"],
             "S" => &["1", "4102444800", "4102444801", "4102444802"],
             "M" => &["1", "4102444800000", "4102444800001", "4102444801500"],
+            "E" => &["", "", "FNX", "FXX"],
             "C" => &["", "", "NX", "XX", "GT", "LT"],
             word => return word,
         };

@@ -7,6 +7,7 @@ mod acl;
 mod collections;
 mod comparison;
 mod connection;
+mod coverage;
 mod databases;
 mod differences;
 mod field_expiry;
@@ -41,8 +42,8 @@ fn seed() -> u64 {
 }
 
 /// Sends about so many requests to a node of a cluster, and to Redis.
-async fn compare(nodes: usize, node: usize, requests: usize) {
-    let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(nodes, 8, &[]));
+async fn compare(redis: RedisServer, nodes: usize, node: usize, requests: usize) {
+    let cluster = Cluster::start(nodes, 8, &[]).await;
     let mut comparison = Comparison::begin(&redis, &cluster.resp_address(node), seed()).await;
     comparison.run(requests).await;
     println!("{}", comparison.summary());
@@ -52,12 +53,17 @@ async fn compare(nodes: usize, node: usize, requests: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_answers_as_redis_does() {
-    compare(1, 0, 5_000).await;
+    compare(RedisServer::start().await, 1, 0, 5_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_node_answers_as_redis_7_does() {
+    compare(RedisServer::start_with("").await, 1, 0, 5_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_answer_as_redis_does() {
-    compare(3, 1, 1_500).await;
+    compare(RedisServer::start().await, 3, 1, 1_500).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,6 +38,10 @@ const WRITES: &str = "\
     ZREMRANGEBYRANK #z 0 -1 | ZUNIONSTORE #d 1 #z | ZRANGESTORE #d #z 0 0 | ZDIFFSTORE #s 2 #z #z | GEOADD #d 1 1 a | \
     XADD #y 2-1 f v | XDEL #y 1-1 | XTRIM #y MAXLEN 0 | XSETID #y 9-9 | XGROUP CREATE #y h 0 | \
     XGROUP SETID #y g 1-1 | XGROUP CREATECONSUMER #y g c | XGROUP DESTROY #y g | \
+    SET #s 1 IFNE 2 EX 100 | DELEX #s IFEQ 5 | DELEX #s IFNE 5 | MSETEX 2 #s 1 #d 1 EX 100 | INCREX #s EX 100 | INCREX #t PERSIST | \
+    INCREX #s UBOUND 1 | INCREX #s BYFLOAT 1 | INCREX #s PXAT 1 | HGETDEL #h FIELDS 1 f | HGETEX #h EX 100 FIELDS 1 f | \
+    HSETEX #h EX 100 FIELDS 1 g 1 | HSETEX #h KEEPTTL FIELDS 1 f 2 | XDELEX #y IDS 1 1-1 | XDELEX #y ACKED IDS 1 1-1 | \
+    XTRIM #y MAXLEN 0 DELREF | \
     EVAL redis.call('set',KEYS[1],1)redis.call('del',KEYS[2]) 2 #d #l";
 
 /// A server with a client that writes and one that listens.
@@ -163,7 +167,9 @@ async fn monitor_shows_what_that_of_redis_shows() {
     let mut lines = Vec::new();
     for mut clients in Clients::connect(&redis, &cluster).await {
         assert_eq!(clients.listener.ask(&words("MONITOR")).await, Value::OK);
-        clients.write("", &requests).await;
+        for request in requests {
+            clients.write("", &[request]).await;
+        }
         let received = clients.listener.drain().await;
         lines.push(Vec::from_iter(received.iter().map(shown).map(|line| {
             let (head, request) = line.split_once("] ").unwrap();

@@ -24,12 +24,12 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Starts the server, and returns once it answers.
+    /// Starts Redis 8, and returns once it answers.
     pub async fn start() -> Self {
-        Self::start_with("").await
+        Self::start_recent("").await
     }
 
-    /// The same with more options.
+    /// Starts the Redis 7 of Debian.
     pub async fn start_with(options: &str) -> Self {
         Self::start_program(program(), options).await
     }
@@ -81,6 +81,11 @@ impl RedisServer {
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }
+    }
+
+    /// Whether it has the commands of Redis 8.
+    pub async fn is_recent(&self) -> bool {
+        !self.connect().await.ask(&["DIGEST".into(), "none".into()]).await.is_error()
     }
 
     fn log(&self) -> String {

@@ -169,6 +169,21 @@ impl Requests {
     }
 }
 
+/// The request that creates the consumer of `request`, if it has one.
+pub fn consumer_creation(request: &[Bytes]) -> Option<Request> {
+    let names = match (super::name(request).as_str(), request) {
+        ("xreadgroup", [_, _, group, consumer, .., key, _])
+        | ("xclaim" | "xautoclaim", [_, key, group, consumer, ..]) => [key, group, consumer],
+        _ => return None,
+    };
+    Some([super::words("XGROUP CREATECONSUMER"), names.map(Bytes::clone).into()].concat())
+}
+
+/// Whether a field of XINFO STREAM is about `XADD IDMP`, which Flin lacks.
+pub fn is_about_producers(name: &Value) -> bool {
+    matches!(name, Value::Bulk(name) if [b"idmp-", b"pids-", b"iids-"].iter().any(|it| name.starts_with(*it)))
+}
+
 /// What two servers cannot answer alike: how long ago something was, and what Redis knows of its own making or not at all.
 const BLURRED: &[&str] = &["idle", "radix-tree-keys", "radix-tree-nodes", "entries-read", "lag"];
 
@@ -184,8 +199,16 @@ pub fn blurred(value: &Value) -> Value {
         Value::Array(items) if items.iter().nth_back(1) == Some(&Value::text("inactive")) => {
             blurred(&Value::Array(items[..items.len() - 2].to_vec()))
         }
+        Value::Array(items) if items.iter().any(is_about_producers) => {
+            let fields = items.chunks(2).filter(|field| !is_about_producers(&field[0]));
+            blurred(&Value::Array(fields.flatten().cloned().collect()))
+        }
         Value::Map(pairs) => Value::Map(
-            pairs.iter().filter(|(name, _)| *name != Value::text("inactive")).map(pair).collect(),
+            pairs
+                .iter()
+                .filter(|(name, _)| *name != Value::text("inactive") && !is_about_producers(name))
+                .map(pair)
+                .collect(),
         ),
         // An entry that is pending: its name, its consumer, how long ago it was delivered, and how often.
         Value::Array(items) => match &items[..] {

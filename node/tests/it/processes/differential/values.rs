@@ -8,6 +8,7 @@ use rand::seq::IndexedRandom;
 
 use super::connection::Connection;
 use super::server::RedisServer;
+use super::streams::is_about_producers;
 use super::{Request, seed, shown};
 use crate::resp::fake::proxy;
 
@@ -56,7 +57,7 @@ fn comparable(value: Value) -> Value {
         }
         Value::Map(mut fields) => {
             let ignored = ["radix-tree-keys", "radix-tree-nodes"].map(Value::text);
-            fields.retain(|(name, _)| !ignored.contains(name));
+            fields.retain(|(name, _)| !ignored.contains(name) && !is_about_producers(name));
             Value::Map(fields)
         }
         other => other,
@@ -107,11 +108,76 @@ async fn strings_are_compared_and_set_together_as_in_redis() {
 }
 
 #[tokio::test]
+async fn strings_are_written_on_conditions_as_in_redis() {
+    compare(
+        "SET %key hello|x IFEQ|IFNE hello|x; SET %key hello|x IFEQ|ifne hello|x GET|KEEPTTL; DIGEST %key; DELEX a|b;
+         SET %key hello|x IFDEQ|IFDNE 9555e8555c62dcfd|9555E8555C62DCFD|12 EXAT 1|4102444800; DELEX a IFEQ;
+         DELEX %key IFEQ|IFNE|IFDEQ|IFDNE hello|9555e8555c62dcfd; MGET a b c d; EXPIRETIME %key;
+         MSETEX 2|2|2|0|1|3|x a|b hello c|d x NX|XX|KEEPTTL; MSETEX 2 a|b x b|c hello EXAT 0|1|4102444801 NX|XX",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn counters_keep_their_bounds_as_in_redis() {
+    compare(
+        "INCREX %key; INCREX %key BYINT %number LBOUND|UBOUND %number; INCREX %key BYINT %number SATURATE|PERSIST|ENX;
+         INCREX %key BYINT %number LBOUND %index UBOUND %index SATURATE; DEL a|b|c|d|f; MGET a b c d f; EXPIRETIME %key;
+         INCREX %key UBOUND %index EXAT 0|1|4102444800|4102444801 ENX|SATURATE;
+         INCREX f BYFLOAT 0.25|-1.5|3|inf|x LBOUND -2.5|-inf UBOUND 1.75|inf|-3 SATURATE|PERSIST",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn sorted_sets_are_counted_as_in_redis() {
+    compare(
+        "ZADD a|b %index %member; SADD c %member; DEL a|b|c; ZRANGE d 0 -1 WITHSCORES;
+         ZUNION|ZINTER 2 %key %key AGGREGATE COUNT WITHSCORES;
+         ZUNIONSTORE|ZINTERSTORE d 2 a %key WEIGHTS 2 %index AGGREGATE COUNT",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn entries_are_removed_with_regard_to_groups_as_in_redis() {
+    const TEMPLATES: [&str; 7] = [
+        "XREADGROUP GROUP g|h c COUNT 2|5 STREAMS s >",
+        "XACK s g|h 1|2|3 4|5|6",
+        "XDELEX s|s|none KEEPREF|DELREF|ACKED|x IDS 2|2|2|0|3 1|2|3|20 2|4|5",
+        "XACKDEL s g|h|none KEEPREF|DELREF|ACKED IDS 2 1|2|3|20 2|4|5",
+        "XACKDEL s g|h IDS 1 1|2|3",
+        "XTRIM s MAXLEN|MINID 2|4|6 KEEPREF|DELREF|ACKED|ACKED",
+        "XADD s KEEPREF|DELREF|ACKED MAXLEN 4|6 9-* f v",
+    ];
+    with_servers(async |servers| {
+        for _ in 0..40 {
+            servers.compare("DEL s").await;
+            for id in 1..8 {
+                servers.compare(&format!("XADD s {id} f v")).await;
+            }
+            for group in ["g", "h"] {
+                servers.compare(&format!("XGROUP CREATE s {group} 0|1")).await;
+                servers.compare(&format!("XREADGROUP GROUP {group} c COUNT 2|5 STREAMS s >")).await;
+            }
+            for _ in 0..8 {
+                let template = TEMPLATES.choose(&mut servers.rng).unwrap();
+                for request in [template, "XRANGE s - +", "XPENDING s g", "XPENDING s h"] {
+                    servers.compare(request).await;
+                }
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn bitmaps_work_as_in_redis() {
     compare(
         "SETBIT %key %index 0|1|1|2; GETBIT %key %offset; GET %key; SET a|b %text; DEL a|b|c|d; SETBIT a 4294967296 1;
          BITCOUNT %key; BITCOUNT %key %index %index BIT|byte; BITPOS %key 0|1|2; BITPOS %key 0|1 %index;
          BITPOS %key 0|1 %index %index bit|BYTE; BITOP AND|or|XOR|NOT|x a|b %key %key; BITOP NOT c %key;
+         BITOP DIFF|diff1|ANDOR|ONE a|b %key %key %key; BITOP DIFF|ONE c %key;
          BITFIELD %key OVERFLOW WRAP|sat|FAIL SET|INCRBY %type %offset %number GET i8|u63 0|300;
          BITFIELD c INCRBY %type 0 %number OVERFLOW SAT|FAIL|x INCRBY i8|u8 0 %number; BITFIELD d SET i8 0 -1;
          BITFIELD_RO %key GET %type %offset; BITFIELD_RO a SET u8 0 1; BITFIELD %key",

@@ -1,0 +1,43 @@
+//! The pending entries that `XREADGROUP CLAIM` chooses from.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::collection::{Elements, Stored};
+use crate::stream::entries::first_ids;
+use crate::stream::layout::{Pending, StreamState, id_of, pending};
+use crate::stream::operation::EntryId;
+use flin_storage::engine::Result;
+
+/// There is no index by time, so only this many pending entries with the smallest ids are examined.
+const EXAMINED_MAX: usize = 10_000;
+
+/// At most `count` pending entries of `group` that are still in the stream and were delivered by `until_ms`, the longest idle first.
+pub(super) fn longest_idle(
+    stream: &dyn Elements,
+    state: &StreamState,
+    group: &[u8],
+    until_ms: u64,
+    count: usize,
+) -> Result<Vec<(EntryId, Pending)>> {
+    let (from, to, mut all) =
+        (pending(group, state.first), pending(group, EntryId::MAX), Vec::new());
+    stream.visit_range(&from, Some(&to), &mut |element, value| {
+        all.push(
+            Pending::decode(Bytes::copy_from_slice(value)).map(|entry| (id_of(element), entry)),
+        );
+        if all.len() < EXAMINED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    let mut all = all.into_iter().collect::<Result<Vec<_>>>()?;
+    all.retain(|(_, entry)| entry.delivered_ms <= until_ms);
+    all.sort_by_key(|(_, entry)| entry.delivered_ms);
+
+    let mut found = Vec::new();
+    for (id, entry) in all {
+        if found.len() < count && first_ids(stream, id)?.is_some_and(|ids| ids.first == id) {
+            found.push((id, entry));
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,80 @@
+//! How many subscribers another node has. A transaction needs the reply of PUBLISH before its message leaves, and cannot wait.
+
+use std::collections::HashMap;
+
+use flin_data::read::matches;
+use flin_proto::peer::{BrokerBatch, Publication};
+
+/// The most memory for the names of one node; further names are not counted.
+const BYTES_MAX: usize = 32 << 20;
+/// About the memory of an entry beside its name.
+const ENTRY_BYTES: usize = 64;
+
+/// What one node has reported.
+#[derive(Default)]
+pub(super) struct PeerSubscribers {
+    /// For each kind of subscription.
+    counts: [HashMap<Box<[u8]>, u64>; 3],
+    bytes: usize,
+    /// The sender and sequence number of the batch that continues the reports.
+    expected: Option<(u64, u64)>,
+}
+
+impl PeerSubscribers {
+    /// Takes the changes in `batch`. Returns false if earlier ones are missing.
+    pub(super) fn update(&mut self, batch: &BrokerBatch) -> bool {
+        if batch.resets_subscribers {
+            *self = PeerSubscribers::default();
+        } else if self.expected != Some((batch.sender, batch.sequence)) {
+            return false;
+        }
+        self.expected = Some((batch.sender, batch.sequence.wrapping_add(1)));
+        for change in &batch.subscribers {
+            let (counts, name) = (&mut self.counts[change.kind() as usize], &change.name[..]);
+            let bytes = ENTRY_BYTES + name.len();
+            if counts.remove(name).is_some() {
+                self.bytes -= bytes;
+            }
+            if change.count > 0 && self.bytes + bytes <= BYTES_MAX {
+                counts.insert(name.into(), change.count);
+                self.bytes += bytes;
+            }
+        }
+        true
+    }
+
+    /// How many would receive a message.
+    pub(super) fn count(&self, publication: &Publication) -> u64 {
+        let ([channels, patterns, shard_channels], channel) =
+            (&self.counts, &publication.channel[..]);
+        if publication.is_sharded {
+            return shard_channels.get(channel).copied().unwrap_or(0);
+        }
+        let matching = patterns.iter().filter(|(pattern, _)| matches(pattern, channel));
+        matching.map(|(_, count)| count).chain(channels.get(channel)).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_proto::peer::SubscriberCount;
+
+    use super::*;
+
+    #[test]
+    fn missed_batch_is_reported_until_everything_comes_again() {
+        let mut peer = PeerSubscribers::default();
+        let mut update = |sequence, resets_subscribers, count| {
+            let subscribers = vec![SubscriberCount { count, ..SubscriberCount::default() }];
+            let batch =
+                BrokerBatch { sequence, resets_subscribers, subscribers, ..BrokerBatch::default() };
+            (peer.update(&batch), peer.count(&Publication::default()))
+        };
+        assert_eq!(update(1, false, 1), (false, 0));
+        assert_eq!(update(2, true, 1), (true, 1));
+        assert_eq!(update(3, false, 2), (true, 2));
+        assert_eq!(update(5, false, 3), (false, 2));
+        assert_eq!(update(6, false, 3), (false, 2));
+        assert_eq!(update(7, true, 0), (true, 0));
+    }
+}

@@ -1,0 +1,103 @@
+//! Commands that every node executes for its own clients, and how their replies become one.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_commands::{Mode, errors};
+use flin_groups::routing::requests::{Requests, Topology};
+use flin_proto::peer::{PortReply, PortRequest};
+use flin_resp::Value;
+use flin_storage::ids::NodeId;
+
+use super::{LaterReply, client};
+use crate::resp::Port;
+
+/// The subcommands of CLIENT among them.
+pub(super) const OF_CLIENT: [&str; 5] = ["kill", "list", "pause", "unblock", "unpause"];
+
+/// A line of CLIENT LIST that parsers accept and that matches no client. The name of a node follows.
+const MISSING_LINE: &str = "id=0 addr=0.0.0.0:0 laddr=0.0.0.0:0 name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 \
+    multi=-1 cmd=NULL user= lib-name= lib-ver= resp=2 missing-node=";
+
+/// Lets `port` execute the requests of other nodes while it is open.
+pub(in crate::resp) fn serve_peers<R: Requests>(port: &Arc<Port<R>>) {
+    let weak = Arc::downgrade(port);
+    let handler = move |request: &PortRequest| execute(&*weak.upgrade()?, request).ok();
+    port.options.broker.port_handler.get_or_init(|| Box::new(handler));
+}
+
+/// The reply to the connection `client_id`. `rest` is the subcommand with the right number of arguments.
+pub(super) fn reply<R: Requests>(port: Arc<Port<R>>, client_id: u64, rest: &[Bytes]) -> LaterReply {
+    let subcommand = String::from_utf8_lossy(&rest[0]).to_ascii_lowercase();
+    let request = PortRequest { subcommand, arguments: rest[1..].to_vec(), client_id };
+    Box::pin(async move {
+        let (mut replies, mut missing) = match execute(&port, &request) {
+            Ok(own) => (vec![own], Vec::new()),
+            Err(error) => return error,
+        };
+        // Cluster clients send CLIENT to every node themselves.
+        let is_local = port.options.mode == Mode::Redirect && request.subcommand != "idletime";
+        if !is_local && !has_found_its_client(&request, &replies) {
+            for (node, reply) in port.options.broker.ask_ports(request.clone()).await {
+                missing.extend(reply.is_none().then(|| name_of(&port.requests.topology(), node)));
+                replies.extend(reply);
+            }
+        }
+        merge(&request, replies, &missing)
+    })
+}
+
+pub(super) fn name_of(topology: &Topology, node: NodeId) -> String {
+    let member = topology.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
+    member.map_or_else(|| node.to_string(), |member| member.name.clone())
+}
+
+fn execute<R>(port: &Port<R>, request: &PortRequest) -> Result<PortReply, Value> {
+    let (mut reply, pause) = (PortReply::default(), &port.options.stats.pause);
+    match (request.subcommand.as_str(), &request.arguments[..]) {
+        ("idletime", [key]) => reply.number = port.services.idle_seconds(key).into(),
+        ("kill", [address]) => {
+            reply.number = client::kill(port, 0, &["addr".into(), address.clone()])?
+        }
+        ("kill", filter @ [_, ..]) => reply.number = client::kill(port, request.client_id, filter)?,
+        ("list", filter) => reply.text = client::list(port, filter)?,
+        ("pause", [ms, mode @ ..]) => client::pause(pause, ms, mode)?,
+        ("unblock", [id, reason @ ..]) => reply.number = client::unblock(port, id, reason)?.into(),
+        ("unpause", []) => pause.end(),
+        _ => return Err(errors::SYNTAX),
+    }
+    Ok(reply)
+}
+
+/// Whether the request is about a single connection, and a node has acted on it.
+fn has_found_its_client(request: &PortRequest, replies: &[PortReply]) -> bool {
+    let is_unique =
+        |name: &Bytes| name.eq_ignore_ascii_case(b"id") || name.eq_ignore_ascii_case(b"addr");
+    let is_about_one = match (request.subcommand.as_str(), &request.arguments[..]) {
+        ("unblock", _) | ("kill", [_]) => true,
+        ("kill", filter) => filter.iter().step_by(2).any(is_unique),
+        _ => false,
+    };
+    is_about_one && replies.iter().any(|reply| reply.number > 0)
+}
+
+fn merge(request: &PortRequest, replies: Vec<PortReply>, missing: &[String]) -> Value {
+    let numbers = || replies.iter().map(|reply| reply.number.cast_signed());
+    match (request.subcommand.as_str(), request.arguments.len()) {
+        ("list", _) => {
+            let missing = missing.iter().map(|name| format!("{MISSING_LINE}{name}\n"));
+            let text: String = replies.into_iter().map(|reply| reply.text).chain(missing).collect();
+            Value::Verbatim(text.into())
+        }
+        _ if !missing.is_empty() && !has_found_its_client(request, &replies) => {
+            Value::error(format!(
+                "ERR no answer from node {}; the other nodes have executed the command",
+                missing.join(", ")
+            ))
+        }
+        ("idletime", _) => Value::Integer(numbers().min().unwrap_or(0)),
+        ("kill", 1) if numbers().all(|count| count == 0) => errors::constant("ERR No such client"),
+        ("kill", 2..) | ("unblock", _) => Value::Integer(numbers().sum()),
+        _ => Value::OK,
+    }
+}

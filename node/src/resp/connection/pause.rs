@@ -1,0 +1,43 @@
+//! A connection during CLIENT PAUSE.
+
+use std::io;
+
+use bytes::Bytes;
+use flin_groups::routing::requests::Requests;
+use flin_resp::commands::{Command, Flag};
+
+use super::{Connection, pubsub};
+use crate::resp::client::closed;
+use crate::resp::pause::is_write;
+
+impl<R: Requests> Connection<'_, R> {
+    /// Whether `request` has to wait. A client can always log in and end the pause.
+    #[cold]
+    pub(super) fn is_held_back(&self, command: &Command, request: &[Bytes]) -> bool {
+        let ends_pause = command.innermost(request).is_some_and(|it| it.name == "unpause");
+        self.session.login.is_some()
+            && !command.has(Flag::NoAuth)
+            && !ends_pause
+            && self.port.options.stats.pause.deadline(self.writes(request)).is_some()
+    }
+
+    /// Waits until the postponed request may run. Returns false if the connection ends first.
+    pub(super) async fn wait_out_pause(&mut self) -> io::Result<bool> {
+        let writes = self.postponed.as_ref().is_some_and(|request| self.writes(request));
+        loop {
+            tokio::select! {
+                biased;
+                _ = self.session.info.close.run_until_cancelled(closed(self.stream.tcp())) => return Ok(false),
+                () = self.port.options.stats.pause.ended(writes) => return Ok(true),
+                () = pubsub::messages(&self.session) => {}
+            }
+            self.send_messages().await?;
+        }
+    }
+
+    fn writes(&self, request: &[Bytes]) -> bool {
+        let queued = self.session.transaction.requests();
+        is_write(request)
+            || (request[0].eq_ignore_ascii_case(b"exec") && queued.iter().any(|it| is_write(it)))
+    }
+}

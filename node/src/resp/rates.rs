@@ -1,0 +1,35 @@
+//! Commands and bytes per second, for INFO.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::stats::Stats;
+
+/// The commands, received bytes and sent bytes of the last second.
+#[derive(Default)]
+pub(super) struct Rates([AtomicU64; 3]);
+
+impl Rates {
+    pub(super) fn get(&self) -> [u64; 3] {
+        self.0.each_ref().map(|rate| rate.load(Relaxed))
+    }
+
+    /// Measures for ever.
+    pub(super) async fn measure(&self, stats: &Stats) {
+        let totals = || {
+            [stats.commands().map(|it| it.calls).sum(), stats.input_bytes(), stats.output_bytes()]
+        };
+        loop {
+            let (before, since) = (totals(), Instant::now());
+            sleep(Duration::from_secs(1)).await;
+            for ((rate, before), now) in self.0.iter().zip(before).zip(totals()) {
+                rate.store(
+                    ((now - before) as f64 / since.elapsed().as_secs_f64()).round() as u64,
+                    Relaxed,
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Port 6380 is one server, whichever nodes its clients are connected to.
+
+use std::time::{Duration, Instant};
+
+use super::cluster::{Cluster, TIMEOUT};
+use super::place::Place;
+use super::pubsub::{connect, wait_for_reply};
+use super::version::{Release, Version};
+use crate::resp::wire::{Wire, shown};
+
+const PUBLISH: &str = "EVAL \"return redis.call('PUBLISH', 'news', 'x')\" 1 key";
+
+/// Three nodes that reach each other, and a client `worker-N` of each.
+async fn start() -> (Cluster, [Wire; 3]) {
+    let cluster = Cluster::start(3, 4, &[]).await;
+    let mut wires =
+        [connect(&cluster, 0).await, connect(&cluster, 1).await, connect(&cluster, 2).await];
+    for (node, wire) in wires.iter_mut().enumerate() {
+        wire.ask(&format!("CLIENT SETNAME worker-{node}")).await;
+        wait_for_reply(wire, "CLIENT UNPAUSE", "OK").await;
+    }
+    (cluster, wires)
+}
+
+async fn in_multi(wire: &mut Wire, requests: &[&str]) -> String {
+    wire.ask("MULTI").await;
+    for request in requests {
+        assert_eq!(wire.ask(request).await, "QUEUED");
+    }
+    wire.ask("EXEC").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_other_nodes_are_listed_unblocked_and_closed() {
+    let (cluster, [mut admin, mut second, mut third]) = start().await;
+    assert_eq!(admin.ask("CLIENT LIST").await.matches("name=worker-").count(), 3);
+    let list = in_multi(&mut admin, &["INCR a", "CLIENT LIST", "INCR b"]).await;
+    assert!(list.matches("name=worker-").count() == 3 && list.ends_with(" :1]"), "{list}");
+    let mut of_cluster = Wire::connect(cluster.cluster_resp_address(0).parse().unwrap()).await;
+    assert!(!of_cluster.ask("CLIENT LIST").await.contains("worker-"));
+
+    let id = second.ask("CLIENT ID").await.split_off(1);
+    second.send("BLPOP list 0\r\n").await;
+    wait_for_reply(&mut admin, &format!("CLIENT UNBLOCK {id}"), ":1").await;
+    assert_eq!(shown(&second.reply().await.unwrap()), "[nil]");
+
+    let kill = format!("CLIENT KILL ID {id}");
+    admin.ask("WATCH a").await;
+    second.ask("INCR a").await;
+    assert_eq!(in_multi(&mut admin, &[&kill]).await, "[nil]");
+    assert_eq!(second.ask("PING").await, "PONG");
+    assert_eq!(in_multi(&mut admin, &[&kill]).await, "[:1]");
+    assert_eq!(second.reply().await, None);
+    assert_eq!(
+        admin.ask(&format!("CLIENT KILL {}", third.stream.local_addr().unwrap())).await,
+        "OK"
+    );
+    assert_eq!(third.reply().await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_count_the_subscribers_of_all_nodes() {
+    let (mut cluster, [mut publisher, mut second, mut third]) = start().await;
+    second.ask("SUBSCRIBE news").await;
+    third.ask("PSUBSCRIBE n*").await;
+    assert_eq!(publisher.ask(PUBLISH).await, ":2");
+    let replies =
+        in_multi(&mut publisher, &["PUBLISH news x", "SPUBLISH news x", "PUBSUB NUMPAT"]).await;
+    assert_eq!(replies, "[:2 :0 :1]");
+    let count =
+        "EVAL \"return {redis.call('INCR', 'n'), redis.call('PUBSUB', 'NUMSUB', 'news')}\" 1 n";
+    assert_eq!(publisher.ask(count).await, r#"[:1 ["news" :1]]"#);
+
+    cluster.kill(0);
+    cluster.launch(0);
+    cluster.ready().await;
+    publisher = connect(&cluster, 0).await;
+    wait_for_reply(&mut publisher, PUBLISH, ":2").await;
+    drop(second);
+    wait_for_reply(&mut publisher, PUBLISH, ":1").await;
+    cluster.kill(2);
+    wait_for_reply(&mut publisher, PUBLISH, ":0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_does_not_answer_is_named_within_two_seconds() {
+    let (cluster, [mut admin, mut second, _third]) = start().await;
+    let kill = format!("CLIENT KILL ID {}", &second.ask("CLIENT ID").await[1..]);
+    cluster.suspend(2);
+    for (request, expected) in [
+        ("CLIENT LIST", "missing-node=n2"),
+        ("CLIENT LIST", "name=worker-1"),
+        ("CLIENT KILL TYPE pubsub", "-ERR no answer from node n2;"),
+        ("CLIENT PAUSE 0", "-ERR no answer from node n2;"),
+        ("INFO flin", "missing_nodes:n2"),
+        ("PUBSUB NUMPAT", ":0"),
+        (&kill, ":1"),
+    ] {
+        let began = Instant::now();
+        let reply = admin.ask(request).await;
+        assert!(reply.contains(expected), "{request}: {reply}");
+        assert!(began.elapsed() < Duration::from_secs(2), "{request}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pause_holds_back_the_clients_of_all_nodes() {
+    let (_cluster, [mut admin, mut second, mut third]) = start().await;
+    third.ask("MULTI").await;
+    third.ask("INCR b").await;
+    assert_eq!(admin.ask("CLIENT PAUSE 600000 WRITE").await, "OK");
+    third.send("EXEC\r\n").await;
+    assert_eq!(second.ask("GET a\r\nINCR a").await, "nil");
+
+    let began = Instant::now();
+    assert_eq!(admin.ask("CLIENT PAUSE 300").await, "OK");
+    assert_eq!(admin.ask("MGET a b").await, "[nil nil]");
+    assert!(began.elapsed() >= Duration::from_millis(300));
+    assert_eq!(admin.ask("CLIENT UNPAUSE").await, "OK");
+    assert_eq!(shown(&second.reply().await.unwrap()), ":1");
+    assert_eq!(shown(&third.reply().await.unwrap()), "[:1]");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_time_ends_with_a_use_on_any_node() {
+    let (_cluster, [mut admin, mut second, _]) = start().await;
+    assert_eq!(admin.ask("OBJECT IDLETIME a").await, "nil");
+    admin.ask("MSET a 1 b 1 c 1").await;
+    let mut idle_s = async |key| {
+        admin.ask(&format!("TTL {key}")).await;
+        admin.ask(&format!("OBJECT IDLETIME {key}")).await[1..].parse::<u64>().unwrap()
+    };
+    let deadline = Instant::now() + TIMEOUT;
+    while idle_s("a").await < 3 {
+        assert!(Instant::now() < deadline, "the key does not become idle");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    second.ask("MGET none b").await;
+    second.ask("EVAL \"redis.call('GET', 'c')\" 0").await;
+    assert!(idle_s("b").await.max(idle_s("c").await) + 1 < idle_s("a").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocked_consumer_claims_an_entry_once_it_is_idle() {
+    let (_cluster, [mut first, mut second, _]) = start().await;
+    for request in ["XADD s 1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g one STREAMS s >"] {
+        first.ask(request).await;
+    }
+    let reply = second.ask("XREADGROUP GROUP g two BLOCK 0 CLAIM 300 STREAMS s >").await;
+    let idle_ms = reply
+        .strip_prefix(r#"[["s" [["1-0" ["f" "v"] :"#)
+        .and_then(|it| it.strip_suffix(" :1]]]]"));
+    assert!(idle_ms.expect(&reply).parse::<u64>().unwrap() >= 300, "{reply}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_of_the_second_level_get_nothing_that_they_cannot_read() {
+    let release =
+        Release::older().iter().chain([Release::last()]).find(|it| it.level().0 == 2).unwrap();
+    let places = (0..3).map(|_| Place::default()).collect();
+    let mut cluster = Cluster::start_version(Version::Released(release), places, 4, &[]).await;
+    cluster.terminate(0).await;
+    cluster.set_version(0, Version::Current);
+    cluster.launch(0);
+    cluster.ready().await;
+    let mut wires = [connect(&cluster, 0).await, connect(&cluster, 1).await];
+    for (node, request, expected) in [
+        (0, "XADD s 1 f v", "1-0"),
+        (0, "XGROUP CREATE s g 0 ENTRIESREAD 1", "OK"),
+        (1, "XINFO GROUPS s", r#""entries-read" :0"#),
+        (0, "XREADGROUP GROUP g c CLAIM 0 STREAMS s >", "needs feature level 3"),
+        (0, "HSETEX h EX 100 FIELDS 1 f v", ":1"),
+        (1, "HGET h f", r#""v""#),
+        (0, "ACL SETUSER ada +HSETEX", "needs feature level 3"),
+        (0, "ACL SETUSER ada (~a +object|idletime)", "needs feature level 3"),
+        (0, "CLIENT LIST", "missing-node=n1"),
+    ] {
+        let reply = wires[node].ask(request).await;
+        assert!(reply.contains(expected), "{request}: {reply}");
+    }
+}

@@ -1,0 +1,65 @@
+//! Flin has every command and option of Redis, or docs/COMMANDS.md says why not.
+
+use std::collections::BTreeSet;
+
+use flin_resp::{Protocol, Value, commands};
+
+use super::connection::Connection;
+use super::server::RedisServer;
+use super::words;
+use crate::resp::fake::proxy;
+
+fn field<'a>(map: &'a Value, name: &'static str) -> Option<&'a Value> {
+    let Value::Map(fields) = map else { panic!("{map:?} is no map") };
+    fields.iter().find(|(known, _)| *known == Value::text(name)).map(|(_, value)| value)
+}
+
+fn upper_case(name: &Value) -> String {
+    let Value::Bulk(name) = name else { panic!("{name:?} is no name") };
+    String::from_utf8_lossy(name).to_uppercase().replace('|', " ")
+}
+
+fn options(docs: &Value) -> Vec<String> {
+    let mut found = Vec::from_iter(field(docs, "token").map(upper_case));
+    if let Some(Value::Array(arguments)) = field(docs, "arguments") {
+        found.extend(arguments.iter().flat_map(options));
+    }
+    found
+}
+
+/// Such as `SET`, `SET NX`, `CLIENT KILL` and `CLIENT KILL ID`.
+fn names(commands: &Value) -> BTreeSet<String> {
+    let Value::Map(commands) = commands else { panic!("{commands:?} is no map") };
+    let mut found = BTreeSet::new();
+    for (name, docs) in commands.iter().filter(|(_, docs)| field(docs, "module").is_none()) {
+        let name = upper_case(name);
+        found.extend(options(docs).iter().map(|option| format!("{name} {option}")));
+        found.extend(field(docs, "subcommands").into_iter().flat_map(names));
+        found.insert(name);
+    }
+    found
+}
+
+async fn documented(mut server: Connection) -> BTreeSet<String> {
+    server.speak(Protocol::Resp3).await;
+    names(&server.ask(&words("COMMAND DOCS")).await)
+}
+
+#[tokio::test]
+async fn every_command_and_option_of_redis_is_supported_or_listed_as_missing() {
+    let (server, (_store, port)) = tokio::join!(RedisServer::start(), proxy());
+    let redis = documented(server.connect().await).await;
+    let lacking = &redis - &documented(Connection::tcp(&port.address.to_string()).await).await;
+
+    let page = commands::markdown();
+    let rows = page.split_once("## Not supported").unwrap().1.lines();
+    let cells = rows.filter_map(|row| row.split('|').nth(1));
+    let listed = Vec::from_iter(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)));
+    let is_listed =
+        |name: &str| listed.iter().any(|it| format!("{name} ").starts_with(&format!("{it} ")));
+
+    let unlisted = Vec::from_iter(lacking.iter().filter(|name| !is_listed(name)));
+    assert!(unlisted.is_empty(), "neither supported nor listed: {unlisted:?}");
+    let outdated = Vec::from_iter(listed.iter().filter(|name| !lacking.contains(**name)));
+    assert!(outdated.is_empty(), "listed, but not missing: {outdated:?}");
+}

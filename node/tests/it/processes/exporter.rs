@@ -1,0 +1,81 @@
+//! The Prometheus exporter for Redis, as Debian ships it.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::cluster::{Cluster, TIMEOUT};
+use super::place::free_ports;
+use super::pubsub::connect;
+
+/// What the panels of the exporter's `grafana_prometheus_redis_dashboard.json` query, without `redis_`.
+const OF_PANELS: &str = "blocked_clients commands_duration_seconds_total commands_total connected_clients db_keys \
+    db_keys_expiring evicted_keys_total expired_keys_total keyspace_hits_total keyspace_misses_total memory_max_bytes \
+    memory_used_bytes net_input_bytes_total net_output_bytes_total uptime_in_seconds";
+const OTHERS: &str = "cpu_sys_seconds_total cpu_user_seconds_total latency_percentiles_usec latency_spike_last \
+    master_repl_offset rdb_last_bgsave_status slowlog_length";
+
+struct Exporter(Child);
+
+impl Drop for Exporter {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+async fn scrape(address: &str) -> io::Result<String> {
+    let (mut stream, mut text) = (TcpStream::connect(address).await?, String::new());
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
+    stream.read_to_string(&mut text).await?;
+    Ok(text)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_exporter_has_data_for_every_panel_of_its_dashboard() {
+    let cluster = Cluster::start(1, 4, &[("slowlog-threshold-ms", "0")]).await;
+    let mut wire = connect(&cluster, 0).await;
+    for request in ["SET a x EX 1000", "SET b 1 PX 1", "SET c 1 PX 1", "MGET a a none", "LLEN a"] {
+        wire.ask(request).await;
+    }
+    cluster.wait_for_metric(0, "flin_keys_expired_total", 2.0).await;
+
+    let address = format!("127.0.0.1:{}", free_ports()[0]);
+    let _exporter = Command::new("prometheus-redis-exporter")
+        .args(["-redis.addr", &cluster.resp_address(0), "-web.listen-address", &address])
+        .stderr(Stdio::null())
+        .spawn()
+        .map(Exporter)
+        .expect("SKIPPED: prometheus-redis-exporter is missing; `cargo xtask test` installs it");
+    let deadline = Instant::now() + TIMEOUT;
+    let text = loop {
+        match scrape(&address).await {
+            Ok(text) => break text,
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
+
+    let samples = BTreeSet::from_iter(text.lines().filter_map(|line| line.strip_prefix("redis_")));
+    for name in OF_PANELS.split(' ').chain(OTHERS.split(' ')) {
+        assert!(
+            samples.iter().any(|it| it.split([' ', '{']).next() == Some(name)),
+            "no {name} in {text}"
+        );
+    }
+    for sample in [
+        "up 1",
+        "exporter_last_scrape_error{err=\"\"} 0",
+        "keyspace_hits_total 2",
+        "keyspace_misses_total 1",
+        "expired_keys_total 2",
+        "db_keys{db=\"db0\"} 1",
+        "errors_total{err=\"WRONGTYPE\"} 1",
+    ] {
+        assert!(samples.contains(sample), "no {sample} in {text}");
+    }
+}
