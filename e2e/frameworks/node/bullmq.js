@@ -2,7 +2,7 @@
 
 const assert = require("node:assert/strict");
 const { FlowProducer, Queue, QueueEvents, Worker } = require("bullmq");
-const { server: connection, until, keepWorking, run } = require("./harness");
+const { server: connection, otherServer, until, keepWorking, run } = require("./harness");
 
 const newQueue = (name) => new Queue(name, { connection });
 const newWorker = (name, handler, options) =>
@@ -87,4 +87,12 @@ async function deduplication() {
   assert.equal(await queue.count(), 0);
 }
 
-run(steadyWork, events, delays, retries, priorities, repeatedJobs, flows, deduplication);
+async function workersOnTwoNodes() {
+  newWorker("listed", async () => {}, { name: "here" });
+  newWorker("listed", async () => {}, { name: "there", connection: otherServer });
+  const queue = newQueue("listed");
+  const names = async () => (await queue.getWorkers()).map(({ rawname }) => rawname.split(":").pop());
+  await until("both workers are listed", async () => (await names()).sort().join() === "here,there");
+}
+
+run(steadyWork, events, delays, retries, priorities, repeatedJobs, flows, deduplication, workersOnTwoNodes);

@@ -3,7 +3,7 @@
 import time
 
 from celery import Celery, Task, chord
-from harness import TIMEOUT_SECONDS, URL, expect, expect_records, keep_enqueuing, records, run, until, worker
+from harness import OTHER_URL, TIMEOUT_SECONDS, URL, expect, expect_records, keep_enqueuing, records, run, until, worker
 
 app = Celery("celery_app", broker=URL, backend=URL)
 app.conf.worker_prefetch_multiplier = 1
@@ -72,6 +72,12 @@ def repeated_jobs() -> None:
         expect_records("celery:ticks", ["tick"] * 3)
 
 
+def workers_on_two_nodes() -> None:
+    with worker(f"celery --app celery_app --broker {OTHER_URL} worker --pool solo --hostname other@local"):
+        inspect = app.control.inspect(timeout=2, limit=2)
+        until("both workers reply", lambda: sorted(inspect.stats() or {}) == ["other@local", "test@local"])
+
+
 if __name__ == "__main__":
     with worker("celery --app celery_app worker --concurrency 1 --hostname test@local"):
-        run(steady_work, delays, retries, flows, remote_control, priorities, repeated_jobs)
+        run(steady_work, delays, retries, flows, remote_control, priorities, repeated_jobs, workers_on_two_nodes)

@@ -20,6 +20,7 @@ LOST_JOBS_MAX = 5
 
 FAILOVER = "FAILOVER" in os.environ
 URL = f"redis://127.0.0.1:{os.environ['REDIS_PORT']}"
+OTHER_URL = f"redis://127.0.0.1:{os.environ['REDIS_OTHER_PORT']}"
 
 # Where jobs record that they have run.
 records = redis.Redis.from_url(URL, decode_responses=True, socket_timeout=TIMEOUT_SECONDS)

@@ -61,3 +61,10 @@ check "statistics" do
   stats = Sidekiq::Stats.new
   expect [stats.scheduled_size, stats.dead_size, stats.queues.keys.sort], [1, 1, %w[default high low]]
 end
+
+check "workers on two nodes" do
+  other = spawn({"REDIS_PORT" => ENV.fetch("REDIS_OTHER_PORT")}, "sidekiq", "-r", File.join(__dir__, "jobs.rb"), *%w[-c 1])
+  at_exit { Process.kill("KILL", other) }
+  wait_until("both have reported") { Sidekiq::ProcessSet.new.map { |process| process["pid"] }.sort == [worker, other].sort }
+  expect Sidekiq::Stats.new.processes_size, 2
+end
