@@ -249,12 +249,25 @@ spec:
                     nullable: true
                     type: boolean
                   evictAboveBytes:
-                    description: 'For caches: the size of the live data of the whole cluster, keys and values counted once, above which keys are evicted. Only keys with a time to live are evicted, those that expire soonest first; a key that was read lately is spared once. If it is not set, nothing is evicted. It must be the same on all nodes. In bytes.'
+                    description: 'For caches: the size of the live data of the whole cluster, keys and values counted once, above which keys are evicted. If it is not set, nothing is evicted. It must be the same on all nodes. In bytes.'
                     format: int64
                     maximum: 1125899906842624.0
                     minimum: 1048576.0
                     nullable: true
                     type: integer
+                  evictionPolicy:
+                    description: Which keys are evicted above `evict_above_bytes`, as `maxmemory-policy` in Redis. `volatile` policies take only keys with a time to live; `allkeys` policies also others, except queues, streams and topics. `ttl` takes those that expire soonest. `lru` samples four keys for each that it evicts, and takes those written longest ago; `lfu` does the same. All but `random` spare a key that was read since they last looked at it, if its record is cached (up to 4 KiB). It must be the same on all nodes.
+                    enum:
+                    - noeviction
+                    - volatile-ttl
+                    - volatile-lru
+                    - volatile-lfu
+                    - volatile-random
+                    - allkeys-lru
+                    - allkeys-lfu
+                    - allkeys-random
+                    nullable: true
+                    type: string
                   identifyAsRedis:
                     description: Whether `HELLO` names the server `redis` instead of `flin`. redis-py needs that for client-side caching.
                     nullable: true
