@@ -114,13 +114,15 @@ async fn cluster_is_formed_once_every_partition_is_led_and_stops_on_request() {
     let options = options(&dir, 1, base_port);
     // A shell runs its traps only between commands, so the command it runs must end with it.
     let program =
-        script(&dir, "echo \"$@\"; trap 'echo told; kill $!; exit 0' TERM; sleep 1000 & wait");
+        script(&dir, "sleep 1000 & trap 'echo told; kill $!; exit 0' TERM; echo \"$@\"; wait");
     let (stop, stopped) = mpsc::channel(2);
+    // The fake answers in the shell's place, so the cluster may be formed before the trap is set.
+    let read_log = || fs::read_to_string(options.data.join("node-0.log")).unwrap_or_default();
 
     let running = supervise(program, &options, stopped);
     tokio::pin!(running);
     let formed = async {
-        while !options.data.join("cluster.json").exists() || phase(&options.data) != Phase::Formed {
+        while read_log().is_empty() || phase(&options.data) != Phase::Formed {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -131,7 +133,7 @@ async fn cluster_is_formed_once_every_partition_is_led_and_stops_on_request() {
     assert!(led.confirmed.load(Ordering::SeqCst));
     stop.send(()).await.unwrap();
     running.await.unwrap();
-    let log = fs::read_to_string(options.data.join("node-0.log")).unwrap();
+    let log = read_log();
     assert!(log.starts_with("server --end-with-parent --node-name=node-0 "), "{log}");
     assert!(log.ends_with("told\n"), "{log}");
     end.cancel();

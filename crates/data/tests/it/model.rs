@@ -281,8 +281,7 @@ impl Model {
             }
             // How many records are left to remove depends on what was met before; the test looks at that.
             Write::ExpireDue { .. } => Reply::Int(0),
-            Write::Rename { .. } => unreachable!("is compared with a copy"),
-            Write::String { .. } => unreachable!("is compared with Redis"),
+            Write::Rename { .. } | Write::String { .. } => unreachable!("is compared with Redis"),
         })
     }
 

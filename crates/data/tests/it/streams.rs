@@ -175,7 +175,7 @@ impl Model {
             ConsumerGroupWrite::SetEntriesRead { .. } => Reply::Ok,
             ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms } => {
                 let row = |id: &EntryId, numbers: [u64; 2]| {
-                    let entry = told(*id, entries.get(id)).into_array().unwrap();
+                    let entry = told(*id, entries.get(id)).into_array().expect("an array");
                     Reply::Array([entry, numbers.map(Reply::of_count).into()].concat())
                 };
                 let delivered = |deliveries| Pending {
@@ -192,8 +192,9 @@ impl Model {
                     rows.push(row(id, [now - old.delivered_ms, old.deliveries]));
                     *old = delivered(old.deliveries + 1);
                 }
-                for (id, _) in
-                    entries.range(there.last.next().unwrap()..).take(at_most(*count) - rows.len())
+                for (id, _) in entries
+                    .range(there.last.next().expect("not the greatest")..)
+                    .take(at_most(*count) - rows.len())
                 {
                     rows.push(row(id, [0, 0]));
                     there.last = *id;

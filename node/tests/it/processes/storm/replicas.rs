@@ -72,6 +72,7 @@ fn records(engine: &RocksEngine, partition: Option<PartitionId>) -> Option<Recor
         Space::Intent,
         Space::Expiry,
         Space::FieldExpiry,
+        Space::Removal,
     ] {
         let (from, to) = space_range(partition, space);
         let scanned = engine.scan(&from, &to, &mut |key, value| {
