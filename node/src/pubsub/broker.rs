@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use flin_proto::peer::{
@@ -12,6 +13,7 @@ use flin_storage::ids::NodeId;
 use futures::future::join_all;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
 
 use super::event_filter::{EventFilter, EventSetting};
 use super::link::{Link, QueuedRequest};
@@ -19,8 +21,10 @@ use super::monitors::Monitors;
 use super::peer_subscribers::PeerSubscribers;
 use super::subscriptions::Subscriptions;
 
-/// The most commands that ask all nodes at a time. Their replies can be large, and have to fit into one message.
+/// The most lists of clients that are fetched at a time. They can be large, and have to fit into one message.
 const PORT_REQUESTS_MAX: usize = 4;
+/// How long another one waits for its turn, before the other nodes count as missing.
+const PERMIT_TIME: Duration = Duration::from_secs(1);
 
 /// Executes the requests of other nodes for port 6380.
 type PortHandler = Box<dyn Fn(&PortRequest) -> Option<PortReply> + Send + Sync>;
@@ -73,8 +77,14 @@ impl Broker {
             return BrokerResponses::default();
         }
         (*sender, *sequence) = (batch.sender, batch.sequence);
-        let lacks_subscribers =
-            !self.peer_subscribers.lock().expect(POISON).entry(from).or_default().update(batch);
+        let peers = self.links.lock().expect(POISON).len();
+        let lacks_subscribers = !self
+            .peer_subscribers
+            .lock()
+            .expect(POISON)
+            .entry(from)
+            .or_default()
+            .update(batch, peers);
         let responses = batch.requests.iter().map(|request| self.execute(request));
         BrokerResponses { responses: responses.collect(), lacks_subscribers }
     }
@@ -105,10 +115,19 @@ impl Broker {
 
     /// The reply of each other node, if it comes in time. An unresponsive node is not asked: it would act much later.
     pub(crate) async fn ask_ports(&self, request: PortRequest) -> Vec<(NodeId, Option<PortReply>)> {
-        let _permit = self.port_permits.0.acquire().await;
+        let permit = match request.subcommand.as_str() {
+            "list" => timeout(PERMIT_TIME, self.port_permits.0.acquire()).await.map(Some),
+            _ => Ok(None),
+        };
+        // A pause may still wait in the queue of such a node.
+        let (may_ask, ends_pause) = (permit.is_ok(), request.subcommand == "unpause");
         let request = &BrokerRequest { port_request: Some(request), ..BrokerRequest::default() };
         let ask = |link: Arc<Link>| async move {
-            let response = if link.is_responsive() { link.call(request).await } else { None };
+            let response = if ends_pause || (may_ask && link.is_responsive()) {
+                link.call(request).await
+            } else {
+                None
+            };
             (link.node, response.and_then(|response| response.port_reply))
         };
         join_all(self.open_links().into_iter().map(ask)).await

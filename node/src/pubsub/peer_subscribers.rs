@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use flin_data::read::matches;
 use flin_proto::peer::{BrokerBatch, Publication};
 
-/// The most memory for the names of one node; further names are not counted.
-const BYTES_MAX: usize = 32 << 20;
+/// The most memory for the names of all other nodes. Each has an equal share, beyond which its names are not counted.
+const BYTES_MAX: usize = 64 << 20;
 /// About the memory of an entry beside its name.
 const ENTRY_BYTES: usize = 64;
 
@@ -21,8 +21,8 @@ pub(super) struct PeerSubscribers {
 }
 
 impl PeerSubscribers {
-    /// Takes the changes in `batch`. Returns false if earlier ones are missing.
-    pub(super) fn update(&mut self, batch: &BrokerBatch) -> bool {
+    /// Takes the changes in `batch`, of one of so many `peers`. Returns false if earlier ones are missing.
+    pub(super) fn update(&mut self, batch: &BrokerBatch, peers: usize) -> bool {
         if batch.resets_subscribers {
             *self = PeerSubscribers::default();
         } else if self.expected != Some((batch.sender, batch.sequence)) {
@@ -35,7 +35,7 @@ impl PeerSubscribers {
             if counts.remove(name).is_some() {
                 self.bytes -= bytes;
             }
-            if change.count > 0 && self.bytes + bytes <= BYTES_MAX {
+            if change.count > 0 && self.bytes + bytes <= BYTES_MAX / peers.max(1) {
                 counts.insert(name.into(), change.count);
                 self.bytes += bytes;
             }
@@ -62,13 +62,29 @@ mod tests {
     use super::*;
 
     #[test]
+    fn peers_share_one_budget() {
+        let name = bytes::Bytes::from(vec![b'x'; 1 << 20]);
+        let subscribers =
+            vec![SubscriberCount { name: name.clone(), count: 1, ..SubscriberCount::default() }];
+        let batch = BrokerBatch { resets_subscribers: true, subscribers, ..BrokerBatch::default() };
+        for (peers, count) in [(2, 1), (99, 0)] {
+            let mut peer = PeerSubscribers::default();
+            peer.update(&batch, peers);
+            assert_eq!(
+                peer.count(&Publication { channel: name.clone(), ..Publication::default() }),
+                count
+            );
+        }
+    }
+
+    #[test]
     fn missed_batch_is_reported_until_everything_comes_again() {
         let mut peer = PeerSubscribers::default();
         let mut update = |sequence, resets_subscribers, count| {
             let subscribers = vec![SubscriberCount { count, ..SubscriberCount::default() }];
             let batch =
                 BrokerBatch { sequence, resets_subscribers, subscribers, ..BrokerBatch::default() };
-            (peer.update(&batch), peer.count(&Publication::default()))
+            (peer.update(&batch, 2), peer.count(&Publication::default()))
         };
         assert_eq!(update(1, false, 1), (false, 0));
         assert_eq!(update(2, true, 1), (true, 1));

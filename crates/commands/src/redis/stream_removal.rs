@@ -23,6 +23,10 @@ const KEPT: i64 = 2;
 
 /// How many entries a trim examines at a time.
 const PAGE: u64 = 100;
+/// A rough trim ends once it has passed so many entries that stay: XADD would go through them each time.
+const SKIPPED_ROUGHLY_MAX: usize = 100;
+/// What an examined entry counts in the time slice of an executor.
+const STEPS_PER_ENTRY: usize = 4;
 
 /// What becomes of an entry that consumer groups refer to.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -113,7 +117,7 @@ pub(super) fn trim(
     }
     rename_events(atomic, &[(key, "xtrim")], |atomic| {
         let mut stream = Stream::open(atomic, key, policy)?;
-        let (ids, oldest) = stream.removable(count, end)?;
+        let (ids, oldest) = stream.removable(count, end, trim.roughly)?;
         stream.remove_pending(&ids)?;
         if oldest > 0 {
             let keep = TrimStrategy::Length(length - oldest as u64);
@@ -147,7 +151,12 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
     }
 
     /// The first `count` entries up to `end` that may be removed, and how many of them precede all entries that stay.
-    fn removable(&mut self, count: u64, end: EntryId) -> Result<(Vec<EntryId>, usize), Stop> {
+    fn removable(
+        &mut self,
+        count: u64,
+        end: EntryId,
+        roughly: bool,
+    ) -> Result<(Vec<EntryId>, usize), Stop> {
         let (mut ids, mut oldest, mut examined) = (Vec::new(), 0, 0);
         let mut after = EntryId::default();
         while (ids.len() as u64) < count && examined < ENTRIES_MAX as usize {
@@ -157,6 +166,7 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
             page.retain(|id| *id <= end && !self.is_unread(*id));
             page.truncate(ENTRIES_MAX as usize - examined);
             let (Some(&first), Some(&last)) = (page.first(), page.last()) else { break };
+            self.atomic.transaction.spend(page.len() * STEPS_PER_ENTRY)?;
             let protected = self.protected(first, last)?;
             for id in page {
                 if (ids.len() as u64) < count && !protected.contains(&id) {
@@ -164,6 +174,9 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
                     ids.push(id);
                 }
                 examined += 1;
+            }
+            if roughly && examined - ids.len() >= SKIPPED_ROUGHLY_MAX {
+                break;
             }
             after = last;
         }

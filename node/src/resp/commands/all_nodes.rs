@@ -69,11 +69,14 @@ fn execute<R>(port: &Port<R>, request: &PortRequest) -> Result<PortReply, Value>
     Ok(reply)
 }
 
-/// Whether the request is about a single connection, and a node has acted on it.
+/// Whether the request is about a single connection, and a node has acted on it; or all connections to list are found.
 fn has_found_its_client(request: &PortRequest, replies: &[PortReply]) -> bool {
     let is_unique =
         |name: &Bytes| name.eq_ignore_ascii_case(b"id") || name.eq_ignore_ascii_case(b"addr");
     let is_about_one = match (request.subcommand.as_str(), &request.arguments[..]) {
+        ("list", [by, ids @ ..]) if is_unique(by) => {
+            return replies.iter().flat_map(|reply| reply.text.lines()).count() == ids.len();
+        }
         ("unblock", _) | ("kill", [_]) => true,
         ("kill", filter) => filter.iter().step_by(2).any(is_unique),
         _ => false,
@@ -82,6 +85,7 @@ fn has_found_its_client(request: &PortRequest, replies: &[PortReply]) -> bool {
 }
 
 fn merge(request: &PortRequest, replies: Vec<PortReply>, missing: &[String]) -> Value {
+    let missing = if has_found_its_client(request, &replies) { &[] } else { missing };
     let numbers = || replies.iter().map(|reply| reply.number.cast_signed());
     match (request.subcommand.as_str(), request.arguments.len()) {
         ("list", _) => {
@@ -89,12 +93,10 @@ fn merge(request: &PortRequest, replies: Vec<PortReply>, missing: &[String]) -> 
             let text: String = replies.into_iter().map(|reply| reply.text).chain(missing).collect();
             Value::Verbatim(text.into())
         }
-        _ if !missing.is_empty() && !has_found_its_client(request, &replies) => {
-            Value::error(format!(
-                "ERR no answer from node {}; the other nodes have executed the command",
-                missing.join(", ")
-            ))
-        }
+        _ if !missing.is_empty() => Value::error(format!(
+            "ERR no answer from node {}; the other nodes have executed the command",
+            missing.join(", ")
+        )),
         ("idletime", _) => Value::Integer(numbers().min().unwrap_or(0)),
         ("kill", 1) if numbers().all(|count| count == 0) => errors::constant("ERR No such client"),
         ("kill", 2..) | ("unblock", _) => Value::Integer(numbers().sum()),

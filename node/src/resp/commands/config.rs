@@ -107,7 +107,8 @@ fn remedy(name: &str) -> String {
         }
         "latency-monitor-threshold" | "slowlog-log-slower-than" => "slowlog_threshold_ms",
         "maxclients" => "max_connections",
-        "maxmemory" | "maxmemory-policy" => "evict_above_bytes",
+        "maxmemory" => "evict_above_bytes",
+        "maxmemory-policy" => "eviction_policy, with evict_above_bytes,",
         own => own,
     };
     format!("change the setting {setting} and restart the node")

@@ -61,7 +61,6 @@ impl<R: Requests> Connection<'_, R> {
         command: &Command,
         names: &[Bytes],
     ) -> Flow {
-        self.has_changed_subscriptions = true;
         let session = &mut self.session;
         if session.subscriber.is_none() {
             session.subscriber = Some(Subscriber::new(session.info.id, &self.port.options));
@@ -69,9 +68,11 @@ impl<R: Requests> Connection<'_, R> {
         }
         let subscriber = session.subscriber.as_mut().expect("it was set above");
         subscriber.inbox.set_protocol(session.protocol);
+        let before = subscriber.counts();
         for reply in subscriber.execute(command, names) {
             pipeline.push_reply(position.take(), session.protocol, reply);
         }
+        self.has_changed_subscriptions |= subscriber.counts() != before;
         // No message of a channel may follow the confirmation that it was left.
         if command.name.ends_with("unsubscribe") {
             let Some(messages) = subscriber.inbox.take() else { return Flow::Drop };

@@ -84,9 +84,12 @@ async fn transactions_count_the_subscribers_of_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_does_not_answer_is_named_within_two_seconds() {
-    let (cluster, [mut admin, mut second, _third]) = start().await;
+    let (cluster, [mut admin, mut second, mut third]) = start().await;
     let kill = format!("CLIENT KILL ID {}", &second.ask("CLIENT ID").await[1..]);
     cluster.suspend(2);
+    assert!(admin.ask("CLIENT PAUSE 600000 WRITE").await.starts_with("-ERR no answer"));
+    assert!(admin.ask("CLIENT UNPAUSE").await.starts_with("-ERR no answer"));
+    assert!(!admin.ask(&kill.replace("KILL", "LIST")).await.contains("missing-node"));
     for (request, expected) in [
         ("CLIENT LIST", "missing-node=n2"),
         ("CLIENT LIST", "name=worker-1"),
@@ -101,6 +104,10 @@ async fn node_that_does_not_answer_is_named_within_two_seconds() {
         assert!(reply.contains(expected), "{request}: {reply}");
         assert!(began.elapsed() < Duration::from_secs(2), "{request}");
     }
+
+    cluster.resume(2);
+    wait_for_reply(&mut admin, "CLIENT KILL TYPE pubsub", ":0").await;
+    assert_eq!(third.ask("PUBLISH news x").await, ":0", "the pause has ended");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -126,11 +133,18 @@ async fn idle_time_ends_with_a_use_on_any_node() {
     let (_cluster, [mut admin, mut second, _]) = start().await;
     assert_eq!(admin.ask("OBJECT IDLETIME a").await, "nil");
     admin.ask("MSET a 1 b 1 c 1").await;
+    let deadline = Instant::now() + TIMEOUT;
     let mut idle_s = async |key| {
         admin.ask(&format!("TTL {key}")).await;
-        admin.ask(&format!("OBJECT IDLETIME {key}")).await[1..].parse::<u64>().unwrap()
+        loop {
+            let reply = admin.ask(&format!("OBJECT IDLETIME {key}")).await;
+            // On a busy machine a node may answer too late.
+            if !reply.starts_with("-ERR no answer") || Instant::now() > deadline {
+                return reply[1..].parse::<u64>().expect(&reply);
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
     };
-    let deadline = Instant::now() + TIMEOUT;
     while idle_s("a").await < 3 {
         assert!(Instant::now() < deadline, "the key does not become idle");
         tokio::time::sleep(Duration::from_millis(100)).await;

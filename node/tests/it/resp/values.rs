@@ -208,3 +208,18 @@ async fn group_claims_the_longest_idle_entries_before_it_reads_new_ones() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn only_an_exact_trim_goes_past_many_pending_entries() {
+    check(
+        r#"
+        EVAL "for id = 1, 400 do redis.call('XADD', 's', id, 'f', 'v') end" 1 s => nil
+        XGROUP CREATE s g 0 => OK
+        EVAL "redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>')" 1 s => nil
+        XACK s g 2 300 => :2
+        XTRIM s MAXLEN ~ 1 ACKED => :1
+        XTRIM s MAXLEN 1 ACKED => :1
+        "#,
+    )
+    .await;
+}

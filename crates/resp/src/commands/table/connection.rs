@@ -33,7 +33,7 @@ command("getredir", 2, &[Loading], Connection).says("", "Returns the id of the c
     command("no-evict", 3, &[Admin, Loading], Connection)
         .says("ON|OFF", "Accepted without effect: connections are never evicted."),
     command("no-touch", 3, &[Loading], Connection)
-        .says("ON|OFF", "Accepted without effect: eviction does not depend on reads."),
+        .says("ON|OFF", "Accepted without effect: reads still count as a use of their keys."),
     command("pause", -3, &[Admin, Loading], Connection)
         .says("timeout-ms [WRITE|ALL]", "Holds back new commands, or only writes, on the RESP ports of all nodes. Running commands, gRPC and expiry go on."),
     command("reply", 3, &[Loading], Connection)
