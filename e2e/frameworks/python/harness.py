@@ -52,9 +52,11 @@ def keep_working(step: Callable[[int], object]) -> range:
         try:
             step(done)
         except Exception as error:
-            if not FAILOVER or not re.search("UNKNOWNOUTCOME|TRYAGAIN|TryAgain", repr(error)):
+            # The repr of an error of redis-py lacks its message, and the message of TryAgainError lacks the code.
+            words = f"{error!r}: {error}"
+            if not FAILOVER or not re.search("UNKNOWNOUTCOME|TRYAGAIN|TryAgain", words):
                 raise
-            print(f"repeating: {error!r}")
+            print(f"repeating: {words}")
             continue
         done += 1
         if done == 1:
