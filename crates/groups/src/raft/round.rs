@@ -80,16 +80,18 @@ impl Worker {
             self.wake_executors();
             self.persist(&edits, readies.iter().any(|(_, ready)| ready.must_sync))?;
         }
-        let mut is_elected = false;
+        let mut elected = Vec::new();
         for (group, ready) in readies {
-            is_elected |= ready.role_changed.is_some()
-                && self.groups.get(&group).is_some_and(Group::is_leader);
+            if ready.role_changed.is_some() && self.groups.get(&group).is_some_and(Group::is_leader)
+            {
+                elected.push(group);
+            }
             self.finish_ready(group, ready)?;
         }
         self.flush_messages();
         // Nodes without a replica hold their requests until they learn of the new leader.
-        if is_elected {
-            self.report();
+        if !elected.is_empty() {
+            self.report_elected(&elected);
         }
         Ok(())
     }

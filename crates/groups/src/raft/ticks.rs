@@ -178,11 +178,23 @@ impl Worker {
 
     /// Reports to the peers, and to this node's own view, which groups this node leads and how they are.
     pub(crate) fn report(&self) {
+        self.report_elected(&[]);
+    }
+
+    /// The same, right after this node was elected in some groups. Their followers have not answered yet, so these groups keep
+    /// their last known health until the next tick.
+    pub(crate) fn report_elected(&self, elected: &[GroupId]) {
         let cluster_view = &self.deps.cluster_view;
         let live = self.live_nodes();
         let led = self.groups.iter().filter(|(_, hosted)| hosted.is_leader());
-        let led: Vec<LedGroup> =
-            led.map(|(group, hosted)| self.led_group(*group, hosted, &live)).collect();
+        let led = Vec::from_iter(led.map(|(group, hosted)| {
+            let mut led = self.led_group(*group, hosted, &live);
+            if elected.contains(group) {
+                let known = cluster_view.leadership(*group).healthy;
+                led.healthy = led.healthy.max(known.min(led.replicas));
+            }
+            led
+        }));
         let metrics = &self.deps.metrics;
         let hosted = || self.replicas().map(|(_, hosted)| hosted);
         metrics

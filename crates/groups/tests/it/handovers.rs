@@ -108,12 +108,17 @@ impl Regrouping {
         (0..3).filter(|at| self.cluster.isolated != Some(*at)).collect()
     }
 
-    /// Begins a merge while the leaders still take an isolated follower for healthy, and waits for the freeze. Returns that node.
-    fn freeze_without_a_follower(&mut self) -> (HandoverId, usize) {
+    /// Runs until the leaders have reported all replicas as healthy.
+    fn learn_health(&mut self) {
         for _ in 0..20 {
             self.cluster.run_tick();
             self.exchange_reports();
         }
+    }
+
+    /// Begins a merge while the leaders still take an isolated follower for healthy, and waits for the freeze. Returns that node.
+    fn freeze_without_a_follower(&mut self) -> (HandoverId, usize) {
+        self.learn_health();
         let (node, source) = (self.follower(), self.leader(OTHER_GROUP).expect("a leader"));
         self.cluster.isolated = Some(node);
         let id = self.begin(Some(GROUP));
@@ -319,6 +324,20 @@ fn snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed() {
     test.run_until(|test| test.cluster.nodes[node].ownership(OTHER_GROUP).is_none());
     test.send_snapshot(node);
     test.catch_up(node);
+}
+
+#[test]
+fn new_leader_reports_itself_before_the_next_tick_and_its_group_stays_healthy() {
+    let mut test = Regrouping::start();
+    test.learn_health();
+    let old = test.leader(OTHER_GROUP).unwrap();
+    test.cluster.step_down(old, false);
+    test.cluster.settle();
+
+    let new = test.leader(OTHER_GROUP).filter(|new| *new != old).unwrap();
+    let led = test.cluster.nodes[new].report().groups;
+    let led = led.iter().find(|it| it.group == u32::from(OTHER_GROUP.0)).unwrap();
+    assert_eq!((led.healthy, led.replicas), (3, 3));
 }
 
 #[test]
