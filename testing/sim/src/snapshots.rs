@@ -62,7 +62,7 @@ impl Simulator {
             return self.abort_transfer(id, transfer);
         }
         if corrupted && let Some(Frame::Pairs(pairs)) = &mut frame.frame {
-            corrupt(&mut pairs.values);
+            corrupt(&mut pairs.values, transfer);
         }
         let payload = Payload::Frame { transfer, group, frame };
         self.send(id, Packet { from: node, to, payload }, now_us);
@@ -202,11 +202,12 @@ impl Simulator {
     }
 }
 
-/// Flips a bit in the last value that is not empty.
-fn corrupt(values: &mut [bytes::Bytes]) {
-    if let Some(value) = values.iter_mut().rev().find(|value| !value.is_empty()) {
+/// Flips a bit in one of the values. In most of them only the checksum can notice that.
+fn corrupt(values: &mut [bytes::Bytes], choice: u64) {
+    let skipped = choice as usize % values.len().max(1);
+    if let Some(value) = values.iter_mut().skip(skipped).find(|value| !value.is_empty()) {
         let mut corrupted = value.to_vec();
-        corrupted[0] ^= 1;
+        corrupted[value.len() - 1] ^= 1;
         *value = corrupted.into();
     }
 }

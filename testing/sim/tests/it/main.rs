@@ -12,6 +12,9 @@ use flin_sim::workload::commit_faults::{CommitCoverage, CommitFault};
 use flin_sim::workload::keys::FIRST_REPLICA_READER;
 
 const SMALL: PlanSize = PlanSize { operations: 300, faults: 6 };
+/// It has no effect, and makes a run last.
+const AFTER_20_SECONDS: PlannedFault =
+    PlannedFault { at_us: 20_000_000, fault: Fault::ClockDrift(0), role: Role::Leader, choice: 0 };
 
 #[test]
 fn two_runs_of_a_seed_have_the_same_trace() {
@@ -44,13 +47,6 @@ fn loaded_cluster_without_faults_holds_no_election_and_completes_every_operation
 
 #[test]
 fn splits_merges_and_moves_pause_no_request_for_50_ms() {
-    // It has no effect, and makes the run last.
-    let last = PlannedFault {
-        at_us: 20_000_000,
-        fault: Fault::ClockDrift(0),
-        role: Role::Leader,
-        choice: 0,
-    };
     for (seed, initial_members) in [(2, 3), (4, 3), (10, 4), (14, 5)] {
         let plan = Plan {
             initial_members,
@@ -60,7 +56,7 @@ fn splits_merges_and_moves_pause_no_request_for_50_ms() {
             log_segment_bytes: 1 << 20,
             mixes_versions: false,
             handover_fault_percent: 0,
-            faults: vec![last],
+            faults: vec![AFTER_20_SECONDS],
             ..Plan::from_seed(seed, PlanSize::default())
         };
         let outcome = run(&plan, false);
@@ -158,22 +154,34 @@ fn every_kind_of_fault_is_planned_for_every_role() {
     assert_eq!(kinds.len(), Fault::KINDS * Role::ALL.len());
 }
 
-#[test]
-#[ignore = "long: the largest cluster that the operator allows"]
-fn cluster_of_100_nodes_and_1024_partitions_serves_without_elections() {
-    let size = PlanSize { operations: 2_000, faults: 0 };
+/// Runs 100 nodes with 1,024 partitions, which must hold no election. Returns the raft messages of a node in a second.
+fn run_largest_cluster(seed: u64, faults: Vec<PlannedFault>) -> u64 {
     let plan = Plan {
         initial_members: 100,
         machines: 100,
         partitions: 1_024,
         mixes_versions: false,
-        ..Plan::from_seed(6, size)
+        faults,
+        ..Plan::from_seed(seed, PlanSize::default())
     };
     let outcome = run(&plan, false);
+    let per_second = outcome.counts.messages * 1_000_000 / outcome.duration_us / 100;
+    println!("each node sent {per_second} raft messages a second; {:?}", outcome.counts);
     assert_eq!(outcome.violations, [""; 0]);
     assert_eq!((outcome.unknown(), outcome.counts.elections), (0, outcome.initial_elections));
-    let per_second = outcome.counts.messages * 1_000_000 / outcome.duration_us / 100;
-    println!("each node sent {per_second} raft messages a second");
+    per_second
+}
+
+#[test]
+#[ignore = "long: the largest cluster that the operator allows"]
+fn new_cluster_of_100_nodes_serves_without_elections() {
     // Heartbeats and their answers are 5/s * 2 * 2 followers * 101 groups / 100 nodes. Clients and the start add to that.
-    assert!(per_second < 3 * 20, "{per_second}");
+    assert!(run_largest_cluster(3, vec![AFTER_20_SECONDS]) < 3 * 20);
+}
+
+#[test]
+#[ignore = "long: the largest cluster that the operator allows"]
+fn upgraded_cluster_of_100_nodes_serves_without_elections() {
+    // With this seed it forms before its level is raised, and so begins with 1,025 groups.
+    assert!(run_largest_cluster(6, Vec::new()) < 2 * 205);
 }

@@ -5,6 +5,7 @@
 use std::panic;
 
 use flin_mutant::{Bug, activate};
+use flin_sim::fault::Fault;
 use flin_sim::plan::{Plan, PlanSize};
 use flin_sim::run::run;
 
@@ -13,8 +14,12 @@ const SEEDS: u64 = 150;
 
 /// The plan of a seed, with the workload that `bug` needs.
 fn plan(bug: Bug, seed: u64) -> Plan {
-    let plan = Plan::from_seed(seed, PlanSize::default());
+    let mut plan = Plan::from_seed(seed, PlanSize::default());
     match bug {
+        Bug::TrustSnapshots => {
+            plan.faults[0].fault = Fault::SnapshotFaults(u16::MAX);
+            plan
+        }
         Bug::ReadExpiredFields => Plan { workers: 3, ..plan },
         Bug::FlushWithoutFence => Plan { flushes: true, mixes_versions: false, ..plan },
         Bug::ConfuseHandovers
@@ -54,6 +59,11 @@ fn assert_detected_as(bug: Bug, words: &str) {
         if let Some(violation) =
             outcome.violations.iter().find(|violation| violation.contains(words))
         {
+            let without = run(&plan(bug, seed), false).violations;
+            if !without.is_empty() {
+                let _ = panic::take_hook();
+                panic!("seed {seed} also fails without {bug:?}: {without:?}");
+            }
             let first_line = violation.lines().next().unwrap_or_default();
             println!("MUTANT {bug:?}: detected by seed {seed} of {SEEDS}: {first_line}");
             return;
