@@ -262,6 +262,14 @@ impl Cluster {
     /// Has a node stand still, until it is told to go on.
     pub fn suspend(&self, node: usize) {
         self.signal(node, Signal::STOP);
+        // Its other threads go on until the main thread has taken the signal.
+        let path = format!("/proc/{}/stat", self.pid(node).as_raw_nonzero());
+        let stands = |stat: String| stat.contains(") T ") || stat.contains(") Z ");
+        let deadline = Instant::now() + TIMEOUT;
+        while !fs::read_to_string(&path).is_ok_and(stands) {
+            assert!(Instant::now() < deadline, "node {node} does not stop");
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// Has a node go on that stands still.
