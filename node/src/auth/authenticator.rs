@@ -3,10 +3,12 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use flin_meta::ClusterState;
 use futures::{Stream, stream};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::accounts::{Account, Accounts, RESERVED_USERS};
@@ -32,6 +34,9 @@ pub struct Auth {
 }
 
 impl Auth {
+    /// How long clients and readiness wait for the latest users. Without the meta group a node still serves the built-in ones.
+    pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+
     /// Has only the built-in users until it [follows](super::follow()) the cluster.
     pub(crate) fn new(secrets: Secrets, audit_level: &str, metrics: AuthMetrics) -> Arc<Self> {
         let accounts = Accounts::new(&secrets);
@@ -93,6 +98,12 @@ impl Auth {
     /// Whether the node may have missed changes of users.
     pub(crate) fn is_stale(&self) -> bool {
         self.accounts.borrow().is_stale
+    }
+
+    /// Returns once the node is not stale, or after [`Auth::CATCH_UP_TIMEOUT`].
+    pub(super) async fn caught_up(&self) {
+        let mut accounts = self.accounts.subscribe();
+        let _ = timeout(Self::CATCH_UP_TIMEOUT, accounts.wait_for(|it| !it.is_stale)).await;
     }
 
     /// Has an item whenever logins may have ended or have other rights.

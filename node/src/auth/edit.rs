@@ -62,6 +62,8 @@ impl Login {
         let name = parse_name(name)?;
         for _ in 0..ATTEMPTS_MAX {
             if let Some(edited) = self.try_edit(name, manager, edit).await? {
+                // A node that has just started would refuse the login that comes next.
+                self.auth.caught_up().await;
                 return Ok(edited);
             }
         }

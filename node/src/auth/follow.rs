@@ -3,14 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::authenticator::Auth;
 use super::store::UserStore;
 
-/// How long new connections wait for a node that has just started to catch up.
-const START_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A node is cut off after this many checks in a row. Counting them ignores a pause of the process.
 const MISSED_CHECKS_MAX: u32 = 10;
@@ -71,8 +69,7 @@ async fn follow_contact(auth: &Auth, store: &UserStore) {
 
 async fn admit_clients(auth: &Auth, store: &UserStore) {
     if store.state().is_some_and(|state| !state.users.is_empty()) {
-        let mut accounts = auth.accounts.subscribe();
-        let _ = timeout(START_TIMEOUT, accounts.wait_for(|accounts| !accounts.is_stale)).await;
+        auth.caught_up().await;
     }
     auth.started.cancel();
 }

@@ -219,7 +219,7 @@ impl Node {
             heartbeat_ticks: settings.heartbeat_ticks,
         };
         let cluster_view = ClusterView::new(id);
-        context.readiness.set_running(cluster_view.clone());
+        context.readiness.set_running(cluster_view.clone(), context.auth.clone());
         let mailbox = Mailbox::new(threads::executor_count());
         let groups = mailbox.groups.clone();
         let credentials = Arc::new(Credentials::new(bootstrap.genesis.cluster_id, id, &settings));

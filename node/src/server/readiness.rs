@@ -1,9 +1,11 @@
 //! Whether clients may be sent to this node, also while it starts.
 
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
+use std::time::Instant;
 
 use flin_groups::routing::cluster_view::ClusterView;
 
+use crate::auth::Auth;
 use crate::http::Health;
 
 /// How far the node has got. The HTTP port answers from the start: a node that takes its time to join the cluster or to
@@ -12,6 +14,8 @@ use crate::http::Health;
 pub(super) struct Readiness {
     stage: RwLock<Stage>,
     leaderless: Mutex<Leaderless>,
+    /// When its replicas were first seen to be ready.
+    replicas_ready: OnceLock<Instant>,
 }
 
 #[derive(Default)]
@@ -19,7 +23,7 @@ enum Stage {
     #[default]
     Opening,
     Joining,
-    Running(Arc<ClusterView>),
+    Running(Arc<ClusterView>, Arc<Auth>),
 }
 
 /// How many partitions of how many have no leader, for longer than an election takes.
@@ -35,8 +39,13 @@ impl Readiness {
     }
 
     /// From now on `cluster_view` knows whether the replicas of the node are ready.
-    pub(super) fn set_running(&self, cluster_view: Arc<ClusterView>) {
-        *self.stage.write().expect(POISON) = Stage::Running(cluster_view);
+    pub(super) fn set_running(&self, cluster_view: Arc<ClusterView>, auth: Arc<Auth>) {
+        *self.stage.write().expect(POISON) = Stage::Running(cluster_view, auth);
+    }
+
+    fn has_users(&self, are_stale: bool, now: Instant) -> Result<(), String> {
+        let may_wait = now < *self.replicas_ready.get_or_init(|| now) + Auth::CATCH_UP_TIMEOUT;
+        if are_stale && may_wait { Err("the node is loading the users".into()) } else { Ok(()) }
     }
 
     pub(super) fn set_leaderless(&self, count: usize, partitions: usize) {
@@ -51,7 +60,10 @@ impl Health for Readiness {
         match &*self.stage.read().expect(POISON) {
             Stage::Opening => return Err("the node is opening its data".into()),
             Stage::Joining => return Err("the node is joining the cluster".into()),
-            Stage::Running(cluster_view) => cluster_view.ready()?,
+            Stage::Running(cluster_view, auth) => {
+                cluster_view.ready()?;
+                self.has_users(auth.is_stale(), Instant::now())?;
+            }
         }
         self.leaderless.lock().expect(POISON).is_serving()
     }
@@ -83,6 +95,14 @@ const POISON: &str = "no thread panics while it holds the stage";
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn node_is_not_ready_while_it_would_refuse_logins_unless_that_lasts() {
+        let (readiness, start) = (Readiness::default(), Instant::now());
+        assert_eq!(readiness.has_users(true, start).unwrap_err(), "the node is loading the users");
+        assert_eq!(readiness.has_users(false, start), Ok(()));
+        assert_eq!(readiness.has_users(true, start + Auth::CATCH_UP_TIMEOUT), Ok(()));
+    }
 
     #[test]
     fn node_serves_while_any_partition_has_a_leader() {

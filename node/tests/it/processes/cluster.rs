@@ -109,6 +109,7 @@ impl Cluster {
         for node in 0..self.founders {
             self.wait_for(node, |answer| answer.formed).await;
         }
+        self.ready().await;
     }
 
     /// Declares the cluster formed, as whoever founds one does: again until every partition is led at that moment.
