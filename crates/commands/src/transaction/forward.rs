@@ -41,13 +41,15 @@ pub(super) async fn send(
     submission: &Submission,
     requests: &[TransactionRequest],
 ) -> Result<Vec<Bytes>, RequestError> {
-    let Services { handed_back, scripting, clock, .. } = &*submission.services;
-    let Some(partition) = destination(topology, requests).filter(|_| {
-        submission.mode == Mode::Proxy
-            && mixed_versions::forwards_transactions(topology)
-            && !scripting.was_just_flushed(&**clock)
-            && !requests.iter().any(|request| handed_back.skips(request.kind))
-    }) else {
+    let Services { handed_back, scripting, clock, transactions, .. } = &*submission.services;
+    let Some(partition) =
+        destination(topology, requests, || transactions.is_contended()).filter(|_| {
+            submission.mode == Mode::Proxy
+                && mixed_versions::forwards_transactions(topology)
+                && !scripting.was_just_flushed(&**clock)
+                && !requests.iter().any(|request| handed_back.skips(request.kind))
+        })
+    else {
         return Ok(Vec::new());
     };
     let Some(message) = submission.user().and_then(|user| encode(user, requests)) else {
@@ -67,15 +69,19 @@ pub(super) async fn send(
 
 /// The partition whose leader should run `requests`, unless that is this node.
 ///
-/// The scripts of a job queue begin with the same key, so they meet on one node and do not conflict. Other requests over several
-/// groups stay, and share a commit with those of this node's other clients: `MSET` of random keys is a quarter slower otherwise.
-fn destination(topology: &Topology, requests: &[TransactionRequest]) -> Option<PartitionId> {
+/// Requests over several groups stay, and share a commit with those of this node's other clients: `MSET` is a quarter slower otherwise.
+/// But the scripts of a job queue begin with the same key. So while this node `is_contended` they meet on one node, and stop conflicting.
+fn destination(
+    topology: &Topology,
+    requests: &[TransactionRequest],
+    is_contended: impl Fn() -> bool,
+) -> Option<PartitionId> {
     let first = topology.partition_of(requests.first()?.keys.first()?)?;
     let is_script = matches!(&requests[0].content, Content::Call(call) if call.command.group == Group::Scripting);
     let keys = requests.iter().flat_map(|request| &request.keys);
     let stays = topology.leads(first)
         || requests.iter().any(|request| request.keys.is_empty())
-        || (!is_script && topology.spans_groups(keys));
+        || (topology.spans_groups(keys) && !(is_script && is_contended()));
     (!stays).then_some(first)
 }
 

@@ -34,7 +34,7 @@ const THREADS_MAX: usize = 16;
 #[derive(Clone)]
 pub struct Transactions {
     jobs: mpsc::Sender<Box<dyn Job>>,
-    flusher: Arc<dyn Flusher>,
+    coordinator: Arc<dyn AnyCoordinator>,
     tasks: TaskTracker,
 }
 
@@ -109,13 +109,18 @@ where
 }
 
 /// The runner's coordinator, without the type of its requests.
-trait Flusher: Send + Sync {
+trait AnyCoordinator: Send + Sync {
     fn flush(&self, database: Option<Database>) -> BoxFuture<'_, Result<Reply, RequestError>>;
+    fn is_contended(&self) -> bool;
 }
 
-impl<R: Requests> Flusher for Runner<R> {
+impl<R: Requests> AnyCoordinator for Runner<R> {
     fn flush(&self, database: Option<Database>) -> BoxFuture<'_, Result<Reply, RequestError>> {
         Box::pin(self.coordinator.flush(database))
+    }
+
+    fn is_contended(&self) -> bool {
+        self.coordinator.is_contended()
     }
 }
 
@@ -160,7 +165,12 @@ impl Transactions {
             alone: Semaphore::new(THREADS_MAX),
             tasks: tasks.clone(),
         });
-        (Transactions { jobs, flusher: runner.clone(), tasks }, runner, waiting)
+        (Transactions { jobs, coordinator: runner.clone(), tasks }, runner, waiting)
+    }
+
+    /// See [`Coordinator::is_contended`].
+    pub(super) fn is_contended(&self) -> bool {
+        self.coordinator.is_contended()
     }
 
     /// Resolves when no transaction runs, and all have released their locks.
@@ -206,7 +216,7 @@ impl Transactions {
     /// # Errors
     /// Those of [`Coordinator::flush`].
     pub(crate) async fn flush(&self, database: Option<Database>) -> Result<Reply, RequestError> {
-        self.flusher.flush(database).await
+        self.coordinator.flush(database).await
     }
 }
 

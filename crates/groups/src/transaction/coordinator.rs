@@ -23,6 +23,8 @@ use crate::routing::requests::{RequestError, Requests};
 
 /// For so long a transaction is tried again after conflicts.
 const CONFLICTS_TIME_MS: u64 = 10_000;
+/// For so long after a conflict the coordinator expects more.
+const CONTENTION_MS: u64 = 10_000;
 /// The pauses while others hold locks, doubled each time.
 const PAUSE_MIN: Duration = Duration::from_micros(500);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
@@ -34,6 +36,7 @@ pub struct Coordinator<R> {
     participants: Participants<R>,
     next_nonce: AtomicU64,
     may_block: bool,
+    contended_until_ms: AtomicU64,
 }
 
 /// A transaction that is durable, and visible to everybody who reads from now on.
@@ -67,6 +70,7 @@ impl<R: Requests> Coordinator<R> {
             participants: Participants::new(requests, clock),
             next_nonce: seed.into(),
             may_block: true,
+            contended_until_ms: 0.into(),
         }
     }
 
@@ -74,6 +78,11 @@ impl<R: Requests> Coordinator<R> {
     #[must_use]
     pub fn without_blocking(self) -> Self {
         Coordinator { may_block: false, ..self }
+    }
+
+    /// Whether its transactions have met those of others lately.
+    pub fn is_contended(&self) -> bool {
+        self.participants.clock.monotonic_ms() < self.contended_until_ms.load(Ordering::Relaxed)
     }
 
     /// Runs `body` as a strictly serializable transaction, as often as it takes, and returns the result of the run that committed.
@@ -110,6 +119,8 @@ impl<R: Requests> Coordinator<R> {
             match failure {
                 Failure::Aborted(Abort::Restart) => {}
                 Failure::Aborted(Abort::Conflict) if clock.monotonic_ms() < deadline_ms => {
+                    self.contended_until_ms
+                        .store(clock.monotonic_ms() + CONTENTION_MS, Ordering::Relaxed);
                     if conflicts > 0 {
                         clock.sleep(pause(conflicts)).await;
                     }
