@@ -22,6 +22,7 @@ mod sorted_sets;
 mod streams;
 mod transactions;
 mod values;
+mod watch;
 
 use bytes::Bytes;
 use flin_resp::Value;
