@@ -72,10 +72,8 @@ impl<'a> ApplyContext<'a> {
         (self.command_bytes, self.ids_given, self.has_met_lock) = (0, 0, false);
         self.replaced_bytes.clear();
         self.replies = Digest::default();
-        self.buffer.set_log_index(index);
         self.state.last_time = self.state.last_time.max(timestamp);
-        let (index, keys) = (self.buffer.offset_index(), self.buffer.key_count());
-        self.buffer.ledger.begin_command(level, index, self.state.last_time, keys);
+        self.buffer.begin_command(level, index, &self.state);
     }
 
     /// The [mark](crate::operation::Read::Mark) of `key`.

@@ -22,7 +22,7 @@ use crate::keys::{
 use crate::transaction::change::KeyChange;
 use crate::transaction::table::TransactionTable;
 use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
-use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
 /// About the memory that a buffered key takes besides its key and value.
 const KEY_OVERHEAD_BYTES: usize = 160;
@@ -47,7 +47,7 @@ pub(crate) struct WriteBuffer<'a> {
     log_index: LogIndex,
     /// The positions in `keys` of the keys that this entry has used.
     used: Vec<usize>,
-    /// See [`Kind::is_always_versioned`].
+    /// See [`Kind::is_always_versioned`]. Like `index_offset` it is a copy from the partition's record, made for each command.
     versions_all_kinds: bool,
     /// See [`crate::restore::RestoreState::index_offset`].
     pub index_offset: u64,
@@ -102,8 +102,8 @@ impl<'a> WriteBuffer<'a> {
             scratch: Vec::new(),
             log_index: LogIndex(0),
             used: Vec::new(),
-            versions_all_kinds: state.transactions.is_used(),
-            index_offset: state.restore.index_offset,
+            versions_all_kinds: false,
+            index_offset: 0,
             orphans: Vec::new(),
             ends_run: false,
             ledger: Ledger::new(state.size),
@@ -117,7 +117,7 @@ impl<'a> WriteBuffer<'a> {
         std::mem::swap(&mut self.memory_bytes, &mut other.memory_bytes);
     }
 
-    /// From now on every change of a collection changes its record.
+    /// In the rest of this command every change of a collection changes its record.
     pub fn version_all_kinds(&mut self) {
         self.versions_all_kinds = true;
     }
@@ -143,10 +143,14 @@ impl<'a> WriteBuffer<'a> {
         self.flush();
     }
 
-    /// Attributes the following changes to this log entry.
-    pub fn set_log_index(&mut self, log_index: LogIndex) {
-        self.log_index = log_index;
+    /// Begins the command at `log_index`, in a partition with this `state`. The first command of a run is like any other.
+    pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, state: &PartitionState) {
+        self.log_index = index;
         self.used.clear();
+        self.versions_all_kinds = state.transactions.is_used();
+        self.index_offset = state.restore.index_offset;
+        let (index, keys) = (self.offset_index(), self.key_count());
+        self.ledger.begin_command(level, index, state.last_time, keys);
     }
 
     /// The keys whose records the current log entry has changed, with those records.

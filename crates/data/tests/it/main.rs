@@ -20,6 +20,7 @@ mod queue_life;
 mod queues;
 mod removed;
 mod replies;
+mod runs;
 mod sorted_sets;
 mod strategies;
 mod stream_writes;

@@ -82,17 +82,6 @@ proptest! {
     }
 
     #[test]
-    fn how_the_log_is_cut_into_runs_changes_nothing(commands in commands()) {
-        let (mut whole, mut single) = (Partition::default(), Partition::default());
-        let together = whole.run(commands.clone());
-        let apart: Vec<_> =
-            commands.into_iter().flat_map(|command| single.run([command])).collect();
-        prop_assert_eq!(together, apart);
-        prop_assert_eq!(whole.store, single.store);
-        prop_assert_eq!(whole.state, single.state);
-    }
-
-    #[test]
     fn reads_answer_what_the_model_answers(
         commands in commands(), reads in prop::collection::vec((0..40_i64, read()), 1..8),
     ) {
