@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flin_data::database::Database;
 use flin_data::keys::{
-    GroupState, PartitionState, PartitionVersion, Space, group_range, partition_range, space_range,
+    EngineKey, GroupState, PartitionState, PartitionVersion, Space, group_range, partition_range,
+    space_range,
 };
 use flin_groups::membership::rebalance::balancer_input;
 use flin_meta::{BalancerInput, ClusterState, MemberState, plan_moves};
@@ -99,9 +101,10 @@ impl Simulator {
                 let table = PartitionState::load(&*process.engine, partition).ok()??.transactions;
                 let is_left = table.has_locks()
                     || (outcomes && !table.entries.is_empty())
-                    || has_intents(&*process.engine, partition);
+                    || has_intents(&*process.engine, partition)
+                    || has_staging_key(&*process.engine, partition);
                 is_left.then(|| {
-                    format!("partition {partition} still has transactions or intents: {table:?}")
+                    format!("partition {partition} still has transactions or their rows: {table:?}")
                 })
             })
         })
@@ -238,6 +241,16 @@ fn has_intents(engine: &dyn Reader, partition: PartitionId) -> bool {
     let read = engine.scan(&from, &to, &mut |_, _| {
         found = true;
         std::ops::ControlFlow::Break(())
+    });
+    read.expect("a memory engine can be read");
+    found
+}
+
+fn has_staging_key(engine: &dyn Reader, partition: PartitionId) -> bool {
+    let ((from, to), mut found) = (space_range(partition, Space::Data), false);
+    let read = engine.scan(&from, &to, &mut |row, _| {
+        found |= matches!(EngineKey::parse(row), Some((_, EngineKey::Data(key))) if Database::is_staging_key(key));
+        std::ops::ControlFlow::Continue(())
     });
     read.expect("a memory engine can be read");
     found

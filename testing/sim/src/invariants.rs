@@ -62,6 +62,8 @@ pub struct Counts {
     pub forwarded: u64,
     /// Acknowledged flushes.
     pub flushes: u64,
+    /// Acknowledged renames in pages.
+    pub renames: u64,
     /// Objects whose history the checker could not decide within its steps.
     pub undecided: u64,
 }
@@ -84,6 +86,7 @@ impl Counts {
             ("scripts", self.scripts),
             ("forwarded pipelines", self.forwarded),
             ("flushes", self.flushes),
+            ("renames", self.renames),
             ("undecided histories", self.undecided),
         ]
         .into_iter()
@@ -105,6 +108,7 @@ impl Counts {
         self.scripts += other.scripts;
         self.forwarded += other.forwarded;
         self.flushes += other.flushes;
+        self.renames += other.renames;
         self.undecided += other.undecided;
     }
 }

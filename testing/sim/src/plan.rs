@@ -45,6 +45,8 @@ pub struct Plan {
     pub stalls_coordinators: bool,
     /// Whether flushes race with transactions, unless versions are mixed.
     pub flushes: bool,
+    /// Whether values are renamed in pages, unless versions are mixed.
+    pub renames: bool,
     /// Whether the number of raft groups is changed again and again while there are faults.
     pub regroups: bool,
     /// How many steps of the hand-overs are then followed by a fault of their own.
@@ -105,6 +107,7 @@ impl Plan {
             mixes_versions: Prng::new(!seed).percent(50),
             stalls_coordinators: seed.is_multiple_of(8),
             flushes: seed % 5 == 1,
+            renames: seed % 7 == 5,
             regroups: !seed.is_multiple_of(3),
             handover_fault_percent: 8,
             faults: Vec::new(),

@@ -22,6 +22,7 @@ use crate::workload::field_expiry::{FieldClient, FieldHistory};
 use crate::workload::flushes::{FlushClient, FlushHistory};
 use crate::workload::keys::{FIRST_REPLICA_READER, KeyClient, KeyHistory, Keyspace};
 use crate::workload::queue::{QueueHistory, QueueWorker};
+use crate::workload::renames::{RenameClient, RenameHistory};
 use crate::workload::sorted_set::{SortedSetClient, SortedSetHistory};
 use crate::workload::stream::{StreamHistory, StreamReader};
 use crate::workload::topic::{TopicHistory, TopicMember};
@@ -102,6 +103,7 @@ struct Run<'a> {
     field_history: FieldHistory,
     transaction_history: TransactionHistory,
     flush_history: FlushHistory,
+    rename_history: RenameHistory,
     coordinators: CoordinatorActivity,
     activity: Activity,
     initial_elections: u64,
@@ -146,6 +148,7 @@ impl<'a> Run<'a> {
             field_history: FieldHistory::default(),
             transaction_history: TransactionHistory::default(),
             flush_history: FlushHistory::default(),
+            rename_history: RenameHistory::default(),
             coordinators: CoordinatorActivity::default(),
             activity: Activity::default(),
             initial_elections: 0,
@@ -208,6 +211,10 @@ impl<'a> Run<'a> {
         self.plan.flushes && !self.plan.mixes_versions
     }
 
+    fn has_renames(&self) -> bool {
+        self.plan.renames && !self.plan.mixes_versions
+    }
+
     /// Runs the workloads while faults are injected.
     fn run_workloads(&mut self) {
         let clients = u32::from(self.plan.clients);
@@ -237,6 +244,9 @@ impl<'a> Run<'a> {
         spawner.spawn(Owner::External, self.transaction_client().run());
         if self.has_flushes() {
             spawner.spawn(Owner::External, self.flush_client().run());
+        }
+        if self.has_renames() {
+            spawner.spawn(Owner::External, self.rename_client().run());
         }
         self.simulator.schedule_faults(&self.plan.faults);
         self.simulator.control_plane.set_regroups(self.plan.regroups);
@@ -289,6 +299,9 @@ impl<'a> Run<'a> {
         self.run_to_end("read all lists", |run| run.transaction_client().read_all());
         if self.has_flushes() {
             self.run_to_end("read the flushed databases", |run| run.flush_client().read_all());
+        }
+        if self.has_renames() {
+            self.run_to_end("read the renamed streams", |run| run.rename_client().read_all());
         }
         if self.has_queues() {
             self.run_to_end("drain the stream", |run| run.reader(0).drain());
@@ -370,6 +383,12 @@ impl<'a> Run<'a> {
         }
     }
 
+    fn rename_client(&mut self) -> RenameClient {
+        let coordinators =
+            Coordinators::new(self.coordinators.clone(), self.plan.stalls_coordinators);
+        RenameClient { client: self.client(), history: self.rename_history.clone(), coordinators }
+    }
+
     fn key_client(&mut self, number: u32, pause_us: u64) -> KeyClient {
         KeyClient {
             number,
@@ -447,7 +466,8 @@ impl<'a> Run<'a> {
             self.report_violation(anomaly.to_string());
         }
         self.simulator.invariants.counts.flushes = self.flush_history.flushes();
-        if let Some(anomaly) = self.flush_history.anomaly() {
+        self.simulator.invariants.counts.renames = self.rename_history.renames();
+        if let Some(anomaly) = self.flush_history.anomaly().or(self.rename_history.anomaly()) {
             self.report_violation(anomaly);
         }
     }

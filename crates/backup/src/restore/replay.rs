@@ -5,6 +5,7 @@ use std::mem;
 
 use bytes::Bytes;
 use flin_data::command::Command;
+use flin_data::database::Database;
 use flin_data::keys::{EngineKey, PartitionState, partition_range};
 use flin_data::operation::Write;
 use flin_data::restore::{RestoreState, RestoreWrite, Row, read_pages};
@@ -90,11 +91,11 @@ impl Replay<'_> {
         }
     }
 
-    /// Moves the keys of a partition from the scratch engine to the target. Intents and locks stay behind.
+    /// Moves the keys of a partition from the scratch engine to the target. Intents, locks and staged elements stay behind.
     pub fn send(&self, partition: PartitionId) -> Result<()> {
         read_pages(&self.scratch.engine, partition, |page| {
             let mut rows = decode("the scratch folder", page)?;
-            rows.retain(|row| row.user_key().is_some());
+            rows.retain(|row| row.user_key().is_some_and(|key| !Database::is_staging_key(key)));
             self.send_rows(rows)
         })??;
         self.scratch
@@ -142,7 +143,9 @@ impl Replay<'_> {
         for row in rows {
             match EngineKey::parse(&row.key).map(|(_, key)| key) {
                 Some(EngineKey::Data(key) | EngineKey::Element(key, _)) => {
-                    let is_needed = touched.contains(key) || state.transactions.is_locked(key);
+                    let is_needed = touched.contains(key)
+                        || Database::is_staging_key(key)
+                        || state.transactions.is_locked(key);
                     if is_needed { needed.push(row) } else { others.push(row) }
                 }
                 // One entry removes a limited number of expired keys, so each of them decides what happens to the others.

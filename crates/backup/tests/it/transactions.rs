@@ -4,7 +4,9 @@ use flin_backup::{Archiver, Repository, Until};
 use flin_data::database::Database;
 use flin_data::keys::Kind;
 use flin_data::operation::{ExpireCondition, ExpireTime, MembersWrite, Write};
-use flin_data::transaction::{PrepareFlush, TransactionId, TransactionWrite};
+use flin_data::transaction::{
+    Page, PrepareFlush, Source as _, TransactionId, TransactionWrite, Workspace,
+};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 use crate::cluster::{Cluster, put_field};
@@ -164,5 +166,62 @@ fn flush_at_the_cut_removes_the_transaction_that_it_waits_for() {
         flush_steps(1)[..2].iter().for_each(|step| take(&source, step));
         repository.create(&source, None).unwrap();
         assert_eq!(Cluster::restored(&repository, Until::Backup).existing("abc"), "");
+    }
+}
+
+/// The steps that rename `a`, in partition 1, to `b` with one field in each page; and how many lead to the second `Prepare`.
+fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
+    let lock = |key: &'static str| TransactionWrite::Lock { keys: vec![key.into()] };
+    let mut workspace = Workspace::new(2, Timestamp(0)).with_pages_of(1);
+    workspace.transaction(cluster).rename(&"a".into(), &"b".into()).unwrap();
+    let (mut writes, mut copy) = (vec![lock("b"), lock("a")], workspace.paged_copy().unwrap());
+    while let Some(fetch) = copy.next_fetch() {
+        let page = copy.next_page(cluster.fetch(&copy.from, fetch).unwrap()).unwrap();
+        writes.extend([page, Page::default()].map(TransactionWrite::Stage));
+    }
+    for share in workspace.into_prepares().unwrap().into_values() {
+        writes.push(TransactionWrite::Prepare(share.into()));
+    }
+    let committed = writes.len();
+    writes.extend(vec![TransactionWrite::Finish { commit: true }; 2]);
+    (in_turn(1, writes), committed)
+}
+
+#[test]
+fn rename_in_pages_is_restored_whole_or_not_at_all_wherever_the_snapshots_and_the_cut_are() {
+    let fields = |key| ["1", "2"].map(|field| put_field(key, field));
+    let elements = |cluster: &Cluster| {
+        let rows = cluster.rows().into_iter();
+        Vec::from_iter(rows.filter(|(key, _)| key[0] == b'E'))
+    };
+    let source = || {
+        let cluster = Cluster::new(2);
+        let writes = fields("a").into_iter().chain([put_field("b", "old")]);
+        writes.for_each(|write| drop(cluster.write(write)));
+        // The first step in a partition raises its fence.
+        in_turn(0, Vec::new()).iter().for_each(|step| take(&cluster, step));
+        cluster
+    };
+    let renamed = Cluster::new(2);
+    fields("b").into_iter().for_each(|write| drop(renamed.write(write)));
+
+    let (steps, committed) = rename_steps(&source());
+    let cuts = [3, committed - 1, committed, steps.len()];
+    let cases = [0, 3, 5, committed - 1, committed + 1].map(|taken| cuts.map(|cut| (taken, cut)));
+    for (in_snapshots, cut) in cases.into_iter().flatten().filter(|(taken, cut)| taken <= cut) {
+        let (source, repository) = (source(), Repository::new(MemoryStore::default()));
+        let expected = elements(if cut < committed { &source } else { &renamed });
+        for (number, step) in steps.iter().enumerate() {
+            if number == in_snapshots {
+                repository.create(&source, None).unwrap();
+            }
+            take(source.at(if number < cut { 10 } else { 30 }), step);
+        }
+        let target = archive_and_restore(&source, &repository, 20);
+        assert_eq!(target.existing("ab"), if cut < committed { "ab" } else { "b" });
+        assert!(
+            elements(&target) == expected,
+            "{in_snapshots} steps in the snapshots, {cut} in all"
+        );
     }
 }

@@ -50,10 +50,8 @@ pub(super) async fn run_all(
     if error.is_none() && committed < jobs.len() && !submission.is_handed_back() && !has_moved() {
         let spanning = jobs[committed..].iter().filter(|job| topology.spans_groups(&job.keys));
         services.metrics.spanning.inc_by(spanning.count() as u64);
-        match run_optimistically(submission, &jobs[committed..]).await {
-            Ok(count) => committed += count,
-            Err(failure) => error = Some(failure),
-        }
+        let rest = run_optimistically(submission, &jobs[committed..]).await;
+        (committed, error) = (committed + rest.committed, rest.error);
     }
     // The cause may lie in this node, which may be stopping. What is surely not done gets another try on the client's node.
     error.take_if(|error| submission.is_forwarded() && !matches!(error, RequestError::Unknown(_)));
@@ -72,8 +70,24 @@ fn first_partition(jobs: &[Arc<RequestJob>], topology: &Topology) -> Option<Part
     topology.partition_of(jobs.first()?.keys.first()?).filter(|_| is_together)
 }
 
-/// Runs `jobs` with one commit. Returns how many have committed: all, or none if they are handed back.
-async fn run_optimistically(
+/// Runs `jobs` with one commit, or with one for each if they are too large together.
+async fn run_optimistically(submission: &Arc<Submission>, jobs: &[Arc<RequestJob>]) -> JobsResult {
+    match commit_together(submission, jobs).await {
+        Ok(committed) => return JobsResult { committed, error: None },
+        Err(RequestError::Refused(_)) if jobs.len() > 1 => {}
+        Err(error) => return JobsResult { committed: 0, error: Some(error) },
+    }
+    for (committed, job) in jobs.chunks(1).enumerate() {
+        let result = commit_together(submission, job).await;
+        if result != Ok(1) {
+            return JobsResult { committed, error: result.err() };
+        }
+    }
+    JobsResult { committed: jobs.len(), error: None }
+}
+
+/// Returns how many of `jobs` have committed: all, or none if they are handed back.
+async fn commit_together(
     submission: &Arc<Submission>,
     jobs: &[Arc<RequestJob>],
 ) -> Result<usize, RequestError> {
@@ -83,7 +97,15 @@ async fn run_optimistically(
         if shared.is_handed_back() || (shared.is_forwarded() && scheduling == Scheduling::Alone) {
             return Ok(0);
         }
-        let result = shared_jobs.iter().try_for_each(|job| job.run_in(transaction, scheduling));
+        let result = shared_jobs.iter().try_for_each(|job| {
+            job.run_in(transaction, scheduling)?;
+            // A large copy holds up no other client, and no later request of its own client makes it fetch the whole value.
+            match (transaction.has_paged_copy(), scheduling) {
+                (true, Scheduling::Batched) => Err(Interrupt::Slow),
+                (true, _) if shared_jobs.len() > 1 => Err(Abort::TooLarge.into()),
+                _ => Ok(()),
+            }
+        });
         match shared.is_handed_back() {
             // The others of the batch go on without them.
             true => Err(Abort::Restart.into()),

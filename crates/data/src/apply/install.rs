@@ -1,5 +1,9 @@
 //! Makes the changes that a transaction has computed.
 
+use std::mem;
+
+use bytes::Bytes;
+
 use crate::apply::write_buffer::WriteBuffer;
 use crate::transaction::change::KeyChange;
 use flin_storage::engine::Result;
@@ -37,6 +41,19 @@ impl WriteBuffer<'_> {
         if let Some(collection) = self.collection(&key, header.kind, now)? {
             collection.touch();
         }
+        Ok(())
+    }
+
+    /// Removes `from`, and gives its elements to `to` without touching them. The record of `to` has to describe them already.
+    pub fn move_elements(&mut self, from: &Bytes, to: &Bytes, now: Timestamp) -> Result<()> {
+        // The keys exchange their elements, and those of the target are removed with the source.
+        let moved = mem::take(self.entry(from, now)?.element_changes_mut()).detached(from);
+        let mut target = self.entry(to, now)?;
+        let mut replaced = mem::replace(target.element_changes_mut(), moved).detached(to);
+        replaced.clear();
+        let mut source = self.entry(from, now)?;
+        source.remove();
+        *source.element_changes_mut() = replaced;
         Ok(())
     }
 }

@@ -1,7 +1,5 @@
 //! Writes that work on keys of every data type.
 
-use std::mem;
-
 use bytes::Bytes;
 
 use crate::apply::context::ApplyContext;
@@ -50,15 +48,9 @@ pub(super) fn rename(context: &mut ApplyContext<'_>, from: &Bytes, to: &Bytes) -
         return Ok(Reply::Ok);
     }
 
-    // The keys exchange their elements, and those of the target are removed with the source.
-    let moved = mem::take(buffer.entry(from, now)?.element_changes_mut()).detached(from);
-    let (bytes, mut target) = (record.value.len(), buffer.entry_without_value(to, now)?.0);
-    target.set(record);
-    let mut replaced = mem::replace(target.element_changes_mut(), moved).detached(to);
-    replaced.clear();
-    let mut source = buffer.entry(from, now)?;
-    source.remove();
-    *source.element_changes_mut() = replaced;
+    let bytes = record.value.len();
+    buffer.entry_without_value(to, now)?.set(record);
+    buffer.move_elements(from, to, now)?;
 
     buffer.event_log.record(from, "rename_from");
     buffer.event_log.record(to, "rename_to");

@@ -11,6 +11,9 @@ use crate::refusal::Refusal;
 /// has them by chance, and none of them is a brace, so that hash tags keep working.
 const PREFIX: &[u8] = b"\xff\xdb\x9c\xe1\x87\xf4\xa6\xb3\xc8\x92\xee";
 
+/// What the names of staging keys begin with, in [`Database::SYSTEM`].
+const STAGING: u8 = 1;
+
 /// A set of keys that is separate from the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Database(u8);
@@ -53,6 +56,16 @@ impl Database {
     pub fn of(key: &[u8]) -> Database {
         let number = key.strip_prefix(PREFIX).and_then(<[u8]>::first);
         number.and_then(|number| Database::stored(*number)).unwrap_or_default()
+    }
+
+    /// The key under which the transaction of this `name` stages the elements of a large value.
+    pub(crate) fn staging_key(name: &[u8]) -> Bytes {
+        [PREFIX, &[Self::SYSTEM.0, STAGING], name].concat().into()
+    }
+
+    /// Whether a stored key holds elements that a transaction is still copying. Such a key means nothing outside of its partition.
+    pub fn is_staging_key(key: &[u8]) -> bool {
+        key.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with(&[Self::SYSTEM.0, STAGING]))
     }
 
     /// Checks that a stored key is one of this database.

@@ -250,9 +250,7 @@ impl Write {
             Write::Members { write, .. } if write.needs_second_level() => FeatureLevel::SECOND,
             Write::Ask(read) => read.feature_level(),
             Write::Stream { write, .. } if write.needs_third_level() => FeatureLevel::THIRD,
-            Write::Transaction { write: TransactionWrite::PrepareFlush(_), .. } => {
-                FeatureLevel::THIRD
-            }
+            Write::Transaction { write, .. } if write.needs_third_level() => FeatureLevel::THIRD,
             Write::Transaction { .. } => FeatureLevel::SECOND,
             Write::Set { .. }
             | Write::SetMany { .. }

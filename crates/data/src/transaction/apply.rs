@@ -6,9 +6,9 @@ use flin_mutant::{Bug, is_active};
 use crate::apply::context::ApplyContext;
 use crate::reply::Reply;
 use crate::transaction::change::KeyChange;
-use crate::transaction::flush;
 use crate::transaction::operation::{NEVER_REMOVED, Prepare, Status, TransactionWrite, Vote};
 use crate::transaction::table::{KeySet, Participation, Phase, TransactionId, TransactionTable};
+use crate::transaction::{flush, staging};
 use flin_storage::engine::Result;
 use flin_storage::ids::LogIndex;
 
@@ -21,6 +21,7 @@ pub(crate) fn apply(
     let is_restoring = context.state.restore.is_running;
     let table = &mut context.state.transactions;
     let phase = table.entries.get(&id).map(|entry| entry.phase);
+    let was_staging = table.last_page(id).is_some();
     let status = match (write, phase) {
         (TransactionWrite::Forget { by_coordinator }, Some(Phase::Committed)) => {
             table.entries.remove(&id);
@@ -41,6 +42,7 @@ pub(crate) fn apply(
             table.entries.remove(&id);
             Status::Forgotten
         }
+        (TransactionWrite::Stage(page), _) => staging::stage(context, id, page)?,
         (TransactionWrite::Prepare(share), _) => prepare(context, id, *share)?,
         (TransactionWrite::PrepareFlush(share), _) => flush::prepare(context, id, *share),
         (TransactionWrite::Inquire { after }, _) => {
@@ -52,6 +54,9 @@ pub(crate) fn apply(
             if table.expired > after { Status::Forgotten } else { Status::Aborted }
         }
     };
+    if was_staging && context.state.transactions.last_page(id).is_none() {
+        staging::discard(context, id)?;
+    }
     if !context.state.transactions.is_used() {
         context.state.transactions.fence = index;
         context.buffer.version_all_kinds();
@@ -78,7 +83,8 @@ fn lock(
         return if dies { Status::Aborted } else { Status::Busy };
     }
     let running = Participation::new(Phase::Running, Vec::new(), index);
-    table.entries.insert(id, Participation { locked, ..running });
+    let last_page = table.last_page(id);
+    table.entries.insert(id, Participation { locked, last_page, ..running });
     Status::Locked
 }
 
@@ -86,7 +92,7 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
     let locked = KeySet::new(share.marks.iter().map(|(key, _)| key));
     let changed = KeySet::new(share.changes.iter().map(|change| &change.key));
     let table = &mut context.state.transactions;
-    table.entries.remove(&id);
+    let last_page = table.entries.remove(&id).and_then(|running| running.last_page);
     let conflicts = |other: &Participation| match other.phase {
         Phase::Running => other.locked.intersects(&locked),
         _ if other.is_flush() => share.marks.iter().any(|(key, _)| other.flushes(key)),
@@ -95,6 +101,7 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
     if share.read_index < table.fence
         || table.entries.values().any(conflicts)
         || !is_unchanged(context, &share.marks)?
+        || !staging::is_complete(context, id, &share.changes)?
     {
         return Ok(Status::Aborted);
     }
@@ -103,13 +110,13 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
     let (status, entry) = if participants.len() == 1 {
         // The transaction may have made its ids of this entry's index.
         context.ids_given = context.ids_given.max(ids_given.into());
-        install(context, changes)?;
+        install(context, id, changes)?;
         (Status::Committed, Participation::new(Phase::Committed, participants, index))
     } else {
         let locked = if is_active(Bug::LockOnlyChangedKeys) { changed.clone() } else { locked };
         let intent_rows = context.intents.store(id, &changes);
         let prepared = Participation::new(Phase::Prepared, participants, index);
-        (Status::Prepared, Participation { locked, changed, intent_rows, ..prepared })
+        (Status::Prepared, Participation { locked, changed, intent_rows, last_page, ..prepared })
     };
     context.state.transactions.entries.insert(id, entry);
     Ok(status)
@@ -150,16 +157,22 @@ fn finish(context: &mut ApplyContext<'_>, id: TransactionId, commit: bool) -> Re
             .entries
             .insert(id, Participation::new(Phase::Committed, entry.participants, entry.since));
     }
-    install(context, changes)?;
+    install(context, id, changes)?;
     Ok(Status::Committed)
 }
 
-fn install(context: &mut ApplyContext<'_>, changes: Vec<KeyChange>) -> Result<()> {
+fn install(
+    context: &mut ApplyContext<'_>,
+    id: TransactionId,
+    changes: Vec<KeyChange>,
+) -> Result<()> {
     let now = context.now();
     for change in changes {
         change.record.iter().for_each(|record| context.note_field_expiry(record));
         context.installed.push(change.key.clone());
+        let adopting = change.staged_elements().map(|_| change.key.clone());
         context.buffer.install(change, now)?;
+        adopting.map_or(Ok(()), |key| staging::adopt(context, id, &key))?;
     }
     Ok(())
 }

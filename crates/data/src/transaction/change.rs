@@ -19,6 +19,13 @@ pub struct KeyChange {
 }
 
 impl KeyChange {
+    /// How many elements have to be [staged](super::staging) for it. That is so if it replaces all elements and brings none,
+    /// although its record counts some.
+    pub(crate) fn staged_elements(&self) -> Option<u64> {
+        let record = self.record.as_ref().filter(|_| self.clears && self.elements.is_empty())?;
+        Some(record.extent().count).filter(|count| *count > 0)
+    }
+
     pub(crate) fn size_bytes(&self) -> usize {
         let element = |(element, value): &(Bytes, Option<Bytes>)| {
             8 + element.len() + value.as_ref().map_or(0, Bytes::len)

@@ -20,6 +20,9 @@ pub enum TransactionWrite {
     },
     /// Releases the locks of a transaction unless it has prepared, which it may still do.
     Unlock,
+    /// Stages a page of a [large value](super::PagedCopy), and shows that the transaction still needs its locks. It may be repeated.
+    /// Returns [`Status::Locked`], or [`Status::Aborted`] if the locks or earlier pages are lost.
+    Stage(Page),
     /// Validates and locks. The only participant of a transaction commits at once. It is sent only once with one id.
     Prepare(Box<Prepare>),
     /// Locks whole databases in order to empty them. It is sent only once with one id.
@@ -40,6 +43,15 @@ pub enum TransactionWrite {
         /// Whether its coordinator says so, which therefore knows the outcome.
         by_coordinator: bool,
     },
+}
+
+/// Elements of a collection, in their order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    /// How many come before them.
+    pub(crate) offset: u64,
+    /// Each with its value.
+    pub(crate) elements: Vec<(Bytes, Bytes)>,
 }
 
 /// Stands in a [`Prepare`] for the mark 0 of a watched key.
@@ -166,9 +178,23 @@ impl TransactionWrite {
         }
     }
 
-    /// Only `Prepare` can be refused for lack of space: what is committed has to finish.
+    /// Only what precedes the commit can be refused for lack of space: what is committed has to finish.
     pub(crate) fn grows(&self) -> bool {
-        matches!(self, TransactionWrite::Prepare(prepare) if prepare.grows)
+        match self {
+            TransactionWrite::Prepare(share) => share.grows,
+            TransactionWrite::Stage(page) => !page.elements.is_empty(),
+            _ => false,
+        }
+    }
+
+    pub(crate) fn needs_third_level(&self) -> bool {
+        match self {
+            TransactionWrite::PrepareFlush(_) | TransactionWrite::Stage(_) => true,
+            TransactionWrite::Prepare(share) => {
+                share.changes.iter().any(|change| change.staged_elements().is_some())
+            }
+            _ => false,
+        }
     }
 
     pub(crate) fn size_hint(&self) -> usize {
@@ -176,6 +202,9 @@ impl TransactionWrite {
             TransactionWrite::Lock { keys } => keys.iter().map(|key| key.len() + 4).sum(),
             TransactionWrite::Prepare(prepare) => prepare.size_bytes(),
             TransactionWrite::PrepareFlush(flush) => 3 * flush.participants.len(),
+            TransactionWrite::Stage(page) => {
+                page.elements.iter().map(|(element, value)| element.len() + value.len() + 8).sum()
+            }
             _ => 0,
         }
     }
@@ -201,6 +230,15 @@ impl TransactionWrite {
                 put_varint(out, after.0);
             }
             TransactionWrite::Unlock => out.push(6),
+            TransactionWrite::Stage(Page { offset, elements }) => {
+                out.push(8);
+                put_varint(out, *offset);
+                put_varint(out, elements.len() as u64);
+                for (element, value) in elements {
+                    put_bytes(out, element);
+                    put_bytes(out, value);
+                }
+            }
             TransactionWrite::Finish { commit } => out.extend([4, u8::from(*commit)]),
             TransactionWrite::Forget { by_coordinator } => {
                 out.extend([5, u8::from(*by_coordinator)])
@@ -222,6 +260,10 @@ impl TransactionWrite {
                 read_index: LogIndex(input.varint()?),
                 database: Database::take_optional(input)?,
             })),
+            8 => TransactionWrite::Stage(Page {
+                offset: input.varint()?,
+                elements: input.items(|input| Ok((input.bytes()?, input.bytes()?)))?,
+            }),
             _ => return Err(error),
         })
     }

@@ -42,12 +42,22 @@ pub(super) trait Scope {
         false
     }
     fn copy(&mut self, from: &Bytes, to: &Bytes, call: Call<'_>) -> Result<bool, Abort>;
+    fn has_paged_copy(&self) -> bool {
+        false
+    }
 }
 
 /// What a [`Scope`] gets with each operation.
 pub(super) struct Call<'a> {
     pub source: &'a dyn Source,
     pub event_log: &'a mut EventLog,
+}
+
+impl Call<'_> {
+    /// The same, for one of several steps.
+    pub fn again(&mut self) -> Call<'_> {
+        Call { source: self.source, event_log: self.event_log }
+    }
 }
 
 impl<'a> Transaction<'a> {
@@ -129,6 +139,11 @@ impl<'a> Transaction<'a> {
             self.event_log.record(to, "copy_to");
         }
         Ok(exists)
+    }
+
+    /// Whether it has copied a value whose elements [go ahead of the commit](super::PagedCopy), which takes long.
+    pub fn has_paged_copy(&self) -> bool {
+        self.scope.has_paged_copy()
     }
 
     /// As [`Transaction::copy`], but removes `from`, which is another key than `to`. Within a partition, a leader's entry does

@@ -48,6 +48,8 @@ pub struct Participation {
     pub(crate) intent_rows: u32,
     /// What it empties, if it is a prepared flush. Reads and writes of those keys wait.
     pub(crate) flush: Option<Flush>,
+    /// The entry of its last [`Stage`](super::TransactionWrite::Stage). Only with one it may have a staging key.
+    pub last_page: Option<LogIndex>,
 }
 
 /// The work of a flush in one partition.
@@ -61,6 +63,8 @@ pub(crate) struct Flush {
 
 /// Stands in place of the phase of a prepared flush. It belongs to feature level 3.
 const FLUSH_TAG: u8 = 3;
+/// Precedes the phase of a transaction that has staged a page, with the index of that. It belongs to the same level.
+const STAGING_TAG: u8 = 4;
 
 /// How far a transaction is in one partition. The numbers are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -139,7 +143,8 @@ impl Participation {
     /// A transaction without locks and changes.
     pub(crate) fn new(phase: Phase, participants: Vec<PartitionId>, since: LogIndex) -> Self {
         let (locked, changed) = Default::default();
-        Participation { phase, participants, since, locked, changed, intent_rows: 0, flush: None }
+        let (intent_rows, flush, last_page) = (0, None, None);
+        Participation { phase, participants, since, locked, changed, intent_rows, flush, last_page }
     }
 
     /// Whether it is a prepared flush.
@@ -153,6 +158,10 @@ impl Participation {
     }
 
     fn put(&self, out: &mut Vec<u8>) {
+        if let Some(index) = self.last_page {
+            out.push(STAGING_TAG);
+            put_varint(out, index.0);
+        }
         out.push(if self.is_flush() { FLUSH_TAG } else { self.phase as u8 });
         self.flush.iter().for_each(|flush| flush.put(out));
         put_partitions(out, &self.participants);
@@ -165,13 +174,18 @@ impl Participation {
     fn take(input: &mut Decoder) -> Result<Self, Malformed> {
         let error = input.expected("phase of a transaction");
         let phases = [Phase::Running, Phase::Prepared, Phase::Committed];
-        let (phase, flush) = match input.byte()? {
+        let (last_page, tag) = match input.byte()? {
+            STAGING_TAG => (Some(LogIndex(input.varint()?)), input.byte()?),
+            tag => (None, tag),
+        };
+        let (phase, flush) = match tag {
             FLUSH_TAG => (Phase::Prepared, Some(Flush::take(input)?)),
             number => (*phases.get(usize::from(number)).ok_or(error)?, None),
         };
         Ok(Participation {
             phase,
             flush,
+            last_page,
             participants: take_partitions(input)?,
             since: LogIndex(input.varint()?),
             locked: KeySet(input.bytes()?),
@@ -185,6 +199,11 @@ impl TransactionTable {
     /// Whether the partition has ever had a transaction. All its replicas know feature level 2 then.
     pub(crate) fn is_used(&self) -> bool {
         self.fence > LogIndex(0)
+    }
+
+    /// See [`Participation::last_page`].
+    pub(crate) fn last_page(&self, id: TransactionId) -> Option<LogIndex> {
+        self.entries.get(&id)?.last_page
     }
 
     /// Whether some key may not be changed.

@@ -6,6 +6,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::apply::Apply;
+use crate::apply::context::ApplyContext;
+use crate::apply::element_changes::ElementChanges;
 use crate::apply::write_buffer::BufferedKeys;
 use crate::collection::Elements;
 use crate::key_map::KeyMap;
@@ -17,10 +19,12 @@ use crate::slot::partition_of_key;
 use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::operation::{NEVER_REMOVED, Prepare};
+use crate::transaction::paged_copy::PagedCopy;
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
 use crate::transaction::scope::{Call, Scope, Transaction};
-use flin_storage::engine;
+use flin_storage::engine::{self, Visit};
 use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::merge::Direction;
 
 /// The most keys that are fetched with one request, and the most that are remembered for that.
 const FETCHED_KEYS_MAX: usize = 250;
@@ -35,6 +39,9 @@ pub struct Workspace {
     bytes: usize,
     /// See [`Transaction::expect`].
     expected: KeyMap<()>,
+    /// See [`Workspace::with_pages_of`].
+    page_elements: Option<u32>,
+    paged_copy: Option<PagedCopy>,
 }
 
 /// The part of a workspace that is about one partition.
@@ -58,7 +65,20 @@ impl Workspace {
             shares: BTreeMap::new(),
             bytes: 0,
             expected: KeyMap::default(),
+            page_elements: None,
+            paged_copy: None,
         }
+    }
+
+    /// Lets the transaction copy a large value in pages of at most so many `elements`. That needs feature level 3.
+    #[must_use]
+    pub fn with_pages_of(self, elements: u32) -> Self {
+        Workspace { page_elements: Some(elements), ..self }
+    }
+
+    /// What has to be staged before the transaction can prepare.
+    pub fn paged_copy(&self) -> Option<PagedCopy> {
+        self.paged_copy.clone()
     }
 
     /// Adds the record of a key, so that the transaction need not wait for it.
@@ -184,47 +204,88 @@ impl Scope for Workspace {
         })
     }
 
-    fn copy(&mut self, from: &Bytes, to: &Bytes, call: Call<'_>) -> Result<bool, Abort> {
-        let mut elements = Vec::new();
-        let mut bytes = 0;
-        let reading = Call { source: call.source, event_log: call.event_log };
+    fn copy(&mut self, from: &Bytes, to: &Bytes, mut call: Call<'_>) -> Result<bool, Abort> {
         let record =
-            self.run(std::slice::from_ref(from), false, reading, |Apply { context }| {
-                let record = context.buffer.entry(from, context.state.last_time)?.record().cloned();
-                if let Some(record) =
-                    record.as_ref().filter(|record| record.header().has_elements())
-                    && let Some(collection) = context.collection(from, record.kind)?
-                {
-                    collection.visit(&[], &mut |element, value| {
-                        bytes += element.len() + value.len();
-                        elements.push((
-                            Bytes::copy_from_slice(element),
-                            Some(Bytes::copy_from_slice(value)),
-                        ));
-                        if bytes > PREPARE_BYTES_MAX {
-                            ControlFlow::Break(())
-                        } else {
-                            ControlFlow::Continue(())
-                        }
-                    })?;
-                }
-                Ok(record)
+            self.run(std::slice::from_ref(from), false, call.again(), |Apply { context }| {
+                Ok(context.buffer.entry(from, context.state.last_time)?.record().cloned())
             })?;
-        if bytes > PREPARE_BYTES_MAX {
-            return Err(Abort::TooLarge);
+        let Some(record) = record else { return Ok(false) };
+        if let Some(copy) = self.plan_paged_copy(from, to, &record) {
+            self.install(to, record, Vec::new(), call)?;
+            self.paged_copy = Some(copy);
+            return Ok(true);
         }
-        if record.is_none() {
-            return Ok(false);
-        }
-        let change = KeyChange { key: to.clone(), record, clears: true, elements };
-        self.run(std::slice::from_ref(to), true, call, |Apply { context }| {
-            context.buffer.install(change, context.state.last_time)
+        let elements = self.elements(from, &record, call.again(), |context, visit| {
+            let collection = context.collection(from, record.kind)?;
+            collection.map_or(Ok(()), |collection| collection.visit(&[], visit))
         })?;
-        Ok(true)
+        self.install(to, record, elements, call).map(|()| true)
+    }
+
+    fn has_paged_copy(&self) -> bool {
+        self.paged_copy.is_some()
     }
 }
 
 impl Workspace {
+    /// The pages are read from the partition, so the transaction must not have changed the source.
+    fn plan_paged_copy(&self, from: &Bytes, to: &Bytes, record: &Record) -> Option<PagedCopy> {
+        let share = self.shares.get(&partition_of_key(from, self.partitions))?;
+        let is_unchanged = share.read_set.records.get(from)?.as_ref() == Some(record);
+        let is_possible = is_unchanged && self.paged_copy.is_none();
+        PagedCopy::new(from, to, record, self.page_elements.filter(|_| is_possible)?)
+    }
+
+    /// Turns a paged copy into an ordinary one, for an operation on its target.
+    fn fetch_pages(&mut self, copy: PagedCopy, mut call: Call<'_>) -> Result<(), Abort> {
+        let PagedCopy { from, to, record, .. } = copy;
+        // The transaction may have changed or removed the source since.
+        let unchanged = ElementChanges::new(Some(&record));
+        let elements = self.elements(&from, &record, call.again(), |context, visit| {
+            let stored = unchanged.over(context.buffer.reader(), context.partition, &from);
+            stored.visit(&[], None, Direction::Ascending, visit)
+        })?;
+        self.install(&to, record, elements, call)
+    }
+
+    /// The elements of the `record` at `key`, which `scan` visits.
+    fn elements(
+        &mut self,
+        key: &Bytes,
+        record: &Record,
+        call: Call<'_>,
+        scan: impl FnOnce(&mut ApplyContext<'_>, Visit<'_>) -> engine::Result<()>,
+    ) -> Result<Vec<(Bytes, Option<Bytes>)>, Abort> {
+        let mut elements = Vec::new();
+        if record.extent().bytes > PREPARE_BYTES_MAX as u64 {
+            return Err(Abort::TooLarge);
+        }
+        if record.header().has_elements() {
+            self.run(std::slice::from_ref(key), false, call, |Apply { context }| {
+                scan(context, &mut |element, value| {
+                    let value = Bytes::copy_from_slice(value);
+                    elements.push((Bytes::copy_from_slice(element), Some(value)));
+                    ControlFlow::Continue(())
+                })
+            })?;
+        }
+        Ok(elements)
+    }
+
+    /// Replaces whatever `key` holds.
+    fn install(
+        &mut self,
+        key: &Bytes,
+        record: Record,
+        elements: Vec<(Bytes, Option<Bytes>)>,
+        call: Call<'_>,
+    ) -> Result<(), Abort> {
+        let change = KeyChange { key: key.clone(), record: Some(record), clears: true, elements };
+        self.run(std::slice::from_ref(key), true, call, |Apply { context }| {
+            context.buffer.install(change, context.state.last_time)
+        })
+    }
+
     fn mark(&mut self, key: Bytes, call: Call<'_>) -> Result<u64, Abort> {
         let existing = self.run(std::slice::from_ref(&key), false, call, |Apply { context }| {
             Ok(context.buffer.entry(&key, context.state.last_time)?.record().map(Record::mark))
@@ -279,6 +340,9 @@ impl Workspace {
         Call { source, event_log }: Call<'_>,
         work: impl FnOnce(&mut Apply<'_>) -> engine::Result<T>,
     ) -> Result<T, Abort> {
+        if let Some(copy) = self.paged_copy.take_if(|copy| keys.contains(&copy.to)) {
+            self.fetch_pages(copy, Call { source, event_log })?;
+        }
         let partition = partition_of_key(&keys[0], self.partitions);
         keys.iter().try_for_each(|key| self.fetch(partition, key, source))?;
         let share = self.shares.get_mut(&partition).expect("a key of it was fetched");

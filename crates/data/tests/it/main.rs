@@ -13,6 +13,7 @@ mod kept;
 mod limits;
 mod members;
 mod model;
+mod paged_copy;
 mod partition;
 mod pending_entries;
 mod properties;

@@ -200,8 +200,8 @@ impl Partition {
         let extents_told = collections.map(extent).filter(|(_, extent)| *extent != (0, 0));
         assert_eq!(extents.len(), extents_told.clone().count(), "each has its own namespace");
         assert_eq!(extents, extents_told.collect());
-        let bytes = records.iter().map(|(key, record)| (key.len() + record.value.len()) as u64);
-        let bytes: u64 = bytes.chain(extents.values().map(|(_, bytes)| *bytes)).sum();
+        let counted = records.iter().filter(|(key, _)| !Database::is_staging_key(key));
+        let bytes: u64 = counted.map(|(key, record)| key.len() as u64 + record.data_bytes()).sum();
         assert_eq!(self.state.data_bytes().unwrap_or(bytes), bytes);
         records
     }

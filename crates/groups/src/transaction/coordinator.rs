@@ -1,8 +1,10 @@
 //! Runs a transaction until it commits.
 
 mod flush;
+mod paged_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,9 +13,10 @@ use bytes::Bytes;
 use flin_data::operation::KEY_BYTES_MAX;
 use flin_data::slot::partition_of_key;
 use flin_data::transaction::{
-    Abort, Fetch, Prepare, Status, Transaction, TransactionId, TransactionWrite, Workspace,
+    Abort, Fetch, PagedCopy, Prepare, Status, Transaction, TransactionId, TransactionWrite,
+    Workspace,
 };
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 use futures::future::join_all;
 
 use super::participants::{Participants, Statuses, has_committed};
@@ -30,12 +33,15 @@ const PAUSE_MIN: Duration = Duration::from_micros(500);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// How many records are fetched ahead at a time.
 const PREFETCH_KEYS: usize = 28;
+/// The most elements in a page of a large value. The other requests of its group wait while one is staged.
+const PAGE_ELEMENTS: u32 = 4_096;
 
 /// Coordinates transactions, any number at a time.
 pub struct Coordinator<R> {
     participants: Participants<R>,
     next_nonce: AtomicU64,
     may_block: bool,
+    page_elements: u32,
     contended_until_ms: AtomicU64,
 }
 
@@ -54,6 +60,15 @@ struct Attempt {
     partitions: u16,
     /// Where it may hold locks.
     locked: BTreeSet<PartitionId>,
+    /// Whether it has to copy a large value.
+    has_paged_copy: bool,
+}
+
+/// The result of running a transaction's body.
+struct Executed<T> {
+    output: T,
+    prepares: BTreeMap<PartitionId, Prepare>,
+    paged_copy: Option<PagedCopy>,
 }
 
 /// Why an attempt has not committed.
@@ -70,6 +85,7 @@ impl<R: Requests> Coordinator<R> {
             participants: Participants::new(requests, clock),
             next_nonce: seed.into(),
             may_block: true,
+            page_elements: PAGE_ELEMENTS,
             contended_until_ms: 0.into(),
         }
     }
@@ -78,6 +94,12 @@ impl<R: Requests> Coordinator<R> {
     #[must_use]
     pub fn without_blocking(self) -> Self {
         Coordinator { may_block: false, ..self }
+    }
+
+    /// For a simulation, whose values are small: those with more than so many `elements` are copied in pages.
+    #[must_use]
+    pub fn with_pages_of(self, elements: u32) -> Self {
+        Coordinator { page_elements: elements, ..self }
     }
 
     /// Whether its transactions have met those of others lately.
@@ -97,25 +119,27 @@ impl<R: Requests> Coordinator<R> {
         mut body: impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
     ) -> Result<(T, Committed), RequestError> {
         let (clock, partitions) = (&self.participants.clock, self.participants.count()?);
-        let (started, deadline_ms) = (clock.now(), clock.monotonic_ms() + CONFLICTS_TIME_MS);
+        let (started, mut deadline_ms) = (clock.now(), clock.monotonic_ms() + CONFLICTS_TIME_MS);
         keys.retain(|key| key.len() <= KEY_BYTES_MAX);
-        let mut conflicts = 0;
+        let (mut conflicts, mut has_paged_copy, mut is_extended) = (0, false, false);
         loop {
             let id = self.next_id(started);
-            let mut attempt = Attempt { id, partitions, locked: BTreeSet::new() };
-            let outcome = async {
-                if conflicts > 0 {
-                    self.lock(&mut attempt, &keys, deadline_ms).await?;
-                }
-                let (output, prepares) = self.execute(&attempt, &mut keys, &mut body).await?;
-                Ok((output, self.commit(&mut attempt, prepares).await?))
-            };
+            let mut attempt =
+                Attempt { id, partitions, locked: BTreeSet::new(), has_paged_copy: false };
+            let locks_first = conflicts > 0 || has_paged_copy;
+            let outcome =
+                self.try_once(&mut attempt, &mut keys, &mut body, locks_first, deadline_ms);
             let failure = match outcome.await {
                 Ok(committed) => return Ok(committed),
                 Err(Failure::Request(unknown @ RequestError::Unknown(_))) => return Err(unknown),
                 Err(failure) => failure,
             };
             self.participants.finish(id, &Vec::from_iter(attempt.locked), false).await;
+            has_paged_copy |= attempt.has_paged_copy;
+            // The copy may have used up the time. Only once, so that one which always fails comes to an end.
+            if attempt.has_paged_copy && locks_first && !mem::replace(&mut is_extended, true) {
+                deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
+            }
             match failure {
                 Failure::Aborted(Abort::Restart) => {}
                 Failure::Aborted(Abort::Conflict) if clock.monotonic_ms() < deadline_ms => {
@@ -144,6 +168,40 @@ impl<R: Requests> Coordinator<R> {
 
     fn next_id(&self, started: Timestamp) -> TransactionId {
         TransactionId { started, nonce: self.next_nonce.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    async fn try_once<T>(
+        &self,
+        attempt: &mut Attempt,
+        keys: &mut BTreeSet<Bytes>,
+        body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
+        locks_first: bool,
+        deadline_ms: u64,
+    ) -> Result<(T, Committed), Failure> {
+        if locks_first {
+            self.lock(attempt, keys, deadline_ms).await?;
+        }
+        let known_keys = keys.len();
+        let Executed { output, mut prepares, paged_copy } =
+            self.execute(attempt, keys, body).await?;
+
+        if let Some(copy) = paged_copy {
+            attempt.has_paged_copy = true;
+            // Any write of the two keys would undo all the copying.
+            if !locks_first {
+                return Err(Failure::Aborted(Abort::Restart));
+            }
+            let locked_first = Vec::from_iter(attempt.locked.iter().copied());
+            if keys.len() > known_keys {
+                // A script has made up other names this time. If it does not get them, it still has to release the earlier locks.
+                let locked = self.lock(attempt, keys, deadline_ms).await;
+                attempt.locked.extend(&locked_first);
+                locked?;
+            }
+            self.copy_pages(attempt, copy).await?;
+            self.pass_fences(&locked_first, &mut prepares).await?;
+        }
+        Ok((output, self.commit(attempt, prepares).await?))
     }
 
     /// Locks `keys`, so that neither writes nor younger transactions can starve this one.
@@ -192,17 +250,13 @@ impl<R: Requests> Coordinator<R> {
         attempt: &Attempt,
         keys: &mut BTreeSet<Bytes>,
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
-    ) -> Result<(T, BTreeMap<PartitionId, Prepare>), Failure> {
-        let (participants, partitions) = (&self.participants, attempt.partitions);
-        let replicas = Replicas {
-            participants,
-            partitions,
-            may_block: self.may_block,
-            error: OnceLock::new(),
-        };
-        let failure =
-            |abort| replicas.error.get().cloned().map_or(Failure::Aborted(abort), not_done);
-        let mut workspace = Workspace::new(partitions, participants.clock.now());
+    ) -> Result<Executed<T>, Failure> {
+        let replicas = self.replicas(attempt);
+        let failure = |abort| Failure::of_read(abort, &replicas);
+        let mut workspace = Workspace::new(attempt.partitions, self.participants.clock.now());
+        if self.participants.requests.topology().allows(FeatureLevel::THIRD) {
+            workspace = workspace.with_pages_of(self.page_elements);
+        }
         for keys in Vec::from_iter(keys.iter()).chunks(PREFETCH_KEYS) {
             let fetches: Vec<_> =
                 keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();
@@ -212,7 +266,20 @@ impl<R: Requests> Coordinator<R> {
         }
         let output = body(&mut workspace.transaction(&replicas));
         keys.extend(workspace.keys().cloned());
-        Ok((output.map_err(failure)?, workspace.into_prepares().map_err(failure)?))
+        Ok(Executed {
+            output: output.map_err(failure)?,
+            paged_copy: workspace.paged_copy(),
+            prepares: workspace.into_prepares().map_err(failure)?,
+        })
+    }
+
+    fn replicas(&self, attempt: &Attempt) -> Replicas<'_, R> {
+        Replicas {
+            participants: &self.participants,
+            partitions: attempt.partitions,
+            may_block: self.may_block,
+            error: OnceLock::new(),
+        }
     }
 
     async fn commit(
@@ -251,6 +318,13 @@ impl<R: Requests> Coordinator<R> {
         let (reads, expected) = prepare.into_checks();
         let found = self.participants.requests.read(partition, reads).await.map_err(not_done)?;
         if found == expected { Ok(()) } else { Err(Failure::Aborted(Abort::Conflict)) }
+    }
+}
+
+impl Failure {
+    /// That of an `abort` while `replicas` were read, which know why if they were unavailable.
+    fn of_read<R>(abort: Abort, replicas: &Replicas<'_, R>) -> Failure {
+        replicas.error.get().cloned().map_or(Failure::Aborted(abort), not_done)
     }
 }
 

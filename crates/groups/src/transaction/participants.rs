@@ -90,7 +90,7 @@ impl<R: Requests> Participants<R> {
     }
 
     /// Sends steps that may be repeated, until the status of each partition `is_final` or none has made progress for too long.
-    async fn send_with_retries(
+    pub async fn send_with_retries(
         &self,
         id: TransactionId,
         mut steps: BTreeMap<PartitionId, TransactionWrite>,
@@ -100,7 +100,10 @@ impl<R: Requests> Participants<R> {
         let mut statuses = Statuses::new();
         loop {
             statuses.extend(self.send(id, steps.clone()).await);
-            steps.retain(|partition, _| !statuses[partition].clone().is_ok_and(&is_final));
+            steps.retain(|partition, _| match &statuses[partition] {
+                Ok(status) => !is_final(*status),
+                Err(error) => !matches!(error, RequestError::NoSpace(_)),
+            });
             let now_ms = self.clock.monotonic_ms();
             if steps.keys().any(|partition| statuses[partition] == Ok(Status::Prepared)) {
                 // A flush has removed some of its keys.

@@ -18,8 +18,10 @@ use crate::routing::router::Router;
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long a transaction may stay in a phase. An outcome stays for longer than its coordinator asks for it.
-fn timeout_ms(phase: Phase) -> u64 {
-    match phase {
+fn timeout_ms(entry: &Participation) -> u64 {
+    match entry.phase {
+        // Between two pages. The whole copy is lost then, so it outlasts an election; writers wait longer still.
+        Phase::Running if entry.last_page.is_some() => 5_000,
         Phase::Running => 2_000,
         Phase::Prepared => 1_000,
         Phase::Committed => 30_000,
@@ -47,11 +49,12 @@ pub async fn resolve_abandoned(router: Router, clock: Arc<dyn Clock>, stop: Canc
         for (partition, table) in router.transactions() {
             for (id, entry) in table.entries {
                 // A transaction that is not prepared does not name its other partitions, so each is resolved by itself.
-                let task =
-                    (id, entry.phase, Some(partition).filter(|_| entry.phase == Phase::Running));
+                // Its time begins again with each page that it stages.
+                let own = (entry.phase == Phase::Running).then_some((partition, entry.last_page));
+                let task = (id, entry.phase, own);
                 let since_ms = earlier.get(&task).copied().unwrap_or(now_ms);
                 first_seen.insert(task, since_ms);
-                if now_ms >= since_ms + timeout_ms(entry.phase) && resolving.insert(task) {
+                if now_ms >= since_ms + timeout_ms(&entry) && resolving.insert(task) {
                     let resolved = resolve(&participants, partition, id, entry);
                     running.push(async move {
                         resolved.await;

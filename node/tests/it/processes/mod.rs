@@ -19,6 +19,7 @@ mod pubsub;
 mod raft_groups;
 mod recovery;
 mod rejoin;
+mod renames;
 mod scale;
 mod scheduling;
 mod snapshots;

@@ -188,6 +188,7 @@ fn step_of(operations: &Operations) -> (&'static str, u64) {
         Operations::Reads(_) => ("fetch", 4),
         Operations::Writes(writes) => match writes.last() {
             Some(Write::Transaction { write: TransactionWrite::Lock { .. }, .. }) => ("lock", 10),
+            Some(Write::Transaction { write: TransactionWrite::Stage(_), .. }) => ("stage", 15),
             Some(Write::Transaction { write, .. }) if write.participants().is_some() => {
                 ("prepare", 35)
             }

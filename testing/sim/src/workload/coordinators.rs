@@ -16,6 +16,9 @@ use crate::endpoints::Endpoint;
 use crate::ids::MachineId;
 use crate::runtime::Owner;
 
+/// Values with more elements are copied in pages.
+pub(super) const PAGE_ELEMENTS: u32 = 2;
+
 /// What all coordinators have met. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct CoordinatorActivity {
@@ -71,7 +74,9 @@ impl Coordinators {
             coverage: self.activity.coverage.clone(),
         };
         let router = injector.start(&client.spawner, Owner::Process(machine_id));
-        let coordinator = Coordinator::new(router, endpoint.clock, client.prng.next_u64());
+        let coordinator = Coordinator::new(router, endpoint.clock, client.prng.next_u64())
+            .without_blocking()
+            .with_pages_of(PAGE_ELEMENTS);
         self.started.insert(machine_id, (Rc::new(coordinator), killed));
     }
 }

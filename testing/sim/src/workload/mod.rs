@@ -9,6 +9,7 @@ pub(crate) mod flushes;
 pub mod keys;
 pub mod queue;
 mod redis;
+pub(crate) mod renames;
 pub mod sorted_set;
 pub mod stream;
 pub mod topic;

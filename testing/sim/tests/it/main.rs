@@ -86,7 +86,10 @@ fn transactions_stay_serializable_with_every_fault_at_every_step() {
     const STEPS: usize = 6;
     let mut coverage = CommitCoverage::new();
     let is_covered = (1..=500).any(|seed| {
-        let outcome = run(&Plan { mixes_versions: false, ..Plan::from_seed(seed, SMALL) }, false);
+        let outcome = run(
+            &Plan { mixes_versions: false, renames: false, ..Plan::from_seed(seed, SMALL) },
+            false,
+        );
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         coverage.extend(outcome.commit_coverage);
         coverage.len() == STEPS * CommitFault::KINDS
@@ -115,6 +118,21 @@ fn flushes_leave_transactions_whole_under_faults() {
     };
     let acknowledged: u64 = (1..=30).map(flushes).sum();
     assert!(acknowledged > 30, "{acknowledged}");
+}
+
+#[test]
+fn renames_in_pages_lose_and_leave_nothing_with_every_fault_of_a_page() {
+    let (mut acknowledged, mut coverage) = (0, CommitCoverage::new());
+    let is_covered = (1..=100).any(|seed| {
+        let plan = Plan { mixes_versions: false, renames: true, ..Plan::from_seed(seed, SMALL) };
+        let outcome = run(&plan, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {seed}");
+        acknowledged += outcome.counts.renames;
+        coverage
+            .extend(outcome.commit_coverage.into_iter().filter(|((step, _), _)| *step == "stage"));
+        acknowledged > 50 && coverage.len() == CommitFault::KINDS
+    });
+    assert!(is_covered, "{acknowledged} renames, {:?}", coverage.keys());
 }
 
 /// Runs the queue, stream, topic, sorted set and hash workloads in this many seeds. Leases need clocks with a bounded error.

@@ -62,7 +62,7 @@ impl WriteBuffer<'_> {
                 until = DataSize::position(database, same[0].0);
                 break;
             }
-            for (_, key) in same {
+            for (_, key) in same.iter().filter(|(_, key)| !Database::is_staging_key(key)) {
                 let entry = self.find(key, Timestamp(0), false)?;
                 bytes += entry.key.data_bytes().map_or(0, |value| value + key.len() as u64);
             }

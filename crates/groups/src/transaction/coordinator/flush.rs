@@ -62,7 +62,10 @@ impl<R: Requests> Coordinator<R> {
         if is_restoring { Ok(Refusal::Restoring.into()) } else { Err(failure) }
     }
 
-    async fn applied_indexes(&self, all: &[PartitionId]) -> Result<Vec<LogIndex>, RequestError> {
+    pub(super) async fn applied_indexes(
+        &self,
+        all: &[PartitionId],
+    ) -> Result<Vec<LogIndex>, RequestError> {
         let batch = |partition: &PartitionId| Batch {
             partition: *partition,
             operations: Operations::Reads(vec![Read::Transaction(TransactionRead::Applied)]),

@@ -1,0 +1,296 @@
+//! A large value goes to another key in pages. One partition plays both sides.
+
+use bytes::Bytes;
+use flin_data::command::Command;
+use flin_data::database::Database;
+use flin_data::operation::{
+    AddCondition, ConsumerGroupWrite, DatabaseWrite, End, ExpireCondition, ExpireTime, ListRead,
+    ListWrite, MembersWrite, NewEntryId, Read, Reply, Score, SortedSetWrite, StartPosition,
+    StreamWrite, Write,
+};
+use flin_data::restore::{Row, read_pages};
+use flin_data::transaction::{
+    Abort, Page, PagedCopy, Prepare, PrepareFlush, Source, Status, TransactionId, TransactionWrite,
+    Workspace,
+};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
+
+use crate::members::{self, names, put};
+use crate::partition::{PARTITION, Partition};
+use crate::transactions::{COMMIT, NOW, step};
+
+const PAGE_ELEMENTS: u32 = 3;
+const ID: TransactionId = TransactionId { started: Timestamp(NOW), nonce: 1 };
+const ABORT: TransactionWrite = TransactionWrite::Finish { commit: false };
+
+fn push(key: &'static str, count: usize) -> Write {
+    let values = (0..count).map(|number| format!("{number:1500}").into()).collect();
+    let write = ListWrite::Push { values, end: End::Back, if_present: false };
+    Write::List { key: key.into(), write }
+}
+
+fn expire(ms: i64) -> Write {
+    Write::Expire { key: "k".into(), at: ExpireTime::In(ms), condition: ExpireCondition::Always }
+}
+
+/// For each data type, the writes that give `k` a value of several pages.
+fn values() -> Vec<Vec<Write>> {
+    let key = || Bytes::from("k");
+    let expire_fields = members::write(MembersWrite::Expire {
+        members: names(0..5),
+        at: ExpireTime::In(50),
+        condition: ExpireCondition::Always,
+    });
+    let scored = names(0..300).into_iter().map(|name| (name, Score::default())).collect();
+    let add = SortedSetWrite::Add { members: scored, condition: AddCondition::default() };
+    let entry = StreamWrite::Add {
+        id: NewEntryId::Now,
+        fields: names(0..2),
+        trim: None,
+        if_present: false,
+    };
+    let group = [
+        ConsumerGroupWrite::Create {
+            since: StartPosition::After(Default::default()),
+            create: false,
+        },
+        ConsumerGroupWrite::Deliver { consumer: "c".into(), count: 4, acknowledged: false },
+    ];
+    let group = group.map(|write| StreamWrite::Group { name: "g".into(), write });
+    let stream = vec![entry; 9].into_iter().chain(group);
+    vec![
+        vec![push("k", 20), expire(70)],
+        vec![put(&names(0..200)), expire_fields],
+        vec![Write::SortedSet { key: key(), write: add }],
+        stream.map(|write| Write::Stream { key: key(), write }).collect(),
+        vec![Write::SetRange { key: key(), offset: 9, value: vec![7; 40_000].into() }],
+    ]
+}
+
+/// A partition at level 3, with what `writes` and a list at `target` have left at `level`.
+fn partition_with(level: FeatureLevel, writes: &[Write]) -> Partition {
+    let mut partition = Partition { level, ..Partition::default() };
+    partition.run([Command { stamp: Timestamp(NOW), writes: writes.to_vec() }]);
+    partition.write(NOW, push("target", 100));
+    partition.level = FeatureLevel::THIRD;
+    partition.write(NOW, Write::Database(DatabaseWrite::CountBytes));
+    partition
+}
+
+fn with_list() -> Partition {
+    partition_with(FeatureLevel::THIRD, &[push("k", 20)])
+}
+
+fn workspace() -> Workspace {
+    Workspace::new(1, Timestamp(NOW)).with_pages_of(PAGE_ELEMENTS)
+}
+
+fn lock(partition: &mut Partition) {
+    let keys = vec!["k".into(), "target".into()];
+    assert_eq!(step(partition, ID.nonce, TransactionWrite::Lock { keys }), Status::Locked);
+}
+
+fn only_share(workspace: Workspace) -> Prepare {
+    workspace.into_prepares().expect("it is small").pop_first().expect("it has keys").1
+}
+
+fn next_page(partition: &Partition, copy: &mut PagedCopy) -> Option<Result<Page, Abort>> {
+    let rows = partition.fetch(&copy.from, copy.next_fetch()?);
+    Some(rows.and_then(|rows| copy.next_page(rows)))
+}
+
+/// Locks both keys, and returns the pages and the `Prepare` that rename `k` to `target` beside so many other participants.
+fn begin(partition: &mut Partition, others: u16) -> (Vec<TransactionWrite>, TransactionWrite) {
+    lock(partition);
+    let mut workspace = workspace();
+    assert_eq!(workspace.transaction(partition).rename(&"k".into(), &"target".into()), Ok(true));
+    let mut copy = workspace.paged_copy().expect("the value is large");
+    let pages = std::iter::from_fn(|| next_page(partition, &mut copy));
+    let pages = pages.map(|page| TransactionWrite::Stage(page.expect("it is unchanged"))).collect();
+    let mut share = only_share(workspace);
+    share.participants.extend((1..=others).map(PartitionId));
+    (pages, TransactionWrite::Prepare(share.into()))
+}
+
+fn stage(partition: &mut Partition, pages: &[TransactionWrite]) {
+    for page in pages {
+        assert_eq!(step(partition, ID.nonce, page.clone()), Status::Locked);
+    }
+}
+
+/// The names of all keys, after a check of rows, indexes and sizes.
+fn keys(partition: &Partition) -> Vec<Bytes> {
+    partition.records().into_keys().map(Bytes::from).collect()
+}
+
+/// The elements of all keys, under their names.
+fn elements(partition: &Partition) -> Vec<Row> {
+    let mut rows = Vec::new();
+    let take = |page| Row::decode_page(page).map(|page| rows.extend(page));
+    read_pages(&partition.store, PARTITION, take).expect("readable").expect("decodable");
+    rows.retain(|row| row.key[2] == b'E');
+    rows
+}
+
+#[test]
+fn record_is_never_installed_without_all_its_elements() {
+    // The leader takes the coordinator for dead after so many pages, and a late `Lock` brings the transaction back.
+    for lost in 1..=7 {
+        let mut partition = with_list();
+        let before = elements(&partition);
+        let (pages, prepare) = begin(&mut partition, 0);
+        stage(&mut partition, &pages[..lost]);
+        step(&mut partition, ID.nonce, TransactionWrite::Unlock);
+        lock(&mut partition);
+        for page in &pages[lost..] {
+            assert_eq!(step(&mut partition, ID.nonce, page.clone()), Status::Aborted);
+        }
+        stage(&mut partition, &pages[..1]);
+        assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Aborted);
+        assert_eq!(keys(&partition), ["k", "target"]);
+        assert!(elements(&partition) == before);
+    }
+}
+
+#[test]
+fn value_of_each_type_and_layout_arrives_as_by_a_rename_in_place() {
+    let cases = values().into_iter().flat_map(|writes| [(writes.clone(), 2), (writes, 3)]);
+    // Strings have chunks only from level 3 on.
+    let cases =
+        cases.filter(|(writes, level)| *level == 3 || !matches!(writes[0], Write::SetRange { .. }));
+    for (writes, level) in cases {
+        let mut expected = partition_with(FeatureLevel(level), &writes);
+        expected.write(NOW, Write::Rename { key: "k".into(), to: "target".into() });
+        let header = |partition: &Partition| partition.records()[&b"target"[..]].header();
+
+        // Replicas cut their log into different runs, and each page arrives twice.
+        for (others, run) in [(0, 1), (1, 1), (1, 2), (1, usize::MAX)] {
+            let mut partition = partition_with(FeatureLevel(level), &writes);
+            let (pages, prepare) = begin(&mut partition, others);
+            let steps =
+                pages.into_iter().flat_map(|page| [page.clone(), page]).chain([prepare, COMMIT]);
+            let command = |write| Command {
+                stamp: Timestamp(NOW),
+                writes: vec![Write::Transaction { id: ID, write }],
+            };
+            for run in Vec::from_iter(steps.map(command)).chunks(run) {
+                partition.run(run.to_vec());
+            }
+            assert_eq!(keys(&partition), ["target"]);
+            assert_eq!(header(&partition), header(&expected));
+            assert!(
+                elements(&partition) == elements(&expected),
+                "{:?} of level {level}",
+                header(&expected)
+            );
+        }
+    }
+}
+
+#[test]
+fn whatever_ends_the_transaction_removes_its_pages() {
+    let inquire = TransactionWrite::Inquire { after: LogIndex(0) };
+    for (is_prepared, end) in [
+        (false, TransactionWrite::Unlock),
+        (false, inquire),
+        (false, ABORT),
+        (false, COMMIT),
+        (true, ABORT),
+    ] {
+        let mut partition = with_list();
+        let (pages, prepare) = begin(&mut partition, 1);
+        stage(&mut partition, &pages);
+        lock(&mut partition);
+        if is_prepared {
+            assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Prepared);
+        }
+        assert_eq!(partition.state.keys, 3);
+        step(&mut partition, ID.nonce, end);
+        assert_eq!(step(&mut partition, ID.nonce, pages[0].clone()), Status::Aborted);
+        assert_eq!(keys(&partition), ["k", "target"]);
+    }
+}
+
+#[test]
+fn value_that_expires_before_the_commit_leaves_nothing() {
+    let mut partition = partition_with(FeatureLevel::THIRD, &[push("k", 20), expire(5)]);
+    let (pages, prepare) = begin(&mut partition, 1);
+    stage(&mut partition, &pages);
+    step(&mut partition, ID.nonce, prepare);
+    partition.write(NOW + 9, Write::Transaction { id: ID, write: COMMIT });
+    assert_eq!(keys(&partition), [""; 0]);
+}
+
+#[test]
+fn staged_pages_are_neither_counted_nor_evicted() {
+    let mut partition = with_list();
+    let (bytes, (pages, _)) = (partition.state.data_bytes(), begin(&mut partition, 1));
+    stage(&mut partition, &pages);
+    let mut keys = keys(&partition);
+    keys.retain(|key| Database::is_staging_key(key));
+    assert_eq!(keys.len(), 1);
+    let evict = DatabaseWrite::Evict { keys, down_to_bytes: 0, all_keys: true };
+    assert_eq!(partition.write(NOW, Write::Database(evict)), Reply::Int(0));
+    assert_eq!(partition.state.data_bytes(), Some(bytes.expect("they are counted")));
+}
+
+#[test]
+fn flush_during_the_copy_is_not_undone_by_it() {
+    let mut partition = with_list();
+    let (pages, mut prepare) = begin(&mut partition, 1);
+    stage(&mut partition, &pages);
+    let (participants, read_index) = (vec![PARTITION], partition.state.applied);
+    let flush = PrepareFlush { participants, read_index, database: None };
+    step(&mut partition, 2, TransactionWrite::PrepareFlush(flush.into()));
+    assert_eq!(step(&mut partition, 2, COMMIT), Status::Committed);
+    // As a coordinator does after the last page.
+    let TransactionWrite::Prepare(share) = &mut prepare else { panic!("{prepare:?}") };
+    share.read_index = partition.state.applied;
+    assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Aborted);
+    assert_eq!(keys(&partition), [""; 0]);
+}
+
+#[test]
+fn pages_of_two_versions_are_not_mixed() {
+    let (mut partition, mut workspace) = (with_list(), workspace());
+    workspace.transaction(&partition).copy(&"k".into(), &"target".into()).expect("it runs");
+    let mut copy = workspace.paged_copy().expect("the value is large");
+    assert!(matches!(next_page(&partition, &mut copy), Some(Ok(_))));
+    partition.write(NOW, push("k", 1));
+    assert_eq!(next_page(&partition, &mut copy), Some(Err(Abort::Conflict)));
+}
+
+#[test]
+fn transaction_may_change_the_value_before_or_after_it_renames_it() {
+    for pushed in ["k", "target"] {
+        let (mut partition, mut workspace) = (with_list(), workspace());
+        let mut transaction = workspace.transaction(&partition);
+        for key in ["k", "target"] {
+            if key == pushed {
+                assert_eq!(transaction.write(push(key, 1)), Ok(Reply::Int(21)));
+            }
+            if key == "k" {
+                assert_eq!(transaction.rename(&key.into(), &"target".into()), Ok(true));
+            }
+        }
+        assert!(!transaction.has_paged_copy());
+        let prepare = TransactionWrite::Prepare(only_share(workspace).into());
+        assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);
+        assert_eq!(keys(&partition), ["target"]);
+        let all = Read::List { key: "target".into(), read: ListRead::Range { start: 0, stop: -1 } };
+        let values = Partition::read(&mut partition, NOW, &all).into_array();
+        assert_eq!(values.expect("a list").len(), 21);
+    }
+}
+
+#[test]
+fn pages_are_kept_from_nodes_and_entries_of_the_second_level() {
+    let (pages, prepare) = begin(&mut with_list(), 1);
+    for write in [pages[0].clone(), prepare] {
+        assert_eq!(Write::Transaction { id: ID, write }.feature_level(), FeatureLevel::THIRD);
+    }
+    let mut partition = Partition { level: FeatureLevel::SECOND, ..Partition::default() };
+    lock(&mut partition);
+    assert_eq!(step(&mut partition, ID.nonce, pages[0].clone()), Status::Aborted);
+    assert_eq!(keys(&partition), [""; 0]);
+}
