@@ -1,6 +1,7 @@
 //! One operation of a command.
 
 use flin_data::operation::{Read, Refusal, Write};
+use flin_groups::routing::requests::Operations;
 
 /// One operation on one partition.
 #[derive(Clone, Debug, PartialEq)]
@@ -14,6 +15,15 @@ impl Operation {
         match self {
             Operation::Write(write) => write.check(),
             Operation::Read(read) => read.check(),
+        }
+    }
+}
+
+impl From<Operation> for Operations {
+    fn from(operation: Operation) -> Self {
+        match operation {
+            Operation::Read(read) => Operations::Reads(vec![read]),
+            Operation::Write(write) => Operations::Writes(vec![write]),
         }
     }
 }

@@ -45,6 +45,9 @@ impl Command {
     }
 }
 
+/// Room for the writes that a section usually has. Growing costs more than the memory.
+const CAPACITY_BYTES_MIN: usize = 2 << 10;
+
 /// Encodes a [`Command`] write by write.
 #[derive(Default)]
 pub(crate) struct CommandEncoder {
@@ -62,7 +65,12 @@ pub(crate) struct EncoderPosition {
 impl CommandEncoder {
     /// Makes room for writes of so many bytes.
     pub fn reserve(&mut self, bytes: usize) {
-        self.out.reserve(bytes);
+        self.out.reserve(if self.count == 0 { bytes.max(CAPACITY_BYTES_MIN) } else { bytes });
+    }
+
+    /// The number of writes.
+    pub fn count(&self) -> usize {
+        self.count as usize
     }
 
     pub fn push(&mut self, write: &Write) {

@@ -21,8 +21,8 @@ use crate::executor::queue::Executors;
 use crate::executor::task::Request;
 use crate::handover::local::LocalOwnership;
 use crate::read::partitions::Partitions;
-use crate::routing::completion::{Completion, ReplySender, completion};
-use crate::routing::requests::{BatchResult, Operations, RequestError};
+use crate::routing::completion::{Completion, ReplySender, completion, single_completion};
+use crate::routing::requests::{BatchResult, GroupWrites, Operations, RequestError};
 use crate::snapshot::SnapshotContent;
 use crate::wait::key_notifier::KeyNotifier;
 
@@ -34,7 +34,7 @@ pub const INPUTS_MAX: usize = 16_384;
 pub enum Input {
     /// Raft messages of one peer, in order.
     Messages(Vec<Message>),
-    /// The reads of one pipeline.
+    /// Reads that were handed over together.
     Batches(Vec<Input>),
     /// A run of reads of one partition.
     Read { partition: PartitionId, reads: Vec<Read>, answer: ReplySender },
@@ -143,6 +143,7 @@ impl Groups {
             batches.into_iter().zip(senders).filter_map(|((partition, operations), answer)| {
                 match operations {
                     Operations::Writes(writes) => {
+                        let writes = GroupWrites::of(partition, writes);
                         Some(Request::Writes { partition, writes, answer })
                     }
                     Operations::Reads(reads) => {
@@ -172,10 +173,19 @@ impl Groups {
 
     pub(crate) async fn run(&self, partition: PartitionId, operations: Operations) -> BatchResult {
         let are_writes = operations.are_writes();
-        let mut completion = self.submit(vec![(partition, operations)]);
-        (&mut completion).await;
-        let result = completion.take_results().pop().flatten();
+        let result = self.submit(vec![(partition, operations)]).only().await;
         result.unwrap_or_else(|| Err(stopped(are_writes)))
+    }
+
+    /// Executes writes of the group that has `partition`, if this node leads it.
+    pub(crate) async fn write_group(
+        &self,
+        partition: PartitionId,
+        writes: GroupWrites,
+    ) -> BatchResult {
+        let (answer, completion) = single_completion();
+        self.execute([Request::Writes { partition, writes, answer }]);
+        completion.only().await.unwrap_or_else(|| Err(stopped(true)))
     }
 
     /// Answers a run of reads, linearizably, if no other node has to be asked: this one has the group's lease. At worst it
@@ -294,12 +304,12 @@ impl Groups {
         if let Some(answer) = self.partitions.read_replica(partition, reads) {
             return Some(answer);
         }
-        let (mut senders, mut completion) = completion(1);
-        let answer = senders.pop()?;
+        let (answer, completion) = single_completion();
         self.ask(Input::ReadReplica { partition, reads: reads.to_vec(), answer }).ok()?;
-        (&mut completion).await;
-        let result = completion.take_results().pop().flatten();
-        result.filter(|result| !matches!(result, Err(RequestError::NotLeader { .. })))
+        completion
+            .only()
+            .await
+            .filter(|result| !matches!(result, Err(RequestError::NotLeader { .. })))
     }
 
     /// Proposes a change of the meta state if this node leads the meta group.

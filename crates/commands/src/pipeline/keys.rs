@@ -1,11 +1,12 @@
 //! The keys of a pipeline that has not run yet.
 
 use std::collections::BTreeSet;
+use std::slice;
 
 use bytes::Bytes;
 use flin_data::keys::hash_of;
 use flin_data::operation::{Read, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write};
-use flin_groups::routing::requests::{Operations, Requests};
+use flin_groups::routing::requests::Requests;
 use flin_storage::ids::Timestamp;
 use futures::future::join_all;
 
@@ -18,17 +19,14 @@ const REMEMBERED_KEYS_MAX: usize = 256;
 impl Pipeline {
     /// The keys of its batches, once for each write.
     pub fn written_keys(&self) -> Vec<Bytes> {
-        let keys = self.batches.values().flatten().filter_map(|batch| match &batch.operations {
-            Operations::Writes(writes) => Write::written_keys(writes),
-            Operations::Reads(_) => None,
-        });
-        keys.flatten().collect()
+        let keys = |(_, write)| Write::written_keys(slice::from_ref(write));
+        self.batches.writes().filter_map(keys).flatten().collect()
     }
 
     /// The keys that its transactions name.
     pub fn transaction_keys(&self) -> impl Iterator<Item = &Bytes> {
         self.replies.iter().flat_map(|reply| match &reply.source {
-            ReplySource::Atomic(request) => &request.keys[..],
+            ReplySource::Atomic(request, _) => &request.keys[..],
             _ => &[],
         })
     }
@@ -43,12 +41,12 @@ impl Pipeline {
         if !remembered.is_empty() {
             let id = WaiterId { since: Timestamp(0), node: self.topology.node, sequence: 0 };
             let mut yields = Vec::new();
-            for (partition, batches) in &self.batches {
-                let keys = batches.iter().flat_map(|batch| awaitable_keys(&batch.operations));
-                for key in keys.filter(|key| remembered.remove(&hash_of(key))).cloned() {
+            for (partition, write) in self.batches.writes() {
+                let key = awaitable_key(write).filter(|key| remembered.remove(&hash_of(key)));
+                if let Some(key) = key.cloned() {
                     let request =
                         WaiterRequest { key, id, what: WaitFor::Value, step: WaiterStep::Yield };
-                    yields.push(requests.read(*partition, vec![Read::Waiter(request.into())]));
+                    yields.push(requests.read(partition, vec![Read::Waiter(request.into())]));
                 }
             }
             join_all(yields).await;
@@ -60,13 +58,12 @@ impl Pipeline {
     }
 }
 
-/// The keys of writes to the data types that clients block on.
-fn awaitable_keys(operations: &Operations) -> impl Iterator<Item = &Bytes> {
-    let writes = if let Operations::Writes(writes) = operations { &writes[..] } else { &[] };
-    writes.iter().filter_map(|write| match write {
+/// The key of a write to a data type that clients block on.
+fn awaitable_key(write: &Write) -> Option<&Bytes> {
+    match write {
         Write::List { key, .. } | Write::SortedSet { key, .. } | Write::Stream { key, .. } => {
             Some(key)
         }
         _ => None,
-    })
+    }
 }

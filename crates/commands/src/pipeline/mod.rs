@@ -1,21 +1,18 @@
-//! The requests that arrived together: their operations as batches for each partition, and their replies in order.
-//!
-//! Writes of one partition that follow each other are one batch, and so are reads. The batches of a partition are executed
-//! one after the other, so that a read sees the writes before it and none after it; partitions do not wait for each other.
+//! The requests that arrived together: their operations as [batches], and their replies in order.
 
 mod batches;
+mod execute;
 mod keys;
 mod pending;
 mod run;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply};
 use flin_data::slot::{partition_of, partition_of_key, slot_of};
-use flin_groups::routing::requests::{Operations, RequestError, Requests, Route, Topology};
+use flin_groups::routing::requests::{RequestError, Requests, Route, Topology};
 use flin_resp::commands::{Command, Scope};
 use flin_resp::{Protocol, Value};
 use flin_storage::ids::PartitionId;
@@ -23,8 +20,8 @@ use futures::future::BoxFuture;
 
 pub use self::pending::FinishedReply;
 
-use self::batches::PendingBatch;
-use self::pending::{PendingReply, ReplySource};
+use self::batches::Batches;
+use self::pending::{KnownWrites, PendingReply, ReplySource};
 use crate::errors::{self, CROSSSLOT};
 use crate::mixed_versions::has_transactions;
 use crate::operation::Operation;
@@ -41,9 +38,6 @@ use crate::{Mode, Services};
 /// So many bytes of replies are read from memory at once, for which nothing is reserved.
 const READ_NOW_BYTES_MAX: usize = 16 << 10;
 
-/// A batch of writes becomes one log entry; it takes no more writes once it has this many bytes.
-const BATCH_BYTES_MAX: usize = 1 << 20;
-
 /// The most transactions of a pipeline: those of other clients wait for them.
 const TRANSACTIONS_MAX: usize = 256;
 
@@ -52,10 +46,7 @@ pub struct Pipeline {
     mode: Mode,
     /// The cluster when the pipeline began.
     topology: Arc<Topology>,
-    /// The batches of each partition in their order.
-    batches: BTreeMap<PartitionId, Vec<PendingBatch>>,
-    /// How many operations the batches have.
-    operations: usize,
+    batches: Batches,
     replies: Vec<PendingReply>,
     reads: usize,
     /// The size of the replies that were in memory.
@@ -87,8 +78,7 @@ impl Pipeline {
         Pipeline {
             mode,
             topology,
-            batches: BTreeMap::new(),
-            operations: 0,
+            batches: Batches::default(),
             replies: Vec::new(),
             reads: 0,
             read_bytes: 0,
@@ -147,9 +137,7 @@ impl Pipeline {
         request: Request<'_>,
     ) -> bool {
         let source = match self.plan(request) {
-            Ok(plan)
-                if self.transactions > 0 && !matches!(plan, Plan::Atomic(_) | Plan::Script) =>
-            {
+            Ok(plan) if self.transactions > 0 && !self.is_transaction(request, &plan) => {
                 return false;
             }
             Ok(plan) => self.push_plan(requests, protocol, request, plan),
@@ -219,7 +207,7 @@ impl Pipeline {
         let operations =
             if is_one_partition && self.transactions == 0 { exec.operations() } else { None };
         let Some((operations, replies)) = operations else {
-            return self.push_transaction(Content::Exec(exec), protocol);
+            return self.push_transaction(Content::Exec(exec), protocol, None);
         };
         let Some(slot) = slot else {
             return Err(StepReply::collect(replies, Vec::new(), &mut Lookups::default()));
@@ -227,7 +215,7 @@ impl Pipeline {
         for call in exec.calls() {
             call.keys().for_each(|key| self.services.usage.touch(call.command, &key, self.began_s));
         }
-        let (route, first) = (self.route(false), self.operations);
+        let (route, first) = (self.route(false), self.batches.count);
         let only_reads = operations.iter().all(|operation| matches!(operation, Operation::Read(_)));
         let is_atomic = !(only_reads && exec.watched.is_empty());
         if is_atomic {
@@ -239,7 +227,7 @@ impl Pipeline {
                 self.push(partition, route, operation);
             }
         }
-        let operations = first..self.operations;
+        let operations = first..self.batches.count;
         Ok(ReplySource::Transaction { command, slot, operations, is_atomic, replies })
     }
 
@@ -247,6 +235,7 @@ impl Pipeline {
         &mut self,
         content: Content,
         protocol: Protocol,
+        known: Option<KnownWrites>,
     ) -> Result<ReplySource, Value> {
         let request = TransactionRequest::new(content, protocol);
         let keys = &request.keys;
@@ -272,11 +261,11 @@ impl Pipeline {
             ));
         }
         self.transactions += 1;
-        Ok(ReplySource::Atomic(request))
+        Ok(ReplySource::Atomic(request, known))
     }
 
     fn plan(&self, request: Request<'_>) -> Result<Plan, Value> {
-        let Request { command, arguments, database, stale_reads } = request;
+        let Request { command, arguments, database, .. } = request;
         let Some(partitions) = self.partitions() else {
             return Err(errors::LOADING);
         };
@@ -303,28 +292,34 @@ impl Pipeline {
                     }
                 }
                 Plan::ByPartition(operations, merge)
-                    if operations.len() > 1
-                        && command.scope == Scope::Partition
-                        && !stale_reads
-                        && has_transactions(&self.topology) =>
+                    if self.is_spread(request, &operations)
+                        && operations.iter().all(|(_, it)| matches!(it, Operation::Read(_))) =>
                 {
                     let read = |(partition, operation)| match operation {
                         Operation::Read(read) => Some((partition, read)),
                         Operation::Write(_) => None,
                     };
-                    match operations.into_iter().map(read).collect() {
-                        Some(reads) => {
-                            Plan::Procedure(Procedure::MultiRead(MultiRead { reads, merge }))
-                        }
-                        None => {
-                            let arguments = arguments.to_vec();
-                            Plan::Atomic(Box::new(move |atomic| atomic.call(command, &arguments)))
-                        }
-                    }
+                    let reads = operations.into_iter().filter_map(read).collect();
+                    Plan::Procedure(Procedure::MultiRead(MultiRead { reads, merge }))
                 }
                 plan => plan,
             },
         )
+    }
+
+    /// Whether the `operations` of a request are in several partitions, and have to be atomic.
+    fn is_spread(&self, request: Request<'_>, operations: &[(PartitionId, Operation)]) -> bool {
+        operations.len() > 1
+            && request.command.scope == Scope::Partition
+            && !request.stale_reads
+            && has_transactions(&self.topology)
+    }
+
+    fn is_transaction(&self, request: Request<'_>, plan: &Plan) -> bool {
+        match plan {
+            Plan::ByPartition(operations, _) => self.is_spread(request, operations),
+            plan => matches!(plan, Plan::Atomic(_) | Plan::Script),
+        }
     }
 
     fn push_plan(
@@ -339,7 +334,7 @@ impl Pipeline {
         let touch = |key: &&Bytes| self.services.usage.touch(command, key, self.began_s);
         let slot =
             self.slot(command.keys(&in_database(command, arguments, database)).inspect(touch))?;
-        let (route, first) = (self.route(stale_reads), self.operations);
+        let (route, first) = (self.route(stale_reads), self.batches.count);
         let (operations, merge) = match plan {
             Plan::One(operation, format) => {
                 let slot = slot.expect("a command with one operation has a key");
@@ -355,10 +350,14 @@ impl Pipeline {
                 let operation = self.push(partition, route, operation);
                 return Ok(ReplySource::One { command, slot, operation, format });
             }
+            Plan::ByPartition(operations, merge) if !self.is_spread(request, &operations) => {
+                (operations, merge)
+            }
             // It is planned again each time that it runs, which may be on another node.
-            Plan::Atomic(_) | Plan::Script => {
+            Plan::Atomic(_) | Plan::Script | Plan::ByPartition(..) => {
                 let call = Call { command, database, arguments: arguments.to_vec() };
-                return self.push_transaction(Content::Call(call), protocol);
+                let known = KnownWrites::of(command, plan);
+                return self.push_transaction(Content::Call(call), protocol, known);
             }
             Plan::Procedure(procedure) => {
                 return Ok(ReplySource::Procedure { command, stale_reads, procedure });
@@ -370,10 +369,9 @@ impl Pipeline {
                     let read = Operation::Read(Read::Mark { key: key.clone() });
                     self.push(partition_of_key(key, partitions), route, read);
                 }
-                let operations = first..self.operations;
+                let operations = first..self.batches.count;
                 return Ok(ReplySource::Watch { command, slot, keys, operations });
             }
-            Plan::ByPartition(operations, merge) => (operations, merge),
         };
         for (partition, operation) in operations {
             if let Operation::Read(Read::GetMany { keys }) = &operation {
@@ -381,7 +379,7 @@ impl Pipeline {
             }
             self.push(partition, route, operation);
         }
-        Ok(ReplySource::Merged { command, slot, operations: first..self.operations, merge })
+        Ok(ReplySource::Merged { command, slot, operations: first..self.batches.count, merge })
     }
 
     fn partitions(&self) -> Option<u16> {
@@ -410,7 +408,7 @@ impl Pipeline {
         partition: PartitionId,
         read: &Read,
     ) -> Option<Reply> {
-        if self.read_bytes > READ_NOW_BYTES_MAX || self.batches.contains_key(&partition) {
+        if self.read_bytes > READ_NOW_BYTES_MAX || self.batches.may_use(partition) {
             return None;
         }
         let reply = requests.read_now(partition, read)?;
@@ -418,54 +416,8 @@ impl Pipeline {
         Some(reply)
     }
 
-    /// Appends an operation to the batches of its partition; returns its number.
+    /// Appends an operation to the batches; returns its number.
     fn push(&mut self, partition: PartitionId, route: Route, operation: Operation) -> usize {
-        let number = self.operations;
-        self.operations += 1;
-        let batches = self.batches.entry(partition).or_default();
-        let last = batches.last_mut().filter(|batch| batch.route == route);
-        match operation {
-            Operation::Write(write) => {
-                let (bytes, grows) = (write.size_bytes(), write.grows());
-                // Where space is short a write that needs it may be refused; what frees space must not be refused with it.
-                let is_apart = self.topology.space_is_short;
-                if let Some(batch) = last
-                    && let Operations::Writes(writes) = &mut batch.operations
-                    && batch.bytes + bytes <= BATCH_BYTES_MAX
-                    && (!is_apart || batch.grows == grows)
-                {
-                    writes.push(write);
-                    batch.bytes += bytes;
-                    batch.numbers.push(number);
-                } else {
-                    let operations = Operations::Writes(vec![write]);
-                    batches.push(PendingBatch {
-                        route,
-                        operations,
-                        numbers: vec![number],
-                        bytes,
-                        grows,
-                    });
-                }
-            }
-            Operation::Read(read) => {
-                if let Some(batch) = last
-                    && let Operations::Reads(reads) = &mut batch.operations
-                {
-                    reads.push(read);
-                    batch.numbers.push(number);
-                } else {
-                    let (operations, numbers) = (Operations::Reads(vec![read]), vec![number]);
-                    batches.push(PendingBatch {
-                        route,
-                        operations,
-                        numbers,
-                        bytes: 0,
-                        grows: false,
-                    });
-                }
-            }
-        }
-        number
+        self.batches.push(&self.topology, partition, route, operation)
     }
 }

@@ -3,16 +3,18 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use flin_data::operation::Reply;
+use flin_data::operation::{Reply, Write};
 use flin_groups::routing::requests::Topology;
 use flin_resp::commands::{self, Command};
 use flin_resp::{Protocol, Value};
+use flin_storage::ids::PartitionId;
 use futures::future::BoxFuture;
 
 use crate::Mode;
 use crate::errors;
 use crate::keyspace::{OperationError, all_writes};
-use crate::redis::{Merge, Procedure};
+use crate::operation::Operation;
+use crate::redis::{Merge, Plan, Procedure};
 use crate::reply::{Format, value};
 use crate::transaction::exec::StepReply;
 use crate::transaction::request::TransactionRequest;
@@ -57,7 +59,7 @@ pub(crate) enum ReplySource {
         replies: Vec<StepReply>,
     },
     /// A transaction. Those of a pipeline run together, after its operations.
-    Atomic(TransactionRequest),
+    Atomic(TransactionRequest, Option<KnownWrites>),
     /// The reply to a transaction, as the node that has run it has encoded it.
     Encoded(Bytes),
     /// A command of the node. It is the last of its pipeline, like a procedure.
@@ -68,6 +70,28 @@ pub(crate) enum ReplySource {
         stale_reads: bool,
         procedure: Procedure,
     },
+}
+
+/// The writes of a transaction that do not depend on each other, such as those of `MSET`.
+pub(crate) struct KnownWrites {
+    pub(super) command: &'static Command,
+    pub(super) writes: Vec<(PartitionId, Write)>,
+    /// Their number, also after they were taken.
+    pub(super) count: usize,
+    pub(super) merge: Merge,
+}
+
+impl KnownWrites {
+    /// `None` unless `plan` is only writes.
+    pub(super) fn of(command: &'static Command, plan: Plan) -> Option<Self> {
+        let Plan::ByPartition(operations, merge) = plan else { return None };
+        let write = |(partition, operation)| match operation {
+            Operation::Write(write) => Some((partition, write)),
+            Operation::Read(_) => None,
+        };
+        let writes: Vec<_> = operations.into_iter().map(write).collect::<Option<_>>()?;
+        Some(KnownWrites { command, count: writes.len(), writes, merge })
+    }
 }
 
 /// A reply that can be sent.
@@ -180,7 +204,7 @@ impl ReplySource {
                     },
                 }
             }
-            ReplySource::Procedure { .. } | ReplySource::Future(_) | ReplySource::Atomic(_) => {
+            ReplySource::Procedure { .. } | ReplySource::Future(_) | ReplySource::Atomic(..) => {
                 errors::constant("ERR this command must be the last of its pipeline")
             }
         }

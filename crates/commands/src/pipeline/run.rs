@@ -1,13 +1,15 @@
 //! Runs a pipeline: its batches, then its transactions, then the procedure at its end.
 
 use bytes::Bytes;
-use flin_groups::routing::requests::Requests;
+use flin_data::operation::Write;
+use flin_groups::routing::requests::{GroupWrites, Requests};
 use flin_resp::Value;
-use flin_storage::ids::FeatureLevel;
+use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use super::Pipeline;
-use super::batches::execute;
-use super::pending::{FinishedReply, PendingReply, ReplySource, Results};
+use super::batches::BATCH_BYTES_MAX;
+use super::execute::Execution;
+use super::pending::{FinishedReply, KnownWrites, PendingReply, ReplySource};
 use crate::client_memory::MemoryReservation;
 use crate::context::Context;
 use crate::keyspace::Keyspace;
@@ -15,7 +17,53 @@ use crate::transaction::submission::{Origin, Submission};
 use crate::transaction::{self, Outcome};
 use crate::{Client, errors};
 
+/// More keys are written by a job, which leaves the executor when its time slice is over.
+const KNOWN_KEYS_MAX: usize = 1_024;
+
 impl Pipeline {
+    /// If its transactions only write what is known beforehand, makes them one batch of their Raft group, and replaces them by their
+    /// results. Returns false if nothing was done.
+    async fn write_known(&mut self, cluster: &impl Requests) -> bool {
+        let (mut writes, mut keys) = (Vec::new(), 0);
+        for reply in &mut self.replies {
+            match &mut reply.source {
+                ReplySource::Atomic(request, Some(known)) => {
+                    writes.append(&mut known.writes);
+                    keys += request.keys.len();
+                }
+                ReplySource::Atomic(_, None) => return false,
+                _ => {}
+            }
+        }
+        let group = |(partition, _): &(PartitionId, Write)| self.topology.group_of(*partition);
+        if keys > KNOWN_KEYS_MAX
+            || writes.iter().any(|write| group(write) != group(&writes[0]))
+            || writes.iter().map(|(_, write)| write.size_bytes()).sum::<usize>() > BATCH_BYTES_MAX
+        {
+            return false;
+        }
+        let writes = GroupWrites { writes, is_atomic: true };
+        let Some(result) = cluster.write_group(writes).await else { return false };
+
+        let mut result = result.map(Vec::into_iter);
+        for PendingReply { source, .. } in &mut self.replies {
+            let ReplySource::Atomic(_, known) = source else { continue };
+            let Some(KnownWrites { command, count, merge, .. }) = known.take() else { continue };
+            *source = ReplySource::Ready(match &mut result {
+                Ok(replies) => merge(replies.take(count).collect(), command),
+                Err(error) => errors::failed(error, true, None, self.mode, &self.topology),
+            });
+        }
+        let committed = if result.is_ok() { self.transactions } else { 0 };
+        self.services.metrics.runs.inc_by(self.transactions as u64);
+        self.services.metrics.count(
+            committed,
+            self.transactions - committed,
+            result.as_ref().err(),
+        );
+        true
+    }
+
     /// Replaces the transactions among the replies by their results.
     async fn run_transactions(
         &mut self,
@@ -26,7 +74,7 @@ impl Pipeline {
         let (mut requests, mut sources) = (Vec::new(), Vec::new());
         for PendingReply { source, .. } in &mut self.replies {
             match std::mem::replace(source, ReplySource::Ready(Value::Null)) {
-                ReplySource::Atomic(request) => {
+                ReplySource::Atomic(request, _) => {
                     requests.push(request);
                     sources.push(source);
                 }
@@ -61,13 +109,8 @@ impl Pipeline {
         client: &dyn Client,
     ) -> impl Iterator<Item = FinishedReply> + use<R> {
         let batches = std::mem::take(&mut self.batches);
-        let mut results = Results((0..self.operations).map(|_| None).collect());
-        if !batches.is_empty() {
-            for (number, result) in execute(requests, reservation, batches).await {
-                results.0[number] = Some(result);
-            }
-        }
-        if self.transactions > 0 {
+        let mut results = Execution { requests, reservation }.run(batches).await;
+        if self.transactions > 0 && !self.write_known(requests).await {
             self.run_transactions(requests, reservation, client).await;
         }
         let Pipeline { mode, topology, mut replies, services, mut lookups, .. } = self;

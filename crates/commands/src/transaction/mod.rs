@@ -2,7 +2,8 @@
 //!
 //! The transactions of a pipeline are usually [forwarded](forward), whole, to the node that leads the partition of their first key.
 //! There the executor runs them as [`jobs`]. Those that span raft groups or outlast their time slice run as [`optimistic`]
-//! transactions. In both places a command works with an [`Atomic`](atomic::Atomic).
+//! transactions. In both places a command works with an [`Atomic`](atomic::Atomic). `MSET` and `DEL` come here only if the
+//! pipeline could not make them one batch of their group.
 
 pub(crate) mod atomic;
 pub(crate) mod backoff;

@@ -19,7 +19,7 @@ mod keys;
 mod ledger;
 pub(crate) mod meter;
 mod open_entry;
-pub(crate) mod open_section;
+mod open_section;
 mod record_edits;
 pub(crate) mod unique_ids;
 pub(crate) mod write_buffer;
@@ -44,6 +44,7 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
 pub use digest::Digest;
 pub use meter::MeteredReader;
+pub(crate) use open_entry::Written;
 pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
 
 /// A run that keeps more than this in memory is full: finish it and begin another.

@@ -1,7 +1,5 @@
 //! The log entry that a leader fills while it executes requests. It gets a section for each partition that they write.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
@@ -13,6 +11,7 @@ use crate::envelope::{Envelope, Section};
 use crate::event::{EventLog, KeyEvent};
 use crate::keys::PartitionState;
 use crate::operation::{Read, Write};
+use crate::partition_map::PartitionMap;
 use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Term, Timestamp};
@@ -22,6 +21,9 @@ const STEPS_MAX: usize = 2_000;
 /// It is also full with so many bytes of writes, or of rows. A request is never split.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const ROW_BYTES_MAX: usize = 4 << 20;
+/// Writes of several partitions do not go on in an entry that has grown so far.
+const SPREAD_STEPS_MAX: usize = 8 * STEPS_MAX;
+const SPREAD_ROW_BYTES_MAX: usize = 4 * ROW_BYTES_MAX;
 
 /// The record of a partition before an entry; `None` unless the entry's group serves it.
 pub type PartitionStates<'a> = &'a dyn Fn(PartitionId) -> Option<&'a PartitionState>;
@@ -32,13 +34,17 @@ pub struct OpenEntry<'a> {
     before: PartitionStates<'a>,
     stamp: Timestamp,
     pub(crate) level: FeatureLevel,
-    sections: BTreeMap<PartitionId, Box<OpenSection<'a>>>,
+    sections: PartitionMap<OpenSection<'a>>,
     event_log: EventLog,
     write_bytes: usize,
     row_bytes: usize,
     /// Whether it takes no further request, for example because it was replayed, which costs as much as all its writes.
     is_closed: bool,
 }
+
+/// The partitions that a request has written, each with the moment before that.
+#[derive(Default)]
+pub(crate) struct Written(Vec<(PartitionId, Savepoint)>);
 
 /// An entry that is ready to be proposed.
 pub struct ExecutedEntry {
@@ -81,7 +87,7 @@ impl<'a> OpenEntry<'a> {
             before,
             stamp,
             level,
-            sections: BTreeMap::new(),
+            sections: PartitionMap::default(),
             event_log: EventLog::default(),
             write_bytes: 0,
             row_bytes: 0,
@@ -107,10 +113,9 @@ impl<'a> OpenEntry<'a> {
         self.reader.is_exceeded() || self.row_bytes > RUN_BYTES_MAX
     }
 
-    /// Whether one of `writes` has to wait for a transaction.
-    pub fn has_locked_write(&mut self, partition: PartitionId, writes: &[Write]) -> bool {
-        let section = self.section(partition).0;
-        writes.iter().any(|write| section.apply.is_locked(write))
+    /// Whether its group serves `partition`, and `write` need not wait for a transaction there.
+    pub fn admits(&mut self, partition: PartitionId, write: &Write) -> bool {
+        self.has(partition) && !self.section(partition).0.apply.is_locked(write)
     }
 
     /// Whether a transaction has locked one of `keys`.
@@ -137,16 +142,39 @@ impl<'a> OpenEntry<'a> {
         self.section(partition).0.require();
     }
 
-    /// Executes and logs `writes`, and returns one reply for each.
+    /// Executes and logs `writes`, and returns one reply for each. They are one transaction if `is_atomic`.
+    ///
+    /// Returns `None`, and the entry is as before, if a write of a transaction is refused, or if writes of several partitions take
+    /// too much memory or time. Each partition has limits of its own, and all together would be more than a replica can hold.
     ///
     /// # Errors
     /// Those of the engine; the entry is then of no use.
-    pub fn write_all(&mut self, partition: PartitionId, writes: Vec<Write>) -> Result<Vec<Reply>> {
-        self.reader.count(writes.len());
-        self.change(partition, |section, event_log| {
-            section.command.reserve(writes.iter().map(Write::size_bytes).sum());
-            writes.into_iter().map(|write| section.write(write, event_log)).collect()
-        })
+    pub fn write_all(
+        &mut self,
+        writes: Vec<(PartitionId, Write)>,
+        is_atomic: bool,
+    ) -> Result<Option<Vec<Reply>>> {
+        let is_spread = writes.iter().any(|(partition, _)| *partition != writes[0].0);
+        let (mut written, mut replies) = (Written::default(), Vec::with_capacity(writes.len()));
+        for (partition, write) in writes {
+            if is_spread
+                && (self.row_bytes > SPREAD_ROW_BYTES_MAX || self.reader.steps() > SPREAD_STEPS_MAX)
+            {
+                return self.undo(written).map(|()| None);
+            }
+            if is_spread || is_atomic {
+                self.note_written(&mut written, partition);
+            }
+            self.reader.count(1);
+            match self.write(partition, write)? {
+                Reply::Refused(_) if is_atomic => return self.undo(written).map(|()| None),
+                reply => replies.push(reply),
+            }
+        }
+        if is_atomic {
+            self.link(written);
+        }
+        Ok(Some(replies))
     }
 
     pub(crate) fn write(&mut self, partition: PartitionId, write: Write) -> Result<Reply> {
@@ -168,19 +196,29 @@ impl<'a> OpenEntry<'a> {
         self.state(partition).map_or(self.stamp, |state| self.stamp.max(state.last_time))
     }
 
-    pub(crate) fn savepoint(&mut self, partition: PartitionId) -> Savepoint {
-        self.section(partition).0.savepoint()
+    /// Notes that a request is about to write `partition`.
+    pub(crate) fn note_written(&mut self, written: &mut Written, partition: PartitionId) {
+        if written.0.iter().all(|(other, _)| *other != partition) {
+            written.0.push((partition, self.section(partition).0.savepoint()));
+        }
     }
 
-    /// Undoes the writes in `partition` after `savepoint`.
-    pub(crate) fn undo(&mut self, partition: PartitionId, savepoint: Savepoint) -> Result<()> {
-        self.is_closed = true;
-        self.section(partition).0.undo(savepoint)
+    /// Notes that the writes of a request are one transaction.
+    pub(crate) fn link(&mut self, Written(written): Written) {
+        if written.len() > 1 {
+            written
+                .into_iter()
+                .for_each(|(partition, _)| self.section(partition).0.is_linked = true);
+        }
     }
 
-    /// Notes that a transaction has written `partition` and others.
-    pub(crate) fn link(&mut self, partition: PartitionId) {
-        self.section(partition).0.is_linked = true;
+    /// Undoes the writes and the events of a request.
+    pub(crate) fn undo(&mut self, Written(written): Written) -> Result<()> {
+        self.event_log.events.clear();
+        self.is_closed |= !written.is_empty();
+        written
+            .into_iter()
+            .try_for_each(|(partition, before)| self.section(partition).0.undo(before))
     }
 
     /// Closes the entry, which the leader of `group` proposes at `index` in `term`; `None` if there is nothing to log. Below
@@ -197,7 +235,8 @@ impl<'a> OpenEntry<'a> {
         let (count, level) = (self.sections.len(), self.level);
         let (mut logged, mut sections) = (Vec::with_capacity(count), Vec::with_capacity(count));
         let (mut batch, mut bare) = (WriteBatch::default(), None);
-        for (partition, section) in self.sections.into_iter().filter(|(_, it)| it.is_required) {
+        batch.edits.reserve(self.sections.values().map(|it| it.command.count()).sum());
+        for (partition, section) in self.sections.into_sorted().filter(|(_, it)| it.is_required) {
             let OpenSection { mut apply, command, is_linked, filled, expirations, .. } = *section;
             if level >= FeatureLevel::THIRD {
                 apply.end_section(is_linked);
@@ -238,16 +277,13 @@ impl<'a> OpenEntry<'a> {
     }
 
     fn state(&self, partition: PartitionId) -> Option<&PartitionState> {
-        self.sections
-            .get(&partition)
-            .map(|it| it.apply.state())
-            .or_else(|| (self.before)(partition))
+        self.sections.get(partition).map(|it| it.apply.state()).or_else(|| (self.before)(partition))
     }
 
     fn section(&mut self, partition: PartitionId) -> (&mut OpenSection<'a>, &mut EventLog) {
-        let section = self.sections.entry(partition).or_insert_with(|| {
+        let section = self.sections.get_or_insert_with(partition, || {
             let before = (self.before)(partition).expect("the caller has checked the partition");
-            Box::new(OpenSection::new(self.reader, partition, before, self.stamp, self.level))
+            OpenSection::new(self.reader, partition, before, self.stamp, self.level)
         });
         (section, &mut self.event_log)
     }

@@ -36,7 +36,7 @@ pub(super) struct OpenSection<'a> {
 
 /// A moment between two requests of a section.
 #[derive(Clone, Copy)]
-pub(crate) struct Savepoint {
+pub(super) struct Savepoint {
     command: EncoderPosition,
     filled: usize,
 }

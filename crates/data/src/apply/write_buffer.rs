@@ -26,6 +26,8 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
 /// About the memory that a buffered key takes besides its key and value.
 const KEY_OVERHEAD_BYTES: usize = 160;
+/// Room for the keys that a run usually has. Growing costs more than the memory.
+const KEYS_MIN: usize = 7;
 
 /// The keys that a run has read or written, each with what the engine holds and what the run makes of it.
 pub(crate) struct WriteBuffer<'a> {
@@ -211,6 +213,11 @@ impl<'a> WriteBuffer<'a> {
     }
 
     fn find(&mut self, key: &Bytes, now: Timestamp, with_value: bool) -> Result<KeyEntry<'_>> {
+        if self.keys.capacity() == 0 {
+            self.keys.reserve(KEYS_MIN);
+            self.used.reserve(KEYS_MIN);
+            self.scratch.reserve(KEY_OVERHEAD_BYTES);
+        }
         let entry = self.keys.entry(key.clone());
         let position = entry.index();
         if let Entry::Vacant(entry) = entry {

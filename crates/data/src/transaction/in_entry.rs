@@ -6,9 +6,8 @@ use bytes::Bytes;
 use flin_storage::engine::{self, EngineError};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
-use crate::apply::OpenEntry;
 use crate::apply::meter::STEP_BYTES;
-use crate::apply::open_section::Savepoint;
+use crate::apply::{OpenEntry, Written};
 use crate::key_map::KeyMap;
 use crate::operation::{Read, Write};
 use crate::refusal::Refusal;
@@ -36,8 +35,7 @@ struct InEntry<'e, 'a> {
     cluster: ClusterFacts,
     now: Timestamp,
     used: KeyMap<PartitionId>,
-    /// The partitions that it has written, each with the moment before that.
-    written: Vec<(PartitionId, Savepoint)>,
+    written: Written,
     /// The engine has failed.
     failure: Option<EngineError>,
 }
@@ -62,17 +60,15 @@ impl OpenEntry<'_> {
             return Ok(Err(Abort::Locked));
         }
         self.reader.limit(STEPS_MAX);
-        let (now, used, written) = (self.now(partition), KeyMap::default(), Vec::new());
+        let (now, used, written) = (self.now(partition), KeyMap::default(), Written::default());
         let mut scope = InEntry { entry: self, cluster, now, used, written, failure: None };
         let result = body(&mut Transaction::new(&mut scope, source));
         let InEntry { written, failure, .. } = scope;
         self.reader.limit(usize::MAX);
         failure.map_or(Ok(()), Err)?;
-        if result.is_err() {
-            self.event_log().events.clear();
-            written.into_iter().try_for_each(|(partition, before)| self.undo(partition, before))?;
-        } else if written.len() > 1 {
-            written.into_iter().for_each(|(partition, _)| self.link(partition));
+        match result {
+            Ok(()) => self.link(written),
+            Err(_) => self.undo(written)?,
         }
         Ok(result)
     }
@@ -132,9 +128,7 @@ impl Scope for InEntry<'_, '_> {
         }
         let partition = self.admit(keys, write.size_bytes())?;
         self.note_used(partition, keys);
-        if self.written.iter().all(|(other, _)| *other != partition) {
-            self.written.push((partition, self.entry.savepoint(partition)));
-        }
+        self.entry.note_written(&mut self.written, partition);
 
         let log = self.entry.event_log();
         let (earlier, is_enabled) = (log.events.len(), log.is_enabled || call.event_log.is_enabled);

@@ -63,7 +63,8 @@ fn lead(
 
 fn lead_command(leader: &mut Partition, level: FeatureLevel, command: Command) -> Bytes {
     lead(leader, command.stamp, level, |entry| {
-        drop(entry.write_all(PARTITION, command.writes).expect("the store does not fail"))
+        let writes = command.writes.into_iter().map(|write| (PARTITION, write)).collect();
+        entry.write_all(writes, false).expect("the store does not fail");
     })
 }
 
@@ -263,7 +264,7 @@ impl Source for NoOtherPartition {
 #[test]
 fn digest_has_nothing_of_an_undone_transaction() {
     let entry = lead(&mut Partition::default(), Timestamp(1), LEVEL, |entry| {
-        entry.write_all(PARTITION, vec![increment("kept")]).unwrap();
+        entry.write_all(vec![(PARTITION, increment("kept"))], false).unwrap();
         let cluster = ClusterFacts { partitions: 1, feature_level: LEVEL };
         let undone = entry.run(cluster, (PARTITION, &[]), &NoOtherPartition, |transaction| {
             assert_eq!(transaction.write(increment("kept")), Ok(Reply::Int(-2)));

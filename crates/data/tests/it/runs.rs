@@ -57,7 +57,8 @@ impl Step {
         };
         let mut workspace = Workspace::new(1, Timestamp(NOW));
         let mut running = workspace.transaction(partition);
-        let mut writes = writes.into_iter().filter(|it| !it.is_batch() && !it.keys().is_empty());
+        let is_batch = |it: &Write| matches!(it, Write::Atomic(_) | Write::IfUnchanged { .. });
+        let mut writes = writes.into_iter().filter(|it| !is_batch(it) && !it.keys().is_empty());
         writes.try_for_each(|write| running.write(write).map(drop)).ok()?;
         let (_, mut prepare) = workspace.into_prepares().ok()?.pop_first()?;
         prepare.participants.extend((!is_alone).then_some(PartitionId(1)));

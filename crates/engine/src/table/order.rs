@@ -16,15 +16,15 @@ use flin_storage::merge::Direction;
 
 use super::row::POISONED;
 
-/// The partition and the key space of an engine key.
-type Prefix = [u8; 3];
+/// The first three bytes of an engine key: its partition and its key space.
+type Prefix = u32;
 
 /// The engine key of the dirty row at a position.
 pub(super) type KeyAt<'a> = &'a dyn Fn(u32) -> &'a [u8];
 
 /// The positions of dirty rows by their keys. An index row has the position of its record.
 #[derive(Debug, Default)]
-pub(super) struct Order(BTreeMap<Prefix, Mutex<KeySpace>>);
+pub(super) struct Order(BTreeMap<Prefix, Box<Mutex<KeySpace>>>);
 
 #[derive(Debug, Default)]
 struct KeySpace {
@@ -76,7 +76,7 @@ impl Order {
         let mut page = Vec::new();
         for (prefix, space) in direction.order(self.0.range(first..=prefix_of(to))) {
             // A scan of one key space ends at the prefix of the next one, which it must not sort.
-            if prefix[..] == *to && to.last() != Some(&0) {
+            if prefix.to_be_bytes()[1..] == *to && to.last() != Some(&0) {
                 continue;
             }
             let mut space = space.lock().expect(POISONED);
@@ -91,8 +91,7 @@ impl Order {
     }
 
     fn index(&mut self, record_key: &[u8], space: Space) -> &mut KeySpace {
-        let [high, low, _] = prefix_of(record_key);
-        self.space([high, low, space as u8])
+        self.space(prefix_of(record_key) & !0xff | space as u32)
     }
 
     fn space(&mut self, prefix: Prefix) -> &mut KeySpace {
@@ -135,5 +134,5 @@ fn is_after(record_key: &[u8], expires: Timestamp, last: &[u8]) -> bool {
 
 /// A shorter key is filled with zeros, which keeps the order.
 fn prefix_of(key: &[u8]) -> Prefix {
-    std::array::from_fn(|at| key.get(at).copied().unwrap_or(0))
+    (0..3).fold(0, |prefix, at| prefix << 8 | u32::from(key.get(at).copied().unwrap_or(0)))
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use flin_data::command::{Committed, Content};
 use flin_data::envelope::Envelope;
 use flin_data::keys::GroupState;
+use flin_data::partition_map::PartitionMap;
 use flin_meta::{Change, ClusterState, apply_cluster};
 use flin_mutant::{Bug, is_active};
 use flin_storage::engine::WriteBatch;
@@ -76,7 +77,8 @@ impl Executor {
                 apply_changes(&mut machine.state, &mut self.cluster, commits, &mut effects)?.applied
             } else if machine.leader.uncommitted.len() == 0 {
                 let StateMachine { state, partitions, .. } = machine;
-                let (engine, effects, runs) = (&*self.engine, &mut effects, BTreeMap::new());
+                let (engine, effects, runs) =
+                    (&*self.engine, &mut effects, PartitionMap::default());
                 let follower = Follower {
                     engine,
                     readers: &self.worker.partitions,

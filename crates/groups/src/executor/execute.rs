@@ -24,7 +24,7 @@ use crate::mailbox::Input;
 use crate::read::partitions::is_leased;
 use crate::routing::completion::ReplySender;
 use crate::routing::in_flight::LARGE_BYTES;
-use crate::routing::requests::RequestError;
+use crate::routing::requests::{GroupWrites, RequestError};
 
 /// An entry while requests run in it.
 struct Execution<'a> {
@@ -202,12 +202,16 @@ impl Execution<'_> {
     fn run_writes(
         &mut self,
         partition: PartitionId,
-        writes: Vec<Write>,
+        writes: GroupWrites,
         answer: ReplySender,
         since_ms: u64,
     ) -> Result<bool, Fatal> {
-        if self.entry.has_locked_write(partition, &writes) {
-            self.park(Request::Writes { partition, writes, answer }, since_ms);
+        if !writes.writes.iter().all(|(partition, write)| self.entry.admits(*partition, write)) {
+            // Only the writes of the partition with the lock have to wait.
+            match writes.writes.iter().all(|(other, _)| *other == partition) {
+                true => self.park(Request::Writes { partition, writes, answer }, since_ms),
+                false => decline(answer),
+            }
             return Ok(true);
         }
         if let Err(error) = self.check_space(&writes) {
@@ -225,9 +229,12 @@ impl Execution<'_> {
             return Ok(false);
         };
         let step = TransactionStep::of(&writes);
-        let count = writes.len();
-        let replies = self.entry.write_all(partition, writes)?;
-        self.hold(HeldReply::Writes { answer, replies, _bytes: bytes }, partition, count);
+        let GroupWrites { writes, is_atomic } = writes;
+        writes.iter().for_each(|(partition, _)| self.count_write(*partition));
+        match self.entry.write_all(writes, is_atomic)? {
+            Some(replies) => self.hold(HeldReply::Writes { answer, replies, _bytes: bytes }),
+            None => decline(answer),
+        }
         if step != TransactionStep::None {
             self.step = step;
             // This step of a transaction may have released locks, so the parked requests try again.
@@ -289,11 +296,15 @@ impl Execution<'_> {
         if is_active(Bug::NotifyBeforeCommit) {
             submitted.job.committed();
         }
-        self.hold(HeldReply::Job(submitted), partition, 1);
+        self.count_write(partition);
+        self.hold(HeldReply::Job(submitted));
     }
 
-    fn hold(&mut self, reply: HeldReply, partition: PartitionId, writes: usize) {
-        self.executor.worker.partitions.of(partition).traffic.count_writes(writes);
+    fn count_write(&self, partition: PartitionId) {
+        self.executor.worker.partitions.of(partition).traffic.count_write();
+    }
+
+    fn hold(&mut self, reply: HeldReply) {
         self.executor.metrics.proposals.inc();
         let events = mem::take(&mut self.entry.event_log().events);
         self.executed.push(ExecutedRequest { events, reply });
@@ -306,7 +317,7 @@ impl Execution<'_> {
     }
 
     /// Refuses writes that add data while the disk of a member is nearly full.
-    fn check_space(&self, writes: &[Write]) -> Result<(), RequestError> {
+    fn check_space(&self, writes: &GroupWrites) -> Result<(), RequestError> {
         let Executor { cluster_view, clock, .. } = self.executor;
         if !cluster_view.space_is_short() || !writes.iter().any(Write::grows) {
             return Ok(());
@@ -319,4 +330,10 @@ impl Execution<'_> {
             )))
         })
     }
+}
+
+/// Ends writes of several partitions that cannot run together. As after a change of leader, nothing is done and their sender finds
+/// another way.
+fn decline(answer: ReplySender) {
+    drop(answer.send(Err(RequestError::NotLeader { leader: None })));
 }

@@ -10,6 +10,7 @@ use flin_data::command::{Committed, Content};
 use flin_data::envelope::Envelope;
 use flin_data::keys::{GroupState, PartitionState};
 use flin_data::operation::Write;
+use flin_data::partition_map::PartitionMap;
 use flin_storage::engine::{Engine, Result as EngineResult};
 use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use flin_storage::log::Entry;
@@ -32,7 +33,7 @@ pub(super) struct Follower<'a> {
     pub state: &'a mut GroupState,
     pub partitions: &'a mut BTreeMap<PartitionId, PartitionState>,
     pub effects: &'a mut Effects,
-    pub runs: BTreeMap<PartitionId, Box<Apply<'a>>>,
+    pub runs: PartitionMap<Apply<'a>>,
     /// The memory of the runs; the most if one of them is full.
     pub run_bytes: usize,
 }
@@ -47,9 +48,11 @@ impl<'a> Follower<'a> {
             self.apply_entry(decode_entry(self.group, entry, &mut configurations, decode)?)?;
             if self.run_bytes > RUN_BYTES_MAX {
                 // Each part of a large batch has its own applied index, and no reply was sent yet.
-                let changed = Vec::from_iter(self.runs.keys().copied());
+                let earlier = self.effects.changed.len();
                 self.finish()?;
-                changed.iter().for_each(|it| self.readers.of(*it).announce(&self.partitions[it]));
+                for (_, partition) in &self.effects.changed[earlier..] {
+                    self.readers.of(*partition).announce(&self.partitions[partition]);
+                }
                 self.engine.write(mem::take(&mut self.effects.batch))?;
             }
         }
@@ -93,7 +96,9 @@ impl<'a> Follower<'a> {
         let decoded: Result<Vec<_>, Malformed> = decoded.collect();
         let decoded = decoded.map_err(|error| self.unreadable(error.to_string()))?;
         let mut prefetch = Prefetch::default();
-        decoded.iter().for_each(|(section, writes)| prefetch.add_writes(section.partition, writes));
+        for (section, writes) in &decoded {
+            writes.iter().for_each(|write| prefetch.add_write(section.partition, write));
+        }
         prefetch.run(self.engine);
 
         for (section, writes) in decoded {
@@ -133,10 +138,8 @@ impl<'a> Follower<'a> {
                 "it has a section of partition {partition}, which its group does not own"
             )));
         };
-        let run = self
-            .runs
-            .entry(partition)
-            .or_insert_with(|| Box::new(Apply::begin(self.engine, partition, state.clone())));
+        let begin = || Apply::begin(self.engine, partition, state.clone());
+        let run = self.runs.get_or_insert_with(partition, begin);
         let (applied, bytes) = (run.state().applied, run.memory_bytes());
         if applied.next() != index {
             return Err(self.unreadable(format!(
@@ -166,7 +169,7 @@ impl<'a> Follower<'a> {
     }
 
     fn finish(&mut self) -> Result<(), Fatal> {
-        for (partition, run) in mem::take(&mut self.runs) {
+        for (partition, run) in mem::take(&mut self.runs).into_sorted() {
             self.partitions.insert(partition, run.finish(&mut self.effects.batch)?);
             self.effects.changed.push((self.group, partition));
         }

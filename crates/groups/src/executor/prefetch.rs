@@ -28,13 +28,16 @@ impl Prefetch {
         self.ends.len() >= KEYS_MAX
     }
 
-    pub(super) fn add_writes(&mut self, partition: PartitionId, writes: &[Write]) {
-        writes.iter().for_each(|write| write.each_key(&mut |key| self.add(partition, key)));
+    pub(super) fn add_write(&mut self, partition: PartitionId, write: &Write) {
+        write.each_key(&mut |key| self.add(partition, key));
     }
 
     pub(super) fn add_request(&mut self, request: &Request) {
         match request {
-            Request::Writes { partition, writes, .. } => self.add_writes(*partition, writes),
+            Request::Writes { writes, .. } => writes
+                .writes
+                .iter()
+                .for_each(|(partition, write)| self.add_write(*partition, write)),
             Request::Jobs { jobs, context } => {
                 for key in jobs.iter().flat_map(|submitted| submitted.job.keys()) {
                     self.add(partition_of_key(key, context.cluster.partitions), key);

@@ -13,6 +13,7 @@ use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::membership::Configuration;
 
 use crate::raft::flow_control::ApplyBacklog;
+use crate::routing::requests::GroupWrites;
 
 /// The progress of every group that applied something since the worker last took it.
 pub(crate) struct ExecutorProgress {
@@ -45,7 +46,7 @@ pub(crate) enum TransactionStep {
 }
 
 impl TransactionStep {
-    pub(crate) fn of(writes: &[Write]) -> Self {
+    pub(crate) fn of(writes: &GroupWrites) -> Self {
         let last = writes.iter().rev().find_map(|write| match write {
             Write::Transaction { write, .. } => Some(write),
             _ => None,

@@ -13,6 +13,7 @@ use crate::executor::Executor;
 use crate::executor::estimate::estimate_bytes;
 use crate::executor::task::Request;
 use crate::routing::completion::ReplySender;
+use crate::routing::requests::GroupWrites;
 
 /// The most keys that one command removes.
 const EXPIRED_PER_COMMAND: u32 = 1_000;
@@ -63,10 +64,7 @@ impl Executor {
 
     /// Submits writes without waiting for their outcome. If they are lost, a later sweep repeats them.
     pub(crate) fn propose(&self, partition: PartitionId, writes: Vec<Write>) {
-        self.worker.execute([Request::Writes {
-            partition,
-            writes,
-            answer: ReplySender::ignored(),
-        }]);
+        let (writes, answer) = (GroupWrites::of(partition, writes), ReplySender::ignored());
+        self.worker.execute([Request::Writes { partition, writes, answer }]);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
 use flin_data::keys::GroupState;
-use flin_data::operation::{Read, Write};
+use flin_data::operation::Read;
 use flin_storage::ids::{GroupId, LogIndex, PartitionId, Term};
 use flin_storage::log::Entry;
 use tokio::sync::oneshot;
@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use crate::executor::job::{JobContext, JobOutcome, SubmittedJob};
 use crate::read::lease::Lease;
 use crate::routing::completion::ReplySender;
-use crate::routing::requests::RequestError;
+use crate::routing::requests::{GroupWrites, RequestError};
 
 /// Who waits for a change of the meta state.
 pub(crate) type ChangeSender = oneshot::Sender<Result<(), RequestError>>;
@@ -64,14 +64,14 @@ pub(crate) struct Permit {
 
 /// A request to the leader of a partition.
 pub(crate) enum Request {
-    /// Writes that go into one entry.
-    Writes { partition: PartitionId, writes: Vec<Write>, answer: ReplySender },
+    /// Writes that go into one entry of the group that has `partition`.
+    Writes { partition: PartitionId, writes: GroupWrites, answer: ReplySender },
     /// The transactions of one client, which run in their order.
     Jobs { jobs: VecDeque<SubmittedJob>, context: JobContext },
 }
 
 impl Request {
-    /// The partition of its writes, or of the first key of its transactions.
+    /// The partition of its first key.
     pub(crate) fn partition(&self) -> PartitionId {
         match self {
             Request::Writes { partition, .. }

@@ -1,7 +1,6 @@
 //! The results of batches that were handed over together.
 //!
-//! A pipeline of requests becomes one batch for each partition. They are handed over together, and their sender
-//! is woken once, when the last of them has its result, instead of once for each.
+//! Their sender is woken once, when the last of them has its result, instead of once for each.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -40,18 +39,20 @@ impl<T> Shared<T> {
 
 /// A completion of `count` batches, and the sender for each of them.
 pub fn completion<T>(count: usize) -> (Vec<ReplySender<T>>, Completion<T>) {
-    let results = (0..count).map(|_| None).collect();
-    let state = State { results, outstanding: count, is_closed: false, waker: None };
-    let shared = Arc::new(Shared(Mutex::new(state)));
-    let sender = |position| ReplySender { shared: shared.clone(), position };
-    ((0..count).map(sender).collect(), Completion { shared })
+    let completion = Completion::new(count);
+    ((0..count).map(|position| completion.sender(position)).collect(), completion)
+}
+
+/// A completion of one batch, and its sender.
+pub(crate) fn single_completion<T>() -> (ReplySender<T>, Completion<T>) {
+    let completion = Completion::new(1);
+    (completion.sender(0), completion)
 }
 
 impl<T> ReplySender<T> {
     /// A sender whose result nobody waits for.
     pub(crate) fn ignored() -> Self {
-        let (mut senders, _completion) = completion(1);
-        senders.remove(0)
+        single_completion().0
     }
 
     /// Completes the batch; gives the result back if nobody waits for it.
@@ -92,6 +93,22 @@ impl<T> Drop for ReplySender<T> {
 }
 
 impl<T> Completion<T> {
+    fn new(count: usize) -> Self {
+        let results = (0..count).map(|_| None).collect();
+        let state = State { results, outstanding: count, is_closed: false, waker: None };
+        Completion { shared: Arc::new(Shared(Mutex::new(state))) }
+    }
+
+    fn sender(&self, position: usize) -> ReplySender<T> {
+        ReplySender { shared: self.shared.clone(), position }
+    }
+
+    /// Waits for the result of its only batch.
+    pub(crate) async fn only(mut self) -> Option<T> {
+        (&mut self).await;
+        self.take_results().pop().flatten()
+    }
+
     /// The results so far; `None` for a batch that has none.
     pub fn take_results(&mut self) -> Vec<Option<T>> {
         std::mem::take(&mut self.shared.state().results)

@@ -149,6 +149,28 @@ pub struct Batch {
     pub route: Route,
 }
 
+/// Writes to any partitions of one Raft group. They go into one log entry, in their order.
+#[derive(Clone, Debug, Default)]
+pub struct GroupWrites {
+    /// Each with the partition that has its keys.
+    pub writes: Vec<(PartitionId, Write)>,
+    /// Whether they are one transaction: readers and backups see all or none, and none is made if one is refused.
+    pub is_atomic: bool,
+}
+
+impl GroupWrites {
+    /// The writes of one partition.
+    pub(crate) fn of(partition: PartitionId, writes: Vec<Write>) -> Self {
+        let writes = writes.into_iter().map(|write| (partition, write)).collect();
+        GroupWrites { writes, is_atomic: false }
+    }
+
+    /// The writes without their partitions.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Write> {
+        self.writes.iter().map(|(_, write)| write)
+    }
+}
+
 /// One reply for each operation of a batch, or why there are none.
 ///
 /// After a batch of writes [`RequestError::Unknown`] says that they may still take effect; every other error says that
@@ -199,6 +221,15 @@ pub trait Requests: Clone + Send + Sync + 'static {
     fn run_all(&self, batches: Vec<Batch>) -> impl Future<Output = Vec<BatchResult>> + Send {
         let run = |batch: Batch| self.run(batch.partition, batch.operations, batch.route);
         join_all(batches.into_iter().map(run))
+    }
+
+    /// Executes writes as one request, if this node leads their group. `None` says that nothing was done, also because one of them
+    /// meets a lock or a blocked client: the caller then sends them partition by partition, or as a transaction.
+    fn write_group(
+        &self,
+        _writes: GroupWrites,
+    ) -> impl Future<Output = Option<BatchResult>> + Send {
+        async { None }
     }
 
     /// Runs transactions in their order in the executor of `partition`, as far as this node leads it and they stay within its group.

@@ -4,9 +4,11 @@
 //! connection was not there. Reads are retried whatever happened. A write that may have been proposed and
 //! whose outcome is lost ends in [`RequestError::Unknown`], once, and is never sent again.
 
+mod batches;
 mod follower_reads;
 mod jobs;
 
+use std::slice;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,16 +20,16 @@ use flin_mutant::{Bug, is_active};
 use flin_proto::peer::forward_result::Result as Outcome;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
-use futures::future::{join, join_all};
 use tokio::sync::oneshot;
 
 use self::follower_reads::FollowerReads;
 use crate::clock::{Clock, within};
-use crate::mailbox::{Groups, stopped};
+use crate::mailbox::Groups;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::forward::{Forward, Forwarded, Lost, Run};
 use crate::routing::requests::{
-    Batch, BatchResult, Job, JobsResult, Operations, RequestError, Requests, Route, Topology,
+    Batch, BatchResult, GroupWrites, Job, JobsResult, Operations, RequestError, Requests, Route,
+    Topology,
 };
 
 /// How long a request looks for a leader that takes it.
@@ -171,20 +173,11 @@ impl Requests for Router {
     }
 
     async fn run_all(&self, batches: Vec<Batch>) -> Vec<BatchResult> {
-        let topology = self.cluster_view.topology();
-        let (here, elsewhere): (Vec<_>, Vec<_>) =
-            batches.into_iter().enumerate().partition(|(_, batch)| {
-                !batch.route.stale_reads
-                    && !self.needs_handoff(batch)
-                    && self.check_feature_level(&batch.operations).is_ok()
-                    && topology.leads(batch.partition)
-            });
-        let run = |numbered| self.run_numbered(numbered);
-        let (mut results, others) =
-            join(self.run_together(here), join_all(elsewhere.into_iter().map(run))).await;
-        results.extend(others);
-        results.sort_unstable_by_key(|(position, _)| *position);
-        results.into_iter().map(|(_, result)| result).collect()
+        self.run_batches(batches).await
+    }
+
+    async fn write_group(&self, writes: GroupWrites) -> Option<BatchResult> {
+        self.write_in_executor(writes).await
     }
 
     async fn run_jobs(&self, partition: PartitionId, jobs: &[Arc<dyn Job>]) -> JobsResult {
@@ -205,7 +198,7 @@ impl Requests for Router {
     }
 
     fn read_stale_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
-        let reads = std::slice::from_ref(read);
+        let reads = slice::from_ref(read);
         self.follows(partition)
             .then(|| self.groups.partitions.read_replica(partition, reads)?.ok()?.pop())?
     }
@@ -260,56 +253,6 @@ impl Router {
             Some((partition, self.groups.partitions.transactions(partition)?))
         })
         .collect()
-    }
-
-    async fn run_numbered(&self, (position, batch): (usize, Batch)) -> (usize, BatchResult) {
-        (position, self.run(batch.partition, batch.operations, batch.route).await)
-    }
-
-    /// Executes batches of partitions that this node leads, which are handed over together.
-    async fn run_together(&self, batches: Vec<(usize, Batch)>) -> Vec<(usize, BatchResult)> {
-        if let Err(error) = self.check_serving() {
-            let refused = |(position, _)| (position, Err(error.clone()));
-            return batches.into_iter().map(refused).collect();
-        }
-        let (mut results, mut sent) = (Vec::with_capacity(batches.len()), Vec::new());
-        for (position, batch) in batches {
-            let at_once = match &batch.operations {
-                Operations::Reads(reads) => self.groups.read_at_once(batch.partition, reads),
-                Operations::Writes(_) => None,
-            };
-            match at_once {
-                Some(result) => results.push((position, result)),
-                None => sent.push((position, batch)),
-            }
-        }
-        if sent.is_empty() {
-            return results;
-        }
-        let operations = sent.iter().map(|(_, batch)| (batch.partition, batch.operations.clone()));
-        let mut completion = self.groups.submit(operations.collect());
-        let is_complete = within(&*self.clock, OUTCOME_TIME, &mut completion).await.is_some();
-        let mut unfinished = Vec::new();
-        for ((position, batch), result) in sent.into_iter().zip(completion.take_results()) {
-            match result {
-                // The leadership has moved since: this batch looks for the leader like any other.
-                Some(Err(RequestError::NotLeader { .. })) => unfinished.push((position, batch)),
-                Some(result) => results.push((position, result)),
-                None if is_complete => {
-                    results.push((position, Err(stopped(batch.operations.are_writes()))));
-                }
-                None => {
-                    results.push((position, Err(lost(batch.operations.is_idempotent(), TOO_LATE))))
-                }
-            }
-        }
-        results.extend(join_all(unfinished.into_iter().map(|it| self.run_numbered(it))).await);
-        results
-    }
-
-    fn needs_handoff(&self, batch: &Batch) -> bool {
-        let Operations::Writes(writes) = &batch.operations else { return false };
-        self.groups.needs_handoff(batch.partition, writes)
     }
 
     fn check_serving(&self) -> Result<(), RequestError> {

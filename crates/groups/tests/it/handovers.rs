@@ -24,20 +24,20 @@ use crate::test_node::TestNode;
 use crate::{GROUP, PARTITION};
 
 /// The second partition, and the group that it begins in.
-const OTHER: PartitionId = PartitionId(1);
+pub const OTHER: PartitionId = PartitionId(1);
 const OTHER_GROUP: GroupId = GroupId(2);
 /// Longer than a node keeps the log of a dissolved group.
 const RETIRED_TICKS: usize = 1_300;
 
-struct Regrouping {
-    cluster: TestCluster,
+pub struct Regrouping {
+    pub cluster: TestCluster,
     engines: Vec<Arc<MemoryEngine>>,
     state: ClusterState,
 }
 
 impl Regrouping {
     /// Two partitions, each in a group of its own and with a counter at 1.
-    fn start() -> Self {
+    pub fn start() -> Self {
         let engines = Vec::from_iter((0..3).map(|_| Arc::new(MemoryEngine::new())));
         let node = |(id, engine): (u64, &Arc<MemoryEngine>)| {
             TestNode::configured(NodeId(id), 3, |deps| deps.engine = engine.clone())
@@ -63,7 +63,7 @@ impl Regrouping {
     }
 
     /// Begins to hand [`OTHER`] over, to a new group if there is no `target`.
-    fn begin(&mut self, target: Option<GroupId>) -> HandoverId {
+    pub fn begin(&mut self, target: Option<GroupId>) -> HandoverId {
         let (id, source) = (self.state.next_handover_id, self.state.group_of(OTHER));
         let handovers = vec![PlannedHandover { source, target, partitions: [OTHER].into() }];
         self.change(Change::StartHandovers { based_on: self.state.revision, handovers });
@@ -71,7 +71,7 @@ impl Regrouping {
     }
 
     /// Waits until the source has resolved the hand-over, and finishes it. Returns whether the target has the partition.
-    fn finish(&mut self, id: HandoverId) -> bool {
+    pub fn finish(&mut self, id: HandoverId) -> bool {
         let source = self.state.handovers[&id].source;
         let resolved = |this: &Self| {
             Some(this.cluster.nodes[this.leader(source)?].ownership(source)?.resolved)
@@ -82,7 +82,7 @@ impl Regrouping {
         taken
     }
 
-    fn leader(&self, group: GroupId) -> Option<usize> {
+    pub fn leader(&self, group: GroupId) -> Option<usize> {
         (0..3).find(|at| self.cluster.isolated != Some(*at) && self.cluster.nodes[*at].leads(group))
     }
 
@@ -192,7 +192,7 @@ impl Regrouping {
         self.cluster.settle();
     }
 
-    fn increment(&mut self, partition: PartitionId) -> i64 {
+    pub fn increment(&mut self, partition: PartitionId) -> i64 {
         let leader = self.leader(self.state.group_of(partition)).expect("a leader");
         let written = self.cluster.nodes[leader]
             .write_to(partition, Write::Increment { key: "n".into(), by: 1 });

@@ -4,6 +4,7 @@ mod catch_up;
 mod eviction;
 mod executor;
 mod follower_reads;
+mod group_writes;
 mod handovers;
 mod log_entries;
 mod processes;

@@ -1,4 +1,4 @@
-//! The transaction workload: Lua scripts, `MULTI`, `MGET`, transactions whose coordinators fail, and plain reads and appends of the
+//! The transaction workload: Lua scripts, `MULTI`, `MSET`, `MGET`, transactions whose coordinators fail, and plain reads and appends of the
 //! same keys. Their history has to be strictly serializable.
 //!
 //! Requests come in bursts on a few keys, so that few of them make many conflicts. Lists are kept in strings, because a
@@ -73,7 +73,7 @@ impl TransactionClient {
 
     /// Sends bursts until it is stopped.
     pub async fn run(mut self) {
-        let mut first_key = 0;
+        let (mut first_key, mut racing_key) = (0, FIRST_RACING_KEY);
         while !self.client.activity.is_stopped() {
             self.load_script();
             for _ in 0..self.client.prng.range(2, 16) {
@@ -81,7 +81,8 @@ impl TransactionClient {
                 self.client.pause(REQUEST_PAUSE_US).await;
             }
             if self.client.prng.percent(30) {
-                self.race_reads_with_a_write(FIRST_RACING_KEY + first_key).await;
+                self.race_reads_with_a_write(racing_key).await;
+                racing_key += BURST_KEYS;
             }
             first_key += BURST_KEYS * u32::from(self.client.prng.percent(75));
             self.client.pause(BURST_PAUSE_US).await;
@@ -105,7 +106,7 @@ impl TransactionClient {
         }
     }
 
-    /// Appends to some keys with one `MULTI`, while `MGET` reads them again and again. No other request writes these keys: of two
+    /// Appends to some new keys with one `MULTI` or `MSET`, while `MGET` reads them again and again. No other request writes these keys: of two
     /// single writes in different partitions `MGET` may see only the later one.
     async fn race_reads_with_a_write(&mut self, first_key: u32) {
         let keys = first_key..first_key + BURST_KEYS;
@@ -116,7 +117,11 @@ impl TransactionClient {
                 let appends = Vec::from_iter(
                     keys.clone().zip(values).map(|(key, value)| Operation::Append(key, value)),
                 );
-                self.send_alone(multi_of(&appends), appends);
+                let is_mset = self.client.prng.percent(50);
+                self.send_alone(
+                    if is_mset { mset_of(&appends) } else { multi_of(&appends) },
+                    appends,
+                );
             }
             let reads = Vec::from_iter(keys.clone().map(|key| Operation::Read(key, Vec::new())));
             let words = [Bytes::from("mget")].into_iter().chain(reads.iter().map(key_of));
@@ -140,7 +145,10 @@ impl TransactionClient {
         if self.client.prng.percent(40) {
             self.send_pipeline(first_key);
         }
-        if self.client.prng.percent(70) {
+        if self.client.prng.percent(20) {
+            return self.send_plain_pipeline(first_key);
+        }
+        if self.client.prng.percent(60) {
             let operation = self.random_operation(first_key, 30);
             return self.send_plain(operation);
         }
@@ -169,6 +177,20 @@ impl TransactionClient {
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
             let batch = Batch { partition, operations, route: Route::LEADER };
             complete(endpoint.router.run_all(vec![batch]).await.remove(0));
+        });
+    }
+
+    /// Sends a pipeline of `APPEND` and `GET`. A node that leads their partitions makes one batch of the writes.
+    fn send_plain_pipeline(&mut self, first_key: u32) {
+        let Some((machine_id, endpoint)) = self.client.random_node() else { return };
+        let operations = [(); 3].map(|()| self.random_operation(first_key, 70));
+        let requests = operations.iter().map(command_of).map(RedisRequest::Command).collect();
+        let completions = operations.map(|operation| self.invoke(vec![operation]));
+        self.client.spawner.spawn(Owner::Process(machine_id), async move {
+            let results = redis::run(&endpoint, requests).await;
+            for (complete, result) in completions.into_iter().zip(results) {
+                complete(result.map(|value| vec![reply_of(value)]));
+            }
         });
     }
 
@@ -281,12 +303,21 @@ fn value_of(operation: &Operation) -> Option<Bytes> {
     }
 }
 
-fn multi_of(operations: &[Operation]) -> RedisRequest {
-    let command = |operation| match value_of(operation) {
+fn command_of(operation: &Operation) -> Vec<Bytes> {
+    match value_of(operation) {
         Some(value) => vec!["append".into(), key_of(operation), value],
         None => vec!["get".into(), key_of(operation)],
-    };
-    RedisRequest::Multi(operations.iter().map(command).collect())
+    }
+}
+
+fn multi_of(operations: &[Operation]) -> RedisRequest {
+    RedisRequest::Multi(operations.iter().map(command_of).collect())
+}
+
+/// To set a key that is absent is to append to it.
+fn mset_of(appends: &[Operation]) -> RedisRequest {
+    let pairs = appends.iter().flat_map(|append| command_of(append).into_iter().skip(1));
+    RedisRequest::Command([Bytes::from("mset")].into_iter().chain(pairs).collect())
 }
 
 fn write_of(operation: &Operation) -> Write {
@@ -297,16 +328,22 @@ fn write_of(operation: &Operation) -> Write {
     }
 }
 
-/// The replies to the operations of a script or `MULTI`.
+/// The replies to the operations of a transaction. `MSET` has none.
 fn replies_of(reply: Value) -> Vec<Reply> {
-    let Value::Array(values) = reply else { panic!("a transaction has the reply {reply:?}") };
-    let reply = |value| match value {
+    match reply {
+        Value::Array(values) => values.into_iter().map(reply_of).collect(),
+        reply if reply == Value::OK => Vec::new(),
+        other => panic!("a transaction has the reply {other:?}"),
+    }
+}
+
+fn reply_of(value: Value) -> Reply {
+    match value {
         Value::Bulk(bytes) => Reply::Bytes(bytes),
         Value::Integer(length) => Reply::Int(length),
         Value::Null => Reply::Nil,
         other => panic!("a command has the reply {other:?}"),
-    };
-    values.into_iter().map(reply).collect()
+    }
 }
 
 /// A transaction publishes its message once if it commits, on the node of its client.
