@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use flin_data::keys::indexes;
 use flin_storage::engine::{
-    Edit, Engine, EngineError, KeyRange, Reader, Result, RowEdit, Stage, Visit, WriteBatch,
+    Edit, Engine, EngineError, KeyRange, ReadView, Reader, Result, RowEdit, Stage, Visit,
+    WriteBatch,
 };
 
 /// Above so many unflushed batches a write flushes, as a real engine does when its memtable is full.
@@ -188,11 +189,11 @@ impl Engine for MemoryEngine {
         Ok(self.state().flushed.get(key).cloned())
     }
 
-    fn with_snapshot(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<()> {
+    fn with_snapshot(&self, read: ReadView<'_>) -> Result<()> {
         read(&Snapshot(self.pairs()))
     }
 
-    fn with_memory(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<bool> {
+    fn with_memory(&self, read: ReadView<'_>) -> Result<bool> {
         self.with_snapshot(read).map(|()| true)
     }
 

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_data::keys::indexes;
 use flin_storage::engine::{
-    Edit, Engine, EngineError, KeyRange, Reader, Result, RowEdit, Rows, Stage, Visit,
+    Edit, Engine, EngineError, KeyRange, ReadView, Reader, Result, RowEdit, Rows, Stage, Visit,
     WriteBatch as Batch,
 };
 use rocksdb::{
@@ -295,11 +295,11 @@ impl Engine for RocksEngine {
         get(self.db.get_opt(key, &options))
     }
 
-    fn with_snapshot(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<()> {
+    fn with_snapshot(&self, read: ReadView<'_>) -> Result<()> {
         read(&RocksReader::new(self, &self.db.snapshot(), ReadTier::All))
     }
 
-    fn with_memory(&self, read: &mut dyn FnMut(&dyn Reader) -> Result<()>) -> Result<bool> {
+    fn with_memory(&self, read: ReadView<'_>) -> Result<bool> {
         let snapshot = self.db.snapshot();
         let reader = RocksReader::new(self, &snapshot, ReadTier::BlockCache);
         let done = read(&reader);

@@ -10,8 +10,9 @@ use flin_storage::ids::PartitionId;
 use flin_storage::merge::Direction;
 use proptest::prelude::*;
 
-use super::index::SHARDS;
-use super::row::{ROW_OVERHEAD_BYTES, SMALL_VALUE_BYTES_MAX};
+use super::generations::Generations;
+use super::index::{Index, SHARDS};
+use super::row::{ROW_OVERHEAD_BYTES, SMALL_VALUE_BYTES_MAX, Sequence};
 use super::*;
 use crate::memory::MemoryEngine;
 
@@ -418,4 +419,22 @@ fn lasting_snapshot_has_all_writes_and_keeps_no_dirty_rows() {
         Ok(())
     };
     engine.with_lasting_snapshot(&mut read).unwrap();
+}
+
+#[test]
+fn writer_pauses_only_while_a_drain_is_late_and_the_active_rows_are_half_full() {
+    let (index, mut dirty) = (Index::new(0), Generations::default());
+    let batch = || WriteBatch { edits: vec![Edit::Put { key: "a".into(), value: "1".into() }] };
+    let last = dirty.write(&index, batch(), Sequence(0));
+    assert!(dirty.seal(last));
+    dirty.write(&index, batch(), last);
+    let (bytes, long) = (dirty.active.read().size_bytes(), Duration::from_secs(10));
+
+    dirty.sealed_at = Some(Instant::now() + long);
+    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the drain has just begun");
+    dirty.sealed_at = Instant::now().checked_sub(long);
+    assert_eq!(dirty.pause(0, bytes), Duration::from_millis(100));
+    assert_eq!(dirty.pause(0, 2 * bytes), Duration::ZERO, "half of the room is left");
+    dirty.sealed = None;
+    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the drain has ended");
 }
