@@ -39,7 +39,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u64).range(SMALL..))]
     large: u64,
     /// How many elements come and go in each key.
-    #[arg(long, default_value_t = 250_000)]
+    #[arg(long, default_value_t = 1_000_000)]
     churn: u64,
 }
 
