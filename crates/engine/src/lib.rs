@@ -18,5 +18,7 @@ pub mod disk;
 pub mod log;
 pub mod memory;
 #[cfg(feature = "rocksdb")]
+pub mod priority;
+#[cfg(feature = "rocksdb")]
 pub mod rocks;
 pub mod table;

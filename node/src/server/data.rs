@@ -11,7 +11,8 @@ use std::sync::Arc;
 use flin_engine::data_dir::{BOOTSTRAP_MARKER_FILE, CLUSTER_STATE_FILE, DataDir, DataDirError};
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::rocks::{RocksEngine, RocksOptions, lower_compaction_priority};
+use flin_engine::priority::{lower_rocksdb_priority, with_low_priority};
+use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_engine::table::{Table, TableOptions};
 use flin_groups::HostError;
 use flin_groups::membership::hosting::{NewReplica, create_replicas};
@@ -225,13 +226,14 @@ impl LockedDataDir {
             background_bytes_per_second: Some(BACKGROUND_BYTES_PER_SECOND),
             ..RocksOptions::default()
         };
-        lower_compaction_priority(&options);
+        lower_rocksdb_priority(&options);
         let engine = RocksEngine::open(self.directory.state_dir(), options)?;
         let options = TableOptions::beside_rocksdb(
             in_memory(memory.write_buffer_bytes),
             in_memory(memory.hot_record_bytes),
         );
-        let table = Table::with_flusher(engine, options)
+        let table = with_low_priority(|| Table::with_flusher(engine, options))
+            .flatten()
             .map_err(|error| EngineError::new("start the thread that drains the table", error))?;
         let engine: Arc<dyn Engine> = Arc::new(table);
         if founding.exists() {

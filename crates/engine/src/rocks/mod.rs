@@ -14,7 +14,6 @@ mod blob_gc;
 mod deletion;
 mod flush;
 mod manifest;
-mod priority;
 mod read;
 mod stage;
 mod tombstones;
@@ -39,8 +38,6 @@ use self::blob_gc::{BlobGc, property};
 use self::flush::flush_despite_backlog;
 use self::read::{RocksReader, get};
 use self::tombstones::TombstoneCompactor;
-
-pub use self::priority::lower_compaction_priority;
 
 /// Bits of the bloom filter for each key: one in a hundred reads of an absent key reads a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;

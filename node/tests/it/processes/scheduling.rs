@@ -7,7 +7,7 @@ use rustix::process::{Pid, getpriority_process};
 use super::cluster::Cluster;
 
 #[tokio::test]
-async fn only_compactions_have_a_lower_priority() {
+async fn only_drains_flushes_and_compactions_have_a_lower_priority() {
     let cluster = Cluster::start(1, 1, &[]).await;
     let process = cluster.pid(0);
     let normal = getpriority_process(Some(process)).expect("the node runs");
@@ -17,7 +17,8 @@ async fn only_compactions_have_a_lower_priority() {
         let id = Pid::from_raw(thread.file_name().to_str()?.parse().ok()?);
         Some((fs::read_to_string(thread.path().join("comm")).ok()?, getpriority_process(id).ok()?))
     });
-    let lowered: Vec<_> = threads.filter(|(_, nice)| *nice != normal).collect();
-    let compactions = ("rocksdb:low\n".to_owned(), (normal + 10).min(19));
-    assert_eq!(lowered, [compactions.clone(), compactions]);
+    let mut lowered: Vec<_> = threads.filter(|(_, nice)| *nice != normal).collect();
+    lowered.sort();
+    let names = ["flin-drain", "rocksdb:high", "rocksdb:low", "rocksdb:low"];
+    assert_eq!(lowered, names.map(|name| (format!("{name}\n"), (normal + 10).min(19))));
 }
