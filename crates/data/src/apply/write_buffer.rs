@@ -261,6 +261,8 @@ impl<'a> WriteBuffer<'a> {
     pub fn flush(&mut self) {
         if self.key_count() > 0 {
             self.ledger.note_flush();
+            // A run that began here would know of rows.
+            self.has_stored_rows = true;
         }
         self.keys.clear();
         self.used.clear();

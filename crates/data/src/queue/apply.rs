@@ -1,5 +1,8 @@
 //! Writes of queues. Each one first fires the timers that are due: delays and leases end, messages expire, deduplication ids are
 //! forgotten.
+//!
+//! A write may come at an earlier time than the one before: an optimistic transaction runs by the clock of its coordinator, and a
+//! backup may be restored where the clocks are behind. So the time alone never proves that a timer has not fired.
 
 mod dead_messages;
 
@@ -96,11 +99,11 @@ impl Queue<'_> {
         match status.state {
             MessageState::Delayed => {
                 self.state.delayed = self.state.delayed.saturating_sub(1);
-                self.make_ready(id, status);
+                self.make_ready(id, status)?;
             }
             MessageState::Leased => {
                 self.state.leased = self.state.leased.saturating_sub(1);
-                self.return_message(id, status, 0, b"its lease ended");
+                self.return_message(id, status, 0, b"its lease ended")?;
             }
             MessageState::Ready | MessageState::Dead => {}
         }
@@ -112,12 +115,12 @@ impl Queue<'_> {
         match load_status(&self.elements, id)? {
             Some(status) if status.state == MessageState::Ready => {
                 self.remove_ready(status.rank(), id);
-                self.remove_message(id, status);
+                self.remove_message(id, status)?;
             }
             Some(status) if status.state == MessageState::Delayed => {
                 self.state.delayed = self.state.delayed.saturating_sub(1);
                 self.elements.remove_existing(timer(status.until, &Timer::EndWait(id)), 1);
-                self.remove_message(id, status);
+                self.remove_message(id, status)?;
             }
             _ => {}
         }
@@ -150,12 +153,13 @@ impl Queue<'_> {
     }
 
     /// Removes the body, the status and the expiry of a message that is not ready, delayed or leased any more.
-    fn remove_message(&mut self, id: u64, old: Status) {
+    fn remove_message(&mut self, id: u64, old: Status) -> Result<()> {
         self.elements.remove_existing(body(id), old.bytes as usize);
         self.elements.remove_existing(status(id), old.encode().len());
         if old.expires > self.now {
-            self.elements.remove_existing(timer(old.expires, &Timer::Expire(id)), 0);
+            self.elements.remove(timer(old.expires, &Timer::Expire(id)))?;
         }
+        Ok(())
     }
 
     fn set_status(&mut self, id: u64, old: Option<Status>, new: Status) {
@@ -167,21 +171,23 @@ impl Queue<'_> {
     }
 
     fn set_timer(&mut self, time: u64, what: &Timer, value: Bytes) {
+        let done_until = &mut self.state.timers_done_until;
         if self.state.next_timer == u64::MAX {
-            let done_until = &mut self.state.timers_done_until;
-            *done_until = (*done_until).max(time.min(self.now));
+            *done_until = (*done_until).max(self.now);
         }
+        *done_until = (*done_until).min(time);
         self.state.next_timer = self.state.next_timer.min(time);
         self.elements.insert_new(timer(time, what), value);
     }
 
     /// Makes a message ready, or removes it if its time to live is over.
-    fn make_ready(&mut self, id: u64, old: Status) {
+    fn make_ready(&mut self, id: u64, old: Status) -> Result<()> {
         if old.has_expired(self.now) {
             return self.remove_message(id, old);
         }
         self.set_status(id, Some(old), Status { state: MessageState::Ready, ..old });
         self.add_ready(old.rank(), id);
+        Ok(())
     }
 
     fn add_ready(&mut self, rank: usize, id: u64) {
@@ -232,14 +238,14 @@ impl Queue<'_> {
     }
 
     /// Returns a leased message to the queue: ready at once or after a delay, or dead after too many deliveries.
-    fn return_message(&mut self, id: u64, old: Status, delay_ms: u64, reason: &[u8]) {
+    fn return_message(&mut self, id: u64, old: Status, delay_ms: u64, reason: &[u8]) -> Result<()> {
         let limit = self.state.settings.get(QueueSetting::MaxDeliveries);
         let deliveries = old.deliveries.saturating_sub(old.forgiven);
         if limit > 0 && u64::from(deliveries) >= limit {
             self.state.dead += 1;
             self.set_status(id, Some(old), Status { state: MessageState::Dead, ..old });
             self.elements.insert_new(dead(id), Bytes::copy_from_slice(reason));
-            return;
+            return Ok(());
         }
         if delay_ms == 0 || old.has_expired(self.now) {
             return self.make_ready(id, old);
@@ -248,6 +254,7 @@ impl Queue<'_> {
         let state = MessageState::Delayed;
         self.set_status(id, Some(old), Status { state, until, ..old });
         self.begin_wait(id, state, until);
+        Ok(())
     }
 
     fn change(&mut self, write: QueueWrite, ids: &mut UniqueIds<'_>) -> WriteResult {
@@ -284,6 +291,7 @@ impl Queue<'_> {
                 self.for_each_leased(&receipts, |queue, id, status| {
                     queue.set_status(id, Some(status), Status { until, ..status });
                     queue.begin_wait(id, MessageState::Leased, until);
+                    Ok(())
                 })?
             }
             QueueWrite::Redrive { count, after, reason } => self.redrive(count, after, &reason)?,
@@ -409,7 +417,7 @@ impl Queue<'_> {
         let Some(id) = id else { return Ok(false) };
         let Some(status) = load_status(&self.elements, id)? else { return Ok(false) };
         self.remove_first_ready(rank, id);
-        self.remove_message(id, status);
+        self.remove_message(id, status)?;
         Ok(true)
     }
 
@@ -427,7 +435,7 @@ impl Queue<'_> {
             };
             self.remove_first_ready(rank, id);
             if old.has_expired(self.now) {
-                self.remove_message(id, old);
+                self.remove_message(id, old)?;
                 continue;
             }
             let until = self.now.saturating_add(visible_ms);
@@ -439,7 +447,7 @@ impl Queue<'_> {
             bytes += reply.value_bytes();
             leased.push(reply);
             if visible_ms == 0 {
-                self.remove_message(id, old);
+                self.remove_message(id, old)?;
             } else {
                 self.set_status(id, Some(old), new);
                 self.begin_wait(id, state, until);
@@ -452,7 +460,7 @@ impl Queue<'_> {
     fn for_each_leased(
         &mut self,
         receipts: &[Receipt],
-        mut act: impl FnMut(&mut Self, u64, Status),
+        mut act: impl FnMut(&mut Self, u64, Status) -> Result<()>,
     ) -> Result<Reply> {
         let mut valid = 0;
         for Receipt { id, delivery } in receipts {
@@ -463,7 +471,7 @@ impl Queue<'_> {
             }
             self.state.leased = self.state.leased.saturating_sub(1);
             self.elements.remove_existing(timer(status.until, &Timer::EndWait(*id)), 1);
-            act(self, *id, status);
+            act(self, *id, status)?;
             valid += 1;
         }
         Ok(Reply::of_size(valid))

@@ -1,5 +1,6 @@
 //! Tests of the state machines from outside, on a store that is nothing but a sorted map.
 
+mod clocks;
 mod codec;
 mod costs;
 mod data_size;

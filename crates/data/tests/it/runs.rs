@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::partition::{PARTITION, Partition};
-use crate::strategies::{any_write, commands, key};
+use crate::strategies::{any_write, commands, key, transaction_write};
 use crate::transactions::NOW;
 
 /// A write, or what it takes to compute one from the partition.
@@ -43,7 +43,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         30 => any_write().prop_map(Step::Write),
         10 => (0..2_u64, protocol).prop_map(|(id, write)| Step::Write(transaction(id, write))),
-        5 => (0..2_u64, vec(any_write(), 1..4), any::<bool>())
+        5 => (0..2_u64, vec(transaction_write(), 1..4), any::<bool>())
             .prop_map(|(id, writes, is_alone)| Step::Prepare(id, writes, is_alone)),
         1 => restore.prop_map(|write| Step::Write(Write::Restore { id: 1, write })),
     ]
@@ -57,9 +57,7 @@ impl Step {
         };
         let mut workspace = Workspace::new(1, Timestamp(NOW));
         let mut running = workspace.transaction(partition);
-        let is_batch = |it: &Write| matches!(it, Write::Atomic(_) | Write::IfUnchanged { .. });
-        let mut writes = writes.into_iter().filter(|it| !is_batch(it) && !it.keys().is_empty());
-        writes.try_for_each(|write| running.write(write).map(drop)).ok()?;
+        writes.into_iter().try_for_each(|write| running.write(write).map(drop)).ok()?;
         let (_, mut prepare) = workspace.into_prepares().ok()?.pop_first()?;
         prepare.participants.extend((!is_alone).then_some(PartitionId(1)));
         Some(transaction(nonce, TransactionWrite::Prepare(prepare.into())))

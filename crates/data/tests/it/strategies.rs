@@ -244,6 +244,13 @@ pub fn any_write() -> impl Strategy<Value = Write> {
     ]
 }
 
+/// Any write that a transaction can make: it names its keys, and is no batch.
+pub fn transaction_write() -> impl Strategy<Value = Write> {
+    any_write().prop_filter("no transaction makes it", |write| {
+        !matches!(write, Write::Atomic(_) | Write::IfUnchanged { .. }) && !write.keys().is_empty()
+    })
+}
+
 fn entry_id() -> impl Strategy<Value = EntryId> {
     any::<(u64, u64)>().prop_map(|(ms, sequence)| EntryId { ms, sequence })
 }

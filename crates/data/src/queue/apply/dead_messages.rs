@@ -45,7 +45,7 @@ impl Queue<'_> {
     pub(super) fn remove_dead(&mut self, id: u64) -> Result<bool> {
         let Some(reason) = self.elements.get(&dead(id))? else { return Ok(false) };
         if let Some(status) = self.take_dead(id, reason.len())? {
-            self.remove_message(id, status);
+            self.remove_message(id, status)?;
         }
         Ok(true)
     }
@@ -55,8 +55,7 @@ impl Queue<'_> {
         let Some(old) = self.take_dead(id, reason_bytes)? else { return Ok(()) };
         let new = Status { forgiven: old.deliveries, ..old };
         self.set_status(id, Some(old), new);
-        self.make_ready(id, new);
-        Ok(())
+        self.make_ready(id, new)
     }
 
     /// Removes a message from the dead ones, and returns its status.

@@ -1,0 +1,96 @@
+//! A key may be written at an earlier time than before: by a transaction whose coordinator's clock is ahead, and then by its leader.
+
+use flin_data::operation::{Message, QueueWrite, Receipt, Reply, Write};
+use flin_storage::ids::Timestamp;
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use crate::partition::Partition;
+use crate::strategies::transaction_write;
+
+/// Writes at the time `now`, whatever the partition's time was.
+fn write_at(partition: &mut Partition, now: u64, write: Write) -> Reply {
+    partition.state.last_time = Timestamp(now);
+    partition.write(now, write)
+}
+
+fn queue(partition: &mut Partition, now: u64, write: QueueWrite) -> Reply {
+    write_at(partition, now, Write::Queue { key: "jobs".into(), write })
+}
+
+/// Returns the id of the message.
+fn push(partition: &mut Partition, now: u64, ttl_ms: Option<u64>) -> u64 {
+    let messages = vec![Message::default()];
+    let push = QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms, to_shard: false };
+    let Reply::Array(ids) = queue(partition, now, push) else { panic!("it is refused") };
+    let [Reply::Int(id)] = ids[..] else { panic!("{ids:?}") };
+    id.unsigned_abs()
+}
+
+/// Returns how many messages it has got.
+fn lease(partition: &mut Partition, now: u64, count: u32, visible_ms: u64) -> usize {
+    match queue(partition, now, QueueWrite::Lease { count, visible_ms: Some(visible_ms) }) {
+        Reply::Array(messages) => messages.len(),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn message_whose_time_to_live_ended_by_another_clock_takes_no_other_one_with_it() {
+    let mut partition = Partition::of_format_3();
+    let ids = [Some(500), Some(500), None].map(|ttl_ms| push(&mut partition, 1_000, ttl_ms));
+    assert_eq!(lease(&mut partition, 1_000, 2, 30_000), 2);
+    let receipts = [ids[0], ids[1]].map(|id| Receipt { id, delivery: 1 }).to_vec();
+    let extend = QueueWrite::Extend { receipts: receipts.clone(), visible_ms: 30_000 };
+    assert_eq!(queue(&mut partition, 1_501, extend), Reply::Int(2));
+    assert_eq!(queue(&mut partition, 1_495, QueueWrite::Acknowledge { receipts }), Reply::Int(2));
+    assert_eq!(lease(&mut partition, 1_495, 9, 0), 1);
+    assert_eq!(partition.records().len(), 0);
+}
+
+#[test]
+fn lease_ends_that_is_shorter_than_the_difference_of_the_clocks() {
+    let mut partition = Partition::of_format_3();
+    push(&mut partition, 5_000, Some(60_000));
+    assert_eq!(lease(&mut partition, 1_000, 1, 100), 1);
+    assert_eq!(lease(&mut partition, 1_099, 1, 100), 0);
+    assert_eq!(lease(&mut partition, 1_100, 1, 100), 1);
+}
+
+proptest! {
+    #[test]
+    fn records_describe_their_rows_in_any_order_of_times(
+        writes in vec((0..300_u64, transaction_write()), 1..60), is_format_3: bool,
+    ) {
+        let mut partition = if is_format_3 { Partition::of_format_3() } else { Partition::default() };
+        for (now, write) in writes {
+            write_at(&mut partition, now, write);
+            prop_assert_eq!(partition.records().len() as u64, partition.state.keys);
+        }
+    }
+
+    #[test]
+    fn queue_keeps_every_lasting_message_in_any_order_of_times(
+        steps in vec((0..100_u64, 0..6_u8, 1..50_u64), 1..60),
+    ) {
+        let (mut partition, mut ids, mut lasting) = (Partition::of_format_3(), Vec::new(), 0);
+        for (now, action, ms) in steps {
+            // Only messages with a time to live are acknowledged, in any of their first deliveries.
+            let receipt = |id: &u64| Receipt { id: *id, delivery: 1 + ms as u32 % 2 };
+            let receipts = ids.iter().map(receipt).collect();
+            match action {
+                0 => ids.push(push(&mut partition, now, Some(ms))),
+                1 => lasting += usize::from(push(&mut partition, now, None) > 0),
+                2 => _ = lease(&mut partition, now, 2, ms),
+                3 => drop(queue(&mut partition, now, QueueWrite::Acknowledge { receipts })),
+                4 => drop(queue(&mut partition, now, QueueWrite::Extend { receipts, visible_ms: ms })),
+                _ => {
+                    let reason = "again".into();
+                    queue(&mut partition, now, QueueWrite::Return { receipts, delay_ms: ms, reason });
+                }
+            }
+        }
+        prop_assert_eq!(lease(&mut partition, 1_000, 100, 0), lasting);
+        prop_assert_eq!(partition.records().len(), 0);
+    }
+}
