@@ -46,11 +46,6 @@ fn any_event_of_level_3() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn seeded(cases: u32) -> ProptestConfig {
-    let rng_seed = prop::test_runner::RngSeed::Fixed(43);
-    ProptestConfig { cases, rng_seed, failure_persistence: None, ..ProptestConfig::default() }
-}
-
 impl Simulation {
     /// Ends all faults and lets the cluster settle.
     fn recover(&mut self) {
@@ -164,7 +159,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(seeded(48))]
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
     fn whatever_happened_groups_are_split_and_merged_until_it_settles(
