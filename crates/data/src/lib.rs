@@ -25,7 +25,7 @@ mod limits;
 mod list;
 mod members;
 pub mod operation;
-pub mod partition_map;
+mod partition_map;
 mod queue;
 pub mod read;
 mod refusal;

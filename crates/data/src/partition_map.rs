@@ -3,7 +3,7 @@
 use flin_storage::ids::PartitionId;
 
 /// A large value for each of some partitions.
-pub struct PartitionMap<T> {
+pub(crate) struct PartitionMap<T> {
     values: Vec<Option<Box<T>>>,
     len: usize,
 }
@@ -24,7 +24,7 @@ impl<T> PartitionMap<T> {
     }
 
     /// The value of `partition`, which gets a `new` one if it has none.
-    pub fn get_or_insert_with(
+    pub(crate) fn get_or_insert_with(
         &mut self,
         partition: PartitionId,
         new: impl FnOnce() -> T,
@@ -44,7 +44,7 @@ impl<T> PartitionMap<T> {
     }
 
     /// The values by ascending partition.
-    pub fn into_sorted(self) -> impl Iterator<Item = (PartitionId, Box<T>)> {
+    pub(crate) fn into_sorted(self) -> impl Iterator<Item = (PartitionId, Box<T>)> {
         let numbered = self.values.into_iter().zip(0..);
         numbered.filter_map(|(value, number)| Some((PartitionId(number), value?)))
     }

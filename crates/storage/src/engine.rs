@@ -55,6 +55,16 @@ pub trait Reader {
 
     /// Visits the same pairs in descending order.
     fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()>;
+
+    /// Whether there is a pair with `from <= key < to`.
+    fn has_any(&self, from: &[u8], to: &[u8]) -> Result<bool> {
+        let mut is_found = false;
+        self.scan(from, to, &mut |_, _| {
+            is_found = true;
+            ControlFlow::Break(())
+        })?;
+        Ok(is_found)
+    }
 }
 
 /// One change in a write batch.

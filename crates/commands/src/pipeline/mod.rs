@@ -21,7 +21,7 @@ use futures::future::BoxFuture;
 pub use self::pending::FinishedReply;
 
 use self::batches::Batches;
-use self::pending::{KnownWrites, PendingReply, ReplySource};
+use self::pending::{BlindWrites, PendingReply, ReplySource};
 use crate::errors::{self, CROSSSLOT};
 use crate::mixed_versions::has_transactions;
 use crate::operation::Operation;
@@ -235,7 +235,7 @@ impl Pipeline {
         &mut self,
         content: Content,
         protocol: Protocol,
-        known: Option<KnownWrites>,
+        blind: Option<BlindWrites>,
     ) -> Result<ReplySource, Value> {
         let request = TransactionRequest::new(content, protocol);
         let keys = &request.keys;
@@ -261,7 +261,7 @@ impl Pipeline {
             ));
         }
         self.transactions += 1;
-        Ok(ReplySource::Atomic(request, known))
+        Ok(ReplySource::Atomic(request, blind))
     }
 
     fn plan(&self, request: Request<'_>) -> Result<Plan, Value> {
@@ -292,7 +292,7 @@ impl Pipeline {
                     }
                 }
                 Plan::ByPartition(operations, merge)
-                    if self.is_spread(request, &operations)
+                    if self.is_multi_partition(request, &operations)
                         && operations.iter().all(|(_, it)| matches!(it, Operation::Read(_))) =>
                 {
                     let read = |(partition, operation)| match operation {
@@ -308,7 +308,11 @@ impl Pipeline {
     }
 
     /// Whether the `operations` of a request are in several partitions, and have to be atomic.
-    fn is_spread(&self, request: Request<'_>, operations: &[(PartitionId, Operation)]) -> bool {
+    fn is_multi_partition(
+        &self,
+        request: Request<'_>,
+        operations: &[(PartitionId, Operation)],
+    ) -> bool {
         operations.len() > 1
             && request.command.scope == Scope::Partition
             && !request.stale_reads
@@ -317,7 +321,7 @@ impl Pipeline {
 
     fn is_transaction(&self, request: Request<'_>, plan: &Plan) -> bool {
         match plan {
-            Plan::ByPartition(operations, _) => self.is_spread(request, operations),
+            Plan::ByPartition(operations, _) => self.is_multi_partition(request, operations),
             plan => matches!(plan, Plan::Atomic(_) | Plan::Script),
         }
     }
@@ -350,14 +354,16 @@ impl Pipeline {
                 let operation = self.push(partition, route, operation);
                 return Ok(ReplySource::One { command, slot, operation, format });
             }
-            Plan::ByPartition(operations, merge) if !self.is_spread(request, &operations) => {
+            Plan::ByPartition(operations, merge)
+                if !self.is_multi_partition(request, &operations) =>
+            {
                 (operations, merge)
             }
             // It is planned again each time that it runs, which may be on another node.
             Plan::Atomic(_) | Plan::Script | Plan::ByPartition(..) => {
                 let call = Call { command, database, arguments: arguments.to_vec() };
-                let known = KnownWrites::of(command, plan);
-                return self.push_transaction(Content::Call(call), protocol, known);
+                let blind = BlindWrites::of(command, plan);
+                return self.push_transaction(Content::Call(call), protocol, blind);
             }
             Plan::Procedure(procedure) => {
                 return Ok(ReplySource::Procedure { command, stale_reads, procedure });

@@ -59,7 +59,7 @@ pub(crate) enum ReplySource {
         replies: Vec<StepReply>,
     },
     /// A transaction. Those of a pipeline run together, after its operations.
-    Atomic(TransactionRequest, Option<KnownWrites>),
+    Atomic(TransactionRequest, Option<BlindWrites>),
     /// The reply to a transaction, as the node that has run it has encoded it.
     Encoded(Bytes),
     /// A command of the node. It is the last of its pipeline, like a procedure.
@@ -73,7 +73,7 @@ pub(crate) enum ReplySource {
 }
 
 /// The writes of a transaction that do not depend on each other, such as those of `MSET`.
-pub(crate) struct KnownWrites {
+pub(crate) struct BlindWrites {
     pub(super) command: &'static Command,
     pub(super) writes: Vec<(PartitionId, Write)>,
     /// Their number, also after they were taken.
@@ -81,7 +81,7 @@ pub(crate) struct KnownWrites {
     pub(super) merge: Merge,
 }
 
-impl KnownWrites {
+impl BlindWrites {
     /// `None` unless `plan` is only writes.
     pub(super) fn of(command: &'static Command, plan: Plan) -> Option<Self> {
         let Plan::ByPartition(operations, merge) = plan else { return None };
@@ -90,7 +90,7 @@ impl KnownWrites {
             Operation::Read(_) => None,
         };
         let writes: Vec<_> = operations.into_iter().map(write).collect::<Option<_>>()?;
-        Some(KnownWrites { command, count: writes.len(), writes, merge })
+        Some(BlindWrites { command, count: writes.len(), writes, merge })
     }
 }
 

@@ -9,7 +9,7 @@ use flin_storage::ids::{FeatureLevel, PartitionId};
 use super::Pipeline;
 use super::batches::BATCH_BYTES_MAX;
 use super::execute::Execution;
-use super::pending::{FinishedReply, KnownWrites, PendingReply, ReplySource};
+use super::pending::{BlindWrites, FinishedReply, PendingReply, ReplySource};
 use crate::client_memory::MemoryReservation;
 use crate::context::Context;
 use crate::keyspace::Keyspace;
@@ -18,17 +18,17 @@ use crate::transaction::{self, Outcome};
 use crate::{Client, errors};
 
 /// More keys are written by a job, which leaves the executor when its time slice is over.
-const KNOWN_KEYS_MAX: usize = 1_024;
+const BLIND_KEYS_MAX: usize = 1_024;
 
 impl Pipeline {
-    /// If its transactions only write what is known beforehand, makes them one batch of their Raft group, and replaces them by their
+    /// If its transactions are only blind writes, makes them one batch of their Raft group, and replaces them by their
     /// results. Returns false if nothing was done.
-    async fn write_known(&mut self, cluster: &impl Requests) -> bool {
+    async fn write_blindly(&mut self, cluster: &impl Requests) -> bool {
         let (mut writes, mut keys) = (Vec::new(), 0);
         for reply in &mut self.replies {
             match &mut reply.source {
-                ReplySource::Atomic(request, Some(known)) => {
-                    writes.append(&mut known.writes);
+                ReplySource::Atomic(request, Some(blind)) => {
+                    writes.append(&mut blind.writes);
                     keys += request.keys.len();
                 }
                 ReplySource::Atomic(_, None) => return false,
@@ -36,7 +36,7 @@ impl Pipeline {
             }
         }
         let group = |(partition, _): &(PartitionId, Write)| self.topology.group_of(*partition);
-        if keys > KNOWN_KEYS_MAX
+        if keys > BLIND_KEYS_MAX
             || writes.iter().any(|write| group(write) != group(&writes[0]))
             || writes.iter().map(|(_, write)| write.size_bytes()).sum::<usize>() > BATCH_BYTES_MAX
         {
@@ -47,8 +47,8 @@ impl Pipeline {
 
         let mut result = result.map(Vec::into_iter);
         for PendingReply { source, .. } in &mut self.replies {
-            let ReplySource::Atomic(_, known) = source else { continue };
-            let Some(KnownWrites { command, count, merge, .. }) = known.take() else { continue };
+            let ReplySource::Atomic(_, blind) = source else { continue };
+            let Some(BlindWrites { command, count, merge, .. }) = blind.take() else { continue };
             *source = ReplySource::Ready(match &mut result {
                 Ok(replies) => merge(replies.take(count).collect(), command),
                 Err(error) => errors::failed(error, true, None, self.mode, &self.topology),
@@ -110,7 +110,7 @@ impl Pipeline {
     ) -> impl Iterator<Item = FinishedReply> + use<R> {
         let batches = std::mem::take(&mut self.batches);
         let mut results = Execution { requests, reservation }.run(batches).await;
-        if self.transactions > 0 && !self.write_known(requests).await {
+        if self.transactions > 0 && !self.write_blindly(requests).await {
             self.run_transactions(requests, reservation, client).await;
         }
         let Pipeline { mode, topology, mut replies, services, mut lookups, .. } = self;

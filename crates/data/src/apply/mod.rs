@@ -44,7 +44,7 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
 pub use digest::Digest;
 pub use meter::MeteredReader;
-pub(crate) use open_entry::Written;
+pub(crate) use open_entry::Savepoints;
 pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
 
 /// A run that keeps more than this in memory is full: finish it and begin another.

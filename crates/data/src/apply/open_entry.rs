@@ -22,8 +22,8 @@ const STEPS_MAX: usize = 2_000;
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const ROW_BYTES_MAX: usize = 4 << 20;
 /// Writes of several partitions do not go on in an entry that has grown so far.
-const SPREAD_STEPS_MAX: usize = 8 * STEPS_MAX;
-const SPREAD_ROW_BYTES_MAX: usize = 4 * ROW_BYTES_MAX;
+const MULTI_PARTITION_STEPS_MAX: usize = 8 * STEPS_MAX;
+const MULTI_PARTITION_ROW_BYTES_MAX: usize = 4 * ROW_BYTES_MAX;
 
 /// The record of a partition before an entry; `None` unless the entry's group serves it.
 pub type PartitionStates<'a> = &'a dyn Fn(PartitionId) -> Option<&'a PartitionState>;
@@ -44,7 +44,7 @@ pub struct OpenEntry<'a> {
 
 /// The partitions that a request has written, each with the moment before that.
 #[derive(Default)]
-pub(crate) struct Written(Vec<(PartitionId, Savepoint)>);
+pub(crate) struct Savepoints(Vec<(PartitionId, Savepoint)>);
 
 /// An entry that is ready to be proposed.
 pub struct ExecutedEntry {
@@ -154,25 +154,27 @@ impl<'a> OpenEntry<'a> {
         writes: Vec<(PartitionId, Write)>,
         is_atomic: bool,
     ) -> Result<Option<Vec<Reply>>> {
-        let is_spread = writes.iter().any(|(partition, _)| *partition != writes[0].0);
-        let (mut written, mut replies) = (Written::default(), Vec::with_capacity(writes.len()));
+        let is_multi_partition = writes.iter().any(|(partition, _)| *partition != writes[0].0);
+        let (mut savepoints, mut replies) =
+            (Savepoints::default(), Vec::with_capacity(writes.len()));
         for (partition, write) in writes {
-            if is_spread
-                && (self.row_bytes > SPREAD_ROW_BYTES_MAX || self.reader.steps() > SPREAD_STEPS_MAX)
+            if is_multi_partition
+                && (self.row_bytes > MULTI_PARTITION_ROW_BYTES_MAX
+                    || self.reader.steps() > MULTI_PARTITION_STEPS_MAX)
             {
-                return self.undo(written).map(|()| None);
+                return self.undo(savepoints).map(|()| None);
             }
-            if is_spread || is_atomic {
-                self.note_written(&mut written, partition);
+            if is_multi_partition || is_atomic {
+                self.add_savepoint(&mut savepoints, partition);
             }
             self.reader.count(1);
             match self.write(partition, write)? {
-                Reply::Refused(_) if is_atomic => return self.undo(written).map(|()| None),
+                Reply::Refused(_) if is_atomic => return self.undo(savepoints).map(|()| None),
                 reply => replies.push(reply),
             }
         }
         if is_atomic {
-            self.link(written);
+            self.link(savepoints);
         }
         Ok(Some(replies))
     }
@@ -197,26 +199,26 @@ impl<'a> OpenEntry<'a> {
     }
 
     /// Notes that a request is about to write `partition`.
-    pub(crate) fn note_written(&mut self, written: &mut Written, partition: PartitionId) {
-        if written.0.iter().all(|(other, _)| *other != partition) {
-            written.0.push((partition, self.section(partition).0.savepoint()));
+    pub(crate) fn add_savepoint(&mut self, savepoints: &mut Savepoints, partition: PartitionId) {
+        if savepoints.0.iter().all(|(other, _)| *other != partition) {
+            savepoints.0.push((partition, self.section(partition).0.savepoint()));
         }
     }
 
     /// Notes that the writes of a request are one transaction.
-    pub(crate) fn link(&mut self, Written(written): Written) {
-        if written.len() > 1 {
-            written
+    pub(crate) fn link(&mut self, Savepoints(savepoints): Savepoints) {
+        if savepoints.len() > 1 {
+            savepoints
                 .into_iter()
                 .for_each(|(partition, _)| self.section(partition).0.is_linked = true);
         }
     }
 
     /// Undoes the writes and the events of a request.
-    pub(crate) fn undo(&mut self, Written(written): Written) -> Result<()> {
+    pub(crate) fn undo(&mut self, Savepoints(savepoints): Savepoints) -> Result<()> {
         self.event_log.events.clear();
-        self.is_closed |= !written.is_empty();
-        written
+        self.is_closed |= !savepoints.is_empty();
+        savepoints
             .into_iter()
             .try_for_each(|(partition, before)| self.section(partition).0.undo(before))
     }

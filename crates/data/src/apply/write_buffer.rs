@@ -28,6 +28,8 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 const KEY_OVERHEAD_BYTES: usize = 160;
 /// Room for the keys that a run usually has. Growing costs more than the memory.
 const KEYS_MIN: usize = 7;
+/// Room for a usual engine key.
+const SCRATCH_BYTES: usize = 128;
 
 /// The keys that a run has read or written, each with what the engine holds and what the run makes of it.
 pub(crate) struct WriteBuffer<'a> {
@@ -216,7 +218,7 @@ impl<'a> WriteBuffer<'a> {
         if self.keys.capacity() == 0 {
             self.keys.reserve(KEYS_MIN);
             self.used.reserve(KEYS_MIN);
-            self.scratch.reserve(KEY_OVERHEAD_BYTES);
+            self.scratch.reserve(SCRATCH_BYTES);
         }
         let entry = self.keys.entry(key.clone());
         let position = entry.index();

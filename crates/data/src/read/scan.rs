@@ -41,15 +41,9 @@ pub fn has_due(
     from: Timestamp,
     now: Timestamp,
 ) -> Result<bool> {
-    let mut is_found = false;
-    for range in [expiry_range, field_expiry_range] {
-        let (from, to) = range(partition, from, now);
-        reader.scan(&from, &to, &mut |_, _| {
-            is_found = true;
-            ControlFlow::Break(())
-        })?;
-    }
-    Ok(is_found)
+    let has_any = |(from, to): (Vec<u8>, Vec<u8>)| reader.has_any(&from, &to);
+    Ok(has_any(expiry_range(partition, from, now))?
+        || has_any(field_expiry_range(partition, from, now))?)
 }
 
 pub(super) fn read(view: &PartitionView<'_>, read: &DatabaseRead) -> ReadResult<Reply> {

@@ -7,7 +7,7 @@ use flin_storage::engine::{self, EngineError};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 
 use crate::apply::meter::STEP_BYTES;
-use crate::apply::{OpenEntry, Written};
+use crate::apply::{OpenEntry, Savepoints};
 use crate::key_map::KeyMap;
 use crate::operation::{Read, Write};
 use crate::refusal::Refusal;
@@ -35,7 +35,7 @@ struct InEntry<'e, 'a> {
     cluster: ClusterFacts,
     now: Timestamp,
     used: KeyMap<PartitionId>,
-    written: Written,
+    savepoints: Savepoints,
     /// The engine has failed.
     failure: Option<EngineError>,
 }
@@ -60,15 +60,16 @@ impl OpenEntry<'_> {
             return Ok(Err(Abort::Locked));
         }
         self.reader.limit(STEPS_MAX);
-        let (now, used, written) = (self.now(partition), KeyMap::default(), Written::default());
-        let mut scope = InEntry { entry: self, cluster, now, used, written, failure: None };
+        let (now, used, savepoints) =
+            (self.now(partition), KeyMap::default(), Savepoints::default());
+        let mut scope = InEntry { entry: self, cluster, now, used, savepoints, failure: None };
         let result = body(&mut Transaction::new(&mut scope, source));
-        let InEntry { written, failure, .. } = scope;
+        let InEntry { savepoints, failure, .. } = scope;
         self.reader.limit(usize::MAX);
         failure.map_or(Ok(()), Err)?;
         match result {
-            Ok(()) => self.link(written),
-            Err(_) => self.undo(written)?,
+            Ok(()) => self.link(savepoints),
+            Err(_) => self.undo(savepoints)?,
         }
         Ok(result)
     }
@@ -128,7 +129,7 @@ impl Scope for InEntry<'_, '_> {
         }
         let partition = self.admit(keys, write.size_bytes())?;
         self.note_used(partition, keys);
-        self.entry.note_written(&mut self.written, partition);
+        self.entry.add_savepoint(&mut self.savepoints, partition);
 
         let log = self.entry.event_log();
         let (earlier, is_enabled) = (log.events.len(), log.is_enabled || call.event_log.is_enabled);

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use flin_data::command::{Committed, Content};
 use flin_data::envelope::Envelope;
 use flin_data::keys::GroupState;
-use flin_data::partition_map::PartitionMap;
 use flin_meta::{Change, ClusterState, apply_cluster};
 use flin_mutant::{Bug, is_active};
 use flin_storage::engine::WriteBatch;
@@ -77,20 +76,9 @@ impl Executor {
                 apply_changes(&mut machine.state, &mut self.cluster, commits, &mut effects)?.applied
             } else if machine.leader.uncommitted.len() == 0 {
                 let StateMachine { state, partitions, .. } = machine;
-                let (engine, effects, runs) =
-                    (&*self.engine, &mut effects, PartitionMap::default());
-                let follower = Follower {
-                    engine,
-                    readers: &self.worker.partitions,
-                    feeds,
-                    group,
-                    state,
-                    partitions,
-                    effects,
-                    runs,
-                    run_bytes: 0,
-                };
-                follower.apply(commits.entries)?.applied
+                let (engine, readers) = (&*self.engine, &*self.worker.partitions);
+                let follower = Follower { engine, readers, feeds, group, state, partitions };
+                follower.apply(&commits.entries, &mut effects)?
             } else {
                 let expired_keys = machine.publish(group, commits.entries, feeds, &mut effects)?;
                 self.metrics.keys_expired.inc_by(expired_keys);

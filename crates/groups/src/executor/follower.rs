@@ -1,30 +1,38 @@
 //! Computes the rows of committed entries that another executor has made, and compares the result with the leader's.
+//!
+//! Partitions do not depend on each other, so a chunk of entries is applied [partition by partition](super::by_partition). One small
+//! write buffer is then in use at a time, and stays in the processor's cache.
+//!
+//! The engine gets only whole entries. So if a chunk turns out to need a write to the engine in its middle, for lack of memory or
+//! after the rows of a restore, its result is dropped, and half as many entries are tried.
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_data::Malformed;
 use flin_data::apply::{Apply, RUN_BYTES_MAX};
-use flin_data::command::{Committed, Content};
-use flin_data::envelope::Envelope;
+use flin_data::event::KeyEvent;
 use flin_data::keys::{GroupState, PartitionState};
 use flin_data::operation::Write;
-use flin_data::partition_map::PartitionMap;
-use flin_storage::engine::{Engine, Result as EngineResult};
+use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use flin_storage::log::Entry;
+use flin_storage::membership::Configuration;
 
-use super::change_feed::ChangeFeeds;
-use super::decoding::{AppliedConfigurations, Logged, decode_entry};
+use super::by_partition::{ByPartition, PartitionEntry, Payload};
+use super::change_feed::{ChangeFeed, ChangeFeeds};
+use super::decoding::AppliedConfigurations;
 use super::effects::Effects;
-use super::prefetch::Prefetch;
 use crate::clock::Clock;
 use crate::error::Fatal;
 use crate::read::partitions::Partitions;
 use crate::wait::key_notifier::AddedItems;
 
-/// Some entries of a group while they are applied.
+/// A chunk ends with the entry that brings it to this size. Even of the shortest writes, so many fit into [`RUN_BYTES_MAX`].
+const CHUNK_BYTES: usize = 2 << 20;
+
+/// A group while its entries are applied.
 pub(super) struct Follower<'a> {
     pub engine: &'a dyn Engine,
     pub readers: &'a Partitions,
@@ -32,153 +40,153 @@ pub(super) struct Follower<'a> {
     pub group: GroupId,
     pub state: &'a mut GroupState,
     pub partitions: &'a mut BTreeMap<PartitionId, PartitionState>,
-    pub effects: &'a mut Effects,
-    pub runs: PartitionMap<Apply<'a>>,
-    /// The memory of the runs; the most if one of them is full.
-    pub run_bytes: usize,
 }
 
-impl<'a> Follower<'a> {
-    /// Applies `entries`, none of which is a step of a hand-over.
-    pub fn apply(mut self, entries: Vec<Entry>) -> Result<AppliedConfigurations, Fatal> {
-        let mut configurations = AppliedConfigurations::after(&self.state.configuration);
-        let decode =
-            |data| Logged::decode(data).map(Content::Command).map_err(|error| error.to_string());
-        for entry in entries {
-            self.apply_entry(decode_entry(self.group, entry, &mut configurations, decode)?)?;
-            if self.run_bytes > RUN_BYTES_MAX {
-                // Each part of a large batch has its own applied index, and no reply was sent yet.
-                let earlier = self.effects.changed.len();
-                self.finish()?;
-                for (_, partition) in &self.effects.changed[earlier..] {
-                    self.readers.of(*partition).announce(&self.partitions[partition]);
-                }
-                self.engine.write(mem::take(&mut self.effects.batch))?;
+/// The result of a chunk of entries. Nothing of it has taken effect.
+#[derive(Default)]
+struct AppliedChunk {
+    state: GroupState,
+    partitions: Vec<(PartitionId, PartitionState)>,
+    configurations: Vec<(LogIndex, Configuration)>,
+    feed_records: Vec<FeedRecord>,
+    effects: Effects,
+    memory_bytes: usize,
+}
+
+/// See [`ChangeFeed::record`].
+struct FeedRecord {
+    feed: Arc<ChangeFeed>,
+    index: LogIndex,
+    written: Option<Vec<Bytes>>,
+    installed: Vec<Bytes>,
+    events: Vec<KeyEvent>,
+}
+
+impl Follower<'_> {
+    /// Applies `entries`, none of which is a step of a hand-over, and returns the configurations that they lead to. The rows of the
+    /// last chunk are left in `effects`, unless they are large.
+    pub fn apply(
+        self,
+        mut entries: &[Entry],
+        effects: &mut Effects,
+    ) -> Result<Vec<(LogIndex, Configuration)>, Fatal> {
+        let (mut configurations, mut count_max) = (Vec::new(), entries.len());
+        while !entries.is_empty() {
+            let count = chunk_len(entries, count_max);
+            let Some(mut chunk) = self.apply_chunk(&entries[..count])? else {
+                assert!(count > 1, "an entry has at most one section for each partition");
+                count_max = count / 2;
+                continue;
+            };
+            entries = &entries[count..];
+            count_max = count_max.saturating_mul(2);
+
+            for FeedRecord { feed, index, written, installed, events } in chunk.feed_records {
+                feed.record(index, written, &installed, &events);
             }
+            // The next chunk reads these rows from the engine. They have their own applied index, and no reply was sent yet.
+            if !entries.is_empty() || chunk.memory_bytes > RUN_BYTES_MAX {
+                for (partition, state) in &chunk.partitions {
+                    self.readers.of(*partition).announce(state);
+                }
+                self.engine.write(mem::take(&mut chunk.effects.batch))?;
+            }
+            *self.state = chunk.state;
+            self.partitions.extend(chunk.partitions);
+            configurations.append(&mut chunk.configurations);
+            effects.append(chunk.effects);
         }
-        self.finish()?;
         Ok(configurations)
     }
 
-    fn apply_entry(
-        &mut self,
-        Committed { index, term, content }: Committed<Logged>,
-    ) -> Result<(), Fatal> {
-        (self.state.applied, self.state.applied_term) = (index, term);
-        let content = match content {
-            Content::Command(Logged::Envelope(envelope)) => return self.apply_sections(&envelope),
-            Content::Command(Logged::Bare(command)) => Content::Command(command),
-            Content::Nothing => Content::Nothing,
-            Content::Configuration(configuration) => {
-                self.state.configuration.clone_from(&configuration);
-                Content::Configuration(configuration)
+    /// Returns `None` if `entries` cannot be one chunk. A single entry always can.
+    fn apply_chunk(&self, entries: &[Entry]) -> Result<Option<AppliedChunk>, Fatal> {
+        let bytes_max = if entries.len() == 1 { usize::MAX } else { RUN_BYTES_MAX };
+        let mut state = self.state.clone();
+        let mut configurations = AppliedConfigurations::after(&state.configuration);
+        let mut entries = ByPartition::of(self.group, entries, &mut state, &mut configurations)?;
+        let configurations = configurations.applied;
+        let mut chunk = AppliedChunk { state, configurations, ..AppliedChunk::default() };
+
+        while let Some(first) = entries.peek() {
+            let (partition, mut run) = (first.partition, self.begin_run(first)?);
+            while let Some(entry) = entries.next_of(partition, self.engine)? {
+                if run.is_full() {
+                    return Ok(None);
+                }
+                self.apply_entry(&mut run, entry, &mut chunk)?;
+                if chunk.memory_bytes + run.memory_bytes() > bytes_max {
+                    return Ok(None);
+                }
             }
-        };
-        match (self.group.first_partition().filter(|_| !self.state.is_separate), &content) {
-            (Some(partition), _) => {
-                let writes = if let Content::Command(command) = &content {
-                    &command.writes[..]
-                } else {
-                    &[]
-                };
-                let written = self.note_writes(partition, writes);
-                self.run(partition, index, written, |run| {
-                    run.entry(Committed { index, term, content }).map(drop)
-                })
-            }
-            (None, Content::Command(_)) => Err(self.unreadable("it names no partition".into())),
-            (None, _) => Ok(()),
+            chunk.memory_bytes += run.memory_bytes();
+            chunk.partitions.push((partition, run.finish(&mut chunk.effects.batch)?));
+            chunk.effects.changed.push((self.group, partition));
         }
+        chunk.state.save(self.group, &mut chunk.effects.batch);
+        Ok(Some(chunk))
     }
 
-    fn apply_sections(&mut self, envelope: &Envelope) -> Result<(), Fatal> {
-        let decoded = envelope.sections.iter().map(|section| Ok((section, section.writes()?)));
-        let decoded: Result<Vec<_>, Malformed> = decoded.collect();
-        let decoded = decoded.map_err(|error| self.unreadable(error.to_string()))?;
-        let mut prefetch = Prefetch::default();
-        for (section, writes) in &decoded {
-            writes.iter().for_each(|write| prefetch.add_write(section.partition, write));
-        }
-        prefetch.run(self.engine);
-
-        for (section, writes) in decoded {
-            let partition = section.partition;
-            let written = self.note_writes(partition, &writes);
-            let mut is_same = true;
-            self.run(partition, section.index, written, |run| {
-                run.section(section, envelope.stamp, writes)?;
-                is_same = run.digest() == section.digest;
-                Ok(())
-            })?;
-            self.state.is_separate = true;
-            self.effects.mismatches.extend((!is_same).then_some((partition, section.index)));
-        }
-        Ok(())
-    }
-
-    /// Notes what blocked clients may find after `writes`, and returns their keys if a change feed may want them.
-    fn note_writes(&mut self, partition: PartitionId, writes: &[Write]) -> Option<Vec<Bytes>> {
-        let mut note = |key: &Bytes, count| {
-            self.effects.added.push(AddedItems { partition, key: key.clone(), count })
-        };
-        writes.iter().for_each(|write| write.each_filled(&mut note));
-        self.feeds.0.is_used().then(|| Write::written_keys(writes))?
-    }
-
-    /// Lets `apply` bring `partition` to its next index, which has to be `index`.
-    fn run(
-        &mut self,
-        partition: PartitionId,
-        index: LogIndex,
-        written: Option<Vec<Bytes>>,
-        apply: impl FnOnce(&mut Apply<'a>) -> EngineResult<()>,
-    ) -> Result<(), Fatal> {
+    fn begin_run(&self, first: &PartitionEntry) -> Result<Apply<'_>, Fatal> {
+        let partition = first.partition;
         let Some(state) = self.partitions.get(&partition) else {
-            return Err(self.unreadable(format!(
-                "it has a section of partition {partition}, which its group does not own"
-            )));
+            let what =
+                format!("it has a section of partition {partition}, which its group does not own");
+            return Err(first.unreadable(self.group, what));
         };
-        let begin = || Apply::begin(self.engine, partition, state.clone());
-        let run = self.runs.get_or_insert_with(partition, begin);
-        let (applied, bytes) = (run.state().applied, run.memory_bytes());
-        if applied.next() != index {
-            return Err(self.unreadable(format!(
-                "it has section {index} of partition {partition}, which is at {applied}"
-            )));
-        }
-        let feed = self.feeds.0.get(partition, self.feeds.1);
-        run.event_log().is_enabled = feed.is_some();
-        apply(run)?;
+        Ok(Apply::begin(self.engine, partition, state.clone()))
+    }
 
-        self.run_bytes += if run.is_full() {
-            RUN_BYTES_MAX + 1
-        } else {
-            run.memory_bytes().saturating_sub(bytes)
-        };
-        let (events, installed) = (mem::take(&mut run.event_log().events), run.take_installed());
-        let has_flushed = run.take_flushed();
-        if let Some(feed) = feed {
-            feed.record(index, written.filter(|_| !has_flushed), &installed, &events);
+    fn apply_entry(
+        &self,
+        run: &mut Apply<'_>,
+        entry: PartitionEntry,
+        AppliedChunk { effects, feed_records, .. }: &mut AppliedChunk,
+    ) -> Result<(), Fatal> {
+        let (partition, index, applied) = (entry.partition, entry.index(), run.state().applied);
+        if applied.next() != index {
+            let what =
+                format!("it has section {index} of partition {partition}, which is at {applied}");
+            return Err(entry.unreadable(self.group, what));
         }
-        self.effects.added.extend(installed.into_iter().map(|key| AddedItems {
-            partition,
-            key,
-            count: usize::MAX,
+        let mut note_added = |key: &Bytes, count| {
+            effects.added.push(AddedItems { partition, key: key.clone(), count });
+        };
+        entry.writes().iter().for_each(|write| write.each_filled(&mut note_added));
+        let feed = self.feeds.0.get(partition, self.feeds.1);
+        let written = feed.as_ref().and_then(|_| Write::written_keys(entry.writes()));
+        run.event_log().is_enabled = feed.is_some();
+
+        match entry.payload {
+            Payload::Section { section, stamp, writes } => {
+                run.section(&section, stamp, writes)?;
+                let differs = run.digest() != section.digest;
+                effects.mismatches.extend(differs.then_some((partition, index)));
+            }
+            Payload::Bare(entry) => drop(run.entry(*entry)?),
+        }
+
+        let (events, installed) = (mem::take(&mut run.event_log().events), run.take_installed());
+        installed.iter().for_each(|key| note_added(key, usize::MAX));
+        let written = if run.take_flushed() { None } else { written };
+        feed_records.extend(feed.map(|feed| FeedRecord {
+            feed,
+            index,
+            written,
+            installed,
+            events,
         }));
         Ok(())
     }
+}
 
-    fn finish(&mut self) -> Result<(), Fatal> {
-        for (partition, run) in mem::take(&mut self.runs).into_sorted() {
-            self.partitions.insert(partition, run.finish(&mut self.effects.batch)?);
-            self.effects.changed.push((self.group, partition));
-        }
-        self.run_bytes = 0;
-        self.state.save(self.group, &mut self.effects.batch);
-        Ok(())
-    }
-
-    fn unreadable(&self, what: String) -> Fatal {
-        Fatal::Entry { group: self.group, index: self.state.applied, what }
-    }
+/// How many of `entries` are the next chunk.
+fn chunk_len(entries: &[Entry], count_max: usize) -> usize {
+    let mut bytes = 0;
+    let has_room = |entry: &&Entry| {
+        let before = bytes;
+        bytes += entry.data.len();
+        before < CHUNK_BYTES
+    };
+    entries.iter().take(count_max).take_while(has_room).count()
 }

@@ -50,6 +50,7 @@
 //! [optimistic transactions](crate::transaction). ADR-0051 has the alternatives.
 
 pub(crate) mod apply;
+mod by_partition;
 pub(crate) mod change_feed;
 mod decoding;
 mod effects;

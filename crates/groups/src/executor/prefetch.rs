@@ -46,13 +46,15 @@ impl Prefetch {
         }
     }
 
-    /// Lets `engine` fetch the records.
-    pub(super) fn run(self, engine: &dyn Engine) {
+    /// Lets `engine` fetch the records, and forgets their keys.
+    pub(super) fn run(&mut self, engine: &dyn Engine) {
         if self.ends.len() > 1 {
             let mut start = 0;
             let key = |end: &usize| &self.bytes[mem::replace(&mut start, *end)..*end];
             engine.prefetch(&mut self.ends.iter().map(key));
         }
+        self.bytes.clear();
+        self.ends.clear();
     }
 
     fn add(&mut self, partition: PartitionId, key: &[u8]) {

@@ -89,13 +89,16 @@ pub fn create_replicas(
     for NewReplica { group, replica, birth } in new_replicas {
         let (group, replica) = (*group, *replica);
         // A crash may have interrupted the removal of an earlier replica of the group.
-        batch.edits.push(Edit::delete_range(group_range(group)));
+        let partitions = birth.iter().flat_map(|birth| &birth.partitions).copied();
+        for range in partitions.map(partition_range).chain([group_range(group)]) {
+            // A range tombstone slows down reads until it is compacted.
+            if engine.has_any(&range.0, &range.1)? {
+                batch.edits.push(Edit::delete_range(range));
+            }
+        }
         let state = birth.clone().map_or_else(
             GroupState::default,
             |Birth { configuration, partitions }| {
-                batch.edits.extend(
-                    partitions.iter().copied().map(partition_range).map(Edit::delete_range),
-                );
                 GroupState::create(group, configuration, partitions, &mut batch)
             },
         );

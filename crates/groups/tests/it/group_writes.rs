@@ -12,14 +12,6 @@ fn increment(key: &'static str) -> Write {
     Write::Increment { key: key.into(), by: 1 }
 }
 
-/// One group with two partitions, in each of which the key `n` is 1.
-fn merged() -> Regrouping {
-    let mut test = Regrouping::start();
-    let id = test.begin(Some(GROUP));
-    assert!(test.finish(id));
-    test
-}
-
 fn write_group(
     test: &mut Regrouping,
     writes: Vec<(PartitionId, Write)>,
@@ -41,7 +33,7 @@ fn commits(test: &mut Regrouping) -> BatchResult {
 
 #[test]
 fn writes_are_one_entry_and_only_atomic_ones_are_a_transaction() {
-    let mut test = merged();
+    let mut test = Regrouping::merged();
     let log = test.cluster.nodes[test.leader(GROUP).unwrap()].log.clone();
     for (is_atomic, replies, count) in [(false, [2, 2, 3], 0), (true, [4, 3, 5], 1)] {
         let last = log.last_index(GROUP);
@@ -63,7 +55,7 @@ fn nothing_is_done_if_one_partition_is_in_another_group() {
 
 #[test]
 fn nothing_is_done_if_one_key_is_locked() {
-    let mut test = merged();
+    let mut test = Regrouping::merged();
     let id = TransactionId { started: Timestamp(1), nonce: 1 };
     let lock = TransactionWrite::Lock { keys: vec!["locked".into()] };
     write(&mut test, OTHER, Write::Transaction { id, write: lock });
@@ -74,7 +66,7 @@ fn nothing_is_done_if_one_key_is_locked() {
 
 #[test]
 fn refused_write_undoes_the_others_only_if_they_are_atomic() {
-    let mut test = merged();
+    let mut test = Regrouping::merged();
     write(&mut test, OTHER, Write::set("text", "no number"));
     let writes = vec![(PARTITION, increment("n")), (OTHER, increment("text"))];
     assert_eq!(write_group(&mut test, writes.clone(), true), None);
@@ -84,7 +76,7 @@ fn refused_write_undoes_the_others_only_if_they_are_atomic() {
 
 #[test]
 fn small_writes_that_rewrite_many_large_values_are_not_one_entry() {
-    let mut test = merged();
+    let mut test = Regrouping::merged();
     let mut writes = vec![(PARTITION, increment("n"))];
     for number in 0..6 {
         let (key, partition) = (format!("large{number}"), [PARTITION, OTHER][number % 2]);

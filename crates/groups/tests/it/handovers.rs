@@ -31,7 +31,7 @@ const RETIRED_TICKS: usize = 1_300;
 
 pub struct Regrouping {
     pub cluster: TestCluster,
-    engines: Vec<Arc<MemoryEngine>>,
+    pub engines: Vec<Arc<MemoryEngine>>,
     state: ClusterState,
 }
 
@@ -48,6 +48,14 @@ impl Regrouping {
         this.change(Change::SetRaftGroups { count: Some(1) });
         this.run_until(|this| this.leader(OTHER_GROUP).is_some());
         assert_eq!([PARTITION, OTHER].map(|partition| this.increment(partition)), [1, 1]);
+        this
+    }
+
+    /// The same in one group.
+    pub fn merged() -> Self {
+        let mut this = Regrouping::start();
+        let id = this.begin(Some(GROUP));
+        assert!(this.finish(id));
         this
     }
 

@@ -3,6 +3,7 @@
 mod catch_up;
 mod eviction;
 mod executor;
+mod follower_batches;
 mod follower_reads;
 mod group_writes;
 mod handovers;
