@@ -17,6 +17,7 @@ mod manifest;
 mod read;
 mod stage;
 mod tombstones;
+mod truncation;
 
 use std::fmt;
 use std::fs::{self, File};
@@ -38,6 +39,7 @@ use self::blob_gc::{BlobGc, property};
 use self::flush::flush_despite_backlog;
 use self::read::{RocksReader, get};
 use self::tombstones::TombstoneCompactor;
+use self::truncation::Truncator;
 
 /// Bits of the bloom filter for each key: one in a hundred reads of an absent key reads a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
@@ -72,6 +74,8 @@ const RATE_LIMIT_REFILL_US: i64 = 10_000;
 /// Flushes go before compactions, except once in so many times.
 const RATE_LIMIT_FAIRNESS: i32 = 10;
 
+/// The size of most tables that compactions write. RocksDB frees 64 MiB of a larger file at once, before the [`Truncator`] can.
+const TABLE_FILE_BYTES: u64 = 56 << 20;
 /// The size of a blob file.
 const BLOB_FILE_BYTES: u64 = 64 << 20;
 /// The part of the oldest blob files that must be dead before RocksDB starts compactions only to collect them.
@@ -120,6 +124,7 @@ pub struct RocksEngine {
     options: Arc<Options>,
     stages: PathBuf,
     blob_gc: BlobGc,
+    truncator: Option<Truncator>,
 }
 
 impl fmt::Debug for RocksEngine {
@@ -141,8 +146,10 @@ impl RocksEngine {
         let stages = path.join("stages");
         fs::create_dir_all(&stages).map_err(|e| EngineError::new(act(), e))?;
         let write_buffer_bytes = options.write_buffer_bytes;
-        let options = db_options(&options).map_err(|e| EngineError::new(act(), e))?;
         let db = path.join("db");
+        let truncator = options.background_bytes_per_second.map(|_| Truncator::start(db.clone()));
+        let truncator = truncator.transpose().map_err(|e| EngineError::new(act(), e))?;
+        let options = db_options(&options).map_err(|e| EngineError::new(act(), e))?;
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
         let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(act(), e))?);
         // RocksDB syncs its own directory, but not those above.
@@ -157,6 +164,7 @@ impl RocksEngine {
             options: Arc::new(options),
             stages,
             blob_gc: BlobGc::new(),
+            truncator,
         };
         engine.recover_stages()?;
         Ok(engine)
@@ -190,6 +198,7 @@ pub(crate) fn db_options(options: &RocksOptions) -> std::result::Result<Options,
     db.set_bottommost_compression_type(DBCompressionType::Zstd);
     db.set_bottommost_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, 0, true);
     db.set_level_compaction_dynamic_level_bytes(true);
+    db.set_target_file_size_base(TABLE_FILE_BYTES);
     db.set_write_buffer_size(options.write_buffer_bytes);
     db.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
     db.set_memtable_whole_key_filtering(true);
@@ -318,6 +327,7 @@ impl Engine for RocksEngine {
     fn set_free_space(&self, bytes: u64) {
         self.blob_gc.set_free_space(&self.db, bytes);
         self.compactor.set_free_space(bytes);
+        self.truncator.iter().for_each(|truncator| truncator.set_free_space(bytes));
     }
 
     fn stage(&self, name: &str) -> Result<Box<dyn Stage + Send>> {
