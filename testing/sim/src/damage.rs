@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use flin_engine::disk::{Disk, MemoryDisk};
+use flin_engine::log::records_end;
 
 use crate::prng::Prng;
 
@@ -24,8 +25,10 @@ pub fn damage(disk: &MemoryDisk, seed: u64) -> bool {
     let candidate = |name: &String| {
         let path = Path::new(LOG).join(name);
         let bytes = disk.contents(&path)?;
-        let written = bytes.iter().rposition(|byte| *byte != 0)? + 1;
-        let excluded = if Some(name) == last.as_ref() { END_BYTES } else { 0 };
+        let is_last = Some(name) == last.as_ref();
+        let (end, excluded) =
+            if is_last { (records_end(&bytes), END_BYTES) } else { (bytes.len(), 0) };
+        let written = bytes[..end].iter().rposition(|byte| *byte != 0)? + 1;
         Some((path, written.checked_sub(excluded).filter(|length| *length > 0)?))
     };
     let candidates: Vec<_> = segments.iter().filter_map(candidate).collect();
@@ -54,7 +57,19 @@ pub fn damage(disk: &MemoryDisk, seed: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use flin_engine::log::{LogOptions, SharedLog};
+
     use super::*;
+
+    #[test]
+    fn end_of_the_log_is_spared_although_older_bytes_follow_it() {
+        let (disk, dir) = (MemoryDisk::new(), Path::new(LOG));
+        let options = LogOptions { segment_bytes: 64 << 10, prefill: false, ..Default::default() };
+        drop(SharedLog::open(disk.clone(), dir, options).expect("a new log"));
+        let segment = dir.join(&disk.list(dir).expect("it exists")[0]);
+        disk.damage(&segment, |bytes| bytes[4 << 10..].fill(1));
+        assert!(!damage(&disk, 1));
+    }
 
     #[test]
     fn empty_disk_cannot_be_damaged() {

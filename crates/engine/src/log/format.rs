@@ -131,6 +131,16 @@ pub(super) fn frame_at(bytes: &[u8], sequence: u64, offset: usize) -> Option<Fra
     (crc32fast::hash(payload) == read_u32(head, 4) || is_active(Bug::TrustRecords)).then_some(frame)
 }
 
+/// The end of the valid records in the `bytes` of a segment. In a recycled file, those of an older segment follow.
+pub fn records_end(bytes: &[u8]) -> usize {
+    let Some(Ok(header)) = bytes.first_chunk().map(Header::decode) else { return 0 };
+    let mut end = HEADER_BYTES;
+    while let Some(frame) = frame_at(bytes, header.sequence, end) {
+        end += frame.record_bytes();
+    }
+    end.min(bytes.len())
+}
+
 /// The offset of a record that proves that `offset` had been durable; `None` if there is none.
 ///
 /// It tells damage to acknowledged data from the end of a log that was torn by a crash: a record

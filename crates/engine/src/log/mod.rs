@@ -52,7 +52,7 @@ use self::segment_pool::SegmentPool;
 use self::write::Writer;
 use crate::disk::{Disk, DiskFile};
 
-pub use self::format::RECORD_BYTES_MAX;
+pub use self::format::{RECORD_BYTES_MAX, records_end};
 
 /// The allowed values of [`LogOptions::segment_bytes`].
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4_096..=1 << 30;
