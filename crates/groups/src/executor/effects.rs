@@ -21,19 +21,3 @@ pub(super) struct Effects {
     pub requests: Vec<ExecutedRequest>,
     pub changes: Vec<(ChangeSender, Result<(), RequestError>)>,
 }
-
-impl Effects {
-    /// Adds the effects of later entries.
-    pub(super) fn append(&mut self, later: Effects) {
-        let Effects { mismatches, batch, changed, added, requests, changes } = later;
-        self.mismatches.extend(mismatches);
-        match self.batch.edits.is_empty() {
-            true => self.batch = batch,
-            false => self.batch.edits.extend(batch.edits),
-        }
-        self.changed.extend(changed);
-        self.added.extend(added);
-        self.requests.extend(requests);
-        self.changes.extend(changes);
-    }
-}

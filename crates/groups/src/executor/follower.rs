@@ -15,7 +15,7 @@ use flin_data::apply::{Apply, RUN_BYTES_MAX};
 use flin_data::event::KeyEvent;
 use flin_data::keys::{GroupState, PartitionState};
 use flin_data::operation::Write;
-use flin_storage::engine::Engine;
+use flin_storage::engine::{Engine, WriteBatch};
 use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use flin_storage::log::Entry;
 use flin_storage::membership::Configuration;
@@ -29,7 +29,7 @@ use crate::error::Fatal;
 use crate::read::partitions::Partitions;
 use crate::wait::key_notifier::AddedItems;
 
-/// A chunk ends with the entry that brings it to this size. Even of the shortest writes, so many fit into [`RUN_BYTES_MAX`].
+/// A chunk ends with the entry that brings it to this size. The rows of so many short writes usually fit into [`RUN_BYTES_MAX`].
 const CHUNK_BYTES: usize = 2 << 20;
 
 /// A group while its entries are applied.
@@ -49,7 +49,9 @@ struct AppliedChunk {
     partitions: Vec<(PartitionId, PartitionState)>,
     configurations: Vec<(LogIndex, Configuration)>,
     feed_records: Vec<FeedRecord>,
-    effects: Effects,
+    mismatches: Vec<(PartitionId, LogIndex)>,
+    added: Vec<AddedItems>,
+    batch: WriteBatch,
     memory_bytes: usize,
 }
 
@@ -89,12 +91,18 @@ impl Follower<'_> {
                 for (partition, state) in &chunk.partitions {
                     self.readers.of(*partition).announce(state);
                 }
-                self.engine.write(mem::take(&mut chunk.effects.batch))?;
+                self.engine.write(mem::take(&mut chunk.batch))?;
             }
+            match effects.batch.edits.is_empty() {
+                true => effects.batch = chunk.batch,
+                false => effects.batch.edits.extend(chunk.batch.edits),
+            }
+            effects.changed.extend(chunk.partitions.iter().map(|(it, _)| (self.group, *it)));
+            effects.mismatches.extend(chunk.mismatches);
+            effects.added.extend(chunk.added);
             *self.state = chunk.state;
             self.partitions.extend(chunk.partitions);
             configurations.append(&mut chunk.configurations);
-            effects.append(chunk.effects);
         }
         Ok(configurations)
     }
@@ -120,10 +128,9 @@ impl Follower<'_> {
                 }
             }
             chunk.memory_bytes += run.memory_bytes();
-            chunk.partitions.push((partition, run.finish(&mut chunk.effects.batch)?));
-            chunk.effects.changed.push((self.group, partition));
+            chunk.partitions.push((partition, run.finish(&mut chunk.batch)?));
         }
-        chunk.state.save(self.group, &mut chunk.effects.batch);
+        chunk.state.save(self.group, &mut chunk.batch);
         Ok(Some(chunk))
     }
 
@@ -141,7 +148,7 @@ impl Follower<'_> {
         &self,
         run: &mut Apply<'_>,
         entry: PartitionEntry,
-        AppliedChunk { effects, feed_records, .. }: &mut AppliedChunk,
+        AppliedChunk { added, mismatches, feed_records, .. }: &mut AppliedChunk,
     ) -> Result<(), Fatal> {
         let (partition, index, applied) = (entry.partition, entry.index(), run.state().applied);
         if applied.next() != index {
@@ -150,7 +157,7 @@ impl Follower<'_> {
             return Err(entry.unreadable(self.group, what));
         }
         let mut note_added = |key: &Bytes, count| {
-            effects.added.push(AddedItems { partition, key: key.clone(), count });
+            added.push(AddedItems { partition, key: key.clone(), count });
         };
         entry.writes().iter().for_each(|write| write.each_filled(&mut note_added));
         let feed = self.feeds.0.get(partition, self.feeds.1);
@@ -161,7 +168,7 @@ impl Follower<'_> {
             Payload::Section { section, stamp, writes } => {
                 run.section(&section, stamp, writes)?;
                 let differs = run.digest() != section.digest;
-                effects.mismatches.extend(differs.then_some((partition, index)));
+                mismatches.extend(differs.then_some((partition, index)));
             }
             Payload::Bare(entry) => drop(run.entry(*entry)?),
         }

@@ -21,9 +21,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 1 << 10;
 #[derive(Default)]
 pub(super) struct Uncommitted {
     entries: VecDeque<UncommittedEntry>,
-    /// For each partition the last entry that has changed it, which may be committed by now, and the position of its section.
-    last_sections: Vec<Option<(LogIndex, usize)>>,
-    /// How many entries are in `records` and `rows`. An entry is added only when a later one is executed above it.
+    /// How many of them are in `records` and `rows`. An entry is added only when a later one is executed above it.
     indexed: usize,
     /// The newest record of each key. They are rarely scanned, and nothing depends on their order here.
     records: HashMap<Bytes, Version, ahash::RandomState>,
@@ -81,22 +79,15 @@ impl Uncommitted {
         self.entries.back().map(|entry| entry.index)
     }
 
-    /// The record of `partition` after the last entry that has changed it; `None` if that one is committed.
+    /// The record of `partition` after the last entry that has changed it.
     pub(super) fn state(&self, partition: PartitionId) -> Option<&PartitionState> {
-        let (index, position) = self.last_sections.get(usize::from(partition.0)).copied()??;
-        let offset = index.0.checked_sub(self.entries.front()?.index.0)?;
-        Some(&self.entries[offset as usize].sections[position].state)
+        self.entries.iter().rev().find_map(|UncommittedEntry { sections, .. }| {
+            let position = sections.binary_search_by_key(&partition, |section| section.partition);
+            Some(&sections[position.ok()?].state)
+        })
     }
 
-    /// Adds the entry after the last one.
     pub(super) fn push(&mut self, entry: UncommittedEntry) {
-        for (position, section) in entry.sections.iter().enumerate() {
-            let partition = usize::from(section.partition.0);
-            if partition >= self.last_sections.len() {
-                self.last_sections.resize(partition + 1, None);
-            }
-            self.last_sections[partition] = Some((entry.index, position));
-        }
         self.bytes += entry.size_bytes();
         self.entries.push_back(entry);
     }
