@@ -25,8 +25,9 @@ const FREE_BYTES_MIN: u64 = 2 << 30;
 /// How often the thread looks for new and for deleted tables.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_BYTES: u64 = 2 << 20;
-/// The pause after a step, divided by the number of files that wait.
-const PAUSE: Duration = Duration::from_millis(32);
+/// The pause after a step, divided by the number of files that wait. It spreads the inputs of a compaction over several seconds, so
+/// that new tables take their pages in the cache.
+const PAUSE: Duration = Duration::from_millis(256);
 
 /// The thread, which ends when this is dropped.
 #[derive(Debug)]
@@ -120,7 +121,9 @@ impl OpenTables {
     fn step(&mut self) -> Option<Duration> {
         let file = self.deleted.front()?;
         let pause = PAUSE / self.deleted.len() as u32;
-        let rest = file.metadata().map_or(0, |metadata| metadata.len().saturating_sub(STEP_BYTES));
+        // To end a file within a block, the kernel reads that block and writes it again.
+        let length = file.metadata().map_or(0, |metadata| metadata.len());
+        let rest = length.next_multiple_of(STEP_BYTES).saturating_sub(STEP_BYTES);
         if rest == 0 || file.set_len(rest).is_err() {
             self.deleted.pop_front();
         }
@@ -140,7 +143,7 @@ mod tests {
 
     use super::*;
 
-    const TABLE_BYTES: u64 = 3 * STEP_BYTES;
+    const TABLE_BYTES: u64 = 2 * STEP_BYTES + 100;
 
     fn create(dir: &Path, number: usize) -> (PathBuf, File) {
         let path = dir.join(format!("{number:06}.sst"));
