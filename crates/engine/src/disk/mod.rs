@@ -59,6 +59,9 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Allocates `len` bytes on the disk and makes the file that long. The new bytes are zeros.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
+    /// Advises the kernel to drop the file from the page cache. Its content stays the same.
+    fn evict(&self);
+
     /// The file's length.
     fn len(&self) -> io::Result<u64>;
 

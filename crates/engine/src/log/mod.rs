@@ -27,8 +27,8 @@ mod group;
 mod index;
 mod locations;
 mod metadata;
+mod page_cache;
 mod payload;
-mod prefetch;
 mod read;
 mod reclaim;
 mod recovery;
@@ -46,7 +46,7 @@ use flin_storage::ids::{GroupId, LogIndex, Term};
 use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
 
 use self::index::Index;
-use self::prefetch::Prefetcher;
+use self::page_cache::PageCache;
 use self::segment::Segment;
 use self::segment_pool::SegmentPool;
 use self::write::Writer;
@@ -69,7 +69,7 @@ pub struct LogOptions {
     /// 24 bytes for every entry of the log.
     pub cache_bytes: u64,
     /// Whether background threads fill the next segment with zeros before it is needed, remove old
-    /// segments, and prefetch them. Simulations, which have to be deterministic, turn it off.
+    /// segments, and prefetch and evict them. Simulations, which have to be deterministic, turn it off.
     pub prefill: bool,
 }
 
@@ -116,7 +116,7 @@ pub struct SharedLog<D: Disk> {
     syncing: Mutex<()>,
     pool: SegmentPool<D>,
     /// `None` without background threads.
-    prefetcher: Option<Prefetcher<D::File>>,
+    page_cache: Option<PageCache<D::File>>,
     /// The first failure, after which the log returns errors only.
     stopped: OnceLock<String>,
 }

@@ -47,7 +47,7 @@ impl<D: Disk> SharedLog<D> {
     ) -> Result<Vec<Entry>, LogError> {
         let index = self.index();
         let mut sources = index.locate_range(id, from, to, bytes_max)?;
-        if let Some(prefetcher) = &self.prefetcher
+        if let Some(page_cache) = &self.page_cache
             && let Some((active, _)) = index.segments.last_key_value()
         {
             let sealed = sources.iter().enumerate().filter_map(|(at, source)| match source {
@@ -57,7 +57,7 @@ impl<D: Disk> SharedLog<D> {
             let cold = sealed.clone().find(|(_, segment)| !segment.is_prefetched());
             if let Some((_, next)) = cold.or(sealed.last()) {
                 let following = index.segments.range(next.sequence..*active);
-                prefetcher.request(following.map(|(_, usage)| &usage.segment));
+                page_cache.prefetch(following.map(|(_, usage)| &usage.segment));
             }
             sources.truncate(cold.map_or(usize::MAX, |(at, _)| at));
         }

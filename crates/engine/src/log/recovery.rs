@@ -28,8 +28,8 @@ use super::format::{
     BadHeader, FORMAT, HEADER_BYTES, Header, find_proof_of_sync, frame_at, payload,
 };
 use super::index::{Index, SegmentUsage};
+use super::page_cache::{PageCache, REPLAYED_SEGMENTS};
 use super::payload::decode;
-use super::prefetch::Prefetcher;
 use super::replay::Replay;
 use super::segment::{Segment, parse_segment_name, segment_path};
 use super::segment_pool::SegmentPool;
@@ -100,7 +100,7 @@ pub(super) fn open<D: Disk>(
         writer: Mutex::new(Writer::new(active, position)),
         syncing: Mutex::new(()),
         pool,
-        prefetcher: options.prefill.then(Prefetcher::new),
+        page_cache: options.prefill.then(PageCache::new),
         stopped: OnceLock::new(),
     })
 }
@@ -174,6 +174,9 @@ fn replay_chain<F: DiskFile>(
         let segment = Segment::new(header.sequence, path, file, length, 0);
         let tail = replay_segment(segment, end, index)?;
         newest = Some((header, tail));
+        if let Some(old) = index.segments.values().nth_back(REPLAYED_SEGMENTS) {
+            old.segment.file.evict();
+        }
     }
     index.finish_replay().map_err(|what| {
         let place = match index.segments.first_key_value() {

@@ -188,6 +188,9 @@ impl<D: Disk> SharedLog<D> {
         writer.active = Arc::new(segment);
         writer.position = position;
         self.index_mut().segments.insert(header.sequence, SegmentUsage::new(writer.active.clone()));
+        if let Some(page_cache) = &self.page_cache {
+            page_cache.evict_old(&self.index());
+        }
         Ok(())
     }
 }

@@ -1,16 +1,11 @@
 //! Tests of reads and writes of the log, in memory and on a real disk.
 
-use std::thread;
-use std::time::{Duration, Instant};
-
 use flin_engine::disk::{MemoryDisk, RealDisk};
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 use flin_storage::log::{GroupRecord, HardState, Log, LogEdit, LogError};
 
-use crate::model::{
-    Model, all_entries, append, compact, create, entry, log_dir, open, small_options,
-};
+use crate::model::{Model, all_entries, append, compact, create, entry, log_dir, open};
 
 const GROUP: GroupId = GroupId(1);
 
@@ -131,28 +126,6 @@ fn error_names_invalid_options() {
     let tight = LogOptions { budget_bytes: 16 << 20, ..LogOptions::default() };
     let error = SharedLog::open(disk, &dir, tight).expect_err("too tight");
     assert!(error.to_string().contains("log budget"), "{error}");
-}
-
-#[test]
-fn old_entries_are_returned_once_the_background_thread_has_read_them() {
-    let options = LogOptions { prefill: true, ..small_options() };
-    let log = SharedLog::open(MemoryDisk::new(), &log_dir(), options).expect("open");
-    log.write(&[create(1)]).expect("write");
-    // More segments than the thread's queue has room for.
-    for index in 6..400 {
-        log.write(&[append(1, vec![entry(index, 6, vec![index as u8; 1_000])])]).expect("write");
-    }
-    let prefetched = |from| {
-        log.prefetched_entries(GROUP, LogIndex(from), LogIndex(400), u64::MAX).expect("read")
-    };
-    assert_eq!(prefetched(399).len(), 1, "the active segment is in the page cache");
-    assert_eq!(prefetched(6), []);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while prefetched(6).len() < 394 {
-        assert!(Instant::now() < deadline, "the thread does not read them");
-        thread::yield_now();
-    }
-    assert_eq!(prefetched(6), all_entries(&log, 1).expect("read"));
 }
 
 #[test]

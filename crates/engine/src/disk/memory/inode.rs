@@ -5,10 +5,12 @@ const SECTOR_BYTES: usize = 512;
 
 #[derive(Debug, Default)]
 pub(super) struct Inode {
-    /// What the page cache has.
+    /// What a reader gets.
     pub bytes: Vec<u8>,
     /// What the disk has.
     pub durable: Vec<u8>,
+    /// Whether it was evicted from the page cache, and not used since.
+    pub is_evicted: bool,
     pending: Vec<Pending>,
 }
 
@@ -20,6 +22,7 @@ enum Pending {
 
 impl Inode {
     pub fn write(&mut self, offset: usize, bytes: &[u8]) {
+        self.is_evicted = false;
         write_into(&mut self.bytes, offset, bytes);
         self.pending.push(Pending::Write { offset, bytes: bytes.to_vec() });
     }

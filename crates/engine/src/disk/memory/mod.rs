@@ -123,6 +123,12 @@ impl MemoryDisk {
         state.names.get(path).map(|inode| state.inodes[*inode].bytes.clone())
     }
 
+    /// Whether a file was evicted from the page cache, and not read or written since.
+    pub fn is_evicted(&self, path: &Path) -> bool {
+        let state = self.state();
+        state.names.get(path).is_some_and(|inode| state.inodes[*inode].is_evicted)
+    }
+
     /// Changes the bytes of a file on the disk, as silent corruption does.
     ///
     /// # Panics
@@ -312,8 +318,9 @@ impl MemoryFile {
 
 impl DiskFile for MemoryFile {
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        let state = self.state()?;
+        let mut state = self.state()?;
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
+        state.inodes[self.inode].is_evicted = false;
         let source = state.inodes[self.inode].bytes.get(offset..offset + bytes.len());
         bytes.copy_from_slice(source.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
@@ -354,6 +361,12 @@ impl DiskFile for MemoryFile {
         let len = usize::try_from(len).map_err(io::Error::other)?;
         state.inodes[self.inode].grow(len);
         Ok(())
+    }
+
+    fn evict(&self) {
+        if let Ok(mut state) = self.state() {
+            state.inodes[self.inode].is_evicted = true;
+        }
     }
 
     fn len(&self) -> io::Result<u64> {
