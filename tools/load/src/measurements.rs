@@ -9,6 +9,8 @@ use rustix::time::{ClockId, clock_gettime};
 const LATENCY_NS_MIN: u64 = 1_000;
 /// The longest latency; longer ones are recorded as this.
 const LATENCY_NS_MAX: u64 = 600_000_000_000;
+/// A response that takes so long counts as slow.
+const SLOW_NS: u64 = 100_000_000;
 /// The significant digits of latencies.
 const DIGITS: u8 = 3;
 /// The number of kinds of errors; further ones are counted together.
@@ -39,6 +41,8 @@ pub struct OperationStats {
     pub answered: u64,
     /// The number of responses before the end of the measured time.
     pub in_time: u64,
+    /// The number of responses that took 100 ms or more.
+    pub slow: u64,
     /// Nanoseconds from the intended start to the response.
     pub latency_ns: Histogram<u64>,
 }
@@ -77,7 +81,7 @@ impl Default for OperationStats {
     fn default() -> OperationStats {
         let latency_ns = Histogram::new_with_bounds(LATENCY_NS_MIN, LATENCY_NS_MAX, DIGITS)
             .expect("constants that the histogram takes");
-        OperationStats { answered: 0, in_time: 0, latency_ns }
+        OperationStats { answered: 0, in_time: 0, slow: 0, latency_ns }
     }
 }
 
@@ -86,12 +90,14 @@ impl OperationStats {
     pub(crate) fn record(&mut self, latency_ns: u64, in_time: bool) {
         self.answered += 1;
         self.in_time += u64::from(in_time);
+        self.slow += u64::from(latency_ns >= SLOW_NS);
         self.latency_ns.saturating_record(latency_ns);
     }
 
     fn add(&mut self, other: &OperationStats) {
         self.answered += other.answered;
         self.in_time += other.in_time;
+        self.slow += other.slow;
         self.latency_ns.add(&other.latency_ns).expect("histograms of the same bounds");
     }
 }
@@ -128,6 +134,15 @@ pub(crate) fn cpu_seconds(clock: ClockId) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn responses_from_100_ms_on_are_slow() {
+        let mut measurements = Measurements::default();
+        measurements.reads.record(99_999_999, true);
+        measurements.reads.record(100_000_000, true);
+        measurements.writes.record(u64::MAX, false);
+        assert_eq!((measurements.all().answered, measurements.all().slow), (3, 2));
+    }
 
     #[test]
     fn errors_are_counted_by_kind_with_the_first_message_of_each() {

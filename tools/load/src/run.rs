@@ -60,6 +60,8 @@ pub struct Progress {
     pub elapsed: Duration,
     /// Responses so far.
     pub answered: u64,
+    /// Those of them that took 100 ms or more.
+    pub slow: u64,
     /// Errors so far.
     pub failed: u64,
 }
@@ -84,16 +86,15 @@ pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, Load
         .collect::<Result<(), _>>()?;
 
     let mut stage = |stage: Stage, phase: &(dyn Fn(usize) -> Phase + Sync)| {
-        progress.answered.store(0, Relaxed);
-        progress.failed.store(0, Relaxed);
+        let counters = [&progress.answered, &progress.slow, &progress.failed];
+        counters.iter().for_each(|counter| counter.store(0, Relaxed));
         let began = Instant::now();
         let done = run_parallel(
             &mut workers,
             |at, worker| worker.run(phase(at)),
             || {
-                let (answered, failed) =
-                    (progress.answered.load(Relaxed), progress.failed.load(Relaxed));
-                watch(Progress { stage, elapsed: began.elapsed(), answered, failed });
+                let [answered, slow, failed] = counters.map(|counter| counter.load(Relaxed));
+                watch(Progress { stage, elapsed: began.elapsed(), answered, slow, failed });
             },
         );
         let (mut measurements, mut seconds, mut cpu_seconds) =

@@ -31,6 +31,7 @@ const CONNECT_TIME: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(crate) struct PhaseProgress {
     pub(crate) answered: AtomicU64,
+    pub(crate) slow: AtomicU64,
     pub(crate) failed: AtomicU64,
 }
 
@@ -41,8 +42,8 @@ pub(crate) struct Worker<'a> {
     connections: Vec<Connection>,
     workload: Workload<'a>,
     progress: &'a PhaseProgress,
-    /// What has been added to `progress` in this phase: responses and errors.
-    published: [u64; 2],
+    /// What has been added to `progress` in this phase: responses, slow responses and errors.
+    published: [u64; 3],
     maintain_ns: u64,
     /// The intended starts of the requests on all connections of this thread.
     schedule: Option<Schedule>,
@@ -94,7 +95,7 @@ impl<'a> Worker<'a> {
             connections,
             workload: Workload::new(plan, thread, topology, versions),
             progress,
-            published: [0; 2],
+            published: [0; 3],
             maintain_ns: 0,
             schedule: None,
         })
@@ -145,7 +146,7 @@ impl<'a> Worker<'a> {
 
     fn begin(&mut self, phase: Phase) -> u64 {
         let begin_ns = self.workload.begin(phase);
-        self.published = [0; 2];
+        self.published = [0; 3];
         let (plan, connections) = (self.workload.plan, self.connections.len());
         let share = connections as f64 / plan.connections as f64;
         let rate = plan.rate.filter(|_| phase != Phase::Fill).map(|rate| f64::from(rate) * share);
@@ -239,8 +240,9 @@ impl<'a> Worker<'a> {
     fn publish_progress(&mut self) {
         let measurements = &self.workload.measurements;
         let failed = measurements.errors.values().map(|failed| failed.count).sum();
-        let now = [measurements.reads.answered + measurements.writes.answered, failed];
-        let counters = [&self.progress.answered, &self.progress.failed];
+        let (reads, writes) = (&measurements.reads, &measurements.writes);
+        let now = [reads.answered + writes.answered, reads.slow + writes.slow, failed];
+        let counters = [&self.progress.answered, &self.progress.slow, &self.progress.failed];
         for ((counter, now), published) in counters.into_iter().zip(now).zip(self.published) {
             counter.fetch_add(now - published, Relaxed);
         }

@@ -154,7 +154,7 @@ fn parse_value_size(text: &str) -> Result<usize, String> {
 
 /// The progress of a run in one line.
 fn describe(progress: Progress, plan: &Plan) -> String {
-    let Progress { stage, elapsed, answered, failed } = progress;
+    let Progress { stage, elapsed, answered, failed, .. } = progress;
     let per_second = answered as f64 / elapsed.as_secs_f64();
     let what = match (stage, plan.end) {
         (Stage::Fill, _) => format!("writing every key once: {answered} of {}", plan.keys),
