@@ -11,8 +11,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::cluster::Cluster;
 
 const AWAY: Duration = Duration::from_secs(30);
-/// The beginning of a stop, which is left out of one of the figures.
-const FIRST_SECONDS: Duration = Duration::from_secs(3);
 /// Long enough for the log to reach its budget, and for several compactions.
 const MAXIMUM_TIME_MIN: Duration = Duration::from_secs(60);
 /// Catching up gives way to clients, so it takes longer while the machine is slow.
@@ -134,25 +132,13 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     // At a higher rate a node misses more than a log of the default budget keeps.
     let rate = ((maximum_rate(plan.clone(), time).await * LOAD_SHARE) as u32).min(20_000);
     let (begin, (load, progress)) = (Instant::now(), start_load(Plan { rate: Some(rate), ..plan }));
-    let report = tokio::spawn(report(cluster.redis(entry).await, progress.clone(), rate));
-    let counts = || progress.borrow().map_or((0, 0), |now| (now.answered, now.slow));
-    let (mut answered_in_stops, mut slow_in_stops) = (0, 0);
+    let report = tokio::spawn(report(cluster.redis(entry).await, progress, rate));
     for (minute, node) in (1..minutes).step_by(10).zip([leader, follower].into_iter().cycle()) {
         sleep_until(begin + Duration::from_secs(60 * minute)).await;
         assert_steady(&cluster).await;
         println!("node {node} stops, and node {} leads", cluster.leader(entry).await);
-        let (answered_before, slow_before) = counts();
-        let first_seconds = async {
-            sleep(FIRST_SECONDS).await;
-            counts()
-        };
-        let away = async {
-            cluster.terminate(node).await;
-            sleep(AWAY).await;
-        };
-        let ((answered, slow), ()) = tokio::join!(first_seconds, away);
-        answered_in_stops += answered - answered_before;
-        slow_in_stops += slow - slow_before;
+        cluster.terminate(node).await;
+        sleep(AWAY).await;
         let back = Instant::now();
         cluster.launch(node);
         cluster.ready_within(CATCH_UP_TIME).await;
@@ -169,11 +155,7 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
         ms(1.0),
         all.latency_ns.count_between(LONG_WAIT_NS, u64::MAX)
     );
-    println!(
-        "{:.2}% took 100 ms or more, and {:.2}% outside the first {FIRST_SECONDS:?} of each stop",
-        100.0 * all.slow as f64 / all.answered as f64,
-        100.0 * (all.slow - slow_in_stops) as f64 / (all.answered - answered_in_stops) as f64
-    );
+    println!("{:.2}% took 100 ms or more", 100.0 * all.slow as f64 / all.answered as f64);
     println!("the probe waited at most {:.0?}", report.await.expect("it ended"));
     assert!(measured.wrong.is_empty(), "{:?}", measured.wrong);
     assert!(measured.errors.is_empty(), "{:?}", measured.errors);
