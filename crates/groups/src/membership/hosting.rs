@@ -244,7 +244,12 @@ fn delete_leftovers(
     let left = separate.chain(meta).filter(|group| !table.groups.contains_key(group));
     batch.edits.extend(left.map(group_range).map(Edit::delete_range));
     table.collect_garbage(engine, &mut batch)?;
-    if batch.edits.is_empty() { Ok(()) } else { Ok(engine.write_at_once(batch)?) }
+    if batch.edits.is_empty() {
+        return Ok(());
+    }
+    engine.write_at_once(batch)?;
+    // Until then a deleted first state would pass for a durable one when its replica is created again.
+    Ok(engine.flush()?)
 }
 
 /// Whether a replica waits for its first snapshot. Only such a one has an empty log: the log of a new group
@@ -321,6 +326,23 @@ mod tests {
         engine.crash(0);
         assert_eq!(restored(&engine, &*log), created);
         assert_eq!(created.unwrap().ownership.partitions, [PARTITION].into());
+    }
+
+    #[test]
+    fn first_state_survives_a_second_crash_after_one_interrupted_its_creation() {
+        for group in [GROUP, GroupId(2_000)] {
+            for kept_batches in 0..3 {
+                let (engine, replica) =
+                    (Arc::new(MemoryEngine::new()), [NewReplica { group, ..born(1) }]);
+                // The first crash has lost this log.
+                create_replicas(&*engine, &*log(), &replica).unwrap();
+                let (log, opened) = (log(), engine.clone() as Arc<dyn Engine>);
+                open_states(&opened, &*log).unwrap();
+                let created = create_replicas(&*engine, &*log, &replica).unwrap().pop();
+                engine.crash(kept_batches);
+                assert_eq!(open_states(&opened, &*log).unwrap().remove(&group), created);
+            }
+        }
     }
 
     #[test]
