@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use flin_shares::Shares;
+
 use crate::nodes::{MemberState, Report, ReportedMember, ZONES_FIRST_LEVEL};
 use crate::units::bytes_roughly;
 
@@ -10,6 +12,8 @@ use crate::units::bytes_roughly;
 const RESERVE_PERCENT: u64 = 10;
 /// The most that is kept free, which is plenty for compactions. A disk may have other users.
 const RESERVE_BYTES_MAX: u64 = 10 << 30;
+/// Shares are computed as if there were so many partitions. Most numbers of nodes divide it.
+const PARTS: usize = 5_040;
 
 /// A node without enough space for its share of the data.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,85 +42,82 @@ impl fmt::Display for DiskShortage {
     }
 }
 
-/// Checks that each of `remaining_members` has space for its share of the data of `members`, if the
-/// replication factor changes from `current` to `desired`. Shares are equal, or with
-/// `zones_first` as equal as the zones allow. With a fixed number of `raft_groups` a share consists of whole groups, and any node
-/// may get the largest. Nodes with a disk of unknown size pass.
+/// How the data is to be placed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Placement {
+    pub(super) replication_factor: u32,
+    /// With a fixed number of Raft groups a share consists of whole groups, and any node may get the largest.
+    pub(super) raft_groups: Option<u32>,
+    /// Whether shares are only as equal as the zones allow.
+    pub(super) zones_first: bool,
+}
+
+impl Placement {
+    /// As it is now.
+    pub(super) fn of(report: &Report) -> Self {
+        Self {
+            replication_factor: report.replication_factor,
+            raft_groups: report.raft_groups.fixed,
+            zones_first: report.has_zones_first(),
+        }
+    }
+
+    /// How many of [`PARTS`] each of `members` holds.
+    fn shares(self, members: &[&ReportedMember]) -> Vec<usize> {
+        let replicas = self.replication_factor as usize;
+        let zone = |(at, member): (usize, &&ReportedMember)| {
+            let first = members.iter().position(|other| other.zone == member.zone);
+            first.filter(|_| !member.zone.is_empty()).unwrap_or(at)
+        };
+        match Vec::from_iter(members.iter().enumerate().map(zone)) {
+            zones if zones.is_empty() => Vec::new(),
+            zones if self.zones_first => Shares::by_zones(&zones, PARTS, replicas).each,
+            zones => Shares::equal(zones.len(), PARTS, replicas).each,
+        }
+    }
+
+    /// The bytes of such a `share` of the data.
+    fn bytes_of(self, share: usize, data_bytes: f64) -> u64 {
+        let units = self.raft_groups.map_or(PARTS, |groups| groups as usize);
+        ((share * units).div_ceil(PARTS) as f64 / units as f64 * data_bytes).round() as u64
+    }
+}
+
+/// Checks that each of `remaining_members` has space for its share of the data in this `placement`. Nodes with a disk of unknown
+/// size pass.
 ///
 /// # Errors
 /// [`DiskShortage`], for the node that lacks the most space.
 pub(super) fn check(
-    members: &[ReportedMember],
+    report: &Report,
     remaining_members: &[&ReportedMember],
-    current: u32,
-    desired: u32,
-    raft_groups: Option<u32>,
-    zones_first: bool,
+    placement: Placement,
 ) -> Result<(), DiskShortage> {
-    let held: f64 = members.iter().map(|member| member.data_bytes as f64).sum();
-    let data_bytes = held / f64::from(current.max(1));
-    let nodes = remaining_members.len();
-    let share = |member: &ReportedMember| {
-        let equal = f64::from(desired) / nodes as f64;
-        let part = if zones_first { part_of(member, remaining_members, desired) } else { equal };
-        let part = raft_groups
-            .map_or(part, |groups| (part * f64::from(groups) - 1e-9).ceil() / f64::from(groups));
-        (part * data_bytes).round() as u64
+    let held: f64 = report.members.iter().map(|member| member.data_bytes as f64).sum();
+    let data_bytes = held / f64::from(report.replication_factor.max(1));
+    let shortage = |(member, share): (&&ReportedMember, usize)| {
+        let reserve = (member.disk_total_bytes / (100 / RESERVE_PERCENT)).min(RESERVE_BYTES_MAX);
+        let room_bytes = member.disk_free_bytes.saturating_sub(reserve);
+        let needed_bytes = placement.bytes_of(share, data_bytes).saturating_sub(member.data_bytes);
+        let (node, nodes) = (member.name.clone(), remaining_members.len());
+        let is_short = member.disk_total_bytes > 0 && needed_bytes > room_bytes;
+        is_short.then_some(DiskShortage { node, nodes, needed_bytes, room_bytes })
     };
-    let shortages = remaining_members
-        .iter()
-        .filter(|member| member.disk_total_bytes > 0)
-        .filter_map(|member| {
-            let reserve = member.disk_total_bytes / (100 / RESERVE_PERCENT);
-            let reserve = reserve.min(RESERVE_BYTES_MAX);
-            let room_bytes = member.disk_free_bytes.saturating_sub(reserve);
-            let needed_bytes = share(member).saturating_sub(member.data_bytes);
-            let node = member.name.clone();
-            (needed_bytes > room_bytes).then_some(DiskShortage {
-                node,
-                nodes,
-                needed_bytes,
-                room_bytes,
-            })
-        });
-    shortages.max_by_key(|shortage| shortage.needed_bytes - shortage.room_bytes).map_or(Ok(()), Err)
+
+    let shares = remaining_members.iter().zip(placement.shares(remaining_members));
+    let worst = shares.filter_map(shortage).max_by_key(|it| it.needed_bytes - it.room_bytes);
+    worst.map_or(Ok(()), Err)
 }
 
 /// The node that would lack space once an upgrade to 0.4.0 is final, and zones come first.
 pub(super) fn after_upgrade(report: &Report) -> Option<DiskShortage> {
     let serving =
         Vec::from_iter(report.members.iter().filter(|it| it.state == MemberState::Serving));
-    let factor = report.replication_factor;
-    let equal = f64::from(factor) / serving.len() as f64;
-    let changes_shares = !report.has_zones_first()
-        && serving.iter().all(|member| member.feature_level >= ZONES_FIRST_LEVEL)
-        && serving.iter().any(|member| part_of(member, &serving, factor) > equal + 1e-9);
-    let checked = check(&report.members, &serving, factor, factor, report.raft_groups.fixed, true);
-    checked.err().filter(|_| changes_shares)
-}
-
-/// The part of the partitions that `member` holds among `members`, as the balancer of the nodes plans
-/// it: all nodes are filled alike, and a zone stops when it has as many replicas of each partition as it must.
-fn part_of(member: &ReportedMember, members: &[&ReportedMember], replicas: u32) -> f64 {
-    let zone_size = |one: &ReportedMember| match one.zone.as_str() {
-        "" => 1.0,
-        zone => members.iter().filter(|other| other.zone == zone).count() as f64,
-    };
-    let limit =
-        |one: &ReportedMember, per_zone: u32| (f64::from(per_zone) / zone_size(one)).min(1.0);
-    let is_enough = |per_zone: &u32| {
-        members.iter().map(|one| limit(one, *per_zone)).sum::<f64>() + 1e-9 >= f64::from(replicas)
-    };
-    let per_zone = (1..replicas).find(is_enough).unwrap_or(replicas);
-
-    let mut limits = Vec::from_iter(members.iter().map(|one| limit(one, per_zone)));
-    limits.sort_by(f64::total_cmp);
-    let (mut left, mut level) = (f64::from(replicas), 0.0);
-    for (filled, limit) in limits.iter().enumerate() {
-        level = limit.min(left / (limits.len() - filled) as f64);
-        left -= level;
-    }
-    level.min(limit(member, per_zone))
+    let now = Placement::of(report);
+    let after = Placement { zones_first: true, ..now };
+    let changes_shares = serving.iter().all(|member| member.feature_level >= ZONES_FIRST_LEVEL)
+        && after.shares(&serving) != now.shares(&serving);
+    check(report, &serving, after).err().filter(|_| changes_shares)
 }
 
 #[cfg(test)]
@@ -135,6 +136,23 @@ mod tests {
         }
     }
 
+    /// Checks a change from `current` to `desired` replicas.
+    fn check(
+        members: &[ReportedMember],
+        remaining: &[&ReportedMember],
+        (current, desired): (u32, u32),
+        raft_groups: Option<u32>,
+        zones_first: bool,
+    ) -> Result<(), DiskShortage> {
+        let report =
+            Report { members: members.to_vec(), replication_factor: current, ..Report::default() };
+        super::check(
+            &report,
+            remaining,
+            Placement { replication_factor: desired, raft_groups, zones_first },
+        )
+    }
+
     /// Checks the scale-down from four nodes with 3 GiB each to three, the first of which has this
     /// disk.
     fn three_of_four(total: u64, free: u64) -> Result<(), DiskShortage> {
@@ -144,7 +162,7 @@ mod tests {
             node("c", 3, 0, 0),
             node("d", 3, 10, 6),
         ];
-        check(&members, &members[..3].iter().collect::<Vec<_>>(), 3, 3, None, true)
+        check(&members, &members[..3].iter().collect::<Vec<_>>(), (3, 3), None, true)
     }
 
     #[test]
@@ -169,10 +187,10 @@ mod tests {
         let members = [node("a", 2, 10, 4), node("b", 2, 10, 4), node("c", 2, 10, 4)];
         let all: Vec<_> = members.iter().collect();
         assert!(
-            check(&members, &all, 1, 3, None, true).is_err(),
+            check(&members, &all, (1, 3), None, true).is_err(),
             "each would have to take in 4 GiB"
         );
-        assert_eq!(check(&members, &all[..1], 3, 1, None, true), Ok(()));
+        assert_eq!(check(&members, &all[..1], (3, 1), None, true), Ok(()));
     }
 
     #[test]
@@ -180,9 +198,9 @@ mod tests {
         let members = ["a", "b", "c", "a", "b", "c"]
             .map(|zone| ReportedMember { zone: zone.to_owned(), ..node(zone, 3, 10, 3) });
         let five: Vec<_> = members[..5].iter().collect();
-        let shortage = check(&members, &five, 3, 3, None, true).expect_err("the data has 6 GiB");
+        let shortage = check(&members, &five, (3, 3), None, true).expect_err("the data has 6 GiB");
         assert_eq!((shortage.node.as_str(), shortage.needed_bytes), ("c", 3 * GIB));
-        assert_eq!(check(&members, &five, 3, 3, None, false), Ok(()));
+        assert_eq!(check(&members, &five, (3, 3), None, false), Ok(()));
     }
 
     #[test]
@@ -207,8 +225,9 @@ mod tests {
     fn one_raft_group_needs_space_for_all_data_on_a_node() {
         let members = ["a", "b", "c", "d", "e", "f"].map(|name| node(name, 3, 10, 3));
         let all: Vec<_> = members.iter().collect();
-        let shortage = check(&members, &all, 3, 3, Some(1), true).expect_err("the data has 6 GiB");
+        let shortage =
+            check(&members, &all, (3, 3), Some(1), true).expect_err("the data has 6 GiB");
         assert_eq!(shortage.needed_bytes, 3 * GIB);
-        assert_eq!(check(&members, &all, 3, 3, Some(2), true), Ok(()));
+        assert_eq!(check(&members, &all, (3, 3), Some(2), true), Ok(()));
     }
 }

@@ -57,15 +57,8 @@ fn lack_of_space(report: &Report, raft_groups: u32) -> Option<Rejection> {
     }
     let serving: Vec<_> =
         report.members.iter().filter(|member| member.state == MemberState::Serving).collect();
-    let factor = report.replication_factor;
-    let shortage = capacity::check(
-        &report.members,
-        &serving,
-        factor,
-        factor,
-        Some(raft_groups),
-        report.has_zones_first(),
-    )
-    .err()?;
+    let placement =
+        capacity::Placement { raft_groups: Some(raft_groups), ..capacity::Placement::of(report) };
+    let shortage = capacity::check(report, &serving, placement).err()?;
     Some(Rejection::RaftGroupsCapacity { raft_groups, shortage })
 }

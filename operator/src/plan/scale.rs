@@ -27,7 +27,7 @@ use crate::nodes::{AdminCommand, MemberState, Report, ReportedMember, UPDATES_FE
 use crate::observe::Pod;
 use crate::units;
 use joining_nodes::JoiningNodes;
-use preconditions::Obstacle;
+use preconditions::UnmetPrecondition;
 
 /// The number of nodes that a message names.
 const NODES_NAMED_MAX: usize = 5;
@@ -155,7 +155,7 @@ impl<'a> Planner<'a> {
         let mut commands = Vec::new();
         let mut obstacle = None;
         // The first obstacle is reported.
-        let mut note = |found: Obstacle| {
+        let mut note = |found: UnmetPrecondition| {
             obstacle.get_or_insert(found);
         };
 
@@ -230,11 +230,11 @@ impl<'a> Planner<'a> {
         let mut scale =
             Scale { replicas, commands, status, expected_nodes, rejection: None, shared_zones };
         match obstacle {
-            Some(Obstacle::Wait(reason)) => match &mut scale.status.message {
+            Some(UnmetPrecondition::Wait(reason)) => match &mut scale.status.message {
                 Some(message) => *message = format!("{message}; {reason}"),
                 None => scale.status.message = Some(reason),
             },
-            Some(Obstacle::Reject(rejection)) => scale.rejection = Some(rejection),
+            Some(UnmetPrecondition::Reject(rejection)) => scale.rejection = Some(rejection),
             None => {}
         }
         scale

@@ -1,6 +1,8 @@
 //! Checks whether each partition can have its replicas in different zones. If not, the condition
 //! Rebalancing says so, and nothing is rejected (ADR 0013): Kubernetes decides where pods run, and
 //! spreads them over zones only if it can.
+//!
+//! It is about the nodes that the spec asks for, before anything has moved. `flin cluster status` shows where the replicas are now.
 
 use std::collections::BTreeMap;
 use std::fmt;

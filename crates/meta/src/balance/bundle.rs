@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::layout::{CROWDED, Exchange, Layout};
-use super::share::Shares;
+use flin_shares::Shares;
 
 /// For each so many partitions of a bundle, one may move without need, if that keeps the bundle whole.
 pub(super) const PARTITIONS_PER_NEEDLESS_MOVE: usize = 10;

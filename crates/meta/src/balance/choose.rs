@@ -2,7 +2,7 @@
 
 use super::cycle::cheapen;
 use super::layout::{Layout, PartitionReplicas};
-use super::share::Shares;
+use flin_shares::Shares;
 
 /// Chooses `replicas` nodes for each of `partitions`; there are at least as many nodes, and at least one. `zones` has
 /// the zone of each node.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::layout::{Exchange, Layout};
-use super::share::Shares;
+use flin_shares::Shares;
 
 /// The cheapest exchange from each node to each other one.
 pub(super) struct Exchanges {

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::goals::Candidates;
 use super::layout::{PartitionReplicas, ReplicaPhase};
-use super::share::Shares;
 use super::spread::spread;
 use crate::{ClusterState, leadership};
+use flin_shares::Shares;
 use flin_storage::ids::{NodeId, PartitionId};
 
 /// The nodes of each group, the preferred leader first, and its partitions. All nodes get equal shares, so the balancer finds nothing to

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use super::share::Shares;
+use flin_shares::Shares;
 
 /// The cost of two replicas of a partition in one zone: more than that of all moves together.
 pub(super) const CROWDED: i64 = 1 << 20;

@@ -24,7 +24,6 @@ mod properties;
 mod regrouping;
 #[cfg(test)]
 mod scenarios;
-mod share;
 #[cfg(test)]
 mod simulation;
 mod spread;

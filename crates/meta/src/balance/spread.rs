@@ -14,7 +14,7 @@ use std::ops::Range;
 use super::bundle::{self, PARTITIONS_PER_NEEDLESS_MOVE, sorted};
 use super::cycle::cheapen;
 use super::layout::{Layout, PartitionReplicas};
-use super::share::Shares;
+use flin_shares::Shares;
 
 /// Partitions of one group that should end on the same nodes.
 #[derive(Clone, Debug)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::goals::Candidates;
-use super::share::zone_sizes;
 use crate::ClusterState;
+use flin_shares::zone_sizes;
 use flin_storage::ids::NodeId;
 
 impl ClusterState {

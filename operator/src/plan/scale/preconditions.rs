@@ -2,11 +2,11 @@
 
 use super::{Planner, is_under_way, join_names};
 use crate::nodes::{MemberState, Report};
-use crate::plan::capacity;
+use crate::plan::capacity::{self, Placement};
 use crate::plan::rejection::Rejection;
 
 /// Why a change cannot start.
-pub(super) enum Obstacle {
+pub(super) enum UnmetPrecondition {
     /// It starts later.
     Wait(String),
     /// It is rejected.
@@ -15,20 +15,22 @@ pub(super) enum Obstacle {
 
 impl Planner<'_> {
     /// Checks what every change needs. More nodes need nothing else: they may have to make up for a lost one.
-    pub(super) fn check_can_begin(&self) -> Result<(), Obstacle> {
+    pub(super) fn check_can_begin(&self) -> Result<(), UnmetPrecondition> {
         let change = self.requested_change();
         if let Some(rollout) = self.input.rollout.filter(|_| !is_under_way(self.input.prior)) {
-            return Err(Obstacle::Wait(format!("{change}: waiting for the rollout: {rollout}")));
+            return Err(UnmetPrecondition::Wait(format!(
+                "{change}: waiting for the rollout: {rollout}"
+            )));
         }
         if !self.report.meta_led {
             let message = format!("{change}: waiting for the meta group to have a leader");
-            return Err(Obstacle::Wait(message));
+            return Err(UnmetPrecondition::Wait(message));
         }
         Ok(())
     }
 
     /// Checks that as well, and that no remaining node is missing.
-    fn check_is_healthy(&self) -> Result<(), Obstacle> {
+    fn check_is_healthy(&self) -> Result<(), UnmetPrecondition> {
         self.check_can_begin()?;
         let change = self.requested_change();
         let is_ready = |name: &str| self.input.pods.iter().any(|pod| pod.name == name && pod.ready);
@@ -40,16 +42,16 @@ impl Planner<'_> {
         if !missing.is_empty() {
             let message =
                 format!("{change}: waiting for {}, which must be ready", join_names(&missing));
-            return Err(Obstacle::Wait(message));
+            return Err(UnmetPrecondition::Wait(message));
         }
         Ok(())
     }
 
-    pub(super) fn check_can_drain(&self) -> Result<(), Obstacle> {
+    pub(super) fn check_can_drain(&self) -> Result<(), UnmetPrecondition> {
         self.check_is_healthy()?;
         let Report { leaderless, under_replicated, partitions, .. } = *self.report;
         if leaderless > 0 || under_replicated > 0 {
-            return Err(Obstacle::Wait(format!(
+            return Err(UnmetPrecondition::Wait(format!(
                 "{}: waiting for every partition to have a leader and all replicas ({leaderless} of \
                  {partitions} without a leader, {under_replicated} without all replicas)",
                 self.requested_change()
@@ -58,14 +60,14 @@ impl Planner<'_> {
         self.check_capacity()
     }
 
-    pub(super) fn check_can_change_replication_factor(&self) -> Result<(), Obstacle> {
+    pub(super) fn check_can_change_replication_factor(&self) -> Result<(), UnmetPrecondition> {
         self.check_is_healthy()?;
         let (current, replication_factor) =
             (self.report.replication_factor, self.input.replication_factor);
         let nodes =
             self.remaining_members().filter(|member| member.state == MemberState::Serving).count();
         if usize::try_from(replication_factor).unwrap_or(usize::MAX) > nodes {
-            return Err(Obstacle::Wait(format!(
+            return Err(UnmetPrecondition::Wait(format!(
                 "spec.replicationFactor is {replication_factor} and each partition has {current} replicas: waiting for \
                  {replication_factor} nodes to put them on, there are {nodes}"
             )));
@@ -73,22 +75,17 @@ impl Planner<'_> {
         if replication_factor > current { self.check_capacity() } else { Ok(()) }
     }
 
-    fn check_capacity(&self) -> Result<(), Obstacle> {
+    fn check_capacity(&self) -> Result<(), UnmetPrecondition> {
         let remaining: Vec<_> = self.remaining_members().collect();
-        let current = self.report.replication_factor;
         let (replicas, replication_factor) =
             (self.input.spec_replicas, self.input.replication_factor);
-        let (members, raft_groups) = (&self.report.members, self.report.raft_groups.fixed);
-        capacity::check(
-            members,
-            &remaining,
-            current,
-            replication_factor,
-            raft_groups,
-            self.report.has_zones_first(),
-        )
-        .map_err(|shortage| {
-            Obstacle::Reject(Rejection::Capacity { replicas, replication_factor, shortage })
+        let placement = Placement { replication_factor, ..Placement::of(self.report) };
+        capacity::check(self.report, &remaining, placement).map_err(|shortage| {
+            UnmetPrecondition::Reject(Rejection::Capacity {
+                replicas,
+                replication_factor,
+                shortage,
+            })
         })
     }
 

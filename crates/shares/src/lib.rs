@@ -8,9 +8,9 @@ const TOLERANT_FROM: usize = 8;
 
 /// The replicas of all partitions, divided among the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Shares {
+pub struct Shares {
     /// What each node holds at least.
-    pub(super) each: Vec<usize>,
+    pub each: Vec<usize>,
     /// How many nodes hold one more.
     fuller: usize,
     partitions: usize,
@@ -18,7 +18,7 @@ pub(super) struct Shares {
 
 impl Shares {
     /// Equal shares. There is at least one node.
-    pub(super) fn equal(nodes: usize, partitions: usize, replicas: usize) -> Shares {
+    pub fn equal(nodes: usize, partitions: usize, replicas: usize) -> Shares {
         Shares::of(vec![partitions * replicas / nodes; nodes], partitions, replicas)
     }
 
@@ -27,7 +27,7 @@ impl Shares {
     ///
     /// With two nodes in each of two zones and one in a third, each zone holds every partition once: the first four nodes get half
     /// of the partitions each, and the fifth gets all.
-    pub(super) fn by_zones(zones: &[usize], partitions: usize, replicas: usize) -> Shares {
+    pub fn by_zones(zones: &[usize], partitions: usize, replicas: usize) -> Shares {
         let sizes = zone_sizes(zones);
         let is_enough =
             |most: &usize| sizes.iter().map(|size| size.min(most)).sum::<usize>() >= replicas;
@@ -48,13 +48,13 @@ impl Shares {
     }
 
     /// How much more than its share a node with this `load` holds.
-    pub(super) fn excess(&self, node: usize, load: usize) -> isize {
+    pub fn excess(&self, node: usize, load: usize) -> isize {
         load.cast_signed() - self.each[node].cast_signed()
     }
 
     /// The loads that are less than two replicas from the share. A single partition is not worth a group of its own,
     /// unless the node holds only a few.
-    pub(super) fn tolerated(&self, node: usize) -> RangeInclusive<usize> {
+    pub fn tolerated(&self, node: usize) -> RangeInclusive<usize> {
         let each = self.each[node];
         let slack = usize::from(each >= TOLERANT_FROM);
         each - slack..=each + usize::from(self.fuller > 0) + slack
@@ -63,7 +63,7 @@ impl Shares {
     /// The fewest pairs of a partition's replicas that share a zone while all nodes have their share.
     ///
     /// At best a zone's replicas are spread evenly over the partitions, and each one then meets those of earlier rounds.
-    pub(super) fn least_crowded(&self, zones: &[usize]) -> usize {
+    pub fn least_crowded(&self, zones: &[usize]) -> usize {
         let meets = |replica: usize| replica / self.partitions;
         let mut held = vec![0; zones.len()];
         zones.iter().zip(&self.each).for_each(|(zone, each)| held[*zone] += each);
@@ -79,7 +79,7 @@ impl Shares {
     }
 
     /// The loads within the shares that need the fewest moves from `loads`, and that change the fewest nodes.
-    pub(super) fn targets(&self, loads: &[usize]) -> Vec<usize> {
+    pub fn targets(&self, loads: &[usize]) -> Vec<usize> {
         let has_room = |node: &usize| self.each[*node] < self.partitions;
         let mut nodes: Vec<usize> = (0..loads.len()).filter(has_room).collect();
         nodes.sort_by_key(|node| {
@@ -93,7 +93,7 @@ impl Shares {
 }
 
 /// The number of nodes in each zone, by its number.
-pub(super) fn zone_sizes(zones: &[usize]) -> Vec<usize> {
+pub fn zone_sizes(zones: &[usize]) -> Vec<usize> {
     let mut sizes = vec![0; zones.len()];
     zones.iter().for_each(|zone| sizes[*zone] += 1);
     sizes
