@@ -146,7 +146,7 @@ async fn unresolved_name(nodes: &dyn Nodes, cluster: &ValidatedCluster) -> Optio
     let name = format!("{service}.{}.", cluster.cluster_domain.trim_end_matches('.'));
     let error = nodes.resolve(&name).await.err()?;
     let summary = format!(
-        "the nodes cannot find each other by the name {name} Check DNS, and that the operator's \
+        "the nodes cannot find each other by the name `{name}`. Check DNS, and that the operator's \
          clusterDomain is that of Kubernetes"
     );
     Some(Obstacle { reason: reason::NAME_NOT_RESOLVED, summary, words: Some(error.to_string()) })

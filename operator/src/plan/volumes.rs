@@ -25,7 +25,7 @@ pub struct Volumes {
     /// The claims that have to request the size of the spec.
     pub resize: Vec<ObjectMeta>,
     /// Claims with the owners and labels that they should have.
-    pub set_owners: Vec<ObjectMeta>,
+    pub update_metadata: Vec<ObjectMeta>,
     /// The claims of removed nodes to delete.
     pub delete: Vec<ObjectMeta>,
     /// Which volumes still grow.
@@ -50,7 +50,7 @@ pub(super) fn plan(
         if is_deleted {
             volumes.delete.push(claim.metadata.clone());
         } else {
-            volumes.set_owners.extend(with_desired_metadata(cluster, &claim.metadata));
+            volumes.update_metadata.extend(with_desired_metadata(cluster, &claim.metadata));
         }
     }
     volumes

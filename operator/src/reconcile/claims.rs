@@ -11,8 +11,11 @@ use crate::validate::ValidatedCluster;
 
 /// Sets the owners and labels of claims. Neither a pause nor a refused object delays that: the next step of a
 /// user who sets `storage.retain` may be the deletion.
-pub(super) async fn set_owners(applier: Applier<'_>, state: &DesiredState) -> Result<(), Error> {
-    for claim in &state.volumes.set_owners {
+pub(super) async fn update_metadata(
+    applier: Applier<'_>,
+    state: &DesiredState,
+) -> Result<(), Error> {
+    for claim in &state.volumes.update_metadata {
         let patch = json!({"metadata": {
             "resourceVersion": claim.resource_version, "ownerReferences": claim.owner_references,
             "labels": claim.labels.clone().unwrap_or_default(),

@@ -1,5 +1,14 @@
 //! Reconciles a FlinCluster: validates, observes, plans and carries out the plan. Only this module
 //! calls the steps; the decisions are in [`crate::plan`].
+//!
+//! What follows when the API server refuses a write depends on what the pass can do without it:
+//!
+//! | refused | the pass |
+//! |---|---|
+//! | a changed spec, in the dry run | goes on with the last valid spec ([`pass`]) |
+//! | a certificate | goes on with the old one, and the TLS condition says why ([`security`]) |
+//! | an object of the cluster | holds rollouts, and goes on with budget, healing and status ([`apply_state`]) |
+//! | anything that the later steps need | ends, after the status has the reason ([`report_refusal`]) |
 
 mod actions;
 mod annotations;
@@ -392,7 +401,7 @@ async fn write_objects(
 ) -> Result<usize, apply::Error> {
     let (desired, found) = (objects.leader_service.as_ref(), observed.leader_service.as_ref());
     let has_new_leader = leader_service::write(applier, desired, found).await?;
-    claims::set_owners(applier, state).await?;
+    claims::update_metadata(applier, state).await?;
     if state.mode == Mode::Paused {
         let budget = observed.disruption_budget.as_ref();
         return applier.apply(&objects.disruption_budget, budget).await.map(usize::from);
