@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::harness::flincluster::{condition, summary};
-use crate::traffic::results::{ClusterInfo, ProbeResult};
+use crate::traffic::results::{ClusterInfo, MemberInfo, ProbeResult};
 
 /// A node may hold one replica more or fewer than its share, which need not be a whole number.
-const REPLICAS_APART_MAX: i64 = 3;
+const REPLICAS_APART_MAX: u32 = 3;
 
 /// The state at one moment.
 #[derive(Debug, Clone, Default)]
@@ -88,9 +88,7 @@ impl Observation {
             && self.is("Progressing", "False")
             && self.is("Degraded", "False")
             && self.is("Rebalancing", "False")
-            && self.spread("replicas").is_some_and(|(count, spread)| {
-                count == nodes && (spread <= REPLICAS_APART_MAX || self.has_uneven_zones())
-            })
+            && self.spread("replicas").is_some_and(|(count, _)| count == nodes)
             && self.leading_nodes() >= self.raft_groups().min(nodes.into());
         is_reported
             && self.cluster().is_some_and(|cluster| {
@@ -99,11 +97,8 @@ impl Observation {
                     && cluster.replicas_left == 0
                     && cluster.under_replicated == 0
                     && cluster.members.len() == nodes as usize
+                    && have_even_shares(&cluster.members)
             })
-    }
-
-    fn has_uneven_zones(&self) -> bool {
-        self.message("Rebalancing").contains("to keep replicas in different zones")
     }
 
     /// The number of Raft groups in the status; 0 if the operator is too old to show it.
@@ -158,6 +153,15 @@ impl Observation {
     }
 }
 
+/// Whether nodes hold about equally much if their zones are equally large. A node of a smaller zone may hold more.
+fn have_even_shares(members: &[MemberInfo]) -> bool {
+    let zone_size = |one: &MemberInfo| members.iter().filter(|it| it.zone == one.zone).count();
+    let is_fair = |one: &MemberInfo, other: &MemberInfo| {
+        one.replicas <= other.replicas + REPLICAS_APART_MAX || zone_size(one) < zone_size(other)
+    };
+    members.iter().all(|one| members.iter().all(|other| is_fair(one, other)))
+}
+
 impl PhaseChange {
     /// The phases of an object.
     pub(super) fn of(at_us: u64, object: &Value) -> Self {
@@ -203,6 +207,19 @@ mod tests {
         assert!(!PhaseChange::has_scale_phases(&all, &["Draining"]));
     }
 
+    #[test]
+    fn only_nodes_of_smaller_zones_may_hold_more() {
+        let are_even = |replicas: [u32; 3]| {
+            let member = |(zone, replicas): (&str, u32)| MemberInfo {
+                zone: zone.to_owned(),
+                replicas,
+                ..MemberInfo::default()
+            };
+            have_even_shares(&Vec::from_iter(["a", "a", "b"].into_iter().zip(replicas).map(member)))
+        };
+        assert_eq!([[31, 33, 64], [20, 44, 64], [48, 48, 32]].map(are_even), [true, false, false]);
+    }
+
     fn settled() -> Observation {
         let condition = |kind, status| json!({"type": kind, "status": status});
         let member = |leaders| json!({"name": "a", "replicas": 8, "leaders": leaders});
@@ -218,7 +235,7 @@ mod tests {
                 "members": [member(3), member(3), member(2)],
             },
         });
-        let members = vec![crate::traffic::results::MemberInfo::default(); 3];
+        let members = vec![MemberInfo::default(); 3];
         let cluster = ClusterInfo { balanced: true, members, ..ClusterInfo::default() };
         let probe = ProbeResult { cluster: Some(cluster), ..ProbeResult::default() };
         Observation { object, probe, ..Observation::default() }

@@ -99,7 +99,6 @@ impl Steps {
         step_time_max: Duration,
         awaits_space: bool,
     ) -> Result<Self> {
-        cluster.nodes.await_compactions()?;
         let state = cluster.await_rest()?;
         let follower = (0..3).rev().find(|node| only_follows(&state, *node));
         let follower = follower.context("each node leads a group")?;
