@@ -139,6 +139,16 @@ impl<E: Engine> Table<E> {
         has_sealed || !is_full
     }
 
+    /// Seals the active rows, which are full. If the engine is slower than the writes, they wait for it here.
+    fn wait_for_room(&self) -> Result<()> {
+        let bytes = self.shared.dirty().active.read().size_bytes();
+        while !self.seal_if_full() {
+            self.finish_drain()?;
+        }
+        // Large values do not stay in memory beside those of the next batch.
+        if bytes >= self.dirty_bytes_max.saturating_mul(2) { self.finish_drain() } else { Ok(()) }
+    }
+
     /// Returns once the rows that are sealed now are drained.
     fn finish_drain(&self) -> Result<()> {
         match self.flusher {
@@ -202,19 +212,13 @@ impl<E: Engine> Reader for Table<E> {
 
 impl<E: Engine> Engine for Table<E> {
     fn write(&self, batch: WriteBatch) -> Result<()> {
-        let throttled =
-            self.shared.engine.write_pause(batch.edits.iter().map(Edit::size_bytes).sum());
-        if let Some(pause) = self.publish(batch)? {
-            thread::sleep(pause.max(throttled));
-            return Ok(());
-        }
-        let bytes = self.shared.dirty().active.read().size_bytes();
-        // If the engine is slower than the writes, they wait for it here.
-        while !self.seal_if_full() {
-            self.finish_drain()?;
-        }
-        // Large values do not stay in memory beside those of the next batch.
-        if bytes >= self.dirty_bytes_max.saturating_mul(2) { self.finish_drain() } else { Ok(()) }
+        let bytes = batch.edits.iter().map(Edit::size_bytes).sum();
+        let pause = match self.publish(batch)? {
+            Some(pause) => pause,
+            None => self.wait_for_room().map(|()| Duration::ZERO)?,
+        };
+        thread::sleep(pause.max(self.shared.engine.write_pause(bytes)));
+        Ok(())
     }
 
     fn write_at_once(&self, batch: WriteBatch) -> Result<()> {
