@@ -12,13 +12,14 @@ use std::time::Duration;
 
 use flin_data::keys::{PartitionState, group_range, partition_range};
 use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
+use flin_groups::snapshot::Usage;
 use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, PartitionId};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::idle_garbage::{IdleGarbage, Usage};
+use super::idle_garbage::IdleGarbage;
 
 /// How often free space is measured: a fast disk writes the smallest reserve within seconds.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -74,7 +75,8 @@ pub(super) async fn reclaim_space(
             let partitions = move || (0..).map(PartitionId).take(count);
             let looks = garbage.looks_now();
             let ask = move |engine: &dyn Engine| {
-                let usage = looks.then(|| Usage::of(engine, partitions())).flatten();
+                let ranges = looks.then(|| Vec::from_iter(partitions().map(partition_range)));
+                let usage = ranges.and_then(|ranges| Usage::of(engine, engine, &ranges).ok());
                 (engine.take_reclaim_request(), usage)
             };
             let Ok((is_asked, usage)) = with_engine(&engine, disk(), ask).await else { return };

@@ -1,9 +1,7 @@
 //! Notices dead rows that no compaction will remove. RocksDB compacts only when writes fill its levels, so an idle node would keep
 //! the space of a `FLUSHALL`, or of a large deleted collection, for ever.
 
-use flin_data::keys::{PartitionState, partition_range};
-use flin_storage::engine::Engine;
-use flin_storage::ids::PartitionId;
+use flin_groups::snapshot::Usage;
 
 /// The sizes are compared at each so many calls, which come a second apart.
 const CALLS_PER_LOOK: u32 = 30;
@@ -12,13 +10,6 @@ const FACTOR: u64 = 4;
 const MARGIN_BYTES: u64 = 256 << 20;
 /// A node counts as idle if its files change by less than this between two looks.
 const IDLE_BYTES_MAX: u64 = 16 << 20;
-
-/// What the partitions of this node take.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Usage {
-    disk_bytes: u64,
-    live_bytes: u64,
-}
 
 /// What earlier looks have seen.
 #[derive(Debug, Default)]
@@ -29,23 +20,6 @@ pub(super) struct IdleGarbage {
     is_reclaimed: bool,
 }
 
-impl Usage {
-    /// `None` if the live data of a partition is not known.
-    pub(super) fn of(
-        engine: &dyn Engine,
-        partitions: impl Iterator<Item = PartitionId>,
-    ) -> Option<Usage> {
-        let (mut rows, mut shared, mut live_bytes) = (0, 0, 0);
-        for partition in partitions {
-            let Some(state) = PartitionState::load(engine, partition).ok()? else { continue };
-            let disk = engine.disk_bytes(&partition_range(partition));
-            (rows, shared) = (rows + disk.rows, disk.shared);
-            live_bytes += state.data_bytes()?;
-        }
-        Some(Usage { disk_bytes: rows + shared, live_bytes })
-    }
-}
-
 impl IdleGarbage {
     /// Whether it is time for a look.
     pub(super) fn looks_now(&mut self) -> bool {
@@ -54,7 +28,10 @@ impl IdleGarbage {
     }
 
     /// Whether all partitions should be compacted now. That is not repeated if it gains nothing.
-    pub(super) fn is_due(&mut self, Usage { disk_bytes, live_bytes }: Usage) -> bool {
+    pub(super) fn is_due(&mut self, Usage { disk, live_bytes }: Usage) -> bool {
+        let (disk_bytes, Some(live_bytes)) = (disk.rows + disk.shared, live_bytes) else {
+            return false;
+        };
         let before = std::mem::replace(&mut self.last_disk_bytes, disk_bytes);
         let is_mostly_dead = disk_bytes > FACTOR * live_bytes + MARGIN_BYTES;
         self.is_reclaimed &= is_mostly_dead && disk_bytes < before + IDLE_BYTES_MAX;
@@ -68,13 +45,18 @@ impl IdleGarbage {
 
 #[cfg(test)]
 mod tests {
+    use flin_storage::engine::DiskBytes;
+
     use super::*;
 
     /// At which of these looks, each with the MiB of files and of live data, the partitions are compacted.
     fn due(looks: &[(u64, u64)]) -> Vec<usize> {
         let mut garbage = IdleGarbage::default();
         let mut is_due = |(disk, live): (u64, u64)| {
-            garbage.is_due(Usage { disk_bytes: disk << 20, live_bytes: live << 20 })
+            garbage.is_due(Usage {
+                disk: DiskBytes { rows: disk << 20, shared: 0 },
+                live_bytes: Some(live << 20),
+            })
         };
         (0..looks.len()).filter(|at| is_due(looks[*at])).collect()
     }
