@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use crate::raft::commit_times::CommitTimes;
 
-/// Commits are slow if their mean time in a tick exceeds the usual one by this part, and by the margin.
-const TOLERANCE: f64 = 0.5;
+/// Commits are slow if their mean time in a tick exceeds the usual one by this part, and by the margin. Clients that wait for
+/// each reply then still have over half their rate.
+const TOLERANCE: f64 = 0.75;
 const MARGIN_US: f64 = 300.0;
 /// The weight of one tick in the usual time.
 const SMOOTHING: f64 = 0.02;
