@@ -34,8 +34,8 @@ use crate::routing::requests::{
 
 /// How long a request looks for a leader that takes it.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
-/// How long one that is not forwarded waits for the next leader, to redirect its client there. A transfer of the
-/// leadership takes milliseconds.
+/// How long one that is not forwarded waits while no leader is known, to redirect its client to the next one. A transfer of
+/// the leadership takes milliseconds. While this node leads and cannot take it, as in a split or merge, it waits like any other.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
 /// How long a request may take once a leader has taken it.
 const OUTCOME_TIME: Duration = Duration::from_secs(10);
@@ -297,10 +297,11 @@ impl Router {
     /// Brings a request to the leader of its group, and looks for another one while it was surely not executed.
     async fn execute(&self, to: Destination, request: impl Execute, route: Route) -> BatchResult {
         let begun_us = self.clock.monotonic_us();
-        let mut pause = PAUSE_MIN;
+        let (mut pause, mut deadline) = (PAUSE_MIN, TRANSFER_TIME);
         loop {
             let changed = self.cluster_view.topology_changed();
-            let attempt = match self.leader_of(to) {
+            let leader = self.leader_of(to);
+            let attempt = match leader {
                 Some(leader) if leader == self.cluster_view.node() => {
                     self.settle(self.on_this_node(to, request.clone()).await)
                 }
@@ -316,7 +317,10 @@ impl Router {
             };
             let searched =
                 Duration::from_micros(self.clock.monotonic_us().saturating_sub(begun_us));
-            if !route.forward && searched + pause > TRANSFER_TIME {
+            if leader.is_some() {
+                deadline = (searched + TRANSFER_TIME).min(SEARCH_TIME);
+            }
+            if !route.forward && searched + pause > deadline {
                 return Err(RequestError::NotLeader { leader: None });
             }
             if searched + pause > SEARCH_TIME {

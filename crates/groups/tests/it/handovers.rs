@@ -9,6 +9,7 @@ use flin_data::keys::{EngineKey, GroupState, PartitionState};
 use flin_data::operation::{Read, Reply, Write};
 use flin_engine::memory::MemoryEngine;
 use flin_groups::Input;
+use flin_groups::routing::requests::{Operations, Requests, Route};
 use flin_meta::{Change, ClusterState, PlannedHandover, apply_cluster};
 use flin_proto::peer::FreezeConfirmation;
 use flin_replica::Message;
@@ -22,7 +23,7 @@ use tokio::sync::oneshot;
 
 use crate::snapshots::{await_transfer, deliver};
 use crate::test_cluster::{TICKS_MAX, TestCluster};
-use crate::test_node::TestNode;
+use crate::test_node::{TestNode, poll};
 use crate::{GROUP, PARTITION};
 
 /// The second partition, and the group that it begins in.
@@ -241,6 +242,21 @@ fn hand_over_without_one_node_is_called_off_and_the_source_serves_again() {
 
     assert!(!test.finish(id));
     assert_eq!(test.increment(OTHER), 2);
+}
+
+#[test]
+fn write_that_is_not_forwarded_waits_for_a_slow_hand_over() {
+    let mut test = Regrouping::start();
+    let (id, _) = test.freeze_without_a_follower();
+    let router = test.cluster.nodes[test.leader(OTHER_GROUP).unwrap()].router();
+    let writes = Operations::Writes(vec![Write::set("a", "1")]);
+    let mut written = Box::pin(router.run(OTHER, writes, Route::LOCAL));
+    for _ in 0..8 {
+        assert_eq!(poll(&mut written), None);
+        test.cluster.run_tick();
+    }
+    assert!(!test.finish(id));
+    assert_eq!(test.cluster.wait(written), Ok(vec![Reply::Ok]));
 }
 
 #[test]
