@@ -15,6 +15,8 @@ use crate::routing::cluster_view::LIVENESS_TIMEOUT_MS;
 pub(super) struct Observation {
     /// How long this node has been the balancer without a pause.
     pub(super) active_ms: u64,
+    /// How long ago it first saw each member.
+    pub(super) member_ms: BTreeMap<NodeId, u64>,
     /// The last report about each group.
     pub(super) groups: BTreeMap<GroupId, ObservedGroup>,
     /// How long ago each node reported last; without those that have not since this node started.
@@ -53,11 +55,10 @@ impl Observation {
     }
 
     /// How long a node has certainly not reported. Time before this node became the balancer does not count,
-    /// since it may have been this node that was cut off.
+    /// since it may have been this node that was cut off. Nor does the time before the other node joined.
     pub(super) fn unresponsive_ms(&self, node: NodeId) -> u64 {
-        self.unresponsive_ms
-            .get(&node)
-            .map_or(self.active_ms, |elapsed_ms| self.active_ms.min(*elapsed_ms))
+        let limits = [self.unresponsive_ms.get(&node), self.member_ms.get(&node)];
+        limits.into_iter().flatten().copied().fold(self.active_ms, u64::min)
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
@@ -379,6 +380,17 @@ pub(super) mod tests {
             }
             assert_eq!(decide(&state, &observation, plan()), row.expected, "{}", row.what);
         }
+    }
+
+    #[test]
+    fn node_that_has_joined_gets_the_whole_timeout_for_its_first_report() {
+        let decided = |member_ms| {
+            let mut observation = all_alive(3);
+            observation.member_ms.insert(NodeId(4), member_ms);
+            decide(&cluster(4), &observation, plan())
+        };
+        assert_eq!(decided(10_000), []);
+        assert_eq!(decided(10_001), [Change::SetLost { node: NodeId(4), lost: true }]);
     }
 
     #[test]

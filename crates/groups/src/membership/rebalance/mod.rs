@@ -14,6 +14,7 @@ mod move_rate;
 mod progress;
 mod stall;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,6 +58,7 @@ pub async fn rebalance(
         clock,
         metrics,
         active_period: None,
+        first_seen_ms: BTreeMap::new(),
         warned: None,
         stalls: 0,
         no_handovers_before_ms: 0,
@@ -110,6 +112,8 @@ struct Balancer {
     metrics: RebalanceMetrics,
     /// `None` while another node is the balancer.
     active_period: Option<ActivePeriod>,
+    /// When the balancer first saw each member.
+    first_seen_ms: BTreeMap<NodeId, u64>,
     /// The last warning, so that it is not repeated every second.
     warned: Option<String>,
     /// The number of stalls in the last pass.
@@ -146,6 +150,8 @@ impl Balancer {
         }
         let active_period = ActivePeriod::after_pass(self.active_period, now_ms);
         self.active_period = Some(active_period);
+        let first_seen = |node: &NodeId| (*node, *self.first_seen_ms.get(node).unwrap_or(&now_ms));
+        self.first_seen_ms = state.members.keys().map(first_seen).collect();
         let mut plan = plan_moves(state, &balancer_input(&self.cluster_view, state, now_ms));
         if now_ms < self.no_handovers_before_ms {
             plan.handovers.clear();
@@ -180,6 +186,11 @@ impl Balancer {
             |node: &NodeId| Some((*node, self.cluster_view.unresponsive_ms(*node, now_ms)?));
         Observation {
             active_ms: now_ms.saturating_sub(since_ms),
+            member_ms: self
+                .first_seen_ms
+                .iter()
+                .map(|(node, at_ms)| (*node, now_ms.saturating_sub(*at_ms)))
+                .collect(),
             groups: state.groups().map(group).collect(),
             unresponsive_ms: state.members.keys().filter_map(unresponsive).collect(),
         }
