@@ -20,7 +20,8 @@
 //! ```
 //!
 //! In each turn the executor takes the [tasks](task) of the Raft worker, [applies](apply) the committed entries, and answers
-//! [reads]. It then [executes](execute) the waiting requests into one new entry for each group that this node leads.
+//! [reads]. It then [executes](execute) the waiting requests into one new entry for each group that this node leads. A group that is
+//! far behind [gets several turns](turn_budget) for its entries.
 //!
 //! # An example
 //!
@@ -69,6 +70,7 @@ mod reads;
 pub mod replay;
 mod sweep;
 pub(crate) mod task;
+mod turn_budget;
 mod uncommitted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,7 +88,7 @@ use flin_storage::log::Entry;
 use self::apply::Commits;
 use self::leader::Leader;
 use self::progress::ExecutorProgress;
-use self::queue::ExecutorQueue;
+use self::queue::{ExecutorQueue, Work};
 use self::reads::WaitingReads;
 use self::task::Task;
 use crate::clock::Clock;
@@ -159,8 +161,7 @@ impl Executor {
 
     /// Runs up to `tasks_max` tasks, and executes one entry in each group that can. Returns whether there may be more to do.
     pub(crate) fn turn(&mut self, tasks_max: usize) -> Result<bool, Fatal> {
-        let (tasks, requests) = self.queue.take(tasks_max);
-        let has_more_tasks = tasks.len() == tasks_max;
+        let Work { tasks, requests, has_more_tasks } = self.queue.take(tasks_max);
         self.run_tasks(tasks)?;
         self.admit(requests);
         let has_more_requests = self.execute()?;

@@ -14,11 +14,12 @@ use flin_storage::log::Entry;
 
 use crate::error::Fatal;
 use crate::executor::task::{Request, Task};
-use crate::raft::flow_control::BACKLOG_TASKS_MAX;
+use crate::executor::turn_budget::take_turn;
+use crate::raft::flow_control::BACKLOG_ENTRIES_MAX;
 use crate::routing::requests::RequestError;
 
 /// The worker blocks while so many tasks wait. That is room for a full backlog, and for what is committed or read meanwhile.
-const TASKS_MAX: usize = 4 * BACKLOG_TASKS_MAX as usize;
+const TASKS_MAX: usize = 4 * BACKLOG_ENTRIES_MAX as usize;
 /// Requests beyond this are refused.
 const REQUESTS_MAX: usize = 16_384;
 /// Entries that no request waits for gather this long before they are applied.
@@ -38,6 +39,13 @@ pub(crate) struct ExecutorQueue {
     thread: OnceLock<Thread>,
     turns: AtomicU64,
     is_executing: AtomicBool,
+}
+
+/// What an executor takes for one turn.
+pub(super) struct Work {
+    pub(super) tasks: Vec<Task>,
+    pub(super) requests: Vec<(GroupId, Request)>,
+    pub(super) has_more_tasks: bool,
 }
 
 #[derive(Default)]
@@ -171,14 +179,15 @@ impl ExecutorQueue {
     }
 
     /// Takes up to `tasks_max` tasks, and all requests.
-    pub(super) fn take(&self, tasks_max: usize) -> (Vec<Task>, Vec<(GroupId, Request)>) {
+    pub(super) fn take(&self, tasks_max: usize) -> Work {
         let mut content = self.content();
         if content.tasks.len() >= TASKS_MAX {
             self.room.notify_one();
         }
-        let count = tasks_max.min(content.tasks.len());
         content.wake_at_ms = None;
-        (content.tasks.drain(..count).collect(), mem::take(&mut content.requests))
+        let tasks = take_turn(&mut content.tasks, tasks_max);
+        let has_more_tasks = !content.tasks.is_empty();
+        Work { tasks, requests: mem::take(&mut content.requests), has_more_tasks }
     }
 
     pub(super) fn end_turn(&self) {

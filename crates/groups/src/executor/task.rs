@@ -42,6 +42,23 @@ pub(crate) enum Task {
     Sweep { groups: Vec<GroupId> },
 }
 
+impl Task {
+    /// The group that it is about, unless there are several.
+    pub(super) fn group(&self) -> Option<GroupId> {
+        match self {
+            Task::Commit { group, .. }
+            | Task::Resume { group }
+            | Task::Read { group, .. }
+            | Task::Permit { group, .. }
+            | Task::Revoke { group, .. }
+            | Task::Replace(Replacement { group, .. })
+            | Task::AddGroup { group, .. }
+            | Task::RemoveGroup { group, .. } => Some(*group),
+            Task::Sweep { .. } => None,
+        }
+    }
+}
+
 /// Reads of one partition, to be answered at one moment.
 pub(crate) struct Reads {
     pub(crate) partition: PartitionId,

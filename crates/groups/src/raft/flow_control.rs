@@ -3,15 +3,18 @@
 //! A follower writes its log faster than it applies it. So while the executor is behind, the worker takes no new entries:
 //! append messages wait unanswered, which slows their leaders down. Heartbeats
 //! and votes go on. Raft allows any message to be late.
+//!
+//! A group that has applied all its entries is exempt: it is not the cause, and its leader may need this node for a majority.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use flin_replica::Message;
+use flin_storage::ids::GroupId;
 use flin_storage::log::Entry;
 
-/// So many tasks are a full backlog, however small their entries are.
-pub(crate) const BACKLOG_TASKS_MAX: u64 = 1_024;
+/// So many entries are a full backlog, however small they are.
+pub(crate) const BACKLOG_ENTRIES_MAX: u64 = 1_024;
 
 /// A round takes no further append message after so many bytes, which limits its time and the size of its record.
 const ROUND_BYTES: usize = 4 << 20;
@@ -34,10 +37,10 @@ impl ApplyBacklog {
         self.bytes.load(SeqCst) >= self.bytes_max
     }
 
-    /// What a task with `entries` counts.
+    /// What a task with `entries` counts. The parts of a divided task count as much as the whole.
     pub(crate) fn bytes_of(&self, entries: &[Entry]) -> u64 {
-        let bytes: u64 = entries.iter().map(|entry| entry.data.len() as u64).sum();
-        bytes.max(self.bytes_max / BACKLOG_TASKS_MAX)
+        let least = self.bytes_max / BACKLOG_ENTRIES_MAX;
+        entries.iter().map(|entry| least.max(entry.data.len() as u64)).sum::<u64>().max(least)
     }
 
     pub(crate) fn add(&self, entries: &[Entry]) {
@@ -60,8 +63,9 @@ pub(crate) struct DeferredAppends {
 }
 
 impl DeferredAppends {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.messages.is_empty()
+    /// Whether a message waits for a group that `takes` it.
+    pub(crate) fn has_any(&self, takes: impl Fn(GroupId) -> bool) -> bool {
+        self.messages.iter().any(|message| takes(message.group))
     }
 
     /// Returns false if the message is dropped.
@@ -74,9 +78,13 @@ impl DeferredAppends {
         has_room
     }
 
-    /// The oldest message, if the next round has room for it.
-    pub(crate) fn pop(&mut self) -> Option<Message> {
-        let message = (self.round_bytes < ROUND_BYTES).then(|| self.messages.pop_front())??;
+    /// The oldest message for a group that `takes` it, if the next round has room.
+    pub(crate) fn pop(&mut self, takes: impl Fn(GroupId) -> bool) -> Option<Message> {
+        if self.round_bytes >= ROUND_BYTES {
+            return None;
+        }
+        let at = self.messages.iter().position(|message| takes(message.group))?;
+        let message = self.messages.remove(at)?;
         self.bytes -= size_bytes(&message);
         self.round_bytes += size_bytes(&message);
         Some(message)

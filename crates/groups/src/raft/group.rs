@@ -39,6 +39,8 @@ pub(crate) struct Group {
     pub(crate) ownership_index: LogIndex,
     /// The last step of a hand-over that this replica has proposed in its term.
     pub(crate) proposed_step: LogIndex,
+    /// The last entry that it has given to the executor.
+    pub(crate) committed: LogIndex,
     /// The last step that it has given to the executor.
     pub(crate) committed_step: LogIndex,
     /// What `applied` was at the last two ticks, the earlier one first.
@@ -159,6 +161,7 @@ impl Group {
             ownership,
             ownership_index: LogIndex(0),
             proposed_step: LogIndex(0),
+            committed: LogIndex(0),
             committed_step: LogIndex(0),
             applied_at_ticks: [applied; 2],
             last_transaction: None,

@@ -231,6 +231,7 @@ impl Worker {
         self.deps.metrics.entries_committed.inc_by(entries.len() as u64);
         self.progress.backlog.add(&entries);
         let step = entries.iter().rfind(|entry| is_step(group, entry)).map(|entry| entry.index);
+        hosted.committed = committed.unwrap_or(hosted.committed);
         hosted.committed_step = step.unwrap_or(hosted.committed_step);
         let task = Task::Commit { group, entries, waiters };
         match may_wait && step.is_none() && !self.progress.backlog.is_full() {

@@ -37,7 +37,7 @@ use crate::installer::InstallerQueue;
 use crate::mailbox::{Groups, Input};
 use crate::raft::catch_up_pace::CatchUpPace;
 use crate::raft::commit_times::CommitTimes;
-use crate::raft::flow_control::DeferredAppends;
+use crate::raft::flow_control::{ApplyBacklog, DeferredAppends};
 use crate::raft::group::{Group, ReadBatch, Suspended};
 use crate::raft::snapshot_pace::SnapshotPace;
 use crate::read::partitions::Partitions;
@@ -185,7 +185,7 @@ impl Worker {
 
     /// When the next turn is due if no input comes before, by the monotonic clock; 0 while there is work.
     pub(crate) fn due_ms(&self) -> u64 {
-        let takes_appends = !self.deferred.is_empty() && !self.progress.backlog.is_full();
+        let takes_appends = self.deferred.has_any(appendable(&self.groups, &self.progress.backlog));
         if self.dirty.is_empty() && !takes_appends { self.next_tick_ms } else { 0 }
     }
 
@@ -258,8 +258,8 @@ impl Worker {
 
     /// Gives raft the append messages that the next round and the executor have room for.
     fn step_appends(&mut self) -> Result<(), Fatal> {
-        while !self.progress.backlog.is_full()
-            && let Some(message) = self.deferred.pop()
+        while let Some(message) =
+            self.deferred.pop(appendable(&self.groups, &self.progress.backlog))
         {
             self.step(message)?;
         }
@@ -395,4 +395,13 @@ impl Drop for Worker {
 
 fn tick_ms(timing: Timing) -> u64 {
     u64::try_from(timing.tick.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Tells which groups take append messages now ([`flow_control`](super::flow_control)).
+fn appendable(
+    groups: &BTreeMap<GroupId, Group>,
+    backlog: &ApplyBacklog,
+) -> impl Fn(GroupId) -> bool {
+    let is_full = backlog.is_full();
+    move |group| !is_full || groups.get(&group).is_none_or(|it| it.applied >= it.committed)
 }

@@ -146,6 +146,25 @@ fn follower_that_a_majority_needs_catches_up_at_full_speed() {
 }
 
 #[test]
+fn follower_with_a_backlog_in_one_group_takes_the_entries_of_another() {
+    let (mut cluster, ..) = TestCluster::with_partitions(6);
+    (0..60).for_each(|_| cluster.run_tick());
+    let leader = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
+    let other = (2..=6).map(GroupId).find(|group| cluster.nodes[leader].leads(*group));
+    let other = other.expect("each node leads two partitions");
+    let follower = (leader + 1) % 3;
+    fall_behind(&mut cluster, leader, follower, 10 * FLOW_CONTROL_BYTES);
+    cluster.nodes[follower].is_executor_paused = true;
+    (0..10).for_each(|_| cluster.run_tick());
+
+    cluster.starved = Some(((leader + 2) % 3, other));
+    let partition = other.first_partition().expect("a first group");
+    let written = cluster.nodes[leader].write_to(partition, Write::set("a", "1"));
+    assert_eq!(cluster.wait(written), Ok(Reply::Ok));
+    assert!(lag(&cluster, leader, follower) > 0, "its backlog is not full");
+}
+
+#[test]
 fn restarted_node_is_ready_only_once_it_is_close_to_its_leaders() {
     let (mut cluster, leader, follower) = cluster_with_lag(LOG_BUDGET_BYTES / 2 * 3);
     slow_down(&mut cluster, leader, follower, GROUP);

@@ -1,0 +1,100 @@
+//! Limits what each group applies in one turn of an executor.
+//!
+//! A replica that catches up has seconds of committed entries. The other groups of its executor would wait for all of them. So a turn
+//! takes only some entries of each group, and leaves the group's later tasks in the queue. Tasks keep their order within a group.
+//! There is no order between groups, which may have different executors anyway.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use flin_storage::ids::GroupId;
+use flin_storage::log::Entry;
+
+use crate::executor::task::Task;
+
+/// A turn takes no further entry of a group after so many bytes.
+const GROUP_BYTES: usize = 1 << 20;
+/// An entry counts as at least so many bytes, because small writes take far longer for each byte.
+const ENTRY_BYTES_MIN: usize = 8 << 10;
+
+/// Takes the tasks of one turn out of `queue`, at most `tasks_max`.
+pub(super) fn take_turn(queue: &mut VecDeque<Task>, tasks_max: usize) -> Vec<Task> {
+    let mut used_bytes = BTreeMap::<GroupId, usize>::new();
+    let (mut taken, mut left) = (Vec::new(), Vec::new());
+    while taken.len() < tasks_max
+        && let Some(mut task) = queue.pop_front()
+    {
+        if task.group().and_then(|group| used_bytes.get(&group)) >= Some(&GROUP_BYTES) {
+            left.push(task);
+            continue;
+        }
+        if let Task::Commit { group, entries, waiters } = &mut task {
+            let count = spend(used_bytes.entry(*group).or_default(), entries);
+            if let Some(first_left) = entries.get(count).map(|entry| entry.index) {
+                let waiters = waiters.split_off(waiters.partition_point(|it| it.0 < first_left));
+                left.push(Task::Commit {
+                    group: *group,
+                    entries: entries.split_off(count),
+                    waiters,
+                });
+            }
+        }
+        taken.push(task);
+    }
+    left.into_iter().rev().for_each(|task| queue.push_front(task));
+    taken
+}
+
+/// Adds entries to `used_bytes` until the budget is spent. Returns how many they are.
+fn spend(used_bytes: &mut usize, entries: &[Entry]) -> usize {
+    let fits = |entry: &&Entry| {
+        let has_room = *used_bytes < GROUP_BYTES;
+        *used_bytes += entry.data.len().max(ENTRY_BYTES_MIN);
+        has_room
+    };
+    entries.iter().take_while(fits).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::RangeInclusive;
+
+    use flin_storage::ids::{LogIndex, Term};
+    use flin_storage::log::EntryKind;
+
+    use super::*;
+
+    fn commit(group: u16, indexes: RangeInclusive<u64>, bytes: usize) -> Task {
+        let (term, kind) = (Term(1), EntryKind::Command);
+        let entry =
+            |index| Entry { index: LogIndex(index), term, kind, data: vec![0; bytes].into() };
+        let waiters = vec![(LogIndex(*indexes.end()), Vec::new())];
+        Task::Commit { group: GroupId(group), entries: indexes.map(entry).collect(), waiters }
+    }
+
+    /// The tasks of each turn: the group, and for a commit its last index and the number of its waiters.
+    fn turns(tasks: impl IntoIterator<Item = Task>) -> Vec<String> {
+        let describe = |task: Task| match task {
+            Task::Commit { group, entries, waiters } => {
+                format!("{group}:{}/{}", entries[entries.len() - 1].index, waiters.len())
+            }
+            other => format!("{}", other.group().expect("no sweep")),
+        };
+        let mut queue = VecDeque::from_iter(tasks);
+        let turn = || (!queue.is_empty()).then(|| take_turn(&mut queue, 256));
+        let line = |tasks: Vec<Task>| Vec::from_iter(tasks.into_iter().map(describe)).join(" ");
+        std::iter::from_fn(turn).map(line).collect()
+    }
+
+    #[test]
+    fn group_with_many_entries_holds_up_only_its_own_tasks() {
+        let resume = Task::Resume { group: GroupId(1) };
+        let tasks =
+            [commit(1, 1..=300, 50), resume, commit(2, 1..=2, 50), commit(1, 301..=301, 50)];
+        assert_eq!(turns(tasks), ["1:128/0 2:2/1", "1:256/0", "1:300/1 1 1:301/1"]);
+    }
+
+    #[test]
+    fn entry_larger_than_the_budget_has_a_turn_of_its_own() {
+        assert_eq!(turns([commit(1, 1..=2, 2 << 20)]), ["1:1/0", "1:2/1"]);
+    }
+}
