@@ -30,6 +30,18 @@ pub fn cluster_with_lag(bytes: u64) -> (TestCluster, usize, usize) {
     (cluster, leader, follower)
 }
 
+/// A cluster with the leader of [`GROUP`], a follower that lags in that group, and another group of the same leader.
+fn cluster_with_lag_in_one_group() -> (TestCluster, usize, usize, GroupId) {
+    let (mut cluster, ..) = TestCluster::with_partitions(6);
+    (0..60).for_each(|_| cluster.run_tick());
+    let leader = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
+    let other = (2..=6).map(GroupId).find(|group| cluster.nodes[leader].leads(*group));
+    let other = other.expect("each node leads two partitions");
+    let follower = (leader + 1) % 3;
+    fall_behind(&mut cluster, leader, follower, 10 * FLOW_CONTROL_BYTES);
+    (cluster, leader, follower, other)
+}
+
 fn fall_behind(cluster: &mut TestCluster, leader: usize, follower: usize, bytes: u64) {
     cluster.write(leader, "a", "1", Expiry::None);
     cluster.isolated = Some(follower);
@@ -131,13 +143,7 @@ fn follower_catches_up_slowly_while_commits_are_slow() {
 
 #[test]
 fn follower_that_a_majority_needs_catches_up_at_full_speed() {
-    let (mut cluster, ..) = TestCluster::with_partitions(6);
-    (0..60).for_each(|_| cluster.run_tick());
-    let leader = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
-    let other = (2..=6).map(GroupId).find(|group| cluster.nodes[leader].leads(*group));
-    let other = other.expect("each node leads two partitions");
-    let follower = (leader + 1) % 3;
-    fall_behind(&mut cluster, leader, follower, 10 * FLOW_CONTROL_BYTES);
+    let (mut cluster, leader, follower, other) = cluster_with_lag_in_one_group();
     slow_down(&mut cluster, leader, follower, other);
     cluster.starved = Some(((leader + 2) % 3, GROUP));
     let mut written = cluster.nodes[leader].write(Write::set("a", "2"));
@@ -147,13 +153,7 @@ fn follower_that_a_majority_needs_catches_up_at_full_speed() {
 
 #[test]
 fn follower_with_a_backlog_in_one_group_takes_the_entries_of_another() {
-    let (mut cluster, ..) = TestCluster::with_partitions(6);
-    (0..60).for_each(|_| cluster.run_tick());
-    let leader = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
-    let other = (2..=6).map(GroupId).find(|group| cluster.nodes[leader].leads(*group));
-    let other = other.expect("each node leads two partitions");
-    let follower = (leader + 1) % 3;
-    fall_behind(&mut cluster, leader, follower, 10 * FLOW_CONTROL_BYTES);
+    let (mut cluster, leader, follower, other) = cluster_with_lag_in_one_group();
     cluster.nodes[follower].is_executor_paused = true;
     (0..10).for_each(|_| cluster.run_tick());
 
