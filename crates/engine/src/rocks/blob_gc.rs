@@ -4,13 +4,15 @@
 //! is left in it. Each file has values of all groups, so the copies can take as much space as all of these files.
 //!
 //! RocksDB counts dead values only in compactions, and not when an install drops whole tables. After that, all blob files are
-//! collected once. An empty file marks that this is still to do, so that it goes on after a restart.
+//! collected once. An empty file marks that this is still to do, so that it goes on after a restart. During the install nothing is
+//! collected: the values that are about to be dropped would be copied like live ones.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use rocksdb::DB;
+use rocksdb::{DB, Options};
 
 use super::files::live_files;
 
@@ -35,6 +37,8 @@ struct State {
     free_bytes: u64,
     /// The age cutoff that RocksDB has.
     cutoff: f64,
+    /// The number of installs that have paused the collection.
+    pauses: usize,
     uncounted: Option<UncountedGarbage>,
 }
 
@@ -48,14 +52,23 @@ struct UncountedGarbage {
 }
 
 impl BlobGc {
-    /// Keeps its marker in `folder`.
-    pub(super) fn open(db: &DB, folder: &Path) -> Self {
-        let state = State { free_bytes: u64::MAX, cutoff: AGE_CUTOFF, uncounted: None };
-        let gc = BlobGc { state: Mutex::new(state), marker: folder.join(MARKER) };
-        if gc.marker.exists() {
-            gc.note_dropped_tables(db);
+    /// Keeps its marker in `folder`, and sets the first cutoff in the `options` for the database in `db_folder`. RocksDB starts
+    /// compactions while it opens, before anybody has told the free space.
+    pub(super) fn configure(options: &mut Options, folder: &Path, db_folder: &Path) -> Self {
+        let disk = rustix::fs::statvfs(folder);
+        let free_bytes = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        let cutoff = fitting_cutoff(AGE_CUTOFF, free_bytes, bytes_in_folder(db_folder));
+        options.set_blob_gc_age_cutoff(cutoff);
+
+        let state = State { free_bytes: u64::MAX, cutoff, pauses: 0, uncounted: None };
+        BlobGc { state: Mutex::new(state), marker: folder.join(MARKER) }
+    }
+
+    /// Goes on with the garbage that was left before a restart.
+    pub(super) fn resume(&self, db: &DB) {
+        if self.marker.exists() {
+            self.note_dropped_tables(db);
         }
-        gc
     }
 
     pub(super) fn set_free_space(&self, db: &DB, bytes: u64) {
@@ -66,14 +79,23 @@ impl BlobGc {
     /// Collects up to the part `wanted` of the files, as far as they fit into half of the free space.
     pub(super) fn set_cutoff(&self, db: &DB, wanted: f64) {
         let mut state = self.state.lock().expect(POISONED);
-        let fitting = (state.free_bytes / 2).max(1) as f64 / file_bytes(db).max(1) as f64;
-        // A power of two changes rarely: RocksDB writes a file for each change of an option.
-        let cutoff = wanted.min(fitting.log2().floor().exp2());
+        let wanted = if state.pauses > 0 { 0.0 } else { wanted };
+        let cutoff = fitting_cutoff(wanted, state.free_bytes, file_bytes(db));
         let option = [("blob_garbage_collection_age_cutoff", &*cutoff.to_string())];
         // After a failure the next call tries again.
         if cutoff != state.cutoff && db.set_options(&option).is_ok() {
             state.cutoff = cutoff;
         }
+    }
+
+    /// Does `work` while compactions copy no values.
+    pub(super) fn paused(&self, db: &DB, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.state.lock().expect(POISONED).pauses += 1;
+        self.set_cutoff(db, 0.0);
+        let done = work();
+        self.state.lock().expect(POISONED).pauses -= 1;
+        self.set_cutoff(db, AGE_CUTOFF);
+        done
     }
 
     /// Whether it is worth compacting files only for the values that they refer to: enough of the blob files is dead, and
@@ -104,7 +126,8 @@ impl BlobGc {
         let mut state = self.state.lock().expect(POISONED);
         // The garbage waits while there is no room to copy even one file.
         let has_room = state.free_bytes / 2 >= file_bytes(db) / file_count(db).max(1);
-        let Some(garbage) = state.uncounted.take_if(|_| has_room) else { return false };
+        let can_collect = has_room && state.pauses == 0;
+        let Some(garbage) = state.uncounted.take_if(|_| can_collect) else { return false };
 
         let files = file_numbers(db).filter(|number| *number <= garbage.newest_file).count();
         let passes_left =
@@ -116,6 +139,20 @@ impl BlobGc {
         state.uncounted = Some(UncountedGarbage { files, passes_left, ..garbage });
         true
     }
+}
+
+/// The part `wanted` of blob files with `file_bytes`, or as much as fits into half of the free space.
+fn fitting_cutoff(wanted: f64, free_bytes: u64, file_bytes: u64) -> f64 {
+    let fitting = (free_bytes / 2).max(1) as f64 / file_bytes.max(1) as f64;
+    // A power of two changes rarely: RocksDB writes a file for each change of an option.
+    wanted.min(fitting.log2().floor().exp2())
+}
+
+/// The size of the blob files of a database that is not open.
+fn bytes_in_folder(folder: &Path) -> u64 {
+    let files = fs::read_dir(folder).into_iter().flatten().flatten();
+    let blobs = files.filter(|file| file.path().extension().is_some_and(|it| it == "blob"));
+    blobs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
 }
 
 fn file_numbers(db: &DB) -> impl Iterator<Item = u64> {
@@ -136,3 +173,26 @@ pub(super) fn property(db: &DB, name: &str) -> u64 {
 }
 
 const POISONED: &str = "nothing panics while it holds the age cutoff";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_compactions_copy_no_more_than_the_disk_has_room_for() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let first_cutoff = || {
+            let gc = BlobGc::configure(&mut Options::default(), dir.path(), dir.path());
+            gc.state.into_inner().expect(POISONED).cutoff
+        };
+        assert!(first_cutoff() >= AGE_CUTOFF);
+
+        // Files with holes, three times as large as the whole disk.
+        let disk = rustix::fs::statvfs(dir.path()).expect("a disk");
+        for name in ["1.blob", "2.blob", "3.blob"] {
+            let file = fs::File::create(dir.path().join(name)).expect("a file");
+            file.set_len(disk.f_blocks * disk.f_frsize).expect("a length");
+        }
+        assert!(first_cutoff() <= 1.0 / 6.0);
+    }
+}

@@ -159,6 +159,7 @@ impl RocksEngine {
         let truncator = truncator.transpose().map_err(|e| EngineError::new(act(), e))?;
         let mut options = db_options(&options).map_err(|e| EngineError::new(act(), e))?;
         files::cut_at_partitions(&mut options);
+        let blob_gc = BlobGc::configure(&mut options, path, &db);
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
         let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(act(), e))?);
         files::check_all(&db).map_err(|e| EngineError::new(act(), e))?;
@@ -167,9 +168,10 @@ impl RocksEngine {
             let synced = File::open(dir).and_then(|dir| dir.sync_all());
             synced.map_err(|e| EngineError::new(act(), e))?;
         }
+        blob_gc.resume(&db);
         let engine = RocksEngine {
             compactor: TombstoneCompactor::new(db.clone()),
-            blob_gc: BlobGc::open(&db, path),
+            blob_gc,
             db,
             write_buffer_bytes,
             stages,

@@ -60,12 +60,13 @@ impl RocksEngine {
             return Ok(());
         }
         self.drop_files(ranges)?;
-        self.blob_gc.note_dropped_tables(&self.db);
-
         if self.is_small_part(ranges) {
-            return self.delete_rows(ranges);
+            self.delete_rows(ranges)?;
+        } else {
+            self.without_compactions(|| self.drop_rows(ranges))?;
         }
-        self.without_compactions(|| self.drop_rows(ranges))
+        self.blob_gc.note_dropped_tables(&self.db);
+        Ok(())
     }
 
     fn replace_partitions(&self, ranges: &[KeyRange], files: &[PathBuf]) -> io::Result<()> {
@@ -110,15 +111,22 @@ impl RocksEngine {
         bytes < property(&self.db, "rocksdb.live-sst-files-size") / 16
     }
 
+    /// Does `work` without automatic compactions, and without collecting blob files.
     fn without_compactions(&self, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let pause = |value| self.db.set_options(&[("disable_auto_compactions", value)]);
-        pause("true").map_err(io::Error::other)?;
+        self.blob_gc.paused(&self.db, || {
+            pause("true").map_err(io::Error::other)?;
+            self.wait_for_compactions();
+            work().and(pause("false").map_err(io::Error::other))
+        })
+    }
+
+    fn wait_for_compactions(&self) {
         let deadline = Instant::now() + COMPACTIONS_WAIT;
         while property(&self.db, "rocksdb.num-running-compactions") > 0 && Instant::now() < deadline
         {
             thread::sleep(LOOK_INTERVAL);
         }
-        work().and(pause("false").map_err(io::Error::other))
     }
 
     /// Drops the files below level 0 that lie within `ranges`. RocksDB includes the end of a range, but no row has that key.

@@ -195,6 +195,28 @@ fn large_values_of_dropped_partitions_are_freed_on_a_full_disk_and_after_a_resta
 }
 
 #[test]
+fn large_values_of_dropped_partitions_are_not_copied_by_a_collection_that_is_going_on() {
+    let (engine, _dir) = open();
+    let blob_files = || {
+        let names = live_files(&engine.db).unwrap().into_iter().map(|file| file.name);
+        Vec::from_iter(names.filter(|name| name.ends_with(".blob")))
+    };
+    write(&engine, ALL, 1, 32 << 10);
+    engine.flush().unwrap();
+    let (files, bytes) = (blob_files(), file_bytes(&engine));
+
+    engine.blob_gc.set_cutoff(&engine.db, 1.0);
+    install_nothing(&engine);
+    assert_eq!(blob_files(), files);
+
+    while engine.take_reclaim_request() {
+        engine.reclaim(b"", &[0xFF; 3]);
+    }
+    assert!(file_bytes(&engine) < bytes / 4, "{} of {bytes}", file_bytes(&engine));
+    assert_eq!(versions(&engine, REPLACED.end).unwrap(), [1; ROWS as usize]);
+}
+
+#[test]
 fn engine_with_a_missing_or_shortened_file_does_not_open() {
     let (engine, dir) = open();
     write(&engine, ALL, 1, 32 << 10);
