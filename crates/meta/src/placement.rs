@@ -5,9 +5,10 @@
 //! possible; and partitions that share one node share few others, so that the load of a failed node is
 //! spread over all others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::leadership;
+use flin_shares::zone_numbers;
 use flin_storage::ids::NodeId;
 
 /// For each partition the nodes that hold it, its preferred leader first. `nodes` are the members with their zones; there are
@@ -20,16 +21,6 @@ pub(super) fn place(nodes: &[(NodeId, &str)], partitions: u16, replicas: u8) -> 
     choose_leaders(zones.len(), &mut sets);
     let node = |member: usize| nodes[member].0;
     sets.into_iter().map(|set| set.into_iter().map(node).collect()).collect()
-}
-
-/// The zone of each member as a small number. A member without a zone counts as a zone of its own.
-pub(super) fn zone_numbers(zones: &[&str]) -> Vec<usize> {
-    let mut first = BTreeMap::new();
-    let number = |(at, zone): (usize, &&str)| match *zone {
-        "" => at,
-        zone => *first.entry(zone.to_owned()).or_insert(at),
-    };
-    zones.iter().enumerate().map(number).collect()
 }
 
 /// Chooses `replicas` members for each partition, always those with the fewest replicas, so that all differ by at most one.
@@ -122,6 +113,8 @@ fn choose_leaders(members: usize, sets: &mut [Vec<usize>]) {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proptest::prelude::*;
 
     use super::*;

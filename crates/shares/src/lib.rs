@@ -92,6 +92,15 @@ impl Shares {
     }
 }
 
+/// The zone of each node as a number below that of the nodes. A node without a zone counts as a zone of its own.
+pub fn zone_numbers(zones: &[&str]) -> Vec<usize> {
+    let number = |(at, zone): (usize, &&str)| {
+        let first = zones.iter().position(|other| other == zone);
+        first.filter(|_| !zone.is_empty()).unwrap_or(at)
+    };
+    zones.iter().enumerate().map(number).collect()
+}
+
 /// The number of nodes in each zone, by its number.
 pub fn zone_sizes(zones: &[usize]) -> Vec<usize> {
     let mut sizes = vec![0; zones.len()];
@@ -102,6 +111,11 @@ pub fn zone_sizes(zones: &[usize]) -> Vec<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nodes_without_a_zone_share_none() {
+        assert_eq!(zone_numbers(&["a", "", "b", "a", "", "b"]), [0, 1, 2, 0, 4, 2]);
+    }
 
     #[test]
     fn no_zone_gets_more_replicas_of_a_partition_than_it_must() {

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use flin_shares::Shares;
+use flin_shares::{Shares, zone_numbers};
 
 use crate::nodes::{MemberState, Report, ReportedMember, ZONES_FIRST_LEVEL};
 use crate::units::bytes_roughly;
@@ -42,9 +42,9 @@ impl fmt::Display for DiskShortage {
     }
 }
 
-/// How the data is to be placed.
+/// How the data is to be divided among the nodes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Placement {
+pub(super) struct Distribution {
     pub(super) replication_factor: u32,
     /// With a fixed number of Raft groups a share consists of whole groups, and any node may get the largest.
     pub(super) raft_groups: Option<u32>,
@@ -52,7 +52,7 @@ pub(super) struct Placement {
     pub(super) zones_first: bool,
 }
 
-impl Placement {
+impl Distribution {
     /// As it is now.
     pub(super) fn of(report: &Report) -> Self {
         Self {
@@ -65,11 +65,8 @@ impl Placement {
     /// How many of [`PARTS`] each of `members` holds.
     fn shares(self, members: &[&ReportedMember]) -> Vec<usize> {
         let replicas = self.replication_factor as usize;
-        let zone = |(at, member): (usize, &&ReportedMember)| {
-            let first = members.iter().position(|other| other.zone == member.zone);
-            first.filter(|_| !member.zone.is_empty()).unwrap_or(at)
-        };
-        match Vec::from_iter(members.iter().enumerate().map(zone)) {
+        let zones = Vec::from_iter(members.iter().map(|member| member.zone.as_str()));
+        match zone_numbers(&zones) {
             zones if zones.is_empty() => Vec::new(),
             zones if self.zones_first => Shares::by_zones(&zones, PARTS, replicas).each,
             zones => Shares::equal(zones.len(), PARTS, replicas).each,
@@ -83,7 +80,7 @@ impl Placement {
     }
 }
 
-/// Checks that each of `remaining_members` has space for its share of the data in this `placement`. Nodes with a disk of unknown
+/// Checks that each of `remaining_members` has space for its share of the data in this `distribution`. Nodes with a disk of unknown
 /// size pass.
 ///
 /// # Errors
@@ -91,20 +88,21 @@ impl Placement {
 pub(super) fn check(
     report: &Report,
     remaining_members: &[&ReportedMember],
-    placement: Placement,
+    distribution: Distribution,
 ) -> Result<(), DiskShortage> {
     let held: f64 = report.members.iter().map(|member| member.data_bytes as f64).sum();
     let data_bytes = held / f64::from(report.replication_factor.max(1));
     let shortage = |(member, share): (&&ReportedMember, usize)| {
         let reserve = (member.disk_total_bytes / (100 / RESERVE_PERCENT)).min(RESERVE_BYTES_MAX);
         let room_bytes = member.disk_free_bytes.saturating_sub(reserve);
-        let needed_bytes = placement.bytes_of(share, data_bytes).saturating_sub(member.data_bytes);
+        let needed_bytes =
+            distribution.bytes_of(share, data_bytes).saturating_sub(member.data_bytes);
         let (node, nodes) = (member.name.clone(), remaining_members.len());
         let is_short = member.disk_total_bytes > 0 && needed_bytes > room_bytes;
         is_short.then_some(DiskShortage { node, nodes, needed_bytes, room_bytes })
     };
 
-    let shares = remaining_members.iter().zip(placement.shares(remaining_members));
+    let shares = remaining_members.iter().zip(distribution.shares(remaining_members));
     let worst = shares.filter_map(shortage).max_by_key(|it| it.needed_bytes - it.room_bytes);
     worst.map_or(Ok(()), Err)
 }
@@ -113,8 +111,8 @@ pub(super) fn check(
 pub(super) fn after_upgrade(report: &Report) -> Option<DiskShortage> {
     let serving =
         Vec::from_iter(report.members.iter().filter(|it| it.state == MemberState::Serving));
-    let now = Placement::of(report);
-    let after = Placement { zones_first: true, ..now };
+    let now = Distribution::of(report);
+    let after = Distribution { zones_first: true, ..now };
     let changes_shares = serving.iter().all(|member| member.feature_level >= ZONES_FIRST_LEVEL)
         && after.shares(&serving) != now.shares(&serving);
     check(report, &serving, after).err().filter(|_| changes_shares)
@@ -149,7 +147,7 @@ mod tests {
         super::check(
             &report,
             remaining,
-            Placement { replication_factor: desired, raft_groups, zones_first },
+            Distribution { replication_factor: desired, raft_groups, zones_first },
         )
     }
 

@@ -57,8 +57,10 @@ fn lack_of_space(report: &Report, raft_groups: u32) -> Option<Rejection> {
     }
     let serving: Vec<_> =
         report.members.iter().filter(|member| member.state == MemberState::Serving).collect();
-    let placement =
-        capacity::Placement { raft_groups: Some(raft_groups), ..capacity::Placement::of(report) };
-    let shortage = capacity::check(report, &serving, placement).err()?;
+    let distribution = capacity::Distribution {
+        raft_groups: Some(raft_groups),
+        ..capacity::Distribution::of(report)
+    };
+    let shortage = capacity::check(report, &serving, distribution).err()?;
     Some(Rejection::RaftGroupsCapacity { raft_groups, shortage })
 }

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::choose::choose;
 use super::layout::{PartitionReplicas, ReplicaPhase};
 use crate::ClusterState;
-use crate::placement::zone_numbers;
-use flin_shares::Shares;
+use flin_shares::{Shares, zone_numbers};
 use flin_storage::ids::{FeatureLevel, GroupId, NodeId};
 
 /// The nodes that can get replicas, numbered from 0. Their order decides between equally good ones.

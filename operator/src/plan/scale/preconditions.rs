@@ -2,7 +2,7 @@
 
 use super::{Planner, is_under_way, join_names};
 use crate::nodes::{MemberState, Report};
-use crate::plan::capacity::{self, Placement};
+use crate::plan::capacity::{self, Distribution};
 use crate::plan::rejection::Rejection;
 
 /// Why a change cannot start.
@@ -79,8 +79,8 @@ impl Planner<'_> {
         let remaining: Vec<_> = self.remaining_members().collect();
         let (replicas, replication_factor) =
             (self.input.spec_replicas, self.input.replication_factor);
-        let placement = Placement { replication_factor, ..Placement::of(self.report) };
-        capacity::check(self.report, &remaining, placement).map_err(|shortage| {
+        let distribution = Distribution { replication_factor, ..Distribution::of(self.report) };
+        capacity::check(self.report, &remaining, distribution).map_err(|shortage| {
             UnmetPrecondition::Reject(Rejection::Capacity {
                 replicas,
                 replication_factor,
