@@ -13,10 +13,8 @@ use crate::routing::cluster_view::LIVENESS_TIMEOUT_MS;
 /// What the balancer knows of groups and nodes besides the meta state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Observation {
-    /// How long this node has been the balancer without a pause.
-    pub(super) active_ms: u64,
-    /// How long ago it first saw each member.
-    pub(super) member_ms: BTreeMap<NodeId, u64>,
+    /// How long the balancer has watched each member without a pause.
+    pub(super) watched_ms: BTreeMap<NodeId, u64>,
     /// The last report about each group.
     pub(super) groups: BTreeMap<GroupId, ObservedGroup>,
     /// How long ago each node reported last; without those that have not since this node started.
@@ -57,8 +55,8 @@ impl Observation {
     /// How long a node has certainly not reported. Time before this node became the balancer does not count,
     /// since it may have been this node that was cut off. Nor does the time before the other node joined.
     pub(super) fn unresponsive_ms(&self, node: NodeId) -> u64 {
-        let limits = [self.unresponsive_ms.get(&node), self.member_ms.get(&node)];
-        limits.into_iter().flatten().copied().fold(self.active_ms, u64::min)
+        let watched_ms = self.watched_ms.get(&node).copied().unwrap_or(0);
+        self.unresponsive_ms.get(&node).map_or(watched_ms, |elapsed_ms| watched_ms.min(*elapsed_ms))
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
@@ -235,8 +233,12 @@ pub(super) mod tests {
     }
 
     fn all_alive(nodes: u64) -> Observation {
-        let unresponsive_ms = (1..=nodes).map(|node| (NodeId(node), 0)).collect();
-        Observation { active_ms: 1_000_000, unresponsive_ms, ..Observation::default() }
+        let all = |ms| (1..=nodes).map(|node| (NodeId(node), ms)).collect();
+        Observation {
+            watched_ms: all(1_000_000),
+            unresponsive_ms: all(0),
+            ..Observation::default()
+        }
     }
 
     #[test]
@@ -324,7 +326,7 @@ pub(super) mod tests {
             /// Nodes that do not report, and since when; `None`: they never have.
             not_reporting: &'static [(u64, Option<u64>)],
             already: &'static [(u64, MemberState)],
-            active_ms: u64,
+            watched_ms: u64,
             expected: Vec<Change>,
         }
         let row = |what, nodes, not_reporting, expected| Row {
@@ -332,7 +334,7 @@ pub(super) mod tests {
             nodes,
             not_reporting,
             already: &[],
-            active_ms: 60_000,
+            watched_ms: 60_000,
             expected,
         };
         let rows = [
@@ -343,7 +345,7 @@ pub(super) mod tests {
             row("two of five", 5, &[(4, Some(20_000)), (5, None)], vec![lost(4), lost(5)]),
             row("three of five", 5, &[(3, Some(20_000)), (4, None), (5, Some(20_000))], vec![]),
             Row {
-                active_ms: 9_000,
+                watched_ms: 9_000,
                 ..row(
                     "no report before this node became the balancer",
                     4,
@@ -351,7 +353,7 @@ pub(super) mod tests {
                     vec![],
                 )
             },
-            Row { active_ms: 9_000, ..row("no report yet", 4, &[(4, None)], vec![]) },
+            Row { watched_ms: 9_000, ..row("no report yet", 4, &[(4, None)], vec![]) },
             Row {
                 already: &[(4, MemberState::Lost)],
                 ..row("lost and still down", 4, &[(4, Some(20_000))], vec![])
@@ -371,7 +373,8 @@ pub(super) mod tests {
             for (node, now) in row.already {
                 state.members.get_mut(&NodeId(*node)).expect("a member").state = *now;
             }
-            let mut observation = Observation { active_ms: row.active_ms, ..all_alive(row.nodes) };
+            let mut observation = all_alive(row.nodes);
+            observation.watched_ms.values_mut().for_each(|ms| *ms = row.watched_ms);
             for (node, elapsed_ms) in row.not_reporting {
                 observation.unresponsive_ms.remove(&NodeId(*node));
                 observation
@@ -384,9 +387,9 @@ pub(super) mod tests {
 
     #[test]
     fn node_that_has_joined_gets_the_whole_timeout_for_its_first_report() {
-        let decided = |member_ms| {
+        let decided = |watched_ms| {
             let mut observation = all_alive(3);
-            observation.member_ms.insert(NodeId(4), member_ms);
+            observation.watched_ms.insert(NodeId(4), watched_ms);
             decide(&cluster(4), &observation, plan())
         };
         assert_eq!(decided(10_000), []);

@@ -57,8 +57,7 @@ pub async fn rebalance(
         router,
         clock,
         metrics,
-        active_period: None,
-        first_seen_ms: BTreeMap::new(),
+        watch: MemberWatch::default(),
         warned: None,
         stalls: 0,
         no_handovers_before_ms: 0,
@@ -110,10 +109,7 @@ struct Balancer {
     router: Router,
     clock: Arc<dyn Clock>,
     metrics: RebalanceMetrics,
-    /// `None` while another node is the balancer.
-    active_period: Option<ActivePeriod>,
-    /// When the balancer first saw each member.
-    first_seen_ms: BTreeMap<NodeId, u64>,
+    watch: MemberWatch,
     /// The last warning, so that it is not repeated every second.
     warned: Option<String>,
     /// The number of stalls in the last pass.
@@ -121,20 +117,26 @@ struct Balancer {
     no_handovers_before_ms: u64,
 }
 
-/// The time in which this node has been the balancer without a pause.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct ActivePeriod {
-    since_ms: u64,
+/// Since when this node has watched each member as the balancer, without a pause.
+#[derive(Debug, Default)]
+struct MemberWatch {
+    since_ms: BTreeMap<NodeId, u64>,
     last_pass_ms: u64,
 }
 
-impl ActivePeriod {
-    /// The period after a pass at `now_ms`: the previous one goes on, unless there was a pause.
-    fn after_pass(previous: Option<ActivePeriod>, now_ms: u64) -> ActivePeriod {
-        let is_continued =
-            |period: &ActivePeriod| now_ms.saturating_sub(period.last_pass_ms) <= PAUSE_MS_MAX;
-        let since_ms = previous.filter(is_continued).map_or(now_ms, |period| period.since_ms);
-        ActivePeriod { since_ms, last_pass_ms: now_ms }
+impl MemberWatch {
+    /// Notes a pass over `members` at `now_ms`, and returns how long each one has been watched.
+    fn pass(
+        &mut self,
+        members: impl Iterator<Item = NodeId>,
+        now_ms: u64,
+    ) -> BTreeMap<NodeId, u64> {
+        if now_ms.saturating_sub(self.last_pass_ms) > PAUSE_MS_MAX {
+            self.since_ms.clear();
+        }
+        let since_ms = members.map(|node| (node, *self.since_ms.get(&node).unwrap_or(&now_ms)));
+        *self = MemberWatch { since_ms: since_ms.collect(), last_pass_ms: now_ms };
+        self.since_ms.iter().map(|(node, ms)| (*node, now_ms.saturating_sub(*ms))).collect()
     }
 }
 
@@ -144,14 +146,10 @@ impl Balancer {
         let node = self.cluster_view.node();
         self.metrics.sample(&self.cluster_view, state, now_ms);
         if !state.formed || self.cluster_view.leadership(GroupId::META).leader != Some(node) {
-            self.active_period = None;
+            self.watch = MemberWatch::default();
             self.metrics.set_plan(None);
             return;
         }
-        let active_period = ActivePeriod::after_pass(self.active_period, now_ms);
-        self.active_period = Some(active_period);
-        let first_seen = |node: &NodeId| (*node, *self.first_seen_ms.get(node).unwrap_or(&now_ms));
-        self.first_seen_ms = state.members.keys().map(first_seen).collect();
         let mut plan = plan_moves(state, &balancer_input(&self.cluster_view, state, now_ms));
         if now_ms < self.no_handovers_before_ms {
             plan.handovers.clear();
@@ -159,12 +157,13 @@ impl Balancer {
         let progress = self.metrics.progress(&self.cluster_view, state, &plan, now_ms);
         self.metrics.set_plan(Some((state, &plan, &progress)));
         self.log_stalls(&progress.stalls);
-        let observation = self.observe(state, active_period.since_ms, now_ms);
+        let observation = self.observe(state, now_ms);
         self.propose(state, &observation, decide(state, &observation, plan)).await;
     }
 
-    /// What this node knows of groups and members at `now_ms`; it has been the balancer since `since_ms`.
-    fn observe(&self, state: &ClusterState, since_ms: u64, now_ms: u64) -> Observation {
+    /// What this node knows of groups and members in the pass at `now_ms`.
+    fn observe(&mut self, state: &ClusterState, now_ms: u64) -> Observation {
+        let watched_ms = self.watch.pass(state.members.keys().copied(), now_ms);
         let group = |group| {
             let known = self.cluster_view.leadership(group);
             let (is_recent, resolved) = (known.is_recent(now_ms), known.resolved);
@@ -185,12 +184,7 @@ impl Balancer {
         let unresponsive =
             |node: &NodeId| Some((*node, self.cluster_view.unresponsive_ms(*node, now_ms)?));
         Observation {
-            active_ms: now_ms.saturating_sub(since_ms),
-            member_ms: self
-                .first_seen_ms
-                .iter()
-                .map(|(node, at_ms)| (*node, now_ms.saturating_sub(*at_ms)))
-                .collect(),
+            watched_ms,
             groups: state.groups().map(group).collect(),
             unresponsive_ms: state.members.keys().filter_map(unresponsive).collect(),
         }
@@ -357,13 +351,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn active_period_continues_without_a_pause_and_starts_again_after_one() {
-        let first = ActivePeriod::after_pass(None, 10_000);
-        assert_eq!(first, ActivePeriod { since_ms: 10_000, last_pass_ms: 10_000 });
-        let second = ActivePeriod::after_pass(Some(first), 10_000 + PAUSE_MS_MAX);
-        assert_eq!(second.since_ms, 10_000);
-        let resumed =
-            ActivePeriod::after_pass(Some(second), second.last_pass_ms + PAUSE_MS_MAX + 1);
-        assert_eq!(resumed.since_ms, resumed.last_pass_ms);
+    fn member_is_watched_since_it_joined_or_since_the_last_pause() {
+        let mut watch = MemberWatch::default();
+        let mut pass = |members, now_ms| {
+            Vec::from_iter(watch.pass((1..=members).map(NodeId), now_ms).into_values())
+        };
+        assert_eq!(pass(1, 1_000), [0]);
+        assert_eq!(pass(2, 1_000 + PAUSE_MS_MAX), [PAUSE_MS_MAX, 0]);
+        assert_eq!(pass(2, 2_000 + PAUSE_MS_MAX), [1_000 + PAUSE_MS_MAX, 1_000]);
+        assert_eq!(pass(2, 2_001 + 2 * PAUSE_MS_MAX), [0, 0]);
     }
 }
