@@ -88,7 +88,6 @@ impl Observation {
             && self.is("Progressing", "False")
             && self.is("Degraded", "False")
             && self.is("Rebalancing", "False")
-            && self.spread("replicas").is_some_and(|(count, _)| count == nodes)
             && self.leading_nodes() >= self.raft_groups().min(nodes.into());
         is_reported
             && self.cluster().is_some_and(|cluster| {
@@ -96,8 +95,9 @@ impl Observation {
                     && cluster.moving == 0
                     && cluster.replicas_left == 0
                     && cluster.under_replicated == 0
-                    && cluster.members.len() == nodes as usize
-                    && have_even_shares(&cluster.members)
+                    && [&cluster.members, &self.shown_members(cluster)]
+                        .iter()
+                        .all(|members| members.len() == nodes as usize && have_even_shares(members))
             })
     }
 
@@ -111,12 +111,15 @@ impl Observation {
         members.filter(|member| member["leaders"].as_u64() > Some(0)).count() as u64
     }
 
-    /// How many members the status shows, and how far apart the largest and the smallest are in a field.
-    pub(crate) fn spread(&self, field: &str) -> Option<(u32, i64)> {
-        let members = self.object.pointer("/status/members")?.as_array()?;
-        let counts: Vec<i64> = members.iter().filter_map(|member| member[field].as_i64()).collect();
-        let spread = counts.iter().max()? - counts.iter().min()?;
-        Some((u32::try_from(counts.len()).ok()?, spread))
+    /// The members of the status with their replicas, in the zones that the nodes of `cluster` report. Empty if one is not reported.
+    fn shown_members(&self, cluster: &ClusterInfo) -> Vec<MemberInfo> {
+        let member = |shown: &Value| {
+            let reported = cluster.members.iter().find(|member| shown["name"] == member.name)?;
+            let replicas = u32::try_from(shown["replicas"].as_u64()?).ok()?;
+            Some(MemberInfo { replicas, ..reported.clone() })
+        };
+        let shown = self.object["status"]["members"].as_array().into_iter().flatten();
+        shown.map(member).collect::<Option<_>>().unwrap_or_default()
     }
 
     /// Whether replicas are moved, or have yet to be.
@@ -235,7 +238,7 @@ mod tests {
                 "members": [member(3), member(3), member(2)],
             },
         });
-        let members = vec![MemberInfo::default(); 3];
+        let members = vec![MemberInfo { name: "a".to_owned(), ..MemberInfo::default() }; 3];
         let cluster = ClusterInfo { balanced: true, members, ..ClusterInfo::default() };
         let probe = ProbeResult { cluster: Some(cluster), ..ProbeResult::default() };
         Observation { object, probe, ..Observation::default() }
@@ -250,6 +253,7 @@ mod tests {
             ("/status/phase", json!("Scaling")),
             ("/status/scale/phase", json!("Removing")),
             ("/status/members/2/leaders", json!(0)),
+            ("/status/members/2/replicas", json!(12)),
             ("/status/conditions/1/status", json!("True")),
             ("/status/conditions/3/status", json!("True")),
         ] {
