@@ -29,6 +29,7 @@
 
 pub mod clock;
 mod dependencies;
+pub mod disk_usage;
 mod error;
 pub mod eviction_policy;
 pub mod executor;

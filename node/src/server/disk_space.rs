@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_data::keys::{PartitionState, group_range, partition_range};
+use flin_groups::disk_usage::DiskUsage;
 use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
-use flin_groups::snapshot::Usage;
 use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, PartitionId};
 use tokio::task::JoinHandle;
@@ -75,8 +75,9 @@ pub(super) async fn reclaim_space(
             let partitions = move || (0..).map(PartitionId).take(count);
             let looks = garbage.looks_now();
             let ask = move |engine: &dyn Engine| {
-                let ranges = looks.then(|| Vec::from_iter(partitions().map(partition_range)));
-                let usage = ranges.and_then(|ranges| Usage::of(engine, engine, &ranges).ok());
+                let held = || partitions().filter(|partition| is_held(engine, *partition));
+                let ranges = looks.then(|| Vec::from_iter(held().map(partition_range)));
+                let usage = ranges.and_then(|ranges| DiskUsage::of(engine, engine, &ranges).ok());
                 (engine.take_reclaim_request(), usage)
             };
             let Ok((is_asked, usage)) = with_engine(&engine, disk(), ask).await else { return };
@@ -112,10 +113,15 @@ fn with_engine<T: Send + 'static>(
 }
 
 fn reclaim(engine: &dyn Engine, partition: PartitionId) {
-    if PartitionState::load(engine, partition).is_ok_and(|state| state.is_some()) {
+    if is_held(engine, partition) {
         let (from, to) = partition_range(partition);
         engine.reclaim(&from, &to);
     }
+}
+
+/// Whether this node has a replica of the partition. The installer frees the space of the others.
+fn is_held(engine: &dyn Engine, partition: PartitionId) -> bool {
+    PartitionState::load(engine, partition).is_ok_and(|state| state.is_some())
 }
 
 /// The size and the free space of a volume. Blocks reserved for root do not count as free.

@@ -1,7 +1,7 @@
 //! Notices dead rows that no compaction will remove. RocksDB compacts only when writes fill its levels, so an idle node would keep
 //! the space of a `FLUSHALL`, or of a large deleted collection, for ever.
 
-use flin_groups::snapshot::Usage;
+use flin_groups::disk_usage::DiskUsage;
 
 /// The sizes are compared at each so many calls, which come a second apart.
 const CALLS_PER_LOOK: u32 = 30;
@@ -28,12 +28,10 @@ impl IdleGarbage {
     }
 
     /// Whether all partitions should be compacted now. That is not repeated if it gains nothing.
-    pub(super) fn is_due(&mut self, Usage { disk, live_bytes }: Usage) -> bool {
-        let (disk_bytes, Some(live_bytes)) = (disk.rows + disk.shared, live_bytes) else {
-            return false;
-        };
+    pub(super) fn is_due(&mut self, DiskUsage { disk, live_bytes }: DiskUsage) -> bool {
+        let disk_bytes = disk.rows + disk.shared;
         let before = std::mem::replace(&mut self.last_disk_bytes, disk_bytes);
-        let is_mostly_dead = disk_bytes > FACTOR * live_bytes + MARGIN_BYTES;
+        let is_mostly_dead = disk_bytes.saturating_sub(MARGIN_BYTES) / FACTOR > live_bytes;
         self.is_reclaimed &= is_mostly_dead && disk_bytes < before + IDLE_BYTES_MAX;
 
         let is_idle = disk_bytes.abs_diff(before) < IDLE_BYTES_MAX;
@@ -53,9 +51,9 @@ mod tests {
     fn due(looks: &[(u64, u64)]) -> Vec<usize> {
         let mut garbage = IdleGarbage::default();
         let mut is_due = |(disk, live): (u64, u64)| {
-            garbage.is_due(Usage {
+            garbage.is_due(DiskUsage {
                 disk: DiskBytes { rows: disk << 20, shared: 0 },
-                live_bytes: Some(live << 20),
+                live_bytes: live << 20,
             })
         };
         (0..looks.len()).filter(|at| is_due(looks[*at])).collect()

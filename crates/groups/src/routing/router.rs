@@ -34,8 +34,8 @@ use crate::routing::requests::{
 
 /// How long a request looks for a leader that takes it.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
-/// How long one that is not forwarded waits while no leader is known, to redirect its client to the next one. A transfer of
-/// the leadership takes milliseconds. While this node leads and cannot take it, as in a split or merge, it waits like any other.
+/// How long a request that is not forwarded waits while no leader is known, so that its client can be redirected to the next leader.
+/// A transfer of the leadership takes milliseconds. The time starts again whenever this node is found to lead, as in a split or merge.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
 /// How long a request may take once a leader has taken it.
 const OUTCOME_TIME: Duration = Duration::from_secs(10);

@@ -45,7 +45,7 @@ pub use incoming::{
 pub use outgoing::{InvalidAcknowledgement, Outgoing};
 pub use progress_timeout::ProgressTimeout;
 pub use read::{FrameEncoder, ReadError, pair_bytes, read_frames};
-pub use size::{Usage, discardable_bytes, has_discarded};
+pub use size::{discardable_bytes, has_discarded};
 pub(crate) use staging::stage_name;
 pub use staging::{StageError, Staging, StagingProgress, read_head};
 pub use transfer::{MeterReading, Transfer, TransferId, TransferMeter};

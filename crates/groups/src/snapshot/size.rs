@@ -1,8 +1,10 @@
 //! Estimates the size of a group's state.
 
-use flin_data::keys::{GroupState, PartitionState, partition_of_row, partition_range};
-use flin_storage::engine::{DiskBytes, Engine, KeyRange, Reader, Result};
+use flin_data::keys::{GroupState, PartitionState, partition_range};
+use flin_storage::engine::{Engine, KeyRange, Reader, Result};
 use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId};
+
+use crate::disk_usage::{DiskUsage, live_bytes};
 
 /// In a range with less in files, the position there says too little.
 const POSITION_BYTES_MIN: u64 = 1 << 20;
@@ -25,55 +27,12 @@ pub(super) fn disk_bytes(
 ) -> Result<u64> {
     let live_in = |partition| PartitionState::load(engine, partition).ok()??.data_bytes();
     let all_live_bytes = || (0..PARTITIONS_MAX).map(PartitionId).filter_map(live_in).sum();
-    Ok(Usage::of(engine, view, ranges)?.own_bytes(all_live_bytes))
-}
-
-/// The files and the live data of some ranges.
-#[derive(Clone, Copy, Debug)]
-pub struct Usage {
-    /// Their rows, and what they share with all other ranges.
-    pub disk: DiskBytes,
-    /// `None` while those of a partition are not counted.
-    pub live_bytes: Option<u64>,
-}
-
-impl Usage {
-    /// That of `ranges`, with the live data as `view` has them.
-    ///
-    /// # Errors
-    /// Those of the engine.
-    pub fn of(engine: &dyn Engine, view: &dyn Reader, ranges: &[KeyRange]) -> Result<Usage> {
-        let (mut disk, mut live) = (DiskBytes::default(), Some(0));
-        for range in ranges {
-            let DiskBytes { rows, shared } = engine.disk_bytes(range);
-            disk = DiskBytes { rows: disk.rows + rows, shared };
-            live = live.zip(live_bytes(view, range)?).map(|(sum, bytes)| sum + bytes);
-        }
-        Ok(Usage { disk, live_bytes: live })
-    }
-
-    /// What the ranges take by themselves: their rows, and of the shared bytes as much as they have of all live data. The files also
-    /// have deleted rows, and the live data are counted before their compression, so the smaller of the two is nearer.
-    fn own_bytes(self, all_live_bytes: impl FnOnce() -> u64) -> u64 {
-        let DiskBytes { rows, shared } = self.disk;
-        let Some(live) = self.live_bytes else { return rows + shared };
-        let part = match shared {
-            0 => 0.0,
-            _ => live as f64 / all_live_bytes().max(live).max(1) as f64,
-        };
-        live.min(rows + (shared as f64 * part) as u64)
-    }
+    Ok(DiskUsage::of(engine, view, ranges)?.own_bytes(all_live_bytes))
 }
 
 /// Whether the replica of `group` has discarded its data, and waits for a snapshot.
 pub fn has_discarded(engine: &dyn Engine, group: GroupId) -> bool {
     matches!(GroupState::load(engine, group), Ok(Some(state)) if state.needed_snapshot.is_some())
-}
-
-/// The live data in the range of a partition, and 0 in any other. `None` while they are not counted.
-pub(super) fn live_bytes(view: &dyn Reader, range: &KeyRange) -> Result<Option<u64>> {
-    let Some(partition) = partition_of_row(&range.0) else { return Ok(Some(0)) };
-    Ok(PartitionState::load(view, partition)?.map_or(Some(0), |state| state.data_bytes()))
 }
 
 /// How much of the live data of one range is read.
@@ -114,20 +73,5 @@ impl<'a> RangeProgress<'a> {
     /// All live data of the range, once it is read.
     pub(super) fn total(&self) -> u64 {
         self.live_bytes.unwrap_or(self.read_bytes)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ranges_take_their_part_of_the_shared_files_and_no_more_than_their_live_data() {
-        let own = |rows, shared, live_bytes| {
-            Usage { disk: DiskBytes { rows, shared }, live_bytes }.own_bytes(|| 1_000)
-        };
-        assert_eq!(own(10, 400, Some(250)), 110, "a quarter of the live data");
-        assert_eq!(own(900, 400, Some(250)), 250, "most rows are dead");
-        assert_eq!(own(10, 400, None), 410, "any of the shared files may be theirs");
     }
 }

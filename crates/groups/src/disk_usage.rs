@@ -1,0 +1,61 @@
+//! Compares what ranges take on the disk with their live data.
+
+use flin_data::keys::{PartitionState, partition_of_row};
+use flin_storage::engine::{DiskBytes, Engine, KeyRange, Reader, Result};
+
+/// The files and the live data of some ranges.
+#[derive(Clone, Copy, Debug)]
+pub struct DiskUsage {
+    /// Their rows, and what they share with all other ranges.
+    pub disk: DiskBytes,
+    /// Their live data. A partition whose data is not counted yet adds its rows and the shared bytes.
+    pub live_bytes: u64,
+}
+
+impl DiskUsage {
+    /// That of `ranges`, with the live data as `view` has them.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub fn of(engine: &dyn Engine, view: &dyn Reader, ranges: &[KeyRange]) -> Result<DiskUsage> {
+        let (mut disk, mut live) = (DiskBytes::default(), 0_u64);
+        for range in ranges {
+            let DiskBytes { rows, shared } = engine.disk_bytes(range);
+            disk = DiskBytes { rows: disk.rows + rows, shared };
+            live = live.saturating_add(live_bytes(view, range)?.unwrap_or(rows + shared));
+        }
+        Ok(DiskUsage { disk, live_bytes: live })
+    }
+
+    /// What the ranges take by themselves: their rows, and of the shared bytes as much as they have of all live data. The files also
+    /// have deleted rows, and the live data are counted before their compression, so the smaller of the two is nearer.
+    pub(crate) fn own_bytes(self, all_live_bytes: impl FnOnce() -> u64) -> u64 {
+        let (DiskBytes { rows, shared }, live) = (self.disk, self.live_bytes);
+        let part = match shared {
+            0 => 0.0,
+            _ => live as f64 / all_live_bytes().max(live).max(1) as f64,
+        };
+        live.min(rows + (shared as f64 * part) as u64)
+    }
+}
+
+/// The live data in the range of a partition, and 0 in any other. `None` while they are not counted.
+pub(crate) fn live_bytes(view: &dyn Reader, range: &KeyRange) -> Result<Option<u64>> {
+    let Some(partition) = partition_of_row(&range.0) else { return Ok(Some(0)) };
+    Ok(PartitionState::load(view, partition)?.map_or(Some(0), |state| state.data_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_take_their_part_of_the_shared_files_and_no_more_than_their_live_data() {
+        let own = |rows, shared, live_bytes| {
+            DiskUsage { disk: DiskBytes { rows, shared }, live_bytes }.own_bytes(|| 1_000)
+        };
+        assert_eq!(own(10, 400, 250), 110, "a quarter of the live data");
+        assert_eq!(own(900, 400, 250), 250, "most rows are dead");
+        assert_eq!(own(10, 400, 2_000), 410, "at most all shared files");
+    }
+}
