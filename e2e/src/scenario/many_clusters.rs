@@ -29,8 +29,6 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let limit = format!("resources.limits.memory={MEMORY_MIB_MAX}Mi");
         release.install(CHART, &["operatorClass=many", "log.level=warn", &limit]).await?;
         create_clusters(namespace).await?;
-        // This takes minutes, and a test without output counts as stuck.
-        println!("        the operator has created the objects of {CLUSTERS} clusters");
         await_statefulsets(namespace).await?;
         println!("        Kubernetes has seen their StatefulSets");
         measure(&release).await
@@ -68,10 +66,18 @@ async fn create_hibernated(namespace: &TestNamespace, number: u64) -> Result<()>
     let sets = namespace.api::<StatefulSet>();
     let patch = Patch::Merge(json!({"spec": {"replicas": 0}}));
     await_condition(&format!("the StatefulSet {name} is scaled to 0"), TIMEOUT, async || {
+        // Quicker attempts would take most of the API server's time from the operator.
+        tokio::time::sleep(Duration::from_secs(1)).await;
         sets.patch_scale(&name, &PatchParams::default(), &patch).await?;
         Ok(Poll::Ready(()))
     })
-    .await
+    .await?;
+
+    // All of them take many minutes, and a test without output counts as stuck.
+    if number % 100 == 99 {
+        println!("        the operator has created the objects of {} clusters", number + 1);
+    }
+    Ok(())
 }
 
 /// Kubernetes updates a few StatefulSets a second, and each causes a pass that reads everything. The clusters are at rest only after that.
