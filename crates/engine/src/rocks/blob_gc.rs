@@ -60,7 +60,7 @@ impl BlobGc {
         let cutoff = fitting_cutoff(AGE_CUTOFF, free_bytes, bytes_in_folder(db_folder));
         options.set_blob_gc_age_cutoff(cutoff);
 
-        let state = State { free_bytes: u64::MAX, cutoff, pauses: 0, uncounted: None };
+        let state = State { free_bytes, cutoff, pauses: 0, uncounted: None };
         BlobGc { state: Mutex::new(state), marker: folder.join(MARKER) }
     }
 
