@@ -9,7 +9,8 @@ use prometheus_client::registry::Registry;
 #[derive(Clone)]
 pub struct RaftMetrics {
     pub(crate) proposals: Counter,
-    pub(crate) entries_committed: Counter,
+    /// Entries that the executors were given.
+    pub entries_committed: Counter,
     pub(crate) commit_seconds: Histogram,
     /// Log entries applied here.
     pub entries_applied: Counter,

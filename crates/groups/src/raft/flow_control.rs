@@ -4,6 +4,9 @@
 //! append messages wait unanswered, which slows their leaders down. Heartbeats
 //! and votes go on. Raft allows any message to be late.
 //!
+//! Committed entries stay in the log meanwhile, as after a restart: progress of the executor starts no round, and a round for a
+//! heartbeat or a tick takes the fewest that raft allows.
+//!
 //! A group that has applied all its entries is exempt: it is not the cause, and its leader may need this node for a majority.
 
 use std::collections::VecDeque;

@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::executor::progress::Proposal;
 use crate::executor::task::{ChangeSender, Permit, Reads};
+use crate::raft::flow_control::ApplyBacklog;
 use crate::raft::pending::{Pending, UNKNOWN_AFTER_REMOVAL};
 use crate::raft::recipient::Recipient;
 use crate::read::lease::Lease;
@@ -194,6 +195,11 @@ impl Group {
             || !self.reads.is_empty()
             || !self.changes.is_empty()
             || self.replica.has_ready()
+    }
+
+    /// Whether the group waits for room in the executors' `backlog` ([`flow_control`](super::flow_control)).
+    pub(crate) fn is_throttled(&self, backlog: &ApplyBacklog) -> bool {
+        self.applied < self.committed && backlog.is_full()
     }
 
     /// Whether something that was proposed here waits for its commit.

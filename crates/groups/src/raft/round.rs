@@ -66,6 +66,7 @@ impl Worker {
         for group in dirty {
             self.submit_requests(group)?;
             let Some(hosted) = self.groups.get_mut(&group) else { continue };
+            hosted.replica.throttle_committed(hosted.is_throttled(&self.progress.backlog));
             let ready =
                 hosted.replica.ready().map_err(|source| Fatal::Replica { group, source })?;
             let Some(mut ready) = ready else { continue };

@@ -214,7 +214,7 @@ impl Worker {
                 Err(error) => drop(answer.send(Err(error))),
             },
             // Every turn takes over what was applied.
-            Input::Progress => self.dirty.append(&mut self.throttled),
+            Input::Progress => self.release_throttled(),
             Input::Staged { message, content, done } => {
                 self.step_snapshot(message, &content, done)?
             }
@@ -325,12 +325,22 @@ impl Worker {
         }
     }
 
+    /// Gives a round to the throttled groups that need not wait any longer.
+    fn release_throttled(&mut self) {
+        self.throttled.retain(|group| {
+            let Some(hosted) = self.groups.get(group) else { return false };
+            let waits = hosted.is_throttled(&self.progress.backlog);
+            if !waits {
+                self.dirty.insert(*group);
+            }
+            waits
+        });
+    }
+
     /// Tells raft what the executor has applied since the last turn.
     fn take_progress(&mut self) {
         let (progress, mut has_stepped) = (self.progress.take(), false);
-        if !progress.is_empty() {
-            self.dirty.append(&mut self.throttled);
-        }
+        let has_progress = !progress.is_empty();
         for (group, GroupProgress { applied, configurations, ownership }) in progress {
             let Some(hosted) = self.groups.get_mut(&group) else { continue };
             for (index, configuration) in configurations {
@@ -343,8 +353,11 @@ impl Worker {
                 has_stepped |= hosted.is_leader();
             }
             if hosted.has_work() {
-                self.dirty.insert(group);
+                self.throttled.insert(group);
             }
+        }
+        if has_progress {
+            self.release_throttled();
         }
         // Partitions wait until the other nodes know.
         if has_stepped {
@@ -402,6 +415,5 @@ fn appendable(
     groups: &BTreeMap<GroupId, Group>,
     backlog: &ApplyBacklog,
 ) -> impl Fn(GroupId) -> bool {
-    let is_full = backlog.is_full();
-    move |group| !is_full || groups.get(&group).is_none_or(|it| it.applied >= it.committed)
+    move |group| groups.get(&group).is_none_or(|hosted| !hosted.is_throttled(backlog))
 }

@@ -1,13 +1,16 @@
 //! A follower that was away catches up.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use flin_data::operation::{Expiry, Reply, Write};
+use flin_engine::memory::MemoryEngine;
 use flin_groups::Input;
 use flin_groups::routing::requests::RequestError;
+use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, NodeId};
 
-use crate::test_cluster::{TICKS_MAX, TestCluster};
+use crate::test_cluster::{TICK, TICKS_MAX, TestCluster};
 use crate::test_node::{FLOW_CONTROL_BYTES, LOG_BUDGET_BYTES, TestNode, poll};
 use crate::{GROUP, PARTITION};
 
@@ -162,6 +165,37 @@ fn follower_with_a_backlog_in_one_group_takes_the_entries_of_another() {
     let written = cluster.nodes[leader].write_to(partition, Write::set("a", "1"));
     assert_eq!(cluster.wait(written), Ok(Reply::Ok));
     assert!(lag(&cluster, leader, follower) > 0, "its backlog is not full");
+}
+
+#[test]
+fn entries_to_apply_after_a_crash_wait_in_the_log_and_not_in_memory() {
+    const ENTRIES: u64 = 600;
+    let engine = Arc::new(MemoryEngine::new());
+    let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.engine = engine.clone());
+    node.tell(Input::Cluster(node.state().into()));
+    node.run_seconds(3);
+    engine.flush().unwrap();
+    for _ in 0..ENTRIES {
+        let mut written = node.write(Write::set("large", vec![b'x'; VALUE_BYTES as usize]));
+        (0..4).for_each(|_| node.turn());
+        assert_eq!(poll(&mut written), Some(Ok(Reply::Ok)));
+    }
+    engine.crash(0);
+
+    let mut node = TestNode::with(NodeId(1), 1, node.log.clone(), engine);
+    node.tell(Input::Cluster(node.state().into()));
+    let mut most_waiting = 0;
+    for tick in 0..200 {
+        // The executor stands still for a second, and then has its turns.
+        node.is_executor_paused = tick < 10;
+        node.advance_clock(TICK);
+        node.turn();
+        let waiting = node.metrics.entries_committed.get() - node.metrics.entries_applied.get();
+        most_waiting = most_waiting.max(waiting);
+    }
+    assert!(node.metrics.entries_applied.get() >= ENTRIES);
+    // One round takes two pages of 4 MiB.
+    assert!(most_waiting * VALUE_BYTES < 12 << 20, "{most_waiting}");
 }
 
 #[test]

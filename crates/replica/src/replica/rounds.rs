@@ -21,6 +21,12 @@ impl Replica {
         self.stopped() || self.raft.has_ready() || self.must_persist_commit()
     }
 
+    /// While `is_throttled`, a page of committed entries has only one. Raft cannot leave them out altogether.
+    pub fn throttle_committed(&mut self, is_throttled: bool) {
+        let bytes = if is_throttled { 0 } else { self.options.committed_page_bytes_max };
+        self.raft.raft.set_max_committed_size_per_ready(bytes);
+    }
+
     /// What there is to do, if anything. Has to be followed by [`Replica::advance`].
     ///
     /// # Errors
