@@ -23,7 +23,7 @@ use flin_storage::ids::{ClusterId, GroupId, NodeId};
 use flin_storage::log::{GroupRecord, Log, LogError};
 use tracing::info;
 
-use super::open_files;
+use super::{disk_space, open_files};
 use crate::bootstrap::Bootstrap;
 use crate::cluster::{Joined, load_cached, store_cached};
 use crate::recovery::{ForceRecoverError, force_recover};
@@ -226,6 +226,7 @@ impl LockedDataDir {
             write_buffer_bytes: in_memory(memory.write_buffer_bytes),
             background_bytes_per_second: Some(BACKGROUND_BYTES_PER_SECOND),
             open_files_max: open_files::of_engine(settings),
+            free_bytes: disk_space::measure(&log_dir).map_or(u64::MAX, |disk| disk.free),
             ..RocksOptions::default()
         };
         lower_rocksdb_priority(&options);

@@ -44,7 +44,7 @@ pub(super) async fn watch_disk(
         loop {
             let (path, before) = (path.clone(), cluster_view.disk(cluster_view.node()));
             let look = move || {
-                disk_usage(&path).map(|disk| check_reserve(disk, reserve_bytes, before.is_short))
+                measure(&path).map(|disk| check_reserve(disk, reserve_bytes, before.is_short))
             };
             match tokio::task::spawn_blocking(look).await {
                 Ok(Ok(disk)) => {
@@ -125,7 +125,7 @@ fn is_held(engine: &dyn Engine, partition: PartitionId) -> bool {
 }
 
 /// The size and the free space of a volume. Blocks reserved for root do not count as free.
-fn disk_usage(path: &Path) -> io::Result<DiskSpace> {
+pub(super) fn measure(path: &Path) -> io::Result<DiskSpace> {
     let disk_space = rustix::fs::statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk_space.f_frsize);
     Ok(DiskSpace {
@@ -146,7 +146,7 @@ fn check_reserve(disk: DiskSpace, reserve_bytes: Option<u64>, was_short: bool) -
 /// How many more bytes of snapshots the volume at `path` can take now. None if that cannot be measured.
 pub(super) fn free_for_snapshots(path: &Path, reserve_bytes: Option<u64>, is_short: bool) -> u64 {
     let free = |disk| free_beside_reserve(DiskSpace { is_short, ..disk }, reserve_bytes);
-    disk_usage(path).map_or(0, free)
+    measure(path).map_or(0, free)
 }
 
 /// Snapshots stop a little before the reserve, so that they do not make the disk short. If it is short already, they may use half
@@ -186,9 +186,9 @@ mod tests {
     #[test]
     fn volume_has_space_and_not_more_free_than_there_is() {
         let directory = tempfile::tempdir().unwrap();
-        let disk = disk_usage(directory.path()).unwrap();
+        let disk = measure(directory.path()).unwrap();
         assert!(disk.total > 0 && disk.free <= disk.total, "{disk:?}");
-        assert!(disk_usage(&directory.path().join("nowhere")).is_err());
+        assert!(measure(&directory.path().join("nowhere")).is_err());
     }
 
     #[test]

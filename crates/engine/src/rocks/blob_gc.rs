@@ -52,11 +52,13 @@ struct UncountedGarbage {
 }
 
 impl BlobGc {
-    /// Keeps its marker in `folder`, and sets the first cutoff in the `options` for the database in `db_folder`. RocksDB starts
-    /// compactions while it opens, before anybody has told the free space.
-    pub(super) fn configure(options: &mut Options, folder: &Path, db_folder: &Path) -> Self {
-        let disk = rustix::fs::statvfs(folder);
-        let free_bytes = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+    /// Keeps its marker in `folder`, and sets the first cutoff in the `options` for the database in `db_folder`.
+    pub(super) fn configure(
+        options: &mut Options,
+        folder: &Path,
+        db_folder: &Path,
+        free_bytes: u64,
+    ) -> Self {
         let cutoff = fitting_cutoff(AGE_CUTOFF, free_bytes, bytes_in_folder(db_folder));
         options.set_blob_gc_age_cutoff(cutoff);
 
@@ -181,18 +183,13 @@ mod tests {
     #[test]
     fn first_compactions_copy_no_more_than_the_disk_has_room_for() {
         let dir = tempfile::tempdir().expect("a directory");
-        let first_cutoff = || {
-            let gc = BlobGc::configure(&mut Options::default(), dir.path(), dir.path());
+        let first_cutoff = |free| {
+            let gc = BlobGc::configure(&mut Options::default(), dir.path(), dir.path(), free);
             gc.state.into_inner().expect(POISONED).cutoff
         };
-        assert!(first_cutoff() >= AGE_CUTOFF);
-
-        // Files with holes, three times as large as the whole disk.
-        let disk = rustix::fs::statvfs(dir.path()).expect("a disk");
-        for name in ["1.blob", "2.blob", "3.blob"] {
-            let file = fs::File::create(dir.path().join(name)).expect("a file");
-            file.set_len(disk.f_blocks * disk.f_frsize).expect("a length");
+        for name in ["1.blob", "2.blob", "3.sst"] {
+            fs::write(dir.path().join(name), [0; 800]).expect("a file");
         }
-        assert!(first_cutoff() <= 1.0 / 6.0);
+        assert_eq!([u64::MAX, 800, 400].map(first_cutoff), [AGE_CUTOFF, 0.25, 0.125]);
     }
 }

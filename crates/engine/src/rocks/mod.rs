@@ -107,6 +107,8 @@ pub struct RocksOptions {
     /// waits for the disk. RocksDB can also adjust the limit by itself, but begins so low that a burst
     /// of writes stops for seconds.
     pub background_bytes_per_second: Option<u64>,
+    /// The free space until [`Engine::set_free_space`] tells it. RocksDB starts compactions while it opens.
+    pub free_bytes: u64,
 }
 
 impl Default for RocksOptions {
@@ -118,6 +120,7 @@ impl Default for RocksOptions {
             open_files_max: 1_024,
             blob_bytes_min: 16 << 10,
             background_bytes_per_second: None,
+            free_bytes: u64::MAX,
         }
     }
 }
@@ -153,13 +156,13 @@ impl RocksEngine {
         let act = || format!("open the engine {}", path.display());
         let stages = path.join("stages");
         fs::create_dir_all(&stages).map_err(|e| EngineError::new(act(), e))?;
-        let write_buffer_bytes = options.write_buffer_bytes;
+        let RocksOptions { write_buffer_bytes, free_bytes, .. } = options;
         let db = path.join("db");
         let truncator = options.background_bytes_per_second.map(|_| Truncator::start(db.clone()));
         let truncator = truncator.transpose().map_err(|e| EngineError::new(act(), e))?;
         let mut options = db_options(&options).map_err(|e| EngineError::new(act(), e))?;
         files::cut_at_partitions(&mut options);
-        let blob_gc = BlobGc::configure(&mut options, path, &db);
+        let blob_gc = BlobGc::configure(&mut options, path, &db, free_bytes);
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
         let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(act(), e))?);
         files::check_all(&db).map_err(|e| EngineError::new(act(), e))?;
@@ -242,7 +245,6 @@ pub(crate) fn db_options(options: &RocksOptions) -> std::result::Result<Options,
     db.set_blob_file_size(BLOB_FILE_BYTES);
     db.set_blob_compression_type(DBCompressionType::Lz4);
     db.set_enable_blob_gc(true);
-    db.set_blob_gc_age_cutoff(blob_gc::AGE_CUTOFF);
     db.set_blob_gc_force_threshold(BLOB_GC_FORCE_THRESHOLD);
     db.set_stats_dump_period_sec(0);
     db.set_log_level(LogLevel::Warn);

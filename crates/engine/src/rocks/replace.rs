@@ -13,6 +13,9 @@
 //! ingests at once. Without files for the last level the partitions are only *cleared*: the first step then needs no pause, and
 //! tombstones cover what is left, if that is little.
 //!
+//! The first file of a stage may go to any level, where it costs as much as a flush. A small snapshot has no other, so it waits for
+//! no compaction.
+//!
 //! Dropping files ignores the snapshots of RocksDB, and can uncover older versions of rows for a moment. [`Replacements`] keeps
 //! readers from seeing either.
 
@@ -43,13 +46,15 @@ impl RocksEngine {
         let (partitions, others): (Vec<_>, Vec<_>) = ranges.iter().cloned().partition(is_partition);
         // The last file of a snapshot has the record of its group, which lies among those of other groups.
         let (files, last) = files.split_at(files.len().saturating_sub(1));
+        let (first, rest) = files.split_at(files.len().min(1));
 
         let partitions = join_adjacent(partitions);
-        if files.is_empty() {
+        if !rest.is_empty() {
+            self.replace_partitions(&partitions, rest)?;
+        } else if first.is_empty() || !self.with_rows(&partitions)?.is_empty() {
             self.clear_partitions(&partitions)?;
-        } else {
-            self.replace_partitions(&partitions, files)?;
         }
+        ingest(&self.db, first, Level::Any)?;
         self.delete_rows(&others)?;
         ingest(&self.db, last, Level::Any)?;
         flush_despite_backlog(&self.db, true).map_err(io::Error::other)

@@ -2,7 +2,7 @@
 //! of it atomically.
 //!
 //! ```text
-//! stages/<name>/000001.sst ...  the pairs; no file has those of two partitions
+//! stages/<name>/000001.sst ...  the pairs; only the first file has those of several partitions
 //! stages/<name>/finished        exists once the stage is complete: the number of its files
 //! stages/<name>/installing      exists while the stage is being installed: the ranges that it replaces
 //! stages/<name>.gone/           a stage that is being removed
@@ -28,6 +28,9 @@ use super::{RocksEngine, RocksOptions, TABLE_FILE_BYTES, db_options};
 static FILE_OPTIONS: LazyLock<Options> =
     LazyLock::new(|| db_options(&RocksOptions::default()).expect("the defaults are valid"));
 
+/// The first file takes the pairs of further partitions until it has so many bytes, so a small snapshot is one file.
+pub(super) const FIRST_FILE_BYTES: usize = 64 << 20;
+
 const FINISHED: &str = "finished";
 const INSTALLING: &str = "installing";
 const GONE: &str = "gone";
@@ -48,6 +51,8 @@ struct RocksStage {
     files: u32,
     open: Option<SstFileWriter<'static>>,
     last: Vec<u8>,
+    /// The size of all pairs so far.
+    bytes: usize,
 }
 
 impl RocksEngine {
@@ -56,7 +61,7 @@ impl RocksEngine {
         let dir = self.stage_dir(name)?;
         let begun = fs::create_dir(&dir).and_then(|()| sync_dir(&self.stages));
         begun.map_err(failed("begin the stage", name))?;
-        Ok(Box::new(RocksStage { dir, files: 0, open: None, last: Vec::new() }))
+        Ok(Box::new(RocksStage { dir, files: 0, open: None, last: Vec::new(), bytes: 0 }))
     }
 
     pub(super) fn install_stage(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
@@ -162,11 +167,11 @@ impl Stage for RocksStage {
         if self.files > 0 && key <= &self.last[..] {
             return Err(self.failed("its key is not greater than the previous one"));
         }
-        let is_full = self.open.as_ref().is_some_and(|file| file.file_size() >= TABLE_FILE_BYTES);
-        if is_full || partition_of_row(key) != partition_of_row(&self.last) {
+        if self.needs_new_file(key) {
             self.close_file()?;
         }
 
+        self.bytes += key.len() + value.len();
         self.last.clear();
         self.last.extend_from_slice(key);
         let written = self.file().and_then(|file| file.put(key, value));
@@ -183,6 +188,13 @@ impl Stage for RocksStage {
 }
 
 impl RocksStage {
+    fn needs_new_file(&self, key: &[u8]) -> bool {
+        let is_full = self.open.as_ref().is_some_and(|file| file.file_size() >= TABLE_FILE_BYTES);
+        let partition = partition_of_row(key);
+        let is_shared = self.files == 1 && self.bytes < FIRST_FILE_BYTES && partition.is_some();
+        is_full || (partition != partition_of_row(&self.last) && !is_shared)
+    }
+
     /// The open file, or else the next one.
     fn file(&mut self) -> std::result::Result<&mut SstFileWriter<'static>, rocksdb::Error> {
         if self.open.is_none() {

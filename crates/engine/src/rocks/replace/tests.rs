@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::rocks::RocksOptions;
 use crate::rocks::files::live_files;
+use crate::rocks::stage::FIRST_FILE_BYTES;
 
 const GROUP: GroupId = GroupId(1_025);
 /// The partitions that are replaced: more than the 36 files at which RocksDB stops writes.
@@ -52,10 +53,15 @@ fn ranges() -> Vec<KeyRange> {
     REPLACED.map(PartitionId).map(partition_range).collect()
 }
 
-/// Installs a snapshot with one row in each partition.
+/// Installs a snapshot with one row in each partition. The first row fills the first file.
 fn install(engine: &RocksEngine, version: u8) {
-    let mut stage = engine.stage("snapshot").unwrap();
-    for key in REPLACED.map(|partition| key(partition, 1)).chain([group_key(GROUP)]) {
+    install_with_first_value(engine, vec![version; FIRST_FILE_BYTES].into());
+}
+
+fn install_with_first_value(engine: &RocksEngine, first: Bytes) {
+    let (mut stage, version) = (engine.stage("snapshot").unwrap(), first[0]);
+    stage.put(&key(REPLACED.start, 1), &first).unwrap();
+    for key in REPLACED.skip(1).map(|partition| key(partition, 1)).chain([group_key(GROUP)]) {
         stage.put(&key, &value(version, 1_000)).unwrap();
     }
     stage.finish().unwrap();
@@ -131,6 +137,35 @@ fn snapshot_over_old_rows_in_all_levels_goes_to_the_last_one_while_a_view_is_ope
         assert_eq!(versions(&engine, partition).unwrap(), [2; ROWS as usize]);
     }
     assert_eq!(engine.get(&group_key(GroupId(1_026))).unwrap().unwrap()[0], 2);
+}
+
+#[test]
+fn small_snapshot_is_one_file_and_needs_no_compaction() {
+    for is_deleted in [false, true] {
+        let (engine, _dir) = open();
+        let level_0 = || {
+            let files = engine.db.live_files().unwrap().into_iter();
+            Vec::from_iter(files.filter(|file| file.level == 0).map(|file| file.name))
+        };
+        write(&engine, ALL, 0, 8_000);
+        compact(&engine);
+        engine.db.set_options(&[("disable_auto_compactions", "true")]).unwrap();
+        write(&engine, ALL, 1, 8);
+        if is_deleted {
+            let edits = ranges().into_iter().map(Edit::delete_range).collect();
+            engine.write(Batch { edits }).unwrap();
+        }
+        engine.flush().unwrap();
+        let flushed = level_0().pop().unwrap();
+
+        install_with_first_value(&engine, value(2, 1_000));
+        // The others have tombstones, and the record of the group.
+        assert!(level_0().contains(&flushed) && level_0().len() <= 5, "{:?}", level_0());
+        for partition in ALL {
+            let rows = if REPLACED.contains(&partition) { &[2][..] } else { &[1; ROWS as usize] };
+            assert_eq!(versions(&engine, partition).unwrap(), rows);
+        }
+    }
 }
 
 #[test]
