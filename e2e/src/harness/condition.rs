@@ -38,6 +38,23 @@ where
     F: Fn() -> L,
     L: Future<Output = Result<Poll<T>>>,
 {
+    await_condition_every(POLL_INTERVAL, what, time_limit, poll).await
+}
+
+/// [`await_condition`] with another pause between polls.
+///
+/// # Errors
+/// The same.
+pub(crate) async fn await_condition_every<T, F, L>(
+    interval: Duration,
+    what: &str,
+    time_limit: Duration,
+    poll: F,
+) -> Result<T>
+where
+    F: Fn() -> L,
+    L: Future<Output = Result<Poll<T>>>,
+{
     let begin = Instant::now();
     let mut observations: Vec<(Duration, String)> = Vec::new();
     loop {
@@ -56,7 +73,7 @@ where
         if begin.elapsed() >= time_limit {
             bail!("not in {} s: {what}{}", time_limit.as_secs(), history(&observations));
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(interval).await;
     }
 }
 

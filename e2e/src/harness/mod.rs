@@ -26,7 +26,7 @@ mod small_disk;
 mod user;
 mod watch;
 
-pub(crate) use condition::{Poll, await_condition};
+pub(crate) use condition::{Poll, await_condition, await_condition_every};
 pub(crate) use demo_client::{connect_demo, demo_credentials};
 pub(crate) use diagnostics::events_since;
 pub(crate) use failpoints::{Failpoints, with_failpoints};

@@ -10,7 +10,8 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use crate::harness::{
-    CHART, Kubernetes, Poll, Release, TestNamespace, await_condition, metric_value, with_namespace,
+    CHART, Kubernetes, Poll, Release, TestNamespace, await_condition, await_condition_every,
+    metric_value, with_namespace,
 };
 
 const CLUSTERS: u64 = 1_000;
@@ -18,6 +19,8 @@ const CLUSTERS: u64 = 1_000;
 const CONCURRENCY: usize = 8;
 const MEMORY_MIB_MAX: u64 = 100;
 const TIMEOUT: Duration = Duration::from_secs(600);
+/// Quicker polls would take most of the API server's time from the operator.
+const INTERVAL: Duration = Duration::from_secs(1);
 const SETTLE_TIME: Duration = Duration::from_secs(60);
 const ALL_PASSES: &str = "flin_operator_reconcile_duration_seconds_count";
 const QUICK_PASSES: &str = r#"flin_operator_reconcile_duration_seconds_bucket{le="0.05"}"#;
@@ -44,8 +47,7 @@ async fn create_clusters(namespace: &TestNamespace) -> Result<()> {
         .buffer_unordered(CONCURRENCY)
         .try_collect::<Vec<()>>()
         .await?;
-    await_condition("every cluster has a status", TIMEOUT, async || {
-        tokio::time::sleep(Duration::from_secs(2)).await;
+    await_condition_every(2 * INTERVAL, "every cluster has a status", TIMEOUT, async || {
         let count = Release(namespace).metrics().await?.matches(r#"condition="Available""#).count();
         Ok(Poll::when(count as u64 == CLUSTERS, count.to_string()))
     })
@@ -65,9 +67,8 @@ async fn create_hibernated(namespace: &TestNamespace, number: u64) -> Result<()>
 
     let sets = namespace.api::<StatefulSet>();
     let patch = Patch::Merge(json!({"spec": {"replicas": 0}}));
-    await_condition(&format!("the StatefulSet {name} is scaled to 0"), TIMEOUT, async || {
-        // Quicker attempts would take most of the API server's time from the operator.
-        tokio::time::sleep(Duration::from_secs(1)).await;
+    let what = format!("the StatefulSet {name} is scaled to 0");
+    await_condition_every(INTERVAL, &what, TIMEOUT, async || {
         sets.patch_scale(&name, &PatchParams::default(), &patch).await?;
         Ok(Poll::Ready(()))
     })

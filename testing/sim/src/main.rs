@@ -1,7 +1,7 @@
 //! `flin-sim`: runs seeds on all cores, and prints the shrunk trace of one that fails.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +18,15 @@ use flin_sim::shrink::shrink;
 const SHRINK_RUNS: u32 = 150;
 /// The command stops after this many failed seeds.
 const FAILURES_MAX: usize = 5;
+
+/// `println!` that goes on when the reader has left, as `head` does: the exit code and the recorded seeds still count.
+macro_rules! print_line {
+    ($($argument:tt)*) => {
+        if let Err(error) = writeln!(std::io::stdout(), $($argument)*) {
+            assert_eq!(error.kind(), ErrorKind::BrokenPipe, "cannot print: {error}");
+        }
+    };
+}
 
 #[derive(Parser)]
 #[command(
@@ -106,14 +115,14 @@ fn replay(options: &Replay) -> ExitCode {
     for operation in
         outcome.history.iter().filter(|operation| Some(operation.object) == options.history)
     {
-        println!("{operation}");
+        print_line!("{operation}");
     }
     ExitCode::from(u8::from(!outcome.violations.is_empty()))
 }
 
 fn print_trace(outcome: &Outcome) {
     let plan = &outcome.plan;
-    println!(
+    print_line!(
         "seed {}: {} initial members on {} machines, {} partitions, {} clients, {} operations, {} keys",
         plan.seed,
         plan.initial_members,
@@ -123,8 +132,8 @@ fn print_trace(outcome: &Outcome) {
         plan.operations,
         plan.keys
     );
-    outcome.trace.lines().iter().for_each(|line| println!("{line}"));
-    println!("fingerprint {:016x}", outcome.trace.fingerprint());
+    outcome.trace.lines().iter().for_each(|line| print_line!("{line}"));
+    print_line!("fingerprint {:016x}", outcome.trace.fingerprint());
 }
 
 fn play(options: &Play) -> Result<ExitCode> {
@@ -134,7 +143,7 @@ fn play(options: &Play) -> Result<ExitCode> {
     let mut seeds = recorded.unwrap_or_default();
     let old = seeds.len();
     seeds.extend(from..from.saturating_add(options.seeds));
-    println!("{old} recorded seeds, then {} from {from} on", options.seeds);
+    print_line!("{old} recorded seeds, then {} from {from} on", options.seeds);
     let mut report = Report::new(size);
     let mut failed = Vec::new();
     let threads = options.threads.unwrap_or_else(cores).min(seeds.len()).max(1);
@@ -155,19 +164,18 @@ fn play(options: &Play) -> Result<ExitCode> {
         for outcome in outcomes {
             report.add(&outcome);
             if !outcome.violations.is_empty() {
-                println!("seed {} FAILED: {}", outcome.plan.seed, outcome.violations.join("; "));
+                print_line!("seed {} FAILED: {}", outcome.plan.seed, outcome.violations.join("; "));
                 failed.push(outcome.plan.seed);
             }
             if failed.len() >= FAILURES_MAX {
                 next.store(u64::MAX, Ordering::Relaxed);
             }
             if report.seeds.is_multiple_of(100) {
-                println!("{} of {} seeds", report.seeds, seeds.len());
+                print_line!("{} of {} seeds", report.seeds, seeds.len());
             }
-            let _ = std::io::stdout().flush();
         }
     });
-    println!("{report}");
+    print_line!("{report}");
     if let Some(path) = &options.json {
         let json = report.to_json();
         std::fs::write(path, json).with_context(|| format!("write {}", path.display()))?;
@@ -176,9 +184,9 @@ fn play(options: &Play) -> Result<ExitCode> {
         flin_sim::seeds::add(path, &failed)?;
     }
     let Some(first) = failed.first() else { return Ok(ExitCode::SUCCESS) };
-    println!("\nthe shrunk trace of seed {first}:\n");
+    print_line!("\nthe shrunk trace of seed {first}:\n");
     print_trace(&shrink(run(&Plan::from_seed(*first, size), true), SHRINK_RUNS));
-    println!("\nthe full trace: flin-sim replay {first}{}", size_options(size));
+    print_line!("\nthe full trace: flin-sim replay {first}{}", size_options(size));
     Ok(ExitCode::FAILURE)
 }
 

@@ -1,10 +1,11 @@
 //! The clients beside the moves. Each write has a new key, so that no later write can hide its loss.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use flin_load::{ClosedLoop, Requester, Response};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -15,6 +16,8 @@ use crate::load::bulk::{Failures, Kind, RetryingClient, Series};
 const VALUE_BYTES: usize = 16;
 /// Longer than a node waits for a write, so that its own error is seen.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longer waits are printed with their time, to be looked up in the logs of the nodes.
+const NOTABLE_WAIT: Duration = Duration::from_millis(400);
 
 /// Clients that write without a pause while they are measured.
 pub(super) struct Writers(Vec<Writer>);
@@ -107,7 +110,16 @@ impl Requester for Writer {
     async fn request(&mut self) -> Result<Response> {
         let (series, number) = (&self.acknowledged, self.acknowledged.count);
         let words = [b"SET".to_vec(), series.key(number), series.value(number)];
+        let began = Instant::now();
         self.client.call(series.tag(number), &words).await?;
+        if began.elapsed() > NOTABLE_WAIT {
+            println!(
+                "    {} waited {:.0?} until {}",
+                series.name,
+                began.elapsed(),
+                Timestamp::now()
+            );
+        }
         self.acknowledged.count += 1;
         Ok(Response::Written)
     }
