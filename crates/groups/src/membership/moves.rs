@@ -68,7 +68,8 @@ impl Worker {
             MoveStep::TransferLeader => {
                 let mut excluded = self.leaving_peers.clone();
                 excluded.extend(job.and_then(|job| job.remove).map(|removed| removed.node));
-                let to = best_target(&status, &hosted.configuration, hosted.id, &excluded);
+                let behind = self.deps.cluster_view.nodes_behind();
+                let to = best_target(&status, &hosted.configuration, hosted.id, &excluded, &behind);
                 if let Some(to) = to.filter(|_| status.transferring_to.is_none()) {
                     hosted.transfer_leader(to);
                     self.dirty.insert(group);

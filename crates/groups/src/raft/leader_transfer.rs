@@ -34,11 +34,12 @@ impl Worker {
     /// nodes that are at most a tick behind.
     pub(crate) fn transfer_all_leaders(&mut self) {
         let mut given = BTreeMap::<NodeId, usize>::new();
+        let behind = self.deps.cluster_view.nodes_behind();
         for (group, hosted) in self.groups.iter_mut().filter(|(_, hosted)| hosted.is_leader()) {
             let status = hosted.replica.status();
             let rank = |(node, peer): &(NodeId, &PeerProgress)| {
                 let closeness = peer.matched.min(hosted.applied_at_ticks[0]);
-                (closeness, Reverse(given.get(node).copied()), peer.matched)
+                (!behind.contains(node), closeness, Reverse(given.get(node).copied()), peer.matched)
             };
             let to = targets(&status, &hosted.configuration, hosted.id, &self.leaving_peers)
                 .max_by_key(rank);
@@ -82,10 +83,10 @@ impl Worker {
         }
     }
 
-    /// The nodes with a voter that is more than a tick behind, in any group that is led here. Writes would wait for such a
-    /// leader: until it has the whole log, and while its executor is busy with the old entries of other groups.
+    /// The nodes that are more than a tick behind: with the log of a group that is led here, or with applying any log. Writes would
+    /// wait for such a leader: until it has the whole log, and while its executor is busy with old entries.
     fn lagging_nodes(&self) -> BTreeSet<NodeId> {
-        let mut lagging = BTreeSet::new();
+        let mut lagging = self.deps.cluster_view.nodes_behind();
         for hosted in self.groups.values().filter(|hosted| hosted.is_leader()) {
             let peers = hosted.replica.status().peers.into_iter();
             let behind = peers.filter(|peer| {
@@ -106,15 +107,16 @@ impl Worker {
     }
 }
 
-/// Of the replicas that can take over from `own`, the one with the longest log.
+/// Of the replicas that can take over from `own`, the one with the longest log. Nodes that are `behind` come last.
 pub(crate) fn best_target(
     status: &Status,
     configuration: &Configuration,
     own: ReplicaId,
     leaving: &BTreeSet<NodeId>,
+    behind: &BTreeSet<NodeId>,
 ) -> Option<ReplicaId> {
-    let best = targets(status, configuration, own, leaving).max_by_key(|(_, peer)| peer.matched);
-    best.map(|(_, peer)| peer.replica)
+    let rank = |(node, peer): &(NodeId, &PeerProgress)| (!behind.contains(node), peer.matched);
+    targets(status, configuration, own, leaving).max_by_key(rank).map(|(_, peer)| peer.replica)
 }
 
 /// The replicas that can take over from `own` at once and are not on an `unfit` node, each with its node.

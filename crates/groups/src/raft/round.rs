@@ -187,12 +187,7 @@ impl Worker {
             self.on_read_index(group, read.context, read.index)?;
         }
         // Raft may have more, such as the next page of committed entries.
-        if self.groups.get(&group).is_some_and(Group::has_work) {
-            match self.progress.backlog.is_full() {
-                true => self.throttled.insert(group),
-                false => self.dirty.insert(group),
-            };
-        }
+        self.schedule(group);
         Ok(())
     }
 

@@ -34,6 +34,7 @@ impl Worker {
         for hosted in self.groups.values_mut() {
             hosted.replica.tick();
             hosted.applied_at_ticks = [hosted.applied_at_ticks[1], hosted.applied];
+            hosted.commit_at_ticks = [hosted.commit_at_ticks[1], hosted.replica.commit_index()];
             hosted.expire_reads(self.tick);
             hosted.request_catch_up(context, self.tick);
             hosted.campaign_if_new();
@@ -72,6 +73,9 @@ impl Worker {
         self.report_due |= self.has_handovers();
         let is_short = self.deps.cluster_view.disk(self.deps.cluster_view.node()).is_short;
         self.report_due |= is_short != std::mem::replace(&mut self.reported_short, is_short);
+        let was_behind = self.is_behind;
+        self.is_behind = self.groups.values().any(Group::is_behind);
+        self.report_due |= self.is_behind && !was_behind;
         if self.report_due || self.tick.is_multiple_of(REPORT_TICKS) {
             self.report_due = false;
             if !self.stepping_down {
@@ -243,6 +247,7 @@ impl Worker {
             lease_us: lease::length_us(self.deps.timing),
             load: cluster_view.load(cluster_view.node()),
             confirmations: self.confirmations.clone(),
+            is_behind: self.is_behind,
         };
         cluster_view.report(report, self.deps.clock.monotonic_ms());
     }

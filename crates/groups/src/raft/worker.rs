@@ -94,6 +94,8 @@ pub(crate) struct Worker {
     pub(crate) report_due: bool,
     /// Whether the last report said that this node's disk is nearly full.
     pub(crate) reported_short: bool,
+    /// Whether an executor was more than a tick behind the commits at the last tick.
+    pub(crate) is_behind: bool,
     last_context: u64,
     pub(crate) is_stopped: bool,
 }
@@ -148,6 +150,7 @@ impl Worker {
             next_tick_ms,
             report_due: true,
             reported_short: false,
+            is_behind: false,
             last_context: 0,
             is_stopped: false,
         }
@@ -325,6 +328,17 @@ impl Worker {
         }
     }
 
+    /// Gives a round to a group that has work, at once or when the executors have room.
+    pub(crate) fn schedule(&mut self, group: GroupId) {
+        let Some(hosted) = self.groups.get(&group).filter(|hosted| hosted.has_work()) else {
+            return;
+        };
+        match hosted.is_throttled(&self.progress.backlog) {
+            true => self.throttled.insert(group),
+            false => self.dirty.insert(group),
+        };
+    }
+
     /// Gives a round to the throttled groups that need not wait any longer.
     fn release_throttled(&mut self) {
         self.throttled.retain(|group| {
@@ -352,9 +366,7 @@ impl Worker {
                 hosted.set_ownership(index, ownership);
                 has_stepped |= hosted.is_leader();
             }
-            if hosted.has_work() {
-                self.throttled.insert(group);
-            }
+            self.schedule(group);
         }
         if has_progress {
             self.release_throttled();

@@ -162,11 +162,8 @@ impl ClusterView {
         if report.lease_us > 0 {
             observed.lease_us.insert(node, report.lease_us);
         }
-        if report.leaving {
-            observed.leaving.insert(node);
-        } else {
-            observed.leaving.remove(&node);
-        }
+        set_member(&mut observed.leaving, node, report.leaving);
+        set_member(&mut observed.behind, node, report.is_behind);
         for led in &report.groups {
             let Ok(group) = u16::try_from(led.group) else { continue };
             let as_of = Position { term: Term(led.term), index: LogIndex(led.applied) };
@@ -274,6 +271,11 @@ impl ClusterView {
                 && !observed.leaving.contains(node)
                 && now_ms.saturating_sub(*at) <= LIVENESS_TIMEOUT_MS
         })
+    }
+
+    /// The nodes that had yet to apply old entries, by their last reports.
+    pub(crate) fn nodes_behind(&self) -> BTreeSet<NodeId> {
+        self.observed.read().expect(POISON).behind.clone()
     }
 
     /// Whether `node` has reported recently. This node always counts as alive.
@@ -402,6 +404,13 @@ impl ClusterView {
         drop((observed, topology));
         self.topology_changed.notify_waiters();
     }
+}
+
+fn set_member(set: &mut BTreeSet<NodeId>, node: NodeId, is_member: bool) {
+    match is_member {
+        true => set.insert(node),
+        false => set.remove(&node),
+    };
 }
 
 fn outcome(reported: Option<HandoverOutcome>) -> Outcome {

@@ -78,6 +78,8 @@ pub(super) struct Observed {
     pub(super) reported_ms: BTreeMap<NodeId, u64>,
     /// Peers that shut down and transfer their leaderships away.
     pub(super) leaving: BTreeSet<NodeId>,
+    /// Nodes that have yet to apply old entries.
+    pub(super) behind: BTreeSet<NodeId>,
     /// Why this node is not ready; `None` if it is.
     pub(super) not_ready: Option<String>,
     /// The number of replicas on this node.

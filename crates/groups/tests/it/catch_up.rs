@@ -264,6 +264,31 @@ fn node_leads_again_only_once_it_has_caught_up_in_all_groups() {
 }
 
 #[test]
+fn node_leads_again_only_once_it_has_applied_its_log() {
+    let (mut cluster, ..) = TestCluster::start();
+    let run = |cluster: &mut TestCluster| {
+        for _ in 0..40 {
+            cluster.run_tick();
+            let reports = Vec::from_iter(cluster.nodes.iter().map(TestNode::report));
+            reports.iter().for_each(|it| cluster.nodes.iter().for_each(|to| to.apply_report(it)));
+        }
+        cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader")
+    };
+    let preferred = run(&mut cluster);
+    cluster.step_down(preferred, false);
+    let deputy = run(&mut cluster);
+    cluster.nodes[preferred].is_executor_paused = true;
+    cluster.write(deputy, "a", "1", Expiry::None);
+    run(&mut cluster);
+    assert_eq!(lag(&cluster, deputy, preferred), 0);
+
+    cluster.step_down(preferred, true);
+    assert_eq!(run(&mut cluster), deputy);
+    cluster.nodes[preferred].is_executor_paused = false;
+    assert_eq!(run(&mut cluster), preferred);
+}
+
+#[test]
 fn node_that_steps_down_spreads_its_leaderships() {
     let (mut cluster, ..) = TestCluster::with_partitions(18);
     let run_and_count = |cluster: &mut TestCluster| {

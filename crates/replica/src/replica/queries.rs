@@ -45,6 +45,11 @@ impl Replica {
         LogIndex(self.raft.raft.raft_log.last_index())
     }
 
+    /// The last entry that it knows to be committed.
+    pub fn commit_index(&self) -> LogIndex {
+        LogIndex(self.raft.raft.raft_log.committed)
+    }
+
     /// The configuration as of the last applied entry.
     pub fn configuration(&self) -> &Configuration {
         &self.raft.store().configuration
@@ -57,7 +62,7 @@ impl Replica {
             role: Role::from(raft.state),
             term: self.term(),
             leader: self.leader(),
-            commit: LogIndex(raft.raft_log.committed),
+            commit: self.commit_index(),
             last: LogIndex(raft.raft_log.last_index()),
             applied_to: LogIndex(raft.raft_log.applied),
             committed_in_term: raft.commit_to_current_term(),
