@@ -51,7 +51,7 @@ impl RaftStore {
         let Mailbox { groups, inputs } = mailbox;
         let mut states = hosting::open_states(&deps.engine, &*deps.log)?;
         groups.ownership.lock().add_all(&states);
-        groups.ownership.lock().find_deleted(&*deps.engine);
+        groups.ownership.lock().find_deleted(&*deps.engine)?;
         let cluster = ClusterState::load(&*deps.engine)?;
         let progress = Arc::new(ExecutorProgress::new(deps.apply_bytes_max));
         let mut executors = executors(&deps, &groups, &progress);

@@ -22,7 +22,7 @@ pub(crate) struct OwnershipTable {
     pub(crate) groups: BTreeMap<GroupId, Ownership>,
     /// The partitions of the snapshots that may be installed.
     pub(crate) reserved: BTreeMap<GroupId, BTreeSet<PartitionId>>,
-    /// Partitions that are deleted, and whose space the [installer](crate::installer) has yet to free.
+    /// Partitions that are deleted, and whose rows the [installer](crate::installer) has yet to drop.
     pub(crate) deleted: BTreeSet<PartitionId>,
     /// Those whose space it frees now. No group begins with them meanwhile, and a snapshot of them is installed afterwards.
     pub(crate) reclaiming: BTreeSet<PartitionId>,
@@ -73,7 +73,9 @@ impl OwnershipTable {
         Ok(true)
     }
 
-    /// Adds the deletion of the partitions that no replica of this node needs to `out`.
+    /// Adds the deletion of the partitions that no replica of this node needs to `out`. Only their records are deleted here, because
+    /// deleting a range stops all writes for as long as it takes to look at each row in memory. The other rows belong to nobody
+    /// until the installer drops them: a partition that comes back replaces its whole range.
     pub(crate) fn collect_garbage(
         &mut self,
         engine: &dyn Reader,
@@ -83,7 +85,7 @@ impl OwnershipTable {
             if PartitionState::load(engine, partition)?
                 .is_some_and(|state| !self.is_awaited(&state))
             {
-                out.edits.push(Edit::delete_range(partition_range(partition)));
+                out.edits.push(Edit::Delete { key: PartitionState::key(partition) });
                 self.deleted.insert(partition);
             }
         }
@@ -91,9 +93,15 @@ impl OwnershipTable {
     }
 
     /// Finds the deleted partitions whose space was not freed before the node stopped.
-    pub(crate) fn find_deleted(&mut self, engine: &dyn Engine) {
-        let takes_space = |it: &PartitionId| engine.disk_bytes(&partition_range(*it)).rows > 0;
-        self.deleted = self.unlisted().into_iter().filter(takes_space).collect();
+    pub(crate) fn find_deleted(&mut self, engine: &dyn Engine) -> Result<()> {
+        for partition in self.unlisted() {
+            let range = partition_range(partition);
+            // The size is an estimate, which misses a few rows.
+            if engine.disk_bytes(&range).rows > 0 || engine.has_any(&range.0, &range.1)? {
+                self.deleted.insert(partition);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the deleted partitions that have not come back. They count as `reclaiming` until the caller has freed their space.

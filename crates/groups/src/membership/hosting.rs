@@ -306,6 +306,7 @@ mod tests {
     use flin_engine::disk::MemoryDisk;
     use flin_engine::log::{LogOptions, SharedLog};
     use flin_engine::memory::MemoryEngine;
+    use flin_storage::engine::Reader;
     use flin_storage::ids::PartitionId;
     use flin_storage::membership::Configuration;
 
@@ -379,6 +380,23 @@ mod tests {
         let engine = Arc::new(MemoryEngine::new());
         assert_eq!(restored(&engine, &*interrupted_removal(&engine)), None);
         assert_eq!(PartitionState::load(&*engine, PARTITION).unwrap(), None);
+    }
+
+    #[test]
+    fn rows_of_a_removed_replica_are_left_to_the_installer_and_never_come_back() {
+        let engine = Arc::new(MemoryEngine::new());
+        let log = interrupted_removal(&engine);
+        let key = bytes::Bytes::from([&partition_range(PARTITION).0[..], b"~row"].concat());
+        let row = Edit::Put { key: key.clone(), value: "old".into() };
+        engine.write(WriteBatch { edits: vec![row] }).unwrap();
+        assert_eq!(restored(&engine, &*log), None);
+        assert!(engine.get(&key).unwrap().is_some());
+
+        let mut table = OwnershipTable::default();
+        table.find_deleted(&*engine).unwrap();
+        assert_eq!(table.begin_reclaim(&*engine).unwrap(), [PARTITION].into());
+        create_replicas(&*engine, &*log, &[born(9)]).unwrap();
+        assert_eq!(engine.get(&key).unwrap(), None);
     }
 
     #[test]
