@@ -2,6 +2,10 @@
 
 use std::io;
 
+/// The rules of `ACL SETUSER` that allow every command that an import sends to Redis.
+pub(crate) const ACL_RULES: &str = "~* +@read +ping +info +time +select +psync +replconf \
+                                    +function|list +command|getkeys +cluster|nodes +cluster|info";
+
 /// Why a migration ends early. A second line of the message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -88,7 +92,8 @@ pub enum Error {
     Resharding,
     /// The source does not replicate to us.
     #[error(
-        "the source cannot be followed: {0}\nallow PSYNC and REPLCONF, or stop its writers and import without --follow"
+        "the source cannot be followed: {0}\nallow PSYNC and REPLCONF, or stop its writers and import without --follow; an import needs: ACL SETUSER NAME {rules}",
+        rules = ACL_RULES
     )]
     NoReplication(String),
     /// The target no longer mirrors the source.

@@ -1,7 +1,7 @@
 //! Imports and exports RDB files.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use flin_rdb::{Event, FileWriter, Flavor, Loss, read_file};
@@ -17,6 +17,8 @@ use crate::source::read_all;
 const BUFFER_BYTES: usize = 1 << 20;
 /// How much of an export is written before the system is told to move it to the disk.
 const WRITEBACK_BYTES: usize = 32 << 20;
+/// The hexadecimal digits that end a transfer from Redis. `redis-cli --rdb -` cannot cut them off.
+const END_MARK_BYTES: usize = 40;
 
 /// Copies the content of an RDB file to a server. Nothing is written unless all of the file is intact.
 ///
@@ -27,9 +29,7 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result<()
     let mut file = BufReader::with_capacity(BUFFER_BYTES, File::open(path).map_err(Error::File)?);
     target.check()?;
     target.check_libraries(|emit| read_file(&mut file, emit))?;
-    if !file.fill_buf().map_err(Error::File)?.is_empty() {
-        return Err(Error::TrailingData);
-    }
+    require_end(&mut file)?;
     file.rewind().map_err(Error::File)?;
     monitor.update(|progress| progress.stage = Stage::Copying);
     load(&target.endpoint, monitor, &|_| {}, |loader| {
@@ -40,6 +40,14 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result<()
     }
     file.rewind().map_err(Error::File)?;
     compare::imported_file(&mut file, &target.endpoint, monitor)
+}
+
+/// Fails if anything but the mark of a transfer follows the RDB data.
+fn require_end(file: impl Read) -> Result<(), Error> {
+    let mut rest = Vec::new();
+    file.take(END_MARK_BYTES as u64 + 1).read_to_end(&mut rest).map_err(Error::File)?;
+    let is_mark = rest.len() == END_MARK_BYTES && rest.iter().all(u8::is_ascii_hexdigit);
+    if rest.is_empty() || is_mark { Ok(()) } else { Err(Error::TrailingData) }
 }
 
 /// The file that an export writes.
@@ -169,5 +177,20 @@ fn require_regular_file(path: &Path) -> Result<(), Error> {
     match path.metadata().map_err(Error::File)?.is_file() {
         true => Ok(()),
         false => Err(Error::File(io::Error::other("it is a folder, pipe or device"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_mark_of_a_transfer_may_follow_the_data() {
+        let mark = "09af".repeat(10);
+        let is_accepted = |rest: &str| require_end(rest.as_bytes()).is_ok();
+        assert!(is_accepted("") && is_accepted(&mark));
+        for rest in ["*1\r\n".repeat(10), "a".repeat(39), format!("{mark}0")] {
+            assert!(!is_accepted(&rest), "{rest}");
+        }
     }
 }

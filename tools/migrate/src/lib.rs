@@ -28,4 +28,5 @@ pub use file::{FileTarget, export_file, import_file};
 pub use flin_rdb::Flavor;
 pub use load::Target;
 pub use monitor::{Monitor, Notice, Progress, Stage};
-pub use server::{Method, copy_server};
+pub use server::copy_server;
+pub use source::Method;

@@ -62,6 +62,8 @@ pub enum Notice {
     ComparedAsRead(String),
     /// The comparison is not possible, for this reason.
     NotCompared(String),
+    /// The user of the source lacks these rights, which later writes may make necessary.
+    LacksRights(String),
 }
 
 /// What a migration is doing.
@@ -213,6 +215,9 @@ impl fmt::Display for Notice {
             }
             Self::NotCompared(reason) => {
                 write!(out, "source and target are not compared: {reason}")
+            }
+            Self::LacksRights(reason) => {
+                write!(out, "the import may fail later or be incomplete, because {reason}")
             }
             Self::Scanning(reason) => write!(
                 out,

@@ -8,22 +8,11 @@ use crate::follow::Followers;
 use crate::load::{Target, load};
 use crate::monitor::{Monitor, Notice, Stage};
 use crate::source::health::Health;
-use crate::source::read_all;
 use crate::source::replication::Replica;
 use crate::source::scan::read_libraries;
 use crate::source::shards::{Shard, shards};
+use crate::source::{Method, read_all, rights};
 use crate::threads::in_parallel;
-
-/// How a server is read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Method {
-    /// At one moment, as a replica. If the server refuses that, it is scanned.
-    Snapshot,
-    /// As a replica, with all later writes until [`Monitor::cut_over`].
-    Follow,
-    /// Key by key.
-    Scan,
-}
 
 /// Copies all keys and functions of a server, or of all shards of its Redis Cluster.
 ///
@@ -35,6 +24,7 @@ pub fn copy_server(
     method: Method,
     monitor: &Monitor,
 ) -> Result<(), Error> {
+    rights::require(source, method)?;
     let mut client = Client::connect(source)?;
     target.check()?;
     target.check_libraries(|emit| read_libraries(&mut client, emit))?;
@@ -48,7 +38,12 @@ pub fn copy_server(
         .collect();
     let mut healths = Vec::new();
     for source in &sources {
+        // Each shard has its own users.
+        rights::require(source, method)?;
         let mut client = Client::connect(source)?;
+        if method == Method::Follow {
+            rights::warn_follower(&mut client, monitor);
+        }
         // Only the two shards of a migrating slot know of it.
         shards(&mut client)?;
         healths.push(Health::check(&mut client)?);
@@ -123,6 +118,7 @@ fn copy_once(
                 Err(Error::NoReplication(reason)) => monitor.notify(Notice::Scanning(reason)),
                 result => return result,
             }
+            rights::require(source, Method::Scan)?;
         }
         read_all(&mut Client::lazy(source), &mut emit)
     })?;

@@ -1,0 +1,136 @@
+//! Checks the rights of the source's user before anything is copied.
+//!
+//! Each command is tried with harmless arguments, because `ACL DRYRUN` is a right of administrators.
+//! `PSYNC` has no harmless form, but a copy begins with it.
+
+use bytes::Bytes;
+use flin_rdb::commands::{Request, reply};
+use flin_resp::Value;
+
+use super::Method;
+use crate::client::{Client, info_field};
+use crate::endpoint::Endpoint;
+use crate::error::{ACL_RULES, Error};
+use crate::monitor::{Monitor, Notice};
+
+/// Whether a follower needs these depends on writes that are yet to come. `TYPE` stands for all reads.
+const FOLLOWER_MAY_NEED: [&str; 4] = ["TYPE", "SELECT", "COMMAND GETKEYS", "FUNCTION LIST"];
+
+/// Fails if the user may not run a command without which this source cannot be copied.
+pub(crate) fn require(source: &Endpoint, method: Method) -> Result<(), Error> {
+    let mut client = Client::lazy(source);
+    let text = |reply| reply::string(reply).map(|text| String::from_utf8_lossy(&text).into_owned());
+    let server = text(client.attempt(0, [&probe("INFO server")])?.remove(0)).unwrap_or_default();
+    // Flin is the source of exports, which need other rights.
+    if info_field(&server, "flin_version").is_some() {
+        return Ok(());
+    }
+
+    let info = text(client.attempt(0, [&probe("INFO")])?.remove(0)).unwrap_or_default();
+    match complaint(&mut client, &needed(&info, method)) {
+        Some(reason) => Err(source.refused(reason)),
+        None => Ok(()),
+    }
+}
+
+/// Tells at the start what could otherwise end a follower hours later.
+pub(crate) fn warn_follower(client: &mut Client, monitor: &Monitor) {
+    if let Some(reason) = complaint(client, &FOLLOWER_MAY_NEED) {
+        monitor.notify(Notice::LacksRights(reason));
+    }
+}
+
+/// The commands that are sure to be needed for a server with this `INFO`. Those of the comparison
+/// are not among them: a copy is complete without it.
+fn needed(info: &str, method: Method) -> Vec<&'static str> {
+    let is_cluster = info_field(info, "cluster_enabled") == Some("1");
+    let has_libraries = info_field(info, "number_of_libraries").is_some_and(|count| count != "0");
+    let database = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse::<u64>().ok();
+    let last_database = info.lines().filter_map(database).max();
+    let scans_keys = method == Method::Scan && last_database.is_some();
+    let commands = [
+        ("PING", true),
+        ("INFO", true),
+        ("CLUSTER NODES", is_cluster),
+        ("CLUSTER INFO", is_cluster),
+        ("REPLCONF", method == Method::Follow),
+        // A snapshot contains the libraries, but a follower reads them at the cut-over.
+        ("FUNCTION LIST", has_libraries && method != Method::Snapshot),
+        ("SCAN", scans_keys),
+        ("TYPE", scans_keys),
+        ("SELECT", scans_keys && last_database != Some(0)),
+    ];
+    commands.into_iter().filter_map(|(command, is_needed)| is_needed.then_some(command)).collect()
+}
+
+/// Names those of the commands that the user may not run, and how to allow them.
+fn complaint(client: &mut Client, commands: &[&'static str]) -> Option<String> {
+    let probes: Vec<Request> = commands.iter().copied().map(probe).collect();
+    // A proxy may close the connection at a command that it does not know, which tells nothing of rights.
+    let replies = client.attempt(0, &probes).ok()?;
+    let denied = commands.iter().zip(&replies).filter(|(_, reply)| denies_command(reply));
+    let missing: Vec<&str> = denied.map(|(command, _)| *command).collect();
+    let user = client.endpoint.user.as_deref().unwrap_or("default".as_bytes()).escape_ascii();
+    (!missing.is_empty()).then(|| {
+        format!(
+            "the user may not run {}\non Redis, allow an import with: ACL SETUSER {user} {ACL_RULES}",
+            missing.join(", ")
+        )
+    })
+}
+
+/// Redis checks the number of arguments before the rights.
+fn probe(command: &'static str) -> Request {
+    let arguments = match command {
+        "SELECT" | "SCAN" => "0",
+        "TYPE" => "key",
+        "REPLCONF" => "capa eof",
+        "COMMAND GETKEYS" => "GET key",
+        _ => "",
+    };
+    command.split_whitespace().chain(arguments.split_whitespace()).map(Bytes::from).collect()
+}
+
+/// A refused key does not count, because the user's patterns may match all keys that exist.
+fn denies_command(reply: &Value) -> bool {
+    matches!(reply, Value::Error(reason) if reason.starts_with("NOPERM ") && reason.contains(" to run "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_the_source_and_the_method_need_is_required() {
+        let small = "cluster_enabled:0\r\nnumber_of_libraries:0\r\ndb0:keys=1\r\n";
+        let large = "number_of_libraries:1\r\ndb0:keys=1\r\ndb1:keys=1\r\n";
+        for (info, method, expected) in [
+            ("", Method::Scan, "PING, INFO"),
+            (large, Method::Snapshot, "PING, INFO"),
+            ("cluster_enabled:1", Method::Snapshot, "PING, INFO, CLUSTER NODES, CLUSTER INFO"),
+            (small, Method::Follow, "PING, INFO, REPLCONF"),
+            (large, Method::Follow, "PING, INFO, REPLCONF, FUNCTION LIST"),
+            (small, Method::Scan, "PING, INFO, SCAN, TYPE"),
+            (large, Method::Scan, "PING, INFO, FUNCTION LIST, SCAN, TYPE, SELECT"),
+        ] {
+            assert_eq!(needed(info, method).join(", "), expected);
+        }
+    }
+
+    #[test]
+    fn refused_command_is_told_from_a_refused_key_and_an_unknown_command() {
+        let replies = [
+            "NOPERM this user has no permissions to run the 'type' command",
+            "NOPERM User copy has no permissions to run the 'type' command",
+            "NOPERM No permissions to access a key",
+            "ERR unknown command 'FUNCTION'",
+        ];
+        let denied = replies.map(|text| denies_command(&Value::error(text)));
+        assert_eq!(denied, [true, true, false, false]);
+    }
+
+    #[test]
+    fn manual_has_the_same_rules() {
+        assert!(include_str!("../../../../docs/operate/migration.md").contains(ACL_RULES));
+    }
+}
