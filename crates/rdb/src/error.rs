@@ -28,6 +28,11 @@ pub enum Error {
     /// A type or opcode that this crate does not know.
     #[error("it is damaged, or has the unknown type {0}")]
     UnknownType(u8),
+    /// Valkey saved it in the middle of a migration of slots.
+    #[error(
+        "Valkey saved it while it was importing slots from another shard: finish or cancel that migration, and use a new snapshot"
+    )]
+    SlotImport,
     /// Decoding would take too much memory.
     #[error("it is damaged, or has an element that is too large")]
     TooLarge,

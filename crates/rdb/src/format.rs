@@ -10,6 +10,7 @@ pub(crate) const CHECKSUM: CrcAlgorithm = CrcAlgorithm::Crc64Redis;
 pub(crate) const VERSION_REDIS_5: u16 = 9;
 pub(crate) const VERSION_REDIS_7: u16 = 10;
 pub(crate) const VERSION_REDIS_7_4: u16 = 12;
+pub(crate) const VERSION_REDIS_8_6: u16 = 13;
 pub(crate) const VERSION_REDIS_8_8: u16 = 14;
 pub(crate) const VERSION_VALKEY_9: u16 = 80;
 
@@ -48,6 +49,8 @@ pub(crate) mod tag {
 
 /// The records of a file that are not values.
 pub(crate) mod opcode {
+    pub(crate) const KEY_METADATA: u8 = 243;
+    pub(crate) const VALKEY_SLOT_IMPORT: u8 = 243;
     pub(crate) const SLOT_SIZE: u8 = 244;
     pub(crate) const LIBRARY: u8 = 245;
     pub(crate) const MODULE_DATA: u8 = 247;

@@ -13,7 +13,8 @@ use std::io::Read;
 use crate::element::{Element, Event, Key};
 use crate::error::Error;
 use crate::format::{
-    CHECKSUM, SIGNATURE, VALKEY_SIGNATURE, VERSION_REDIS_8_8, VERSION_VALKEY_9, opcode, parse, tag,
+    CHECKSUM, SIGNATURE, VALKEY_SIGNATURE, VERSION_REDIS_8_6, VERSION_REDIS_8_8, VERSION_VALKEY_9,
+    opcode, parse, tag,
 };
 use input::Input;
 
@@ -48,6 +49,13 @@ pub fn read_file<E: From<Error>>(
             opcode::PROPERTY => emit(Event::Property(input.string()?, input.string()?))?,
             opcode::LIBRARY => emit(Event::Library(input.string()?))?,
             opcode::MODULE_DATA => emit(module::skip(input)?)?,
+            // The file has only some keys of those slots, and they still belong to another shard.
+            opcode::VALKEY_SLOT_IMPORT if version == VERSION_VALKEY_9 => {
+                return Err(Error::SlotImport.into());
+            }
+            opcode::KEY_METADATA if version >= VERSION_REDIS_8_6 => {
+                emit(module::skip_key_metadata(input)?)?;
+            }
             tag => {
                 let name = input.string()?;
                 emit(Event::Key(Key { database, name, expiry_ms: expiry_ms.take() }))?;

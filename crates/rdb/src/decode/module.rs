@@ -20,9 +20,24 @@ pub(super) fn skip(input: &mut Input<'_>) -> Result<Event, Error> {
     let id = input.length()?;
     let character = |at: u32| char::from(NAME_ALPHABET[(id >> (58 - 6 * at)) as usize & 63]);
     let name: String = (0..9).map(character).collect();
+    skip_values(input)?;
+    Ok(Event::Unsupported(format!("data of the module type {name}")))
+}
+
+/// Skips what modules have attached to the next key: a count of classes, and for each an id of
+/// 4 bytes and its values. Returns the event that names it.
+pub(super) fn skip_key_metadata(input: &mut Input<'_>) -> Result<Event, Error> {
+    for _ in 0..input.length()? {
+        input.array::<4>()?;
+        skip_values(input)?;
+    }
+    Ok(Event::Unsupported("the metadata that modules have attached to keys".to_owned()))
+}
+
+fn skip_values(input: &mut Input<'_>) -> Result<(), Error> {
     loop {
         match input.length()? {
-            END => return Ok(Event::Unsupported(format!("data of the module type {name}"))),
+            END => return Ok(()),
             SIGNED | UNSIGNED => input.skip_lengths(1)?,
             FLOAT => _ = input.array::<4>()?,
             DOUBLE => _ = input.array::<8>()?,

@@ -182,6 +182,25 @@ fn value_of_a_module_is_named_and_skipped() {
 }
 
 #[test]
+fn metadata_of_a_key_is_named_and_the_key_keeps_its_value_and_expiry() {
+    let expiry = b"\xfc\x09\0\0\0\0\0\0\0";
+    let metadata = b"\xf3\x02wxyz\x02\x07\x00WXYZ\x05\x02{}\x00";
+    let file = [&b"REDIS0013"[..], expiry, metadata, b"\x00\x01k\x01v\xff", &[0; 8]].concat();
+    let expected = [
+        Event::Unsupported("the metadata that modules have attached to keys".into()),
+        Event::Key(Key { database: 0, name: "k".into(), expiry_ms: Some(9) }),
+        Event::Element(Element::String("v".into())),
+        Event::EndOfKey,
+    ];
+    assert_eq!(read(&file).unwrap(), expected);
+}
+
+#[test]
+fn import_of_slots_in_valkey_is_not_called_damage() {
+    assert!(matches!(read(b"VALKEY080\xf3"), Err(Error::SlotImport)));
+}
+
+#[test]
 fn malformed_payload_is_refused_despite_its_checksum() {
     let decode = |content: &[u8]| {
         let checked = [content, b"\x09\x00"].concat();
