@@ -21,6 +21,10 @@ use crate::store::Store;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long one request may take. It is not repeated after three minutes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Amazon answers an upload that stalls with this code and the status 400, which the client does not repeat.
+const STALLED: &str = "<Code>RequestTimeout<";
+/// How often such an upload is begun. The server has waited each time, so there is no pause.
+const UPLOAD_ATTEMPTS: usize = 5;
 /// What the errors of refused credentials contain. The client shows the status of a failed listing only in its text, and Amazon
 /// answers an outdated session token with 400.
 const DENIALS: [&str; 4] =
@@ -61,6 +65,12 @@ impl S3 {
         self.prefix.parts().chain(Path::from(name).parts()).collect()
     }
 
+    /// Whether the folder of an object can be listed, and does not have it.
+    fn is_unlisted(&self, name: &str) -> bool {
+        let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
+        self.list(folder).is_ok_and(|files| files.iter().all(|listed| listed != file))
+    }
+
     fn run<T>(
         &self,
         verb: &str,
@@ -84,14 +94,24 @@ impl S3 {
 impl Store for S3 {
     fn put(&self, name: &str, content: Bytes) -> Result<()> {
         let path = self.path(name);
-        self.run("write", &path, self.client.put(&path, content.into())).map(drop)
+        let upload = || self.run("write", &path, self.client.put(&path, content.clone().into()));
+        for _ in 1..UPLOAD_ATTEMPTS {
+            match upload() {
+                Err(Error::Storage { reason, .. }) if reason.contains(STALLED) => {}
+                done => return done.map(drop),
+            }
+        }
+        upload().map(drop)
     }
 
     fn get(&self, name: &str) -> Result<Option<Bytes>> {
         let path = self.path(name);
-        let Some(object) = self.run("read", &path, if_found(self.client.get(&path)))? else {
-            return Ok(None);
+        let found = match self.run("read", &path, if_found(self.client.get(&path))) {
+            // Older Ceph answers 403 for a missing object if the right to list is limited to a prefix.
+            Err(Error::Denied(_)) if self.is_unlisted(name) => None,
+            found => found?,
         };
+        let Some(object) = found else { return Ok(None) };
         check_size(name, object.meta.size)?;
         self.run("read", &path, object.bytes()).map(Some)
     }

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use flin_backup::{Error, S3, Store};
 use tokio::runtime::Runtime;
@@ -83,4 +84,28 @@ fn refused_credentials_are_told_from_other_failures_in_every_call() {
             assert_eq!(matches!(error, Error::Denied(_)), is_denied, "{error}");
         }
     }
+}
+
+#[test]
+fn stalled_upload_is_repeated_but_not_for_ever() {
+    let runtime = Runtime::new().unwrap();
+    let is_stored = |stalls: usize| {
+        let requests = AtomicUsize::new(0);
+        let store = store(&runtime, "", move |_| match requests.fetch_add(1, Relaxed) < stalls {
+            true => (400, "<Error><Code>RequestTimeout</Code></Error>"),
+            false => (200, ""),
+        });
+        store.put("a", "1".into()).is_ok()
+    };
+    assert_eq!([1, 4, 5].map(is_stored), [true, true, false]);
+}
+
+#[test]
+fn refused_object_is_missing_only_if_its_folder_does_not_list_it() {
+    let runtime = Runtime::new().unwrap();
+    let ceph = |head: &str| if head.contains("prefix=folder") { (200, LISTING) } else { (403, "") };
+    let store = store(&runtime, "", ceph);
+    assert_eq!(store.get("folder/b").unwrap(), None);
+    assert!(matches!(store.get("folder/a"), Err(Error::Denied(_))));
+    assert!(matches!(store.get("other/b"), Err(Error::Denied(_))));
 }
