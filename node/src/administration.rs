@@ -4,6 +4,7 @@ mod overview;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use flin_groups::clock::Clock;
 use flin_groups::membership::rebalance::RebalanceMetrics;
@@ -15,12 +16,18 @@ use flin_proto::admin::{Cluster, ListPartitionsResponse, Node, RecoverResponse};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 use flin_storage::log::Log;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::UpgradeCoordinator;
 use crate::grpc::admin::{AdminError, Administration, ConfigUpdate};
 use crate::http::Health;
 use crate::recovery::RecoveryCoordinator;
 use overview::Overview;
+
+/// How long `ConfirmFormed` waits for a healthy cluster, counted from the start of the call. Nodes report every second, and
+/// `flin-node dev` gives up a call after 3 s.
+const FORMING_TIMEOUT: Duration = Duration::from_millis(1_500);
+const FORMING_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Answers administrative requests from what this node knows of the cluster.
 pub(crate) struct AdminHandler {
@@ -63,17 +70,22 @@ impl Administration for AdminHandler {
 
     async fn confirm_formed(&self, cluster_id: ClusterId) -> Result<(), AdminError> {
         let state = self.state_of(cluster_id)?;
-        let leaderless = self.overview(&state).leaderless();
-        if leaderless > 0 && !state.formed {
-            return Err(AdminError::TryLater(format!(
-                "{leaderless} of {} partitions have no leader yet",
-                state.partitions
-            )));
+        if state.formed {
+            return self.change(Change::ConfirmFormed { cluster_id }).await;
         }
-        if !state.formed {
-            self.upgrade.finalize_new_cluster(&state).await;
-        }
-        self.change(Change::ConfirmFormed { cluster_id }).await
+
+        let deadline = Instant::now() + FORMING_TIMEOUT;
+        self.check_led(&state)?;
+        self.upgrade.finalize_new_cluster(&state).await;
+
+        // The new feature level replaces the groups of the genesis, and the new groups need leaders too. Only leaders are
+        // required in the end, because a cluster may be formed while a node is away or older.
+        self.wait_until(deadline, is_ready_to_serve).await;
+        self.check_led(&*self.state()?)?;
+
+        self.change(Change::ConfirmFormed { cluster_id }).await?;
+        self.wait_until(deadline, |cluster| cluster.formed).await;
+        Ok(())
     }
 
     async fn set_draining(
@@ -172,6 +184,25 @@ impl AdminHandler {
         Overview { cluster_view: &self.cluster_view, state, now_ms: self.clock.monotonic_ms() }
     }
 
+    fn check_led(&self, state: &ClusterState) -> Result<(), AdminError> {
+        match self.overview(state).leaderless() {
+            0 => Ok(()),
+            leaderless => Err(AdminError::TryLater(format!(
+                "{leaderless} of {} partitions have no leader yet",
+                state.partitions
+            ))),
+        }
+    }
+
+    /// Waits until `is_done` holds for the cluster as this node reports it, or until `deadline`.
+    async fn wait_until(&self, deadline: Instant, is_done: fn(&Cluster) -> bool) {
+        while !self.get_cluster().await.is_ok_and(|cluster| is_done(&cluster))
+            && Instant::now() < deadline
+        {
+            sleep(FORMING_INTERVAL).await;
+        }
+    }
+
     /// Commits a change of the cluster state, through the leader of the meta group.
     async fn change(&self, change: Change) -> Result<(), AdminError> {
         let changed = self.router.change(change).await;
@@ -180,6 +211,13 @@ impl AdminHandler {
             Err(_) => AdminError::from(error),
         })
     }
+}
+
+/// Whether a new cluster has its final groups, each with a leader and all its replicas.
+fn is_ready_to_serve(cluster: &Cluster) -> bool {
+    cluster.feature_level >= FeatureLevel::THIRD.0
+        && cluster.leaderless == 0
+        && cluster.under_replicated == 0
 }
 
 /// Refuses the update of single settings while older nodes could not read it, and names the method to call `instead`.
@@ -221,5 +259,14 @@ mod tests {
             let error = AdminError::Refused(words.into()).with_node_names(&state);
             assert!(matches!(&error, AdminError::Refused(words) if words == named), "{error}");
         }
+    }
+
+    #[test]
+    fn new_cluster_is_not_ready_while_its_first_groups_are_replaced() {
+        let ready = || Cluster { feature_level: FeatureLevel::NEWEST.0, ..Cluster::default() };
+        assert!(is_ready_to_serve(&ready()));
+        assert!(!is_ready_to_serve(&Cluster { feature_level: 1, ..ready() }));
+        assert!(!is_ready_to_serve(&Cluster { leaderless: 64, ..ready() }));
+        assert!(!is_ready_to_serve(&Cluster { under_replicated: 64, ..ready() }));
     }
 }

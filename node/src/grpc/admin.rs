@@ -80,7 +80,7 @@ pub trait Administration: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`AdminError::Refused`] for another cluster's id, [`AdminError::TryLater`] while a partition has no
-    /// leader.
+    /// leader, also in the groups that replace those of the genesis.
     fn confirm_formed(
         &self,
         cluster_id: ClusterId,
