@@ -58,6 +58,15 @@ pub enum BootstrapError {
         /// Its size.
         bytes: u64,
     },
+    /// It has another encoding, such as the UTF-16 that the shell of Windows writes.
+    #[error("the bootstrap file {path} is not UTF-8 text; convert UTF-16 to UTF-8")]
+    NotUtf8 {
+        /// The file.
+        path: PathBuf,
+        /// Where the first wrong byte is.
+        #[source]
+        source: std::str::Utf8Error,
+    },
     /// It is not the JSON that it should be.
     #[error("the bootstrap file {path} is malformed; correct it where the cause says")]
     Malformed {
@@ -130,9 +139,11 @@ pub(crate) fn read_genesis(path: &Path) -> Result<(Genesis, Phase), BootstrapErr
     if bytes > FILE_BYTES_MAX {
         return Err(BootstrapError::TooLarge { path: path_named(), bytes });
     }
-    let json = fs::read(path).map_err(unreadable)?;
+    let content = fs::read(path).map_err(unreadable)?;
+    let json = std::str::from_utf8(&content)
+        .map_err(|source| BootstrapError::NotUtf8 { path: path_named(), source })?;
     let File { cluster_id, partitions, replication_factor, phase, members } =
-        serde_json::from_slice(&json)
+        serde_json::from_str(json.trim_start_matches('\u{feff}'))
             .map_err(|source| BootstrapError::Malformed { path: path_named(), source })?;
     let genesis = Genesis { cluster_id, partitions, replication_factor, members };
     genesis
@@ -206,5 +217,21 @@ mod tests {
         assert!(cause(&GOOD.replace("\"nodeId\": 8", "\"nodeId\": 7")).contains("node id 7"));
         let missing = Bootstrap::read(Path::new("/nowhere/cluster.json"), "demo-0").unwrap_err();
         assert!(missing.to_string().contains("check --bootstrap-file"));
+    }
+
+    #[test]
+    fn byte_order_mark_is_ignored() {
+        let marked = read(&format!("\u{feff}{GOOD}"), "demo-0").unwrap();
+        assert_eq!(marked, read(GOOD, "demo-0").unwrap());
+    }
+
+    #[test]
+    fn utf16_is_refused_by_its_name() {
+        let text = format!("\u{feff}{GOOD}");
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), bytes).unwrap();
+        let error = Bootstrap::read(file.path(), "demo-0").unwrap_err().to_string();
+        assert!(error.ends_with("convert UTF-16 to UTF-8"), "{error}");
     }
 }

@@ -55,8 +55,22 @@ pub const LOG_LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 /// Stands in the place of a log level and turns the log off.
 const LOG_OFF: &str = "off";
 
+/// The binary units. Kubernetes writes them without the `B`.
 const UNITS: [(&str, u64); 4] =
     [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
+
+/// The decimal units. `gb` and `G` are none, because Redis and Java take them for binary ones.
+const DECIMAL_UNITS: [(&str, u64); 6] = [
+    ("TB", 1_000_000_000_000),
+    ("GB", 1_000_000_000),
+    ("MB", 1_000_000),
+    ("KB", 1_000),
+    ("kB", 1_000),
+    ("B", 1),
+];
+
+const UNKNOWN_UNIT: &str = "must be a whole number of bytes, or have one of the units KiB, MiB, GiB, TiB \
+                            (powers of 1024) or kB, MB, GB, TB (powers of 1000)";
 
 impl Kind {
     /// Parses the text of a setting.
@@ -79,7 +93,8 @@ impl Kind {
             Kind::Number { min, max } => within(number(text), min, max).ok_or_else(refused),
             Kind::OptionalBytes { .. } if text.is_empty() => Ok(Value::Text(String::new())),
             Kind::Bytes { min, max } | Kind::OptionalBytes { min, max } => {
-                within(size(text), min, max).ok_or_else(refused)
+                let (count, unit) = size(text).ok_or_else(|| UNKNOWN_UNIT.to_owned())?;
+                within(count.checked_mul(unit), min, max).ok_or_else(refused)
             }
             Kind::OneOf(words) if words.contains(&text) => Ok(Value::Text(text.to_owned())),
             Kind::OneOf(_) => Err(refused()),
@@ -150,10 +165,19 @@ fn number(text: &str) -> Option<u64> {
     text.replace('_', "").parse().ok()
 }
 
-fn size(text: &str) -> Option<u64> {
-    let unit = UNITS.iter().find_map(|(name, unit)| Some((text.strip_suffix(name)?, *unit)));
-    let (digits, unit) = unit.unwrap_or((text, 1));
-    number(digits.trim_end())?.checked_mul(unit)
+/// The number of a size, and the bytes of its unit.
+fn size(text: &str) -> Option<(u64, u64)> {
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    Some((number(digits.trim_end())?, unit_bytes(&text[digits.len()..])?))
+}
+
+fn unit_bytes(given: &str) -> Option<u64> {
+    if given.is_empty() {
+        return Some(1);
+    }
+    let binary =
+        UNITS.iter().find(|unit| unit.0 == given || unit.0.strip_suffix('B') == Some(given));
+    binary.or_else(|| DECIMAL_UNITS.iter().find(|unit| unit.0 == given)).map(|unit| unit.1)
 }
 
 fn within(number: Option<u64>, min: u64, max: u64) -> Option<Value> {
@@ -180,14 +204,25 @@ mod tests {
     #[test]
     fn sizes_may_carry_a_unit() {
         let kind = Kind::Bytes { min: 0, max: u64::MAX };
-        for (text, bytes) in
-            [("17", 17), ("64KiB", 64 << 10), ("16 MiB", 16 << 20), ("2GiB", 2 << 30)]
-        {
+        for (text, bytes) in [
+            ("17", 17),
+            ("64KiB", 64 << 10),
+            ("16 MiB", 16 << 20),
+            ("2GiB", 2 << 30),
+            ("8Gi", 8 << 30),
+            ("8GB", 8_000_000_000),
+        ] {
             assert_eq!(kind.parse(text), Ok(Value::Number(bytes)), "{text}");
         }
-        for text in ["", "MiB", "-1", "1.5GiB", "16MB", "99999999999TiB"] {
+        for text in ["", "MiB", "-1", "1.5GiB", "16M", "99999999999TiB"] {
             assert!(kind.parse(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn unknown_unit_is_refused_with_the_known_ones() {
+        let words = Kind::Bytes { min: 0, max: u64::MAX }.parse("8gb").unwrap_err();
+        assert!(words.contains("units KiB, MiB, GiB"), "{words}");
     }
 
     #[test]

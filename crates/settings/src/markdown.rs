@@ -21,8 +21,10 @@ A node reads its settings from four places. The first one that has a setting dec
 `flin-node config` prints the settings in effect, and for each where its value comes from. With an unknown setting or a value that is
 not allowed the node does not start: it prints the name and ends with [exit code](#exit-codes) 64.
 
-Sizes are bytes, or have a unit: `64KiB`, `16MiB`, `1GiB`. Secrets are read from files, without white space at both ends, and are
-never printed.
+Sizes are bytes, or a whole number with a unit. `KiB`, `MiB`, `GiB` and `TiB` are binary (powers of 1024), also without the `B`, as
+in `8Gi`. `kB`, `MB`, `GB` and `TB` are decimal (powers of 1000), so the `8gb` of a redis.conf is `8GiB` here.
+
+Secrets are read from files, without white space at both ends, and are never printed.
 
 In Kubernetes the operator sets names, addresses, paths and secrets. `spec.config` of a FlinCluster sets
 [some of the others](#settings-of-a-flincluster).

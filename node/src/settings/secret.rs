@@ -12,6 +12,8 @@ use super::{Given, SettingsError, Source};
 
 /// The length of the longest secret in bytes.
 pub const SECRET_BYTES_MAX: usize = 4_096;
+/// A larger file is not read: it is the wrong one, however much of it is white space.
+const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// A password or shared secret of visible ASCII characters. It is never printed, and compared in
 /// constant time. Clones share it, and see when its file was reloaded.
@@ -150,8 +152,14 @@ impl Secret {
 
 fn read_text(path: &Path) -> Result<String, SecretError> {
     let named = || path.to_owned();
-    let bytes =
-        fs::read(path).map_err(|source| SecretError::Unreadable { path: named(), source })?;
+    let unreadable = |source| SecretError::Unreadable { path: named(), source };
+    let length = fs::metadata(path).map_err(unreadable)?.len();
+    let length = usize::try_from(length).unwrap_or(usize::MAX);
+    if length > FILE_BYTES_MAX {
+        return Err(SecretError::TooLong { path: named(), bytes: length });
+    }
+
+    let bytes = fs::read(path).map_err(unreadable)?;
     let secret = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
     if secret.is_empty() {
         return Err(SecretError::Empty { path: named() });
@@ -284,5 +292,13 @@ mod tests {
             assert!(secret.reload(1_100, 100).is_err());
             assert_eq!(valid(&secret), [false, false, true]);
         }
+    }
+
+    #[test]
+    fn huge_file_is_refused_by_its_size() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(3 << 30).unwrap();
+        let error = read_text(file.path()).unwrap_err().to_string();
+        assert!(error.ends_with("holds 3221225472 bytes; a secret has at most 4096"), "{error}");
     }
 }

@@ -17,13 +17,21 @@ pub(super) const CONFIG_FILE: &str = "config_file";
 /// The size of the largest configuration file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Variables with the same prefix that belong to the build, the tests and clients.
-const FOREIGN_VARIABLES: [&str; 8] = [
+/// Variables with the same prefix that belong to the build, the tests, clients and the program `flin`.
+const FOREIGN_VARIABLES: [&str; 16] = [
     "FLIN_ADDRESS",
+    "FLIN_BACKUP_AMBIENT_CREDENTIALS",
+    "FLIN_BACKUP_KEY",
+    "FLIN_BACKUP_RATE",
+    "FLIN_BACKUP_RESULT_FILE",
+    "FLIN_BACKUP_SCRATCH",
+    "FLIN_BACKUP_STORE",
     "FLIN_CA_FILE",
     "FLIN_CACHE_DIR",
+    "FLIN_IP_FAMILY",
     "FLIN_NODE_IMAGE",
     "FLIN_PASSWORD",
+    "FLIN_REDIS_PASSWORD",
     "FLIN_TLS",
     "FLIN_URL",
     "FLIN_USER",
@@ -290,6 +298,15 @@ mod tests {
         ];
         gather(&[], &environment).unwrap();
         assert!(SETTINGS.iter().all(|setting| !is_foreign(&variable_name(setting.key))));
+    }
+
+    #[test]
+    fn variables_in_the_manual_of_the_command_line_are_accepted() {
+        let page = include_str!("../../../docs/reference/cli.md");
+        let words = page.split(|c: char| !c.is_ascii_uppercase() && c != '_');
+        for name in words.filter(|word| word.starts_with("FLIN_")) {
+            assert!(gather(&[], &[(name, "some-value")]).is_ok(), "{name}");
+        }
     }
 
     #[test]

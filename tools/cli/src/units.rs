@@ -60,22 +60,27 @@ pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a time, as in 500ms, 10s, 5m, 2h or 7d".to_owned())
 }
 
-/// Reads bytes as in `1048576`, `1Mi` or `1MiB`.
+/// Reads bytes as in `1048576`, `1Mi` or `1MiB` (binary), or `1MB` (decimal). The units are those of a node's settings.
 ///
 /// # Errors
 /// What is expected, for a text that is no such amount or more than 64 bits hold.
 pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
-    let factor = match unit.trim().trim_end_matches('B') {
-        "" => Some(1),
-        "Ki" => Some(1 << 10),
-        "Mi" => Some(1 << 20),
-        "Gi" => Some(1 << 30),
+    let factor = match unit.trim() {
+        "" | "B" => Some(1),
+        "Ki" | "KiB" => Some(1 << 10),
+        "Mi" | "MiB" => Some(1 << 20),
+        "Gi" | "GiB" => Some(1 << 30),
+        "Ti" | "TiB" => Some(1 << 40),
+        "kB" | "KB" => Some(1_000),
+        "MB" => Some(1_000_000),
+        "GB" => Some(1_000_000_000),
+        "TB" => Some(1_000_000_000_000),
         _ => None,
     };
     amount(number, factor)
-        .ok_or_else(|| "expected bytes, as in 1048576, 512KiB, 64MiB or 1GiB".to_owned())
+        .ok_or_else(|| "expected bytes, as in 1048576, 512KiB, 64MiB, 1GiB or 1GB".to_owned())
 }
 
 fn amount(number: &str, factor: Option<u64>) -> Option<u64> {
@@ -121,11 +126,18 @@ mod tests {
 
     #[test]
     fn bytes_are_read_with_and_without_a_unit() {
-        let rows = [("0", 0), ("1048576", 1 << 20), ("64MiB", 64 << 20), ("2Gi", 2 << 30)];
+        let rows = [
+            ("0", 0),
+            ("1048576", 1 << 20),
+            ("64MiB", 64 << 20),
+            ("2Gi", 2 << 30),
+            ("1TiB", 1 << 40),
+            ("8GB", 8_000_000_000),
+        ];
         for (text, expected) in rows {
             assert_eq!(parse_bytes(text), Ok(expected));
         }
-        for text in ["", "MiB", "1.5GiB", "10M", "-1", "99999999999Gi"] {
+        for text in ["", "MiB", "1.5GiB", "10M", "8gb", "-1", "99999999999Gi"] {
             assert!(parse_bytes(text).is_err(), "{text}");
         }
     }
