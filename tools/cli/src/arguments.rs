@@ -121,14 +121,13 @@ fn run() -> Result<(), Failure> {
     }
 }
 
-/// Parses the command line. `--address` is a gRPC port and `bench` needs RESP ports, so that together they are an error: the
-/// default servers must not get a load that was meant for another address.
+/// Parses the command line. `--address` together with the servers of `bench` is an error: a load must not go to one
+/// address if it may have been meant for the other.
 fn parse(matches: &ArgMatches) -> Result<Flin, clap::Error> {
     let flin = Flin::from_arg_matches(matches)?;
     let named = matches.value_source("address") == Some(ValueSource::CommandLine);
-    if named && matches!(flin.task, Task::Bench(_)) {
-        let words =
-            "--address is a gRPC port; name the RESP ports to load: flin bench HOST:PORT ...";
+    if named && matches!(&flin.task, Task::Bench(options) if options.names_servers()) {
+        let words = "give either --address or the RESP ports to load: flin bench HOST:PORT ...";
         return Err(Flin::command().error(ErrorKind::ArgumentConflict, words));
     }
     Ok(flin)
@@ -184,7 +183,9 @@ mod tests {
         for line in [
             "flin cluster status",
             "flin cluster rebalance --pause --max-moves 8 --bytes-per-second 64MiB",
+            "flin cluster form --timeout 30s",
             "flin cluster drain demo-nodes-2 --undo",
+            "flin cluster remove demo-nodes-2",
             "flin cluster recover demo-nodes-1 3 --accept-data-loss",
             "flin queue status mails",
             "flin queue push mails one two --priority 9 --delay 5m",
@@ -202,6 +203,7 @@ mod tests {
             "flin watch --every 5s queue status mails -o json",
             "flin completion bash",
             "flin bench",
+            "flin bench --address a:1",
             "flin bench a:1 b:2 --cluster --reads 95 --order zipfian --value-size 1KiB --rate 5000",
         ] {
             parse(line).unwrap();
@@ -251,7 +253,6 @@ mod tests {
             ("flin cluster status -o xml", "possible values: table, json, yaml"),
             ("flin -o xml cluster status", "possible values: table, json, yaml"),
             ("flin --address a:1", "requires a subcommand"),
-            ("flin bench --address a:1", "flin bench HOST:PORT"),
             ("flin --address a:1 bench b:2", "flin bench HOST:PORT"),
             ("flin bench --connections 0", "1..=10000"),
             ("flin bench --pipeline 2000", "1..=1024"),

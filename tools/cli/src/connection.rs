@@ -10,10 +10,10 @@ use clap::builder::FalseyValueParser;
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::catalog_client::CatalogClient;
 use flin_proto::admin::{
-    Backlog, Cluster, ConfigureRequest, FinalizeUpgradeRequest, FinalizeUpgradeResponse,
-    GetBacklogRequest, GetClusterRequest, ListPartitionsRequest, Partition, RecoverRequest,
-    RecoverResponse, SetDrainingRequest, SetRaftGroupsRequest, UpdateDrainingRequest,
-    UpdateRebalanceRequest,
+    Backlog, Cluster, ConfigureRequest, ConfirmFormedRequest, FinalizeUpgradeRequest,
+    FinalizeUpgradeResponse, GetBacklogRequest, GetClusterRequest, ListPartitionsRequest,
+    Partition, RecoverRequest, RecoverResponse, RemoveMemberRequest, SetDrainingRequest,
+    SetRaftGroupsRequest, UpdateDrainingRequest, UpdateRebalanceRequest,
 };
 use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::queues_client::QueuesClient;
@@ -26,6 +26,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
 use crate::failure::{Failure, TLS_REMEDY};
+use crate::input;
 use crate::port::{Port, neighbour};
 use crate::redis_url::RedisUrl;
 
@@ -35,6 +36,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The largest response. Lists end at about 4 MiB and one more element, which has at most 16 MiB.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// The largest password file; a password itself has at most 4 KiB.
+const PASSWORD_FILE_BYTES_MAX: usize = 64 << 10;
 
 /// The variable of a node with its password file, for this program in the pod of a node.
 const NODES_PASSWORD_FILE: &str = "FLIN_CLIENT_PASSWORD_FILE";
@@ -96,6 +99,14 @@ impl Target {
     /// The gRPC port.
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// The RESP port of the same node, which is the port below the gRPC port.
+    ///
+    /// # Errors
+    /// [`Failure::Address`].
+    pub(crate) fn resp_address(&self) -> Result<String, Failure> {
+        neighbour(&self.address, -1).ok_or_else(|| Failure::Address(self.address.clone()))
     }
 
     /// `None` for the default user.
@@ -179,6 +190,19 @@ impl Connection {
         let mut catalog =
             CatalogClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX);
         self.answer(catalog.get_backlog(GetBacklogRequest { count }).await)
+    }
+
+    /// Lets a new cluster serve its clients.
+    pub(crate) async fn confirm_formed(
+        &self,
+        request: ConfirmFormedRequest,
+    ) -> Result<(), Failure> {
+        self.answer(self.admin().confirm_formed(request).await).map(drop)
+    }
+
+    /// Takes an empty node out of the cluster.
+    pub(crate) async fn remove_member(&self, request: RemoveMemberRequest) -> Result<(), Failure> {
+        self.answer(self.admin().remove_member(request).await).map(drop)
     }
 
     /// Drains exactly the nodes of `request`.
@@ -312,8 +336,10 @@ pub(crate) fn password(
 
 pub(crate) fn password_of_file(path: &Path) -> Result<String, Failure> {
     let wrong = |words: String| Failure::PasswordFile { path: path.to_owned(), words };
-    let text = fs::File::open(path).map(crate::input::text).and_then(std::io::read_to_string);
-    match text.map_err(|error| wrong(error.to_string()))?.trim() {
+    let read =
+        |file| input::read_at_most(input::text(file), PASSWORD_FILE_BYTES_MAX, "a password file");
+    let bytes = fs::File::open(path).and_then(read).map_err(|error| wrong(error.to_string()))?;
+    match String::from_utf8_lossy(&bytes).trim() {
         "" => Err(wrong("it is empty".into())),
         password if is_visible(password) => Ok(password.to_owned()),
         _ => Err(wrong("it holds a character that is not visible ASCII".into())),

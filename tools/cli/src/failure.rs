@@ -122,6 +122,13 @@ pub(crate) enum Failure {
     /// It contradicts what is.
     #[error("refused: {0}")]
     Refused(String),
+    /// A new cluster did not become healthy within the timeout.
+    #[error(
+        "the cluster was not ready in time: {0}\n\
+         check that all nodes run with the same bootstrap file and peer secret, and reach each other on their peer \
+         port (6383); then run the same command again"
+    )]
+    NotFormed(String),
     /// Not every node was upgraded, or responds.
     #[error(
         "refused: {0}\n\
@@ -263,6 +270,7 @@ impl Failure {
             | Failure::Unexpected { .. }
             | Failure::DrainUnobserved { .. }
             | Failure::NotRecovered { .. }
+            | Failure::NotFormed(_)
             | Failure::Unanswered
             | Failure::Interrupted
             | Failure::ComparisonInterrupted

@@ -10,9 +10,14 @@ use bytes::Bytes;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::failure::Failure;
+use crate::units;
 
 /// How much is read at once.
 const BUFFER_BYTES: usize = 256 << 10;
+/// The largest value or field that nodes accept.
+pub(crate) const VALUE_BYTES_MAX: usize = 16 << 20;
+/// The longest line, with its end. The largest request of a node has 48 MiB, which is this much in base64.
+const LINE_BYTES_MAX: usize = 64 << 20;
 
 /// A file, or `-` for the standard input.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,14 +47,13 @@ impl Source {
         file.map_err(|error| self.failure(error))
     }
 
-    /// Everything in it.
+    /// Everything in it, as one value.
     ///
     /// # Errors
-    /// [`Failure::Input`].
-    pub(crate) fn read(&self) -> Result<Bytes, Failure> {
-        let mut bytes = Vec::new();
-        self.open()?.read_to_end(&mut bytes).map_err(|error| self.failure(error))?;
-        Ok(bytes.into())
+    /// [`Failure::Input`], also above [`VALUE_BYTES_MAX`].
+    pub(crate) fn read_value(&self) -> Result<Bytes, Failure> {
+        let bytes = read_at_most(self.open()?, VALUE_BYTES_MAX, "a value");
+        bytes.map(Bytes::from).map_err(|error| self.failure(error))
     }
 
     /// The failure for an error while reading.
@@ -63,12 +67,25 @@ impl Source {
     }
 }
 
+/// Reads `input` to its end, but never much more than `bytes_max`.
+///
+/// # Errors
+/// Those of `input`, and one that names `what` and its limit if there is more.
+pub(crate) fn read_at_most(input: impl Read, bytes_max: usize, what: &str) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if input.take(bytes_max as u64 + 1).read_to_end(&mut bytes)? > bytes_max {
+        let limit = units::bytes(bytes_max as u64);
+        return Err(io::Error::other(format!("it is too large for {what}: the limit is {limit}")));
+    }
+    Ok(bytes)
+}
+
 /// Text as editors and shells save it, in UTF-8: a byte order mark is dropped, and announces UTF-16.
 pub(crate) fn text(input: impl Read) -> impl Read {
     DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input)
 }
 
-/// The lines of a [`text`] that are not blank, without their line ends.
+/// The lines of a [`text`] that are not blank, without their line ends. A line above [`LINE_BYTES_MAX`] is an error.
 pub(crate) struct Lines<'a> {
     input: BufReader<Box<dyn Read + 'a>>,
     number: u64,
@@ -94,14 +111,21 @@ impl Iterator for Lines<'_> {
         loop {
             let mut line = Vec::new();
             self.number += 1;
-            match self.input.read_until(b'\n', &mut line) {
+            let mut limited = Read::take(&mut self.input, LINE_BYTES_MAX as u64 + 1);
+            match limited.read_until(b'\n', &mut line) {
                 Ok(0) => return None,
+                Ok(length) if length > LINE_BYTES_MAX => return Some(Err(too_long(self.number))),
                 Ok(_) if content(&line).is_empty() => {}
                 Ok(_) => return Some(Ok((self.number, content(&line).to_vec()))),
                 Err(error) => return Some(Err(error)),
             }
         }
     }
+}
+
+fn too_long(number: u64) -> io::Error {
+    let limit = units::bytes(LINE_BYTES_MAX as u64);
+    io::Error::other(format!("line {number} is too long: the limit is {limit}"))
 }
 
 /// Files that were joined have their byte order marks at the beginning of later lines.
@@ -134,5 +158,18 @@ mod tests {
             lines.next();
             assert_eq!(lines.has_buffered_line(), expected, "{input:?}");
         }
+    }
+
+    #[test]
+    fn endless_input_is_refused_with_the_limit() {
+        assert_eq!(read_at_most(&b"abcd"[..], 4, "a value").unwrap(), b"abcd");
+        let error = read_at_most(io::repeat(0), 4, "a value").unwrap_err();
+        assert_eq!(error.to_string(), "it is too large for a value: the limit is 4 B");
+    }
+
+    #[test]
+    fn endless_line_is_refused_with_the_limit() {
+        let error = Lines::new(io::repeat(b'a')).next().unwrap().unwrap_err();
+        assert_eq!(error.to_string(), "line 1 is too long: the limit is 64.0 MiB");
     }
 }

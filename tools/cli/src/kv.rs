@@ -131,7 +131,7 @@ impl Set {
     fn request(&self) -> Result<SetRequest, Failure> {
         let value = match (&self.value, &self.file) {
             (Some(value), _) => value.0.clone(),
-            (None, Some(file)) => file.read()?,
+            (None, Some(file)) => file.read_value()?,
             (None, None) => unreachable!("clap requires one of them"),
         };
         let condition = match (self.if_absent, self.if_present) {

@@ -15,7 +15,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::connection::{Target, password};
 use crate::failure::Failure;
 use crate::output::{Format, Printable, facts, print};
-use crate::port::neighbour;
 use crate::progress::ProgressLine;
 use crate::redis_url::RedisUrl;
 use crate::units::{bytes, counted, seconds};
@@ -108,10 +107,22 @@ pub(crate) fn import(flin: &Target, format: Format, import: Import) -> Result<()
             "--follow and --scan need a URL such as redis://HOST:6379".to_owned(),
         ));
     }
+    if source.is_none() && lacks_scheme(&options.location) {
+        // The location is not repeated, because it may have a password.
+        let words =
+            "there is no such file\nto import from a server, give its URL: redis://HOST:PORT";
+        return Err(Failure::Invalid(words.to_owned()));
+    }
     run(format, move |monitor| match source {
         Some(source) => migrate::copy_server(&source, &target, method, monitor),
         None => migrate::import_file(Path::new(&options.location), &target, monitor),
     })
+}
+
+/// Whether `location` is no file, and looks like `HOST:PORT`.
+fn lacks_scheme(location: &str) -> bool {
+    let has_port = location.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    has_port && !Path::new(location).exists()
 }
 
 pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<(), Failure> {
@@ -136,9 +147,8 @@ pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<()
 
 impl Options {
     fn flin(&self, flin: &Target) -> Result<Endpoint, Failure> {
-        let address = self.resp_address.clone().or_else(|| neighbour(flin.address(), -1));
         Ok(Endpoint {
-            address: address.ok_or_else(|| Failure::Address(flin.address().to_owned()))?,
+            address: self.resp_address.clone().map_or_else(|| flin.resp_address(), Ok)?,
             user: flin.user().map(|user| user.to_owned().into()),
             password: password(flin, |name| std::env::var(name).ok())?.map(Into::into),
             connector: flin.connector()?,
@@ -283,5 +293,18 @@ impl Printable for Report {
             ("Not carried over", self.omitted.to_string()),
             ("Time", seconds(self.seconds.round() as u64)),
         ])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_and_port_are_not_taken_for_a_missing_file() {
+        assert!(lacks_scheme("old:6379"));
+        assert!(lacks_scheme("[::1]:6379"));
+        assert!(!lacks_scheme("dump.rdb"));
+        assert!(!lacks_scheme("dump-12:30.rdb"));
     }
 }

@@ -1,6 +1,5 @@
 //! The command line of `flin backup`.
 
-use std::io::Read;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,10 +12,11 @@ use jiff::Timestamp;
 use tokio::runtime::Handle;
 
 use crate::failure::Failure;
+use crate::input::read_at_most;
 use crate::units::{parse_bytes, parse_ms};
 
 const KEY_VARIABLE: &str = "FLIN_BACKUP_KEY";
-const KEY_FILE_BYTES_MAX: u64 = 4_096;
+const KEY_FILE_BYTES_MAX: usize = 4_096;
 /// With less, nodes would close a snapshot between two of its pages.
 const RATE_MIN: u64 = 1 << 20;
 const HEADING: &str = "Options of all backup commands";
@@ -167,13 +167,7 @@ impl Options {
 }
 
 fn read_key_file(path: &Path) -> std::io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let length = std::fs::File::open(path)?.take(KEY_FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if length as u64 > KEY_FILE_BYTES_MAX {
-        Err(std::io::Error::other("it is too large for a key"))
-    } else {
-        Ok(bytes)
-    }
+    read_at_most(std::fs::File::open(path)?, KEY_FILE_BYTES_MAX, "a key")
 }
 
 fn parse_name(text: &str) -> flin_backup::Result<String> {

@@ -18,8 +18,9 @@ use report::Report;
 /// The options of a load.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// The RESP ports to load, also as `rediss://` URLs; connections are distributed over them
-    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:6380")]
+    /// The RESP ports to load, also as `rediss://` URLs; connections are distributed over them. By default the port below the
+    /// gRPC port of --address
+    #[arg(value_name = "HOST:PORT")]
     servers: Vec<String>,
     /// Send each request to the leader of its key, as clients of Redis Cluster do
     #[arg(long)]
@@ -109,8 +110,17 @@ pub(crate) fn run(target: &Target, format: Format, options: &Options) -> Result<
 }
 
 impl Options {
+    /// Whether the command line names the servers to load.
+    pub(crate) fn names_servers(&self) -> bool {
+        !self.servers.is_empty()
+    }
+
+    fn servers(&self, target: &Target) -> Result<Vec<String>, Failure> {
+        Ok(if self.names_servers() { self.servers.clone() } else { vec![target.resp_address()?] })
+    }
+
     fn plan(&self, mut target: Target) -> Result<Plan, Failure> {
-        let mut servers = self.servers.clone();
+        let mut servers = self.servers(&target)?;
         for server in &mut servers {
             if let Some(url) = RedisUrl::parse(server)? {
                 server.clone_from(&url.address);
@@ -166,4 +176,31 @@ fn describe(progress: Progress, plan: &Plan) -> String {
     };
     let errors = if failed > 0 { format!(", {failed} errors") } else { String::new() };
     format!("{what}, {per_second:.0} requests/s{errors}")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Bench {
+        #[command(flatten)]
+        options: Options,
+    }
+
+    #[test]
+    fn load_goes_to_the_node_of_the_address_unless_servers_are_named() {
+        for (address, line, expected) in [
+            ("127.0.0.1:6381", "bench", "127.0.0.1:6380"),
+            ("demo:7651", "bench", "demo:7650"),
+            ("redis://demo:7650", "bench", "demo:7650"),
+            ("demo:7651", "bench other:6379", "other:6379"),
+        ] {
+            let target = Target::of(address, None).resolve().unwrap();
+            let options = Bench::try_parse_from(line.split(' ')).unwrap().options;
+            assert_eq!(options.servers(&target).unwrap(), [expected], "{address}");
+        }
+    }
 }

@@ -2,11 +2,13 @@
 
 mod drain;
 mod finalize;
+mod form;
 mod members;
 mod partitions;
 mod raft_groups;
 mod rebalance;
 mod recover;
+mod remove;
 mod status;
 mod transfers;
 mod update;
@@ -42,6 +44,13 @@ pub(crate) enum Task {
     /// Where the operator runs, change `spec.rebalance` of the FlinCluster instead: it puts back what is changed
     /// here.
     Rebalance(rebalance::Options),
+    /// Let a new cluster serve its clients, and wait until it is healthy
+    ///
+    /// It waits for all nodes of the bootstrap file. Repeating it does no harm. Afterwards change `phase` to `Formed` in every
+    /// copy of that file.
+    ///
+    /// Where the operator runs, it does this by itself.
+    Form(form::Options),
     /// Move every replica away from a node, and wait until it is empty
     ///
     /// Its replicas are copied to other nodes before they are removed; nothing is lost and clients are served.
@@ -51,6 +60,13 @@ pub(crate) enum Task {
     /// Where the operator runs, change `spec.replicas` of the FlinCluster to have fewer nodes; a node within that
     /// number that is drained here stays drained until --undo.
     Drain(drain::Options),
+    /// Remove a drained or lost node from the cluster
+    ///
+    /// It is refused while the node serves or has a replica. Stop the node first: a removed node that starts again joins as a
+    /// new one.
+    ///
+    /// Where the operator runs, change `spec.replicas` of the FlinCluster instead.
+    Remove(remove::Options),
     /// Recover partitions after nodes were lost for good
     ///
     /// Partitions that keep a majority of their replicas lose nothing and need no help. Of every other, the most recent replica
@@ -82,7 +98,9 @@ pub(crate) async fn run(
         Task::Partitions => partitions::run(connection, format).await,
         Task::RaftGroups(options) => raft_groups::run(connection, format, &options).await,
         Task::Rebalance(options) => rebalance::run(connection, format, &options).await,
+        Task::Form(options) => form::run(connection, format, &options).await,
         Task::Drain(options) => drain::run(connection, format, &options).await,
+        Task::Remove(options) => remove::run(connection, format, &options).await,
         Task::Recover(options) => recover::run(connection, format, &options).await,
         Task::Finalize => finalize::run(connection, format).await,
     }

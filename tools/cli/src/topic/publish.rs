@@ -20,14 +20,13 @@ use tonic::Code;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
-use crate::input::{Lines, Source};
+use crate::input::{Lines, Source, VALUE_BYTES_MAX};
 use crate::output::{Format, Printable, print_item};
 
 /// The most entries of one call.
 const ENTRIES_MAX: usize = 10_000;
-// The limits of the nodes.
+/// The longest key that nodes accept.
 const KEY_BYTES_MAX: usize = 64 << 10;
-const VALUE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct Publish {

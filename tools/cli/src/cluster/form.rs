@@ -1,0 +1,127 @@
+//! `flin cluster form`: lets a new cluster serve its clients.
+
+use std::time::Duration;
+
+use clap::Args;
+use flin_proto::admin::{Cluster, ConfirmFormedRequest};
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::{Format, Printable, print};
+use crate::progress::ProgressLine;
+use crate::units::parse_ms;
+
+/// How often the cluster is checked.
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long to wait.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Options {
+    /// How long to wait for the nodes
+    #[arg(long = "timeout", value_name = "TIME", default_value = "2m", value_parser = parse_ms)]
+    timeout_ms: u64,
+}
+
+/// The cluster that serves now.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Formed {
+    cluster_id: String,
+}
+
+/// What a cluster needs next.
+#[derive(Debug, PartialEq)]
+enum Step {
+    /// The text says what is missing.
+    Wait(String),
+    Confirm,
+    Done,
+}
+
+/// Confirms a new cluster, and waits until it is healthy.
+///
+/// # Errors
+/// [`Failure::NotFormed`] at the end of the timeout, and those of the connection.
+pub(crate) async fn run(
+    connection: &Connection,
+    format: Format,
+    options: &Options,
+) -> Result<(), Failure> {
+    print(&form(connection, Duration::from_millis(options.timeout_ms)).await?, format)
+}
+
+async fn form(connection: &Connection, timeout: Duration) -> Result<Formed, Failure> {
+    let began = Instant::now();
+    let mut line = ProgressLine::new();
+    loop {
+        let reason = match confirm_if_ready(connection).await {
+            Ok(cluster) => match next_step(&cluster) {
+                Step::Done => return Ok(Formed { cluster_id: cluster.cluster_id }),
+                Step::Confirm => "the node has not learnt of the confirmation yet".to_owned(),
+                Step::Wait(words) => words,
+            },
+            Err(Failure::TryLater { words, .. }) => words,
+            Err(failure) => return Err(failure),
+        };
+        if began.elapsed() >= timeout {
+            return Err(Failure::NotFormed(reason));
+        }
+        line.show(&format!("waiting: {reason}"));
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Returns the cluster as it is afterwards.
+async fn confirm_if_ready(connection: &Connection) -> Result<Cluster, Failure> {
+    let cluster = connection.cluster().await?;
+    if next_step(&cluster) != Step::Confirm {
+        return Ok(cluster);
+    }
+    connection.confirm_formed(ConfirmFormedRequest { cluster_id: cluster.cluster_id }).await?;
+    connection.cluster().await
+}
+
+fn next_step(cluster: &Cluster) -> Step {
+    if cluster.formed {
+        let problems: Vec<_> = cluster.problems().into_iter().map(|problem| problem.what).collect();
+        return if problems.is_empty() { Step::Done } else { Step::Wait(problems.join("; ")) };
+    }
+
+    // A cluster that is confirmed without one of its nodes begins with the first feature level.
+    let silent = cluster.members.iter().filter(|member| !member.alive);
+    let names: Vec<_> = silent.map(|member| member.name.as_str()).collect();
+    if names.is_empty() {
+        Step::Confirm
+    } else {
+        Step::Wait(format!("not heard of: {}", names.join(", ")))
+    }
+}
+
+impl Printable for Formed {
+    fn table(&self) -> String {
+        format!("cluster {} is formed and healthy\n", self.cluster_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::tests::healthy;
+
+    #[test]
+    fn new_cluster_is_confirmed_once_all_its_nodes_run() {
+        let mut cluster = Cluster { formed: false, ..healthy() };
+        assert_eq!(next_step(&cluster), Step::Confirm);
+        cluster.members[2].alive = false;
+        assert_eq!(next_step(&cluster), Step::Wait("not heard of: demo-nodes-2".into()));
+    }
+
+    #[test]
+    fn forming_ends_only_when_the_cluster_is_healthy() {
+        let words = "64 of 64 partitions without a leader";
+        assert_eq!(next_step(&Cluster { leaderless: 64, ..healthy() }), Step::Wait(words.into()));
+        assert_eq!(next_step(&healthy()), Step::Done);
+    }
+}
