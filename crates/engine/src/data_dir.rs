@@ -44,8 +44,8 @@ const LOG: &str = "log";
 const STATE: &str = "state";
 const TITLE: &str = "flin data directory";
 
-/// A directory that some file systems create in an empty volume.
-const LOST_AND_FOUND: &str = "lost+found";
+/// Directories that file systems have in an empty volume: ext4, NetApp and Isilon, Btrfs and GPFS, and ZFS.
+const OF_FILE_SYSTEMS: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
 
 /// The owner of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -381,14 +381,11 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     for entry in fs::read_dir(path).map_err(unreadable())? {
         let name = entry.map_err(unreadable())?.file_name().to_string_lossy().into_owned();
         let is_allowed = match name.as_str() {
-            BOOTSTRAP_MARKER_FILE
-            | LOCK
-            | IDENTITY_UNFINISHED
-            | JOINING
-            | JOINING_UNFINISHED
-            | LOST_AND_FOUND => true,
+            BOOTSTRAP_MARKER_FILE | LOCK | IDENTITY_UNFINISHED | JOINING | JOINING_UNFINISHED => {
+                true
+            }
             LOG | STATE => is_empty_dir(&path.join(&name))?,
-            _ => false,
+            other => OF_FILE_SYSTEMS.contains(&other),
         };
         if !is_allowed {
             return Err(DataDirError::Foreign { path: path.to_path_buf(), found: name });

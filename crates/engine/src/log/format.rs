@@ -2,7 +2,7 @@
 //! Persisted: keep stable, or raise [`FORMAT`].
 //!
 //! ```text
-//! header  "FLINLOG\0" | format u32 | crc u32 | sequence u64 | previous sequence u64 | previous end u32
+//! header  "FLINLOG\0" | format u32 | crc u32 | sequence u64 | previous sequence u64 | previous end u32 | length u32
 //! record  frame crc u32 | payload crc u32 | payload length u32 | synced u32 | payload | zeros up to 8 bytes
 //! ```
 //! Numbers are little-endian. The frame's checksum also covers the segment's sequence number and
@@ -38,6 +38,8 @@ pub(super) struct Header {
     pub previous: u64,
     /// The end of the last record of the previous segment. Everything before it is durable.
     pub previous_end: u32,
+    /// The length of the file. Up to 0.3.0 it was left at zero.
+    pub length: u32,
 }
 
 /// Why a header cannot be used.
@@ -57,6 +59,7 @@ impl Header {
         bytes[16..24].copy_from_slice(&self.sequence.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.previous.to_le_bytes());
         bytes[32..36].copy_from_slice(&self.previous_end.to_le_bytes());
+        bytes[36..40].copy_from_slice(&self.length.to_le_bytes());
         let crc = crc32fast::hash(&bytes[16..]);
         bytes[12..16].copy_from_slice(&crc.to_le_bytes());
         bytes
@@ -79,6 +82,7 @@ impl Header {
             sequence: read_u64(bytes, 16),
             previous: read_u64(bytes, 24),
             previous_end: read_u32(bytes, 32),
+            length: read_u32(bytes, 36),
         })
     }
 }
@@ -191,13 +195,13 @@ mod tests {
 
     #[test]
     fn header_reads_back() {
-        let header = Header { sequence: 7, previous: 5, previous_end: 4096 };
+        let header = Header { sequence: 7, previous: 5, previous_end: 4096, length: 8192 };
         assert_eq!(Header::decode(&header.encode()), Ok(header));
     }
 
     #[test]
     fn every_flipped_bit_of_a_header_is_noticed() {
-        let good = Header { sequence: 7, previous: 5, previous_end: 4096 }.encode();
+        let good = Header { sequence: 7, previous: 5, previous_end: 4096, length: 8192 }.encode();
         for bit in 0..HEADER_BYTES * 8 {
             let mut bad = good;
             bad[bit / 8] ^= 1 << (bit % 8);
@@ -207,7 +211,8 @@ mod tests {
 
     #[test]
     fn newer_format_is_not_reported_as_damage() {
-        let mut bytes = Header { sequence: 7, previous: 5, previous_end: 4096 }.encode();
+        let mut bytes =
+            Header { sequence: 7, previous: 5, previous_end: 4096, length: 8192 }.encode();
         bytes[8] = 2;
         assert_eq!(Header::decode(&bytes), Err(BadHeader::Newer(2)));
     }

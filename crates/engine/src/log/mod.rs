@@ -14,7 +14,8 @@
 //! A record says up to which offset its segment was durable when it was written.
 //! [`SharedLog::open`] truncates the newest segment at its first bad record, as a crash may have
 //! torn it. But if a later record proves that the bad one had been durable, acknowledged data is
-//! damaged, and opening fails.
+//! damaged, and opening fails. It also fails if the newest segment is missing, or has lost records
+//! that [`SharedLog::mark_end`] has seen.
 //!
 //! # Failures
 //! After a failed write or sync it is unknown what the disk holds, so every call returns an error
@@ -22,6 +23,7 @@
 //! a full disk, nothing was written, and the same write can be tried again.
 
 mod cache;
+mod end_marker;
 mod format;
 mod group;
 mod index;
@@ -45,6 +47,7 @@ use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{GroupId, LogIndex, Term};
 use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
 
+use self::end_marker::{EndMarker, Position};
 use self::index::Index;
 use self::page_cache::PageCache;
 use self::segment::Segment;
@@ -117,6 +120,7 @@ pub struct SharedLog<D: Disk> {
     pool: SegmentPool<D>,
     /// `None` without background threads.
     page_cache: Option<PageCache<D::File>>,
+    end_marker: EndMarker,
     /// The first failure, after which the log returns errors only.
     stopped: OnceLock<String>,
 }
@@ -132,6 +136,18 @@ impl<D: Disk> SharedLog<D> {
     pub fn open(disk: D, dir: &Path, options: LogOptions) -> Result<Self, LogError> {
         options.validate()?;
         recovery::open(disk, dir, &options)
+    }
+
+    /// Notes outside of the segments how far the log is durable, so that opening notices if any of that is lost. Each new segment
+    /// is noted without this call. It renames a file, and syncs nothing.
+    pub fn mark_end(&self) {
+        let active = self.writer().active.clone();
+        self.mark_end_of(&active);
+    }
+
+    fn mark_end_of(&self, segment: &Segment<D::File>) {
+        let end = Position { sequence: segment.sequence, offset: segment.synced() };
+        self.end_marker.advance(&self.disk, &self.dir, end);
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer<D::File>> {

@@ -9,7 +9,8 @@
 //! **How.** Each header names the previous segment, so the newest segment leads to all others.
 //! Beginning a segment syncs the one before, so only the newest segment can have a torn end. It is
 //! truncated at its first bad record, unless a later record proves that the bad one had been
-//! durable: then it is damage and not a crash.
+//! durable: then it is damage and not a crash. So is a file that is shorter than its header says,
+//! and a log that ends before its [marker](super::end_marker). A refused log keeps all its segments.
 //!
 //! Two things are done before the log is used again, because the page cache can show what the disk
 //! does not have. The end of the newest segment is written and synced once more, since a sync may
@@ -24,6 +25,7 @@ use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use flin_mutant::{Bug, is_active};
 use flin_storage::log::LogError;
 
+use super::end_marker::{EndMarker, Position};
 use super::format::{
     BadHeader, FORMAT, HEADER_BYTES, Header, find_proof_of_sync, frame_at, payload,
 };
@@ -71,19 +73,23 @@ pub(super) fn open<D: Disk>(
     disk.sync_dir(dir).map_err(failed)?;
     let names = disk.list(dir).map_err(failed)?;
     let (chain, unlinked) = find_chain(&disk, dir, &names)?;
+    let mut index = Index::new(options.cache_bytes);
+    let newest = replay_chain(chain, &mut index)?;
+    let end_marker = EndMarker::find(&names);
+    check_end(dir, newest.as_ref(), end_marker.position())?;
+
     for path in unlinked {
         disk.remove(&path).map_err(failed)?;
     }
     // A new log numbers its segments from one. If all segments of an earlier log were lost, its
     // free files may hold records of segments with the same numbers, which would be valid here. So
     // they are not recycled.
-    let recycle = !chain.is_empty();
+    let recycle = newest.is_some();
     let pool = SegmentPool::open(&disk, dir, options, &names, recycle).map_err(failed)?;
 
-    let mut index = Index::new(options.cache_bytes);
-    let header = match replay_chain(chain, &mut index)? {
+    let header = match newest {
         Some((newest, tail)) => next_header(&mut index, newest, &tail)?,
-        None => Header { sequence: 1, previous: 0, previous_end: 0 },
+        None => Header { sequence: 1, previous: 0, previous_end: 0, length: 0 },
     };
     let (segment, position) = create_segment(&disk, dir, &pool, &index, header, 0)?;
     if header.sequence > header.previous + 1 {
@@ -92,7 +98,7 @@ pub(super) fn open<D: Disk>(
     }
     let active = Arc::new(segment);
     index.segments.insert(header.sequence, SegmentUsage::new(active.clone()));
-    Ok(SharedLog {
+    let log = SharedLog {
         disk,
         dir: dir.to_path_buf(),
         budget_bytes: options.budget_bytes,
@@ -101,8 +107,28 @@ pub(super) fn open<D: Disk>(
         syncing: Mutex::new(()),
         pool,
         page_cache: options.prefill.then(PageCache::new),
+        end_marker,
         stopped: OnceLock::new(),
-    })
+    };
+    log.mark_end();
+    Ok(log)
+}
+
+/// Refuses a log whose `newest` segment ends before a position that was `durable`.
+fn check_end(
+    dir: &Path,
+    newest: Option<&(Header, Tail)>,
+    durable: Option<Position>,
+) -> Result<(), LogError> {
+    let end = newest
+        .map(|(header, tail)| Position { sequence: header.sequence, offset: tail.end as u32 });
+    let Some(durable) = durable.filter(|durable| end < Some(*durable)) else { return Ok(()) };
+    let what = match end.filter(|end| end.sequence == durable.sequence) {
+        Some(end) => format!("the records end at {}, and were durable up to here", end.offset),
+        None => "the newest segment is missing".to_owned(),
+    };
+    let place = format!("{}:{}", segment_path(dir, durable.sequence).display(), durable.offset);
+    Err(LogError::Corrupt { place, what })
 }
 
 /// The segments that are linked to the newest one, oldest first, and the files of all others.
@@ -157,6 +183,9 @@ fn open_segment<D: Disk>(
     })?;
     if header.sequence != sequence || header.previous >= sequence {
         return Err(corrupt("the header is that of another segment"));
+    }
+    if length < header.length.into() {
+        return Err(corrupt(&format!("the file has {length} bytes instead of {}", header.length)));
     }
     Ok(Opened { header, path, file, length })
 }
@@ -274,7 +303,7 @@ fn next_header<F: DiskFile>(
             source,
         })?;
     }
-    Ok(Header { sequence, previous: newest.sequence, previous_end: tail.end as u32 })
+    Ok(Header { sequence, previous: newest.sequence, previous_end: tail.end as u32, length: 0 })
 }
 
 #[cfg(test)]
@@ -322,7 +351,8 @@ mod tests {
     /// Opens a log whose only segment holds records with these payloads and right checksums.
     fn opened(payloads: &[Vec<u8>]) -> Result<SharedLog<MemoryDisk>, LogError> {
         let disk = MemoryDisk::new();
-        let mut bytes = Header { sequence: 1, previous: 0, previous_end: 0 }.encode().to_vec();
+        let mut bytes =
+            Header { sequence: 1, previous: 0, previous_end: 0, length: 0 }.encode().to_vec();
         for payload in payloads {
             let mut record = vec![0; FRAME_BYTES];
             record.extend_from_slice(payload);

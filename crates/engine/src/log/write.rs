@@ -178,6 +178,7 @@ impl<D: Disk> SharedLog<D> {
             sequence: writer.active.sequence + 1,
             previous: writer.active.sequence,
             previous_end: writer.position,
+            length: 0,
         };
         let created =
             create_segment(&self.disk, &self.dir, &self.pool, &self.index(), header, length);
@@ -187,6 +188,7 @@ impl<D: Disk> SharedLog<D> {
         })?;
         writer.active = Arc::new(segment);
         writer.position = position;
+        self.mark_end_of(&writer.active);
         self.index_mut().segments.insert(header.sequence, SegmentUsage::new(writer.active.clone()));
         if let Some(page_cache) = &self.page_cache {
             page_cache.evict_old(&self.index());
@@ -212,8 +214,8 @@ impl From<CreateError> for LogError {
 }
 
 /// Creates the segment that `header` describes, with a checkpoint and room for a record of `length`
-/// bytes, and returns it with the offset of its first record. On return the segment and its name
-/// are durable.
+/// bytes, and returns it with the offset of its first record. The header's length is set here. On
+/// return the segment and its name are durable.
 ///
 /// The file gets its name last. So a file with the name of a segment and a bad header is damaged;
 /// it cannot be the result of a crash while the segment was created.
@@ -234,10 +236,11 @@ pub(super) fn create_segment<D: Disk>(
     let groups = index.groups.iter().map(|(id, group)| (*id, group.metadata));
     encode_checkpoint(groups, &mut record);
     seal(&mut record, header.sequence, HEADER_BYTES as u32, 0);
+    let length = pool.segment_bytes().max((HEADER_BYTES + record.len() + length) as u64);
+    let header = Header { length: u32::try_from(length).expect("at most 1 GiB"), ..header };
     let mut bytes = header.encode().to_vec();
     bytes.append(&mut record);
 
-    let length = pool.segment_bytes().max((bytes.len() + length) as u64);
     let free = pool.take(length).map_err(|e| CreateError::Retryable(failed("allocate", e)))?;
     let written = free.file.write_at(&bytes, 0).and_then(|()| free.file.sync_data());
     if let Err(error) = written {

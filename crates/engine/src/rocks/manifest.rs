@@ -26,7 +26,13 @@ const LAST: u8 = 4;
 /// up to one for each memtable, and that of an install.
 const UNSYNCED_EDITS_MAX: usize = 8;
 
-/// Truncates the MANIFEST at the first edit that a power failure has torn.
+/// A MANIFEST is used only once at least so many edits are synced. The fourth one is the list of all files.
+const FIRST_EDITS: usize = 5;
+
+/// The last MANIFEST that was truncated, as it was before. It lies beside the folder of the database.
+const TORN_COPY: &str = "MANIFEST-torn";
+
+/// Truncates the MANIFEST at the first edit that a power failure has torn, and keeps a copy.
 ///
 /// The sync of these edits never returned, so the shared log and the stages still have the data
 /// that they added. A MANIFEST that cannot be read at all is left to RocksDB, which reports it.
@@ -38,7 +44,7 @@ pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
     let Some(path) = current_manifest(db) else { return Ok(()) };
     let Ok(manifest) = fs::read(&path) else { return Ok(()) };
     let Some(damage) = find_damage(&manifest) else { return Ok(()) };
-    if damage.offset == 0 || damage.edits_after > UNSYNCED_EDITS_MAX {
+    if damage.edits_before < FIRST_EDITS || damage.edits_after > UNSYNCED_EDITS_MAX {
         let what = format!(
             "{} is damaged at byte {}, and not by a power failure; remove the data directory only if the other \
              members are healthy, and let this one join as a new node",
@@ -47,6 +53,7 @@ pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
         );
         return Err(io::Error::new(ErrorKind::InvalidData, what));
     }
+    fs::write(db.with_file_name(TORN_COPY), &manifest)?;
     let file = OpenOptions::new().write(true).open(&path)?;
     file.set_len(damage.offset as u64)?;
     file.sync_all()
@@ -63,16 +70,18 @@ fn current_manifest(db: &Path) -> Option<PathBuf> {
 struct Damage {
     /// The offset of the first incomplete edit.
     offset: usize,
+    edits_before: usize,
     /// The number of valid edits after the damage, counted up to one more than [`UNSYNCED_EDITS_MAX`].
     edits_after: usize,
 }
 
 fn find_damage(manifest: &[u8]) -> Option<Damage> {
-    let (mut offset, mut at) = (0, 0);
+    let (mut offset, mut at, mut edits_before) = (0, 0, 0);
     while let Some((kind, end)) = read_fragment(manifest, at) {
         at = end;
         if [FULL, LAST].contains(&kind) {
             offset = end;
+            edits_before += 1;
         }
     }
     if offset == manifest.len() {
@@ -88,7 +97,7 @@ fn find_damage(manifest: &[u8]) -> Option<Damage> {
         at = end;
         edits_after += usize::from([FULL, FIRST].contains(&kind));
     }
-    Some(Damage { offset, edits_after })
+    Some(Damage { offset, edits_before, edits_after })
 }
 
 /// Reads the fragment at `at`. Returns its type and the offset of the next one.
@@ -155,7 +164,10 @@ mod tests {
         assert_eq!(manifest.len(), lengths[2]);
         assert_eq!(find_damage(&manifest), None);
         assert_eq!(find_damage(&[]), None);
-        assert_eq!(find_damage(&[0; 100]), Some(Damage { offset: 0, edits_after: 0 }));
+        assert_eq!(
+            find_damage(&[0; 100]),
+            Some(Damage { offset: 0, edits_before: 0, edits_after: 0 })
+        );
     }
 
     #[test]
@@ -164,15 +176,15 @@ mod tests {
         let (manifest, lengths) = flush(dir.path(), 3);
         let whole = fs::read(manifest).expect("read");
         // A flush may write several edits.
-        let last =
-            find_damage(&whole[..whole.len() - 1]).expect("the last edit is incomplete").offset;
+        let Damage { offset: last, edits_before, .. } =
+            find_damage(&whole[..whole.len() - 1]).expect("the last edit is incomplete");
         assert!(last >= lengths[1], "{last} is in the last of {lengths:?}");
         for at in last + 1..whole.len() {
             let (mut without_end, mut without_begin) = (whole.clone(), whole.clone());
             without_end[at..].fill(0);
             without_begin[last..at].fill(0);
             for torn in [&whole[..at], &without_end, &without_begin] {
-                let expected = Damage { offset: last, edits_after: 0 };
+                let expected = Damage { offset: last, edits_before, edits_after: 0 };
                 assert_eq!(find_damage(torn), (torn != whole).then_some(expected), "at {at}");
             }
         }
@@ -184,9 +196,22 @@ mod tests {
         let (manifest, lengths) = flush(dir.path(), 3);
         let mut torn = fs::read(&manifest).expect("read");
         torn[lengths[1] + 20..].fill(0);
-        fs::write(&manifest, torn).expect("write");
+        fs::write(&manifest, &torn).expect("write");
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).expect("open");
         assert_eq!(engine.get(KEY).expect("get").as_deref(), Some(&[2][..]));
+        assert_eq!(fs::read(dir.path().join(TORN_COPY)).expect("a copy"), torn);
+    }
+
+    #[test]
+    fn damage_to_the_list_of_all_files_is_refused_however_few_edits_follow() {
+        let dir = tempfile::tempdir().expect("a directory");
+        flush(dir.path(), 2);
+        let (manifest, _) = flush(dir.path(), 0);
+        let mut damaged = fs::read(&manifest).expect("read");
+        damaged[100] ^= 1;
+        fs::write(&manifest, &damaged).expect("write");
+        RocksEngine::open(dir.path(), RocksOptions::default()).expect_err("damage");
+        assert_eq!(fs::read(&manifest).expect("read"), damaged);
     }
 
     #[test]

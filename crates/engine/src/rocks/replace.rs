@@ -14,7 +14,7 @@
 //! tombstones cover what is left, if that is little.
 //!
 //! The first file of a stage may go to any level, where it costs as much as a flush. A small snapshot has no other, so it waits for
-//! no compaction.
+//! no compaction, unless it has to free the space of many old rows.
 //!
 //! Dropping files ignores the snapshots of RocksDB, and can uncover older versions of rows for a moment. [`Replacements`] keeps
 //! readers from seeing either.
@@ -28,11 +28,12 @@ use flin_data::keys::{partition_of_row, partition_range};
 use flin_storage::engine::{Engine, KeyRange, Reader};
 use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch};
 
-use super::blob_gc::property;
+use super::blob_gc::{file_bytes, property};
 use super::files::{Level, ingest};
 use super::flush::flush_despite_backlog;
 #[cfg(doc)]
 use super::replacements::Replacements;
+use super::stage::FIRST_FILE_BYTES;
 use super::{RocksEngine, without_wal};
 
 /// How long a replacement waits for the compactions that are running. After that its files may be written once more.
@@ -49,10 +50,12 @@ impl RocksEngine {
         let (first, rest) = files.split_at(files.len().min(1));
 
         let partitions = join_adjacent(partitions);
-        if !rest.is_empty() {
-            self.replace_partitions(&partitions, rest)?;
-        } else if first.is_empty() || !self.with_rows(&partitions)?.is_empty() {
+        if first.is_empty() {
             self.clear_partitions(&partitions)?;
+        } else if !rest.is_empty() || self.may_have_many_rows(&partitions)? {
+            self.replace_partitions(&partitions, rest)?;
+        } else {
+            self.delete_rows(&partitions)?;
         }
         ingest(&self.db, first, Level::Any)?;
         self.delete_rows(&others)?;
@@ -108,6 +111,13 @@ impl RocksEngine {
 
         // Rows are left if the compaction has failed, which RocksDB's C API does not tell, or if another one has their files.
         self.delete_rows(ranges)
+    }
+
+    /// Whether the old rows of `ranges` may take more space than a small snapshot. Any blob file may have their values.
+    fn may_have_many_rows(&self, ranges: &[KeyRange]) -> io::Result<bool> {
+        let ranges = self.with_rows(ranges)?;
+        let bytes: u64 = ranges.iter().map(|range| self.disk_bytes(range).rows).sum();
+        Ok(!ranges.is_empty() && bytes + file_bytes(&self.db) > FIRST_FILE_BYTES as u64)
     }
 
     /// Whether the space of `ranges` is not worth a compaction of its own.

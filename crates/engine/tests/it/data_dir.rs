@@ -65,6 +65,15 @@ fn foreign_directory_is_refused_and_not_changed() {
 }
 
 #[test]
+fn folders_of_the_file_system_do_not_make_a_volume_foreign() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for name in [".snapshot", ".zfs"] {
+        fs::create_dir(dir.path().join(name)).expect("create");
+    }
+    assert_eq!(DataDir::open(dir.path()).expect("it is empty").identity(), None);
+}
+
+#[test]
 fn data_without_an_identity_is_foreign() {
     let dir = tempfile::tempdir().expect("a directory");
     fs::create_dir(dir.path().join("log")).expect("create");

@@ -32,7 +32,11 @@ impl CrashTest {
     fn act(&mut self, action: u8) {
         let result = match action {
             0..10 => self.write(),
-            10..13 => self.log.sync().map(|()| self.all_durable()),
+            10..12 => self.log.sync().map(|()| self.all_durable()),
+            12 => {
+                self.log.mark_end();
+                Ok(())
+            }
             13 => self.log.reclaim().map(|()| self.all_durable()),
             14 => {
                 let operations = self.random.below(12);

@@ -217,7 +217,7 @@ fn free_files_of_a_lost_log_are_not_read_by_a_new_one() {
     drop(log);
     let names = disk.list(&log_dir()).expect("list");
     assert!(names.iter().any(|name| name.starts_with("spare-")), "{names:?}");
-    for segment in names.iter().filter(|name| name.ends_with(".log")) {
+    for segment in names.iter().filter(|name| !name.starts_with("spare-")) {
         disk.remove(&log_dir().join(segment)).expect("remove");
     }
     // The first segment of the new log must not bring back what the first one of the old log held,
@@ -230,19 +230,59 @@ fn free_files_of_a_lost_log_are_not_read_by_a_new_one() {
     }
 }
 
+fn corruption(disk: &MemoryDisk) -> String {
+    let before = disk.list(&log_dir()).expect("list");
+    let error = open(disk).expect_err("the log is incomplete");
+    assert!(matches!(error, LogError::Corrupt { .. }), "{error:?}");
+    assert_eq!(disk.list(&log_dir()).expect("list"), before, "a refused log keeps its files");
+    error.to_string()
+}
+
 #[test]
-fn segment_truncated_within_the_last_padding_opens_with_all_entries() {
+fn segment_that_is_cut_short_anywhere_is_corrupt() {
     let (pristine, ends) = three_entries();
-    let aligned = ends[3].next_multiple_of(8);
-    assert!(is_padding(&pristine, ends[3]), "records end at {ends:?}");
-    for length in ends[3]..aligned {
+    let whole = pristine.contents(&path_of(1)).expect("the first segment").len();
+    for length in [ends[0], ends[1].next_multiple_of(8), ends[3], whole - 1] {
         let (disk, _) = three_entries();
         disk.damage(&path_of(1), |bytes| bytes.truncate(length));
-        for _ in 0..3 {
-            let log = open(&disk).unwrap_or_else(|e| panic!("{length} bytes: {e}"));
-            assert_eq!(all_entries(&log, 1).expect("read").len(), 3, "{length} bytes");
-            drop(log);
-            disk.crash(Crash::LoseUnsynced);
-        }
+        let expected = format!("the file has {length} bytes instead of {whole}");
+        assert!(corruption(&disk).contains(&expected), "{length} bytes");
     }
+}
+
+#[test]
+fn log_without_any_one_of_its_segments_is_corrupt() {
+    for missing in 1..=4 {
+        let disk = MemoryDisk::new();
+        let log = open(&disk).expect("open");
+        log.write(&[create(1)]).expect("write");
+        for index in 6..10 {
+            log.write(&[append(1, vec![entry(index, 6, vec![1; 3_000])])]).expect("write");
+        }
+        log.sync().expect("sync");
+        assert!(disk.contents(&path_of(5)).is_none());
+        disk.remove(&path_of(missing)).expect("remove");
+        assert_eq!(corruption(&disk).contains("the newest segment is missing"), missing == 4);
+    }
+}
+
+#[test]
+fn log_without_its_only_segment_is_corrupt() {
+    let disk = MemoryDisk::new();
+    drop(open(&disk).expect("open"));
+    disk.remove(&path_of(1)).expect("remove");
+    assert!(corruption(&disk).contains("the newest segment is missing"));
+}
+
+#[test]
+fn older_copy_of_the_newest_segment_is_corrupt_once_a_later_end_is_marked() {
+    let disk = MemoryDisk::new();
+    let log = open(&disk).expect("open");
+    log.write(&[create(1)]).expect("write");
+    let older = disk.contents(&path_of(1)).expect("the first segment");
+    log.write(&[append(1, vec![entry(6, 6, b"six".to_vec())])]).expect("write");
+    log.sync().expect("sync");
+    log.mark_end();
+    disk.damage(&path_of(1), |bytes| bytes.copy_from_slice(&older));
+    assert!(corruption(&disk).contains("were durable up to here"));
 }

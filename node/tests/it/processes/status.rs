@@ -39,7 +39,8 @@ impl Cluster {
         let deadline = Instant::now() + TIMEOUT;
         for node in nodes.iter().copied() {
             self.wait_for_log(node, "compacted the log").await;
-            while fs::read_dir(self.data(node).join("log")).expect("the log").count() > 12 {
+            // One of the files marks the end of the log.
+            while fs::read_dir(self.data(node).join("log")).expect("the log").count() > 13 {
                 assert!(Instant::now() < deadline, "{}", self.log(node));
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }

@@ -12,7 +12,6 @@ use tempfile::TempDir;
 use super::*;
 use crate::rocks::RocksOptions;
 use crate::rocks::files::live_files;
-use crate::rocks::stage::FIRST_FILE_BYTES;
 
 const GROUP: GroupId = GroupId(1_025);
 /// The partitions that are replaced: more than the 36 files at which RocksDB stops writes.
