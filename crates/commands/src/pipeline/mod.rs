@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{Read, Reply};
+use flin_data::operation::{PREPARE_BYTES_MAX, Read, Reply};
 use flin_data::slot::{partition_of, partition_of_key, slot_of};
 use flin_groups::routing::requests::{RequestError, Requests, Route, Topology};
 use flin_resp::commands::{Command, Scope};
@@ -219,7 +219,13 @@ impl Pipeline {
         let only_reads = operations.iter().all(|operation| matches!(operation, Operation::Read(_)));
         let is_atomic = !(only_reads && exec.watched.is_empty());
         if is_atomic {
-            self.push(partition, route, Operation::Write(exec.into_write(operations)));
+            let write = exec.into_write(operations);
+            if write.size_bytes() > PREPARE_BYTES_MAX {
+                return Err(errors::constant(
+                    "ERR the transaction writes more than 64 MiB to one partition, use smaller ones",
+                ));
+            }
+            self.push(partition, route, Operation::Write(write));
         } else {
             // Reads that follow each other are executed on the state of one moment.
             self.reads += operations.len();

@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 
 use flin_data::apply::{ExecutedEntry, MeteredReader, OpenEntry};
-use flin_data::operation::Write;
+use flin_data::operation::{PREPARE_BYTES_MAX, Write};
 use flin_data::transaction::{Abort, Transaction};
 use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
@@ -30,6 +30,9 @@ use crate::routing::requests::{GroupWrites, RequestError};
 /// A removed row takes about 512 bytes until the engine has it, and the budget of large writes is a thirty-second of the memory. So
 /// a request that removes a row for so many bytes of that budget takes all memory.
 const BUDGET_BYTES_PER_REMOVED_ROW: u64 = 512 / 32;
+
+/// The largest request, with room for the smaller ones before it. A larger entry would fit into no message between nodes.
+const ENTRY_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 
 /// An entry while requests run in it.
 struct Execution<'a> {
@@ -155,6 +158,10 @@ impl Executor {
         let term = permit.term;
         if let Some(entry) = entry.finish(group, index, term)? {
             let ExecutedEntry { data, batch, sections } = entry;
+            if data.len() > ENTRY_BYTES_MAX {
+                refuse_too_large(executed);
+                return Ok(has_more);
+            }
             if is_active(Bug::PublishBeforeCommit) {
                 self.engine.write(batch.clone())?;
             }
@@ -377,6 +384,19 @@ impl Execution<'_> {
             )))
         })
     }
+}
+
+/// Ends the requests of an entry that is too large to be proposed. The last one has made it so.
+fn refuse_too_large(mut executed: Vec<ExecutedRequest>) {
+    if let Some(last) = executed.pop() {
+        let mib = PREPARE_BYTES_MAX >> 20;
+        last.fail(&RequestError::Refused(format!(
+            "the request writes more than {mib} MiB at once: use smaller ones"
+        )));
+    }
+    let error =
+        RequestError::TryLater("another request in the same log entry was too large".into());
+    executed.into_iter().for_each(|request| request.fail(&error));
 }
 
 /// Ends writes of several partitions that cannot run together. As after a change of leader, nothing is done and their sender finds

@@ -46,8 +46,8 @@ pub(crate) struct Group {
     pub(crate) committed_step: LogIndex,
     /// What `applied` was at the last two ticks, the earlier one first.
     pub(crate) applied_at_ticks: [LogIndex; 2],
-    /// What raft had committed then.
-    pub(crate) commit_at_ticks: [LogIndex; 2],
+    /// The commit index at the last two looks, which are at least a tick apart.
+    pub(crate) earlier_commits: [LogIndex; 2],
     /// When a step of a transaction was last proposed.
     pub(crate) last_transaction: Option<Timestamp>,
     /// While the executor may make entries. Its `after` is the last of them that was proposed.
@@ -157,7 +157,7 @@ impl Group {
         let GroupState { applied, configuration, ownership, .. } = state.clone();
         Group {
             id,
-            commit_at_ticks: [replica.commit_index(); 2],
+            earlier_commits: [replica.commit_index(); 2],
             replica,
             configuration,
             preferred_leader: None,
@@ -205,9 +205,9 @@ impl Group {
         self.applied < self.committed && backlog.is_full()
     }
 
-    /// Whether entries that were committed more than a tick ago are not applied yet.
+    /// Whether entries that were committed at the last look but one are not applied yet.
     pub(crate) fn is_behind(&self) -> bool {
-        self.applied < self.commit_at_ticks[0] && !self.is_removed()
+        self.applied < self.earlier_commits[0] && !self.is_removed()
     }
 
     /// Whether something that was proposed here waits for its commit.

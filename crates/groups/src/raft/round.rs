@@ -55,6 +55,9 @@ use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
 use crate::raft::worker::Worker;
 
+/// A round takes no further group once it has so many bytes of entries. With one more group it still fits into a record of the log.
+const ROUND_BYTES: usize = 128 << 20;
+
 impl Worker {
     /// Does one round for all dirty groups.
     pub(crate) fn round(&mut self) -> Result<(), Fatal> {
@@ -63,7 +66,13 @@ impl Worker {
         }
         let dirty = std::mem::take(&mut self.dirty);
         let mut readies = Vec::with_capacity(dirty.len());
+        let mut bytes = 0;
         for group in dirty {
+            // A staged snapshot counts as ignored unless this round takes it.
+            if bytes >= ROUND_BYTES && !self.staged.contains_key(&group) {
+                self.dirty.insert(group);
+                continue;
+            }
             self.submit_requests(group)?;
             let Some(hosted) = self.groups.get_mut(&group) else { continue };
             hosted.replica.throttle_committed(hosted.is_throttled(&self.progress.backlog));
@@ -78,6 +87,7 @@ impl Worker {
                 self.begin_install(group, ready)?;
                 continue;
             }
+            bytes += ready.edits.iter().map(appended_bytes).sum::<usize>();
             readies.push((group, ready));
         }
         self.flush_messages();
@@ -300,4 +310,9 @@ impl Worker {
             }
         }
     }
+}
+
+fn appended_bytes(edit: &LogEdit) -> usize {
+    let LogEdit::Append { entries, .. } = edit else { return 0 };
+    entries.iter().map(|entry| entry.data.len()).sum()
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use flin_data::handover::Outcome;
 use flin_proto::peer::{HandoverOutcome, LeaderReport, LedGroup, PartitionLoad};
@@ -22,6 +23,8 @@ const REPORT_TICKS: u64 = 10;
 const SWEEP_TICKS: u64 = 10;
 /// The most ticks for which deleted partitions keep their space.
 const RECLAIM_TICKS: u64 = 300;
+/// A replica is behind if it takes longer than this to apply a committed entry. Followers gather entries for less time.
+const BEHIND_TIME: Duration = Duration::from_millis(100);
 /// An executor counts as stuck once a request has run for so long that its client has given up.
 const EXECUTION_TICKS_MAX: u32 = 100;
 
@@ -31,10 +34,14 @@ impl Worker {
         self.tick += 1;
         // One context is enough for all groups: each replica has its own requests.
         let context = self.next_context();
+        let ticks = BEHIND_TIME.div_duration_f64(self.deps.timing.tick).ceil() as u64;
+        let notes_commits = self.tick.is_multiple_of(ticks.max(1));
         for hosted in self.groups.values_mut() {
             hosted.replica.tick();
             hosted.applied_at_ticks = [hosted.applied_at_ticks[1], hosted.applied];
-            hosted.commit_at_ticks = [hosted.commit_at_ticks[1], hosted.replica.commit_index()];
+            if notes_commits {
+                hosted.earlier_commits = [hosted.earlier_commits[1], hosted.replica.commit_index()];
+            }
             hosted.expire_reads(self.tick);
             hosted.request_catch_up(context, self.tick);
             hosted.campaign_if_new();

@@ -94,7 +94,7 @@ pub(crate) struct Worker {
     pub(crate) report_due: bool,
     /// Whether the last report said that this node's disk is nearly full.
     pub(crate) reported_short: bool,
-    /// Whether an executor was more than a tick behind the commits at the last tick.
+    /// Whether a replica [was behind](Group::is_behind) at the last tick.
     pub(crate) is_behind: bool,
     last_context: u64,
     pub(crate) is_stopped: bool,

@@ -39,6 +39,8 @@ pub(crate) struct LocalPartition {
     lockings: AtomicU64,
     /// Whether the table of transactions has entries.
     has_transactions: AtomicBool,
+    /// Whether this replica has computed another result than its leader. It then leaves all reads to the leader.
+    differs: AtomicBool,
     /// What is served while this node leads.
     pub(crate) traffic: Traffic,
 }
@@ -54,6 +56,15 @@ impl LocalPartition {
     /// Ends that.
     pub(crate) fn release(&self) {
         *self.replica.write().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    /// Must precede the write of the result that differs.
+    pub(crate) fn note_difference(&self) {
+        self.differs.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn differs(&self) -> bool {
+        self.differs.load(Ordering::SeqCst)
     }
 
     /// Tells readers of a state, before a reply that rests on it leaves.
@@ -146,6 +157,7 @@ impl Partitions {
             lease.freshness.is_fresh(now_us)
         };
         self.read_while(partition, is_fresh, |reader, state| reader.read(partition, state, reads))
+            .filter(|_| !self.of(partition).differs())
     }
 
     /// Whether this node has a replica of `partition` that may answer reads in its leader's place.
@@ -178,7 +190,9 @@ impl Partitions {
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         let is_there = || {
-            *self.of(partition).position() == Some(position) || is_active(Bug::ReadAtAnyPosition)
+            let local = self.of(partition);
+            let is_at_position = *local.position() == Some(position);
+            (is_at_position || is_active(Bug::ReadAtAnyPosition)) && !local.differs()
         };
         self.read_while(
             partition,

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, RwLock};
 
 use flin_data::handover::Outcome;
-use flin_meta::{ClusterState, Position};
+use flin_meta::{ClusterState, MemberState, Position};
 use flin_proto::peer::{GroupMember, HandoverOutcome, LeaderReport, NodeLoad, PartitionLoad};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
@@ -391,7 +391,8 @@ impl ClusterView {
         let observed = self.observed.read().expect(POISON);
         let groups = cluster.as_ref().map_or_else(Vec::new, |state| observed.owners(state));
         let leaders = groups.iter().map(|group| observed.groups.get(group)?.leader).collect();
-        let space_is_short = observed.disks.values().any(|disk| disk.is_short);
+        let is_gone = |node| cluster.as_ref().is_some_and(|state| has_left(state, node));
+        let space_is_short = observed.disks.iter().any(|(node, it)| it.is_short && !is_gone(*node));
         self.space_is_short.store(space_is_short, Relaxed);
         *topology = Arc::new(Topology {
             node: self.node,
@@ -404,6 +405,12 @@ impl ClusterView {
         drop((observed, topology));
         self.topology_changed.notify_waiters();
     }
+}
+
+/// Whether `node` was removed or replaced. Its last report then says nothing about the cluster.
+fn has_left(state: &ClusterState, node: NodeId) -> bool {
+    let member = state.members.get(&node);
+    member.map_or(node < state.next_node_id, |member| member.state == MemberState::Replaced)
 }
 
 fn set_member(set: &mut BTreeSet<NodeId>, node: NodeId, is_member: bool) {

@@ -308,7 +308,7 @@ impl Router {
                 leader @ Some(_) if !route.forward => {
                     return Err(RequestError::NotLeader { leader });
                 }
-                Some(leader) => self.on_peer(leader, to, &request).await,
+                Some(leader) => self.forward(leader, to, &request).await,
                 None => Attempt::Retry("no leader is known".into()),
             };
             let reason = match attempt {
@@ -342,6 +342,31 @@ impl Router {
         within(&*self.clock, OUTCOME_TIME, work)
             .await
             .unwrap_or_else(|| Err(lost(is_idempotent, TOO_LATE)))
+    }
+
+    /// A leader that has frozen answers nothing, so a read leaves it as soon as there is another one. A write has to wait: only
+    /// that leader knows what became of it.
+    async fn forward(
+        &self,
+        leader: NodeId,
+        to: Destination,
+        request: &impl Forwardable,
+    ) -> Attempt {
+        let is_read = request.is_idempotent() && matches!(to, Destination::Partition(_));
+        let is_replaced = async {
+            loop {
+                let changed = self.cluster_view.topology_changed();
+                if self.leader_of(to).is_some_and(|now| now != leader) {
+                    break;
+                }
+                changed.await;
+            }
+        };
+        tokio::select! {
+            biased;
+            attempt = self.on_peer(leader, to, request) => attempt,
+            () = is_replaced, if is_read => Attempt::Retry("its leadership moved".into()),
+        }
     }
 
     async fn on_peer(

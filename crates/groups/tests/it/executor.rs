@@ -175,3 +175,15 @@ fn script_that_only_reads_does_not_reply_on_a_leader_whose_lease_has_ended() {
     assert_eq!(*script.replies.lock().unwrap(), value("1"), "it has run");
     assert_eq!((&mut result).now_or_never(), None);
 }
+
+#[test]
+fn entry_that_no_message_could_carry_is_refused_and_leaves_nothing() {
+    let (mut cluster, leader, _) = TestCluster::start();
+    let (groups, value) = (cluster.nodes[leader].groups.clone(), Bytes::from(vec![0; 14 << 20]));
+    let result = cluster.wait(groups.write(PARTITION, vec![Write::set("n", value); 5]));
+    let Err(RequestError::Refused(words)) = result else { panic!("{result:?}") };
+    assert!(words.contains("more than 64 MiB"), "{words}");
+
+    let written = cluster.nodes[leader].write(Write::Increment { key: "n".into(), by: 1 });
+    assert_eq!(cluster.wait(written), Ok(Reply::Int(1)));
+}

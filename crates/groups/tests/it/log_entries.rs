@@ -66,7 +66,7 @@ fn cluster_of_level_4_logs_entries_of_level_3() {
 }
 
 #[test]
-fn follower_that_has_diverged_counts_each_mismatch_and_goes_on() {
+fn follower_that_has_diverged_counts_each_mismatch_and_answers_no_read() {
     let (mut cluster, leader, follower) = TestCluster::start();
     cluster.nodes[leader].set_feature_level(FeatureLevel::THIRD);
     log_increment(&mut cluster, leader);
@@ -79,7 +79,7 @@ fn follower_that_has_diverged_counts_each_mismatch_and_goes_on() {
     let mut expected = [0; 3];
     expected[follower] = 2;
     assert_eq!(mismatches(&cluster), expected);
-    assert_eq!(cluster.read(follower, "n"), Some(Reply::Bytes("9".into())));
+    assert_eq!(cluster.read(follower, "n"), None);
 }
 
 #[test]

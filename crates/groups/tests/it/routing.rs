@@ -1,9 +1,14 @@
 //! Requests that do not find their leader at once.
 
-use flin_data::operation::{Expiry, Write};
+use std::sync::{Arc, Mutex};
+
+use flin_data::operation::{Expiry, Read, Reply, Write};
 use flin_groups::Input;
+use flin_groups::routing::forward::{Forward, Forwarded};
 use flin_groups::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
 use flin_groups::routing::router::Router;
+use flin_meta::{ClusterState, MemberState};
+use flin_proto::peer::LeaderReport;
 use flin_storage::ids::{NodeId, PartitionId};
 
 use crate::GROUP;
@@ -43,4 +48,56 @@ fn leader_that_cannot_be_reached_is_named() {
     let result = cluster.wait(set(cluster.nodes[follower].router(), Route::LEADER));
     let Err(RequestError::TryLater(words)) = result else { panic!("{result:?}") };
     assert!(words.contains(&format!("node m{}", leader + 1)), "{words}");
+}
+
+/// Peers that take requests, and never answer.
+#[derive(Default)]
+struct Frozen(Mutex<Vec<(NodeId, Forwarded)>>);
+
+impl Forward for Frozen {
+    fn forward(&self, node: NodeId, request: Forwarded) -> Result<(), Forwarded> {
+        self.0.lock().expect("one thread").push((node, request));
+        Ok(())
+    }
+}
+
+#[test]
+fn read_leaves_a_frozen_leader_for_the_next_one_and_a_write_does_not() {
+    let (mut cluster, leader, follower) = TestCluster::start();
+    cluster.write(leader, "a", "0", Expiry::None);
+    let (peers, node) = (Arc::new(Frozen::default()), &cluster.nodes[follower]);
+    // It makes the node serve.
+    drop(node.router());
+    let router = node.router_with(peers.clone());
+    let get = Operations::Reads(vec![Read::Get { key: "a".into() }]);
+    let mut read = Box::pin(router.run(PartitionId(0), get, Route::LEADER));
+    let mut write = Box::pin(set(router.clone(), Route::LEADER));
+    assert_eq!((poll(&mut read), poll(&mut write)), (None, None));
+
+    // Only the follower can win, because the third node lacks an entry.
+    cluster.isolated = Some((leader + 2) % 3);
+    cluster.write(leader, "a", "2", Expiry::None);
+    cluster.isolated = Some(leader);
+    let before = cluster.elapsed;
+    assert_eq!(cluster.wait(read), Ok(vec![Reply::Bytes("2".into())]));
+    assert!((cluster.elapsed - before).as_secs() < 5);
+    assert_eq!(poll(&mut write), None);
+}
+
+#[test]
+fn full_disk_of_a_node_that_was_replaced_or_removed_does_not_count() {
+    let node = TestNode::member_of(NodeId(1), 3);
+    let router = node.router();
+    let mut state = ClusterState::clone(router.topology().cluster.as_ref().expect("it is known"));
+    let full = LeaderReport { disk_total_bytes: 1, disk_is_short: true, ..Default::default() };
+    node.apply_report(&LeaderReport { node_id: 3, ..full });
+    assert!(router.topology().space_is_short);
+
+    state.members.get_mut(&NodeId(3)).expect("a member").state = MemberState::Replaced;
+    for _ in 0..2 {
+        state.revision += 1;
+        node.set_cluster(&state);
+        assert!(!router.topology().space_is_short);
+        state.members.remove(&NodeId(3));
+    }
 }
