@@ -39,6 +39,8 @@ pub mod reason {
     pub const PARTITIONS_LEADERLESS: &str = "PartitionsLeaderless";
     /// Some nodes have so little free space that they refuse writes.
     pub const DISKS_NEARLY_FULL: &str = "DisksNearlyFull";
+    /// Some nodes cannot start, because their volumes are full.
+    pub const DISKS_FULL: &str = "DisksFull";
     /// Some partitions miss a replica.
     pub const PARTITIONS_UNDER_REPLICATED: &str = "PartitionsUnderReplicated";
     /// Some nodes are not ready or not alive.

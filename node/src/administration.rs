@@ -78,10 +78,12 @@ impl Administration for AdminHandler {
         self.check_led(&state)?;
         self.upgrade.finalize_new_cluster(&state).await;
 
-        // The new feature level replaces the groups of the genesis, and the new groups need leaders too. Only leaders are
-        // required in the end, because a cluster may be formed while a node is away or older.
+        // The new feature level replaces the groups of the genesis, and the new groups need leaders and replicas too.
         self.wait_until(deadline, is_ready_to_serve).await;
         self.check_led(&*self.state()?)?;
+        if lacks_replicas_of_live_nodes(&self.get_cluster().await?) {
+            return Err(AdminError::TryLater("the replicas are still starting".into()));
+        }
 
         self.change(Change::ConfirmFormed { cluster_id }).await?;
         self.wait_until(deadline, |cluster| cluster.formed).await;
@@ -220,6 +222,11 @@ fn is_ready_to_serve(cluster: &Cluster) -> bool {
         && cluster.under_replicated == 0
 }
 
+/// Whether replicas are missing that will come by themselves. A cluster may be formed while a node is away.
+fn lacks_replicas_of_live_nodes(cluster: &Cluster) -> bool {
+    cluster.under_replicated > 0 && cluster.members.iter().all(|member| member.alive)
+}
+
 /// Refuses the update of single settings while older nodes could not read it, and names the method to call `instead`.
 fn check_allows_updates(state: &ClusterState, instead: &str) -> Result<(), AdminError> {
     if state.allows(FeatureLevel::FOURTH) {
@@ -268,5 +275,18 @@ mod tests {
         assert!(!is_ready_to_serve(&Cluster { feature_level: 1, ..ready() }));
         assert!(!is_ready_to_serve(&Cluster { leaderless: 64, ..ready() }));
         assert!(!is_ready_to_serve(&Cluster { under_replicated: 64, ..ready() }));
+    }
+
+    #[test]
+    fn forming_waits_for_replicas_only_while_all_nodes_are_alive() {
+        let waits = |under_replicated, alive| {
+            let members = vec![flin_proto::admin::Member { alive, ..Default::default() }];
+            lacks_replicas_of_live_nodes(&Cluster {
+                under_replicated,
+                members,
+                ..Cluster::default()
+            })
+        };
+        assert_eq!([waits(64, true), waits(64, false), waits(0, true)], [true, false, false]);
     }
 }

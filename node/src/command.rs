@@ -20,6 +20,8 @@ use crate::settings::{self, Given, Settings, SettingsError};
 const EXIT_USAGE: u8 = 64;
 /// Something failed inside or on the machine (`EX_SOFTWARE`).
 const EXIT_INTERNAL: u8 = 70;
+/// The data volume is full (`EX_CANTCREAT`). Its data are whole.
+const EXIT_DISK_FULL: u8 = 73;
 /// The data directory is not this node's (`EX_CONFIG`).
 const EXIT_DATA: u8 = 78;
 /// The cluster removed the node: started again, it joins as a new one.
@@ -34,6 +36,7 @@ Exit codes:
    0  it was told to stop, and stopped in order
   64  a flag, setting, secret or bootstrap file is wrong
   70  something failed inside or on the machine
+  73  the data volume is full
   78  the data directory is not this node's
   79  the cluster removed or replaced the node; started again, it joins as a new one";
 
@@ -126,8 +129,19 @@ impl From<ServerError> for Failure {
             ServerError::Removed | ServerError::Replaced => EXIT_RETIRED,
             _ => EXIT_INTERNAL,
         };
-        Failure::new(code, &error)
+        let failure = Failure::new(code, &error);
+        if !tells_of_full_disk(&failure.words) {
+            return failure;
+        }
+        let words =
+            format!("the data volume is full: grow it, and keep its files ({})", failure.words);
+        Failure { code: EXIT_DISK_FULL, words, ..failure }
     }
+}
+
+/// RocksDB tells the cause of an error only in its text.
+fn tells_of_full_disk(words: &str) -> bool {
+    ["No space left on device", "Disk quota exceeded"].iter().any(|cause| words.contains(cause))
 }
 
 impl From<DevError> for Failure {
@@ -244,6 +258,16 @@ mod tests {
         let text = error.unwrap_err().to_string();
         assert!(text.contains("unexpected argument '--datadir'"), "{text}");
         assert!(text.contains("'--data-dir'"), "{text}");
+    }
+
+    #[test]
+    fn full_disk_has_its_own_code_at_the_start_and_later() {
+        let engine = |why: &str| flin_storage::engine::EngineError::new("open", why.to_owned());
+        let code = |error: ServerError| Failure::from(error).code;
+        let full = io::Error::from(rustix::io::Errno::NOSPC).to_string();
+        assert_eq!(code(ServerError::Data(engine(&full).into())), 73);
+        assert_eq!(code(ServerError::Engine(engine(&full))), 73);
+        assert_eq!(code(ServerError::Data(engine("checksum mismatch").into())), 78);
     }
 
     #[test]

@@ -288,7 +288,7 @@ spec:
                     nullable: true
                     type: boolean
                   logBudgetBytes:
-                    description: The disk space for the raft log, at least four times `log_segment_bytes`. Above it the oldest quarter is removed. While the disk has room, the log grows to twice this size for a follower that is down, and to eight times, or the size of the data, for one that catches up. Followers that need removed entries get a snapshot. In bytes.
+                    description: The disk space for the raft log, at least four times `log_segment_bytes`. Above it the oldest quarter is removed. While the disk has room, the log grows to twice this size for a follower that is down, and to eight times, or the size of the data, for one that catches up. Followers that need removed entries get a snapshot. On a volume below 4GiB the default is an eighth of the volume. In bytes.
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 67108864.0

@@ -206,7 +206,8 @@ settings! {
     /// The disk space for the raft log, at least four times `log_segment_bytes`. Above it the
     /// oldest quarter is removed. While the disk has room, the log grows to twice this size for a
     /// follower that is down, and to eight times, or the size of the data, for one that catches
-    /// up. Followers that need removed entries get a snapshot.
+    /// up. Followers that need removed entries get a snapshot. On a volume below 4GiB the default is
+    /// an eighth of the volume.
     log_budget_bytes: u64 = Some("512MiB"), Kind::Bytes { min: 4 * MIB, max: TIB }, in_spec;
     /// The space of the data volume that is kept free. A node with less refuses writes that need
     /// space, and serves reads and deletes. If it is not set: a tenth of the volume, at least

@@ -102,7 +102,7 @@ pub enum DataError {
 pub(super) struct OpenData {
     pub(super) directory: Arc<DataDir>,
     pub(super) engine: Arc<dyn Engine>,
-    pub(super) log: Arc<dyn Log>,
+    pub(super) log: Arc<SharedLog<RealDisk>>,
     pub(super) cluster_cache: PathBuf,
 }
 
@@ -220,7 +220,7 @@ impl LockedDataDir {
             budget_bytes: settings.log_budget_bytes,
             ..LogOptions::default()
         };
-        let log: Arc<dyn Log> = Arc::new(SharedLog::open(RealDisk, &log_dir, options)?);
+        let log = Arc::new(SharedLog::open(RealDisk, &log_dir, options)?);
         let options = RocksOptions {
             block_cache_bytes: in_memory(memory.block_cache_bytes),
             write_buffer_bytes: in_memory(memory.write_buffer_bytes),
@@ -243,7 +243,7 @@ impl LockedDataDir {
             create_meta_replica(&*engine, &*log, bootstrap, node)?;
             unmark(&founding)?;
         }
-        force_recover(path, node, &engine, &log)?;
+        force_recover(path, node, &engine, &(log.clone() as Arc<dyn Log>))?;
         let cluster_cache = path.join(CLUSTER_STATE_FILE);
         Ok(OpenData { directory: Arc::new(self.directory), engine, log, cluster_cache })
     }

@@ -1,4 +1,5 @@
-//! Watches for partitions without a leader: their keys are not served until a majority of their replicas is back.
+//! Watches for partitions without a leader: their keys are not served until a majority of their replicas is back. Also
+//! notices when this node alone cannot reach the leaders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,13 +7,14 @@ use std::time::Duration;
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_meta::ClusterState;
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{NodeId, PartitionId};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::readiness::Readiness;
 use crate::cluster::has_leader;
+use crate::transport::peers::Peers;
 
 /// How often the partitions are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,19 +22,22 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ELECTION_TIME: Duration = Duration::from_secs(3);
 /// How often it is logged again while it lasts.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// After so many checks without a connection to any leader the node is not ready. A leader that has died is forgotten sooner.
+const CUT_OFF_CHECKS: u32 = 5;
 /// How many partitions a message names.
 const NAMED_MAX: usize = 8;
 
 /// Reports partitions without a leader to the log, `readiness` and `gauge` until told to stop.
 pub(super) async fn watch(
     cluster_view: Arc<ClusterView>,
+    peers: Arc<Peers>,
     clock: Arc<dyn Clock>,
     readiness: Arc<Readiness>,
     gauge: Gauge,
     stop: CancellationToken,
 ) {
     let work = async {
-        let mut outage = Outage::default();
+        let (mut outage, mut cut_off_checks) = (Outage::default(), 0_u32);
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let state = cluster_view.topology().cluster.clone();
@@ -55,6 +60,16 @@ pub(super) async fn watch(
             let count = if outage.is_reported() { leaderless.len() } else { 0 };
             gauge.set(count as i64);
             readiness.set_leaderless(count, state.partitions.into());
+
+            let can_reach = |node| node == cluster_view.node() || peers.can_forward(node);
+            let is_cut_off = is_cut_off(&leaders(&cluster_view, &state, now_ms), can_reach);
+            cut_off_checks = if is_cut_off { cut_off_checks.saturating_add(1) } else { 0 };
+            if cut_off_checks == CUT_OFF_CHECKS {
+                warn!(
+                    "this node cannot connect to any leader; check the rules for its outgoing traffic"
+                );
+            }
+            readiness.set_cut_off(cut_off_checks >= CUT_OFF_CHECKS);
         }
     };
     let _ = stop.run_until_cancelled(work).await;
@@ -64,6 +79,16 @@ pub(super) async fn watch(
 fn leaderless(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -> Vec<PartitionId> {
     let partitions = (0..state.partitions).map(PartitionId);
     partitions.filter(|id| !has_leader(&cluster_view.partition_leadership(*id), now_ms)).collect()
+}
+
+/// The leaders of partitions that were heard lately.
+fn leaders(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -> Vec<NodeId> {
+    let known = (0..state.partitions).map(|id| cluster_view.partition_leadership(PartitionId(id)));
+    known.filter(|known| has_leader(known, now_ms)).filter_map(|known| known.leader).collect()
+}
+
+fn is_cut_off(leaders: &[NodeId], can_reach: impl Fn(NodeId) -> bool) -> bool {
+    !leaders.is_empty() && !leaders.iter().copied().any(can_reach)
 }
 
 /// The names of the members that were not heard of lately.
@@ -134,6 +159,14 @@ mod tests {
         assert_eq!(reports, [13, 73]);
         assert_eq!(outage.update(80_000, false), Report::Over);
         assert_eq!(outage.update(81_000, false), Report::Nothing);
+    }
+
+    #[test]
+    fn node_is_cut_off_if_it_hears_of_leaders_and_reaches_none() {
+        let is_cut_off = |leaders: &[NodeId]| is_cut_off(leaders, |node| node == NodeId(1));
+        assert!(is_cut_off(&[NodeId(2), NodeId(3)]));
+        assert!(!is_cut_off(&[NodeId(2), NodeId(1)]));
+        assert!(!is_cut_off(&[]));
     }
 
     #[test]

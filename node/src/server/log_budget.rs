@@ -1,26 +1,51 @@
-//! Keeps the log within its size budget.
+//! Keeps the log within its size budget, and marks how far it reaches.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_engine::disk::RealDisk;
+use flin_engine::log::SharedLog;
 use flin_groups::raft::log_compaction::flush;
 use flin_groups::{Groups, Input};
 use flin_storage::engine::{Engine, EngineError};
 use flin_storage::log::Log;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use tracing::error;
+use tracing::{error, info};
+
+use super::disk_space;
+use crate::settings::Settings;
 
 /// The pause between two compactions of a log that grows slowly.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often its growth is checked meanwhile. A second of fast writes can be several times a small budget.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The default of `log_budget_bytes`.
+const DEFAULT_BYTES: u64 = 512 << 20;
+
+/// Lowers the default budget to what the data volume has room for. Otherwise the log alone could fill a small one.
+pub(super) fn fit_log_budget(settings: &mut Settings) {
+    let Ok(disk) = disk_space::measure(&settings.data_dir) else { return };
+    let budget = fitting_bytes(settings.log_budget_bytes, settings.log_segment_bytes, disk.total);
+    if budget < settings.log_budget_bytes {
+        info!(volume = disk.total, budget, "lowered log_budget_bytes: the data volume is small");
+        settings.log_budget_bytes = budget;
+    }
+}
+
+fn fitting_bytes(setting: u64, segment_bytes: u64, volume_bytes: u64) -> u64 {
+    if setting != DEFAULT_BYTES || volume_bytes == 0 {
+        return setting;
+    }
+    setting.min((volume_bytes / 8).max(4 * segment_bytes))
+}
+
 /// Flushes the engine whenever it lacks old entries of the log, and tells the worker which entries it may drop.
 /// Returns on the first failure: a node that cannot flush would fill its disk.
 pub(super) async fn enforce_log_budget(
     engine: Arc<dyn Engine>,
-    log: Arc<dyn Log>,
+    log: Arc<SharedLog<RealDisk>>,
     budget_bytes: u64,
     groups: Groups,
     stop: CancellationToken,
@@ -32,6 +57,7 @@ pub(super) async fn enforce_log_budget(
         }
         let (engine, log, groups) = (engine.clone(), log.clone(), groups.clone());
         let flushed = tokio::task::spawn_blocking(move || {
+            log.mark_end();
             if let Some(durable) = flush(&*engine, &*log, budget_bytes)? {
                 groups.tell_blocking(Input::Durable(durable));
             }
@@ -50,5 +76,22 @@ async fn until_due(log: &dyn Log, budget_bytes: u64) {
     let (due, due_bytes) = (Instant::now() + INTERVAL, log.size_bytes() + budget_bytes / 4);
     while Instant::now() < due && log.size_bytes() <= due_bytes {
         sleep(LOOK_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::Given;
+
+    #[test]
+    fn default_budget_is_an_eighth_of_a_small_volume_and_any_other_is_kept() {
+        let mut given = Given::default();
+        given.flag("node_name", "n1");
+        given.flag("allow_no_auth", "true");
+        let default = Settings::load(&given).unwrap().log_budget_bytes;
+        let mib = |setting, volume: u64| fitting_bytes(setting, 16 << 20, volume << 20) >> 20;
+        assert_eq!([100, 974, 4_096, 100_000].map(|it| mib(default, it)), [64, 121, 512, 512]);
+        assert_eq!(mib(400 << 20, 974), 400);
     }
 }

@@ -51,7 +51,7 @@ use crate::transport::peers::Peers;
 use crate::transport::snapshot::{Limits, SnapshotSender};
 use data::{LockedDataDir, OpenData};
 use identity::run_blocking;
-use log_budget::enforce_log_budget;
+use log_budget::{enforce_log_budget, fit_log_budget};
 use outbox::PeerOutbox;
 use ports::Ports;
 use readiness::Readiness;
@@ -113,10 +113,11 @@ pub enum ServerError {
 ///
 /// # Errors
 /// [`ServerError`]: why it stopped by itself. Everything acknowledged is on stable storage all the same.
-pub async fn run(settings: Settings) -> Result<(), ServerError> {
+pub async fn run(mut settings: Settings) -> Result<(), ServerError> {
     let bootstrap = Bootstrap::read(&settings.bootstrap_file, &settings.node_name)?;
     let (known, told) = (settings.clone(), bootstrap.clone());
     let data_dir = run_blocking(move || LockedDataDir::lock(&known, &told)).await?;
+    fit_log_budget(&mut settings);
     let context = NodeContext::new(&settings);
     let ended = run_within(&context, settings, bootstrap, data_dir).await;
     // A node that was started has drained its tasks already, before its threads ended.
@@ -407,7 +408,8 @@ impl Node {
             stop(),
         ));
         let (readiness, gauge) = (self.readiness.clone(), self.metrics.leaderless.clone());
-        self.tasks.spawn(leaders::watch(cluster_view(), clock(), readiness, gauge, stop()));
+        let peers = self.peers.clone();
+        self.tasks.spawn(leaders::watch(cluster_view(), peers, clock(), readiness, gauge, stop()));
     }
 
     /// Marks the data directory to be emptied if the node was removed, and returns why the node stops.
@@ -432,7 +434,7 @@ impl Node {
         self.stop_clients.cancel();
         ports.drain().await;
         shutdown::drain(&self.tasks, &self.stop).await;
-        let (groups, engine) = (self.groups, self.data.engine.clone());
+        let (groups, engine, log) = (self.groups, self.data.engine.clone(), self.data.log.clone());
         let threads = std::mem::take(&mut self.threads);
         let ending = tokio::task::spawn_blocking(move || {
             groups.tell_blocking(Input::Stop);
@@ -441,6 +443,7 @@ impl Node {
                     error!("a thread of the replicas panicked");
                 }
             }
+            log.mark_end();
             engine.flush()
         });
         match ending.await {

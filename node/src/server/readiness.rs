@@ -1,5 +1,6 @@
 //! Whether clients may be sent to this node, also while it starts.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::Instant;
 
@@ -14,6 +15,8 @@ use crate::http::Health;
 pub(super) struct Readiness {
     stage: RwLock<Stage>,
     leaderless: Mutex<Leaderless>,
+    /// Whether the node can connect to none of the leaders that it hears.
+    is_cut_off: AtomicBool,
     /// When its replicas were first seen to be ready.
     replicas_ready: OnceLock<Instant>,
 }
@@ -48,6 +51,10 @@ impl Readiness {
         if are_stale && may_wait { Err("the node is loading the users".into()) } else { Ok(()) }
     }
 
+    pub(super) fn set_cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
+    }
+
     pub(super) fn set_leaderless(&self, count: usize, partitions: usize) {
         *self.leaderless.lock().expect(POISON) = Leaderless { count, partitions };
     }
@@ -64,6 +71,9 @@ impl Health for Readiness {
                 cluster_view.ready()?;
                 self.has_users(auth.is_stale(), Instant::now())?;
             }
+        }
+        if self.is_cut_off.load(Ordering::Relaxed) {
+            return Err("the node cannot connect to any leader".into());
         }
         self.leaderless.lock().expect(POISON).is_serving()
     }

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::RwLock;
 use std::time::Duration;
 
@@ -11,8 +12,10 @@ use tracing::info;
 
 use super::dialer::{Dialer, PeerConnection};
 
-/// How long DNS may take. It answers within milliseconds, or is away.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long DNS may take. The resolver asks the next of up to three name servers after five seconds of silence.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How often the remembered address is tried meanwhile.
+const REMEMBERED_INTERVAL: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for a remembered address, which may be out of date.
 const CONNECT_TIMEOUT_REMEMBERED: Duration = Duration::from_millis(500);
@@ -86,15 +89,46 @@ impl PeerAddress {
 
     async fn connect_in(&self, mode: Mode) -> Result<PeerConnection, ConnectError> {
         let address = self.host_port();
-        let (to, timeout) = match (resolve(&address).await, self.remembered()) {
-            (Ok(found), _) => (found[0], CONNECT_TIMEOUT),
-            (Err(_), Some(last)) => (last, CONNECT_TIMEOUT_REMEMBERED),
-            (Err(error), None) => return Err(ConnectError::Lookup(error)),
+        let mut lookup = pin!(resolve(&address));
+        let mut found = loop {
+            let answer = tokio::time::timeout(REMEMBERED_INTERVAL, &mut lookup).await.ok();
+            match (answer, self.remembered()) {
+                (Some(Ok(found)), _) => break found,
+                (Some(Err(error)), None) => return Err(ConnectError::Lookup(error)),
+                (None, None) => {}
+                (answer, Some(last)) => {
+                    let dialed =
+                        self.dial(mode, &address, &[last], CONNECT_TIMEOUT_REMEMBERED).await;
+                    if dialed.is_ok() || answer.is_some() {
+                        return dialed;
+                    }
+                }
+            }
         };
-        let connection = self.dialer.dial(mode, &address, to, timeout).await;
-        let connection = connection.map_err(ConnectError::Connect)?;
-        self.remember(&address, to);
-        Ok(connection)
+        let last = self.remembered();
+        found.sort_by_key(|to| Some(*to) != last);
+        self.dial(mode, &address, &found, CONNECT_TIMEOUT).await
+    }
+
+    /// Connects to the first of the addresses `found` that answers. The error is that of the first one.
+    async fn dial(
+        &self,
+        mode: Mode,
+        address: &str,
+        found: &[SocketAddr],
+        timeout: Duration,
+    ) -> Result<PeerConnection, ConnectError> {
+        let mut first_error = None;
+        for to in found {
+            match self.dialer.dial(mode, address, *to, timeout).await {
+                Ok(connection) => {
+                    self.remember(address, *to);
+                    return Ok(connection);
+                }
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        Err(ConnectError::Connect(first_error.expect("a name has at least one address")))
     }
 
     fn remember(&self, address: &str, found: SocketAddr) {
@@ -155,6 +189,19 @@ mod tests {
         assert!(matches!(error, ConnectError::Lookup(_)), "{error}");
         lost.remember(&lost.host_port(), found);
         lost.connect().await.expect("it is where it was");
+    }
+
+    #[tokio::test]
+    async fn each_address_of_a_name_is_tried() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let open = listener.local_addr().expect("an address");
+        let closed = SocketAddr::from(([127, 0, 0, 2], open.port()));
+        let address = PeerAddress::new("node:1".into(), Dialer::default());
+        address
+            .dial(Mode::Off, "node:1", &[closed, open], CONNECT_TIMEOUT)
+            .await
+            .expect("one listens");
+        assert_eq!(address.remembered(), Some(open));
     }
 
     #[tokio::test]

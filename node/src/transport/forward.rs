@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flin_groups::routing::forward::{Forwarded, Lost};
@@ -79,6 +80,7 @@ async fn exchange(
     let mut upgrade = pin!(context.peer.address.upgrade(connection.is_plain));
     let opening = Call::open(context, connection);
     let mut call = reject_during(opening, &context.stop, requests).await??;
+    context.peer.is_forwarding.store(true, Ordering::Relaxed);
     let mut waiting = Vec::with_capacity(BATCH_REQUESTS_MAX);
     let secure = loop {
         tokio::select! {
@@ -100,6 +102,7 @@ async fn exchange(
             }
         }
     };
+    context.peer.is_forwarding.store(false, Ordering::Relaxed);
     for request in waiting {
         let _ = request.answer.send(Err(Lost::NotSent));
     }

@@ -1,6 +1,7 @@
 //! One other node: its address, and the queues of the tasks that send to it.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use flin_groups::Groups;
 use flin_groups::routing::cluster_view::ClusterView;
@@ -24,6 +25,8 @@ pub(crate) struct Peer {
     /// The bytes that are left in the queue of raft messages.
     pub(super) room: Arc<Semaphore>,
     pub(super) forward: mpsc::Sender<Forwarded>,
+    /// Whether the stream for those requests is open.
+    pub(super) is_forwarding: AtomicBool,
     /// Stops the tasks that send to it.
     pub(super) stop: CancellationToken,
 }

@@ -1,6 +1,7 @@
 //! The other nodes: their addresses, and the queues of the tasks that send to them.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, RwLock};
 
 use flin_groups::Groups;
@@ -88,7 +89,16 @@ impl Peers {
             let address = PeerAddress::new(address, self.credentials.dialer.clone());
             let room = Arc::new(Semaphore::new(self.outbox_bytes_max));
             let link = LinkSender::default();
-            let peer = Peer { node, address, link, outbox, room, forward, stop: stop.clone() };
+            let peer = Peer {
+                node,
+                address,
+                link,
+                outbox,
+                room,
+                forward,
+                is_forwarding: false.into(),
+                stop: stop.clone(),
+            };
             let peer = Arc::new(peer);
             known.insert(node, peer.clone());
             let context = PeerContext {
@@ -126,6 +136,11 @@ impl Peers {
 
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.known.read().expect(POISON).get(&node).cloned()
+    }
+
+    /// Whether requests can be forwarded to `node` now.
+    pub(crate) fn can_forward(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|peer| peer.is_forwarding.load(Ordering::Relaxed))
     }
 
     /// A client for the peer service of `node`.

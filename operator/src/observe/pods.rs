@@ -15,6 +15,12 @@ use crate::validate::ValidatedCluster;
 /// The exit code of a node that cannot use its data directory, for instance because it belongs to
 /// another cluster.
 const EXIT_DATA_DIR: i32 = 78;
+/// The exit code of a node whose volume is full.
+const EXIT_DISK_FULL: i32 = 73;
+/// How it begins its message.
+const DISK_FULL: &str = "the data volume is full";
+/// What a node of 0.3.0 says instead, with [`EXIT_DATA_DIR`].
+const NO_SPACE: &str = "No space left on device";
 /// The exit code of a node that rejects its settings, for instance one that its version does not
 /// know.
 const EXIT_SETTINGS: i32 = 64;
@@ -83,6 +89,12 @@ impl Pod {
     pub fn node_problem(&self) -> Option<&str> {
         let problems = [&self.disk_error, &self.settings_error, &self.waiting_reason];
         problems.into_iter().find_map(Option::as_deref)
+    }
+
+    /// Whether the node cannot start only because its volume is full.
+    #[must_use]
+    pub fn has_full_disk(&self) -> bool {
+        self.disk_error.as_deref().is_some_and(|it| it.contains(DISK_FULL) || it.contains(NO_SPACE))
     }
 
     /// Whether a newer version has written the data directory, and this one cannot read it.
@@ -154,7 +166,7 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
         ip: status.and_then(|status| status.pod_ip.clone()).filter(|ip| !ip.is_empty()),
         ready,
         unready_since: unready_since.filter(|_| !ready),
-        disk_error: exit_with(EXIT_DATA_DIR),
+        disk_error: exit_with(EXIT_DISK_FULL).or_else(|| exit_with(EXIT_DATA_DIR)),
         settings_error: exit_with(EXIT_SETTINGS),
         waiting_reason,
         waiting_message: status
@@ -217,6 +229,7 @@ fn exit_reason(ended: &ContainerStateTerminated) -> String {
     match reason {
         Some(reason) => reason.chars().take(EXIT_REASON_CHARS_MAX).collect(),
         None if ended.exit_code == EXIT_SETTINGS => "the node rejects its settings".to_owned(),
+        None if ended.exit_code == EXIT_DISK_FULL => DISK_FULL.to_owned(),
         None => "the node cannot use its data directory".to_owned(),
     }
 }

@@ -25,6 +25,8 @@ pub(super) struct Health<'a> {
     disk_errors: Vec<(&'a str, &'a str)>,
     /// Nodes whose version cannot read their data, with their messages.
     too_old: Vec<(&'a str, &'a str)>,
+    /// Nodes that cannot start, because their volumes are full.
+    full: Vec<&'a str>,
 }
 
 impl<'a> Health<'a> {
@@ -54,6 +56,8 @@ impl<'a> Health<'a> {
         let disk_error = |pod: &'a Pod| Some((pod.name.as_str(), pod.disk_error.as_deref()?));
         let (too_old, others): (Vec<_>, Vec<_>) =
             observed.pods.iter().partition(|pod| pod.is_too_old());
+        let (full, others): (Vec<&Pod>, Vec<&Pod>) =
+            others.into_iter().partition(|pod: &&Pod| pod.has_full_disk());
         Self {
             state,
             report,
@@ -67,6 +71,7 @@ impl<'a> Health<'a> {
             }),
             disk_errors: others.into_iter().filter_map(disk_error).collect(),
             too_old: too_old.into_iter().filter_map(disk_error).collect(),
+            full: full.into_iter().map(|pod| pod.name.as_str()).collect(),
         }
     }
 
@@ -286,6 +291,13 @@ impl<'a> Health<'a> {
         if let Some((name, message)) = self.disk_errors.first() {
             let message = format!("{name} cannot use its volume: {message}");
             return degraded(reason::MEMBER_DATA_LOST, message);
+        }
+        if !self.full.is_empty() {
+            let message = format!(
+                "{} cannot start on a full volume. No data is lost: raise spec.storage.size, and keep the volumes",
+                join_names(&self.full)
+            );
+            return degraded(reason::DISKS_FULL, message);
         }
         if let Some((name, message)) = self.too_old.first() {
             return degraded(reason::VERSION_TOO_OLD, format!("{name} cannot start: {message}"));

@@ -95,6 +95,21 @@ async fn loss_of_all_disks_is_reported_and_never_bootstraps_again() {
 }
 
 #[tokio::test]
+async fn full_volumes_are_not_lost_data() {
+    let test = TestCluster::running().await;
+    let full = json!({"ready": false, "lastState": {"terminated": {"exitCode": 73}}});
+    test.put_pod(0, full.clone());
+    test.put_pod(1, full);
+    test.put_pod(2, refusing("open the state: 000012.sst: No space left on device"));
+    *test.nodes.report.lock().expect("not poisoned") = None;
+    test.passes(3).await;
+    assert_eq!(test.status().phase, Some(Phase::Unavailable));
+    assert_eq!(test.condition_summary("Degraded"), "True DisksFull");
+    let message = test.condition("Degraded").message;
+    assert!(message.contains("demo-2") && message.contains("raise spec.storage.size"), "{message}");
+}
+
+#[tokio::test]
 async fn condition_keeps_its_transition_time() {
     let test = TestCluster::running().await;
     let before = test.condition("Available").last_transition_time;
