@@ -140,12 +140,57 @@ tests:
       - {series: 'flin_raft_digest_mismatches_total{pod="from-its-start"}', values: 3x30}
       - {series: 'flin_raft_digest_mismatches_total{pod="replaced"}', values: 3x10 0x19}
       - {series: 'flin_raft_digest_mismatches_total{pod="healthy"}', values: 0x30}
+      - {series: 'flin_replica_differs{pod="healthy"}', values: 0x30}
+      - {series: 'flin_replica_differs{pod="once"}', values: 0x2 1x27}
+      - {series: 'flin_replica_differs{pod="replaced"}', values: 1x10 0x19}
+      - {series: 'flin_raft_digest_mismatches_total{pod="restarted"}', values: 3x10 0x19}
+      - {series: 'flin_replica_differs{pod="restarted"}', values: 1x30}
     promql_expr_test:
       - expr: count by (pod) (ALERTS{alertname="FlinReplicasDiffer", alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - {labels: '{pod="once"}', value: 1}
           - {labels: '{pod="from-its-start"}', value: 1}
+          - {labels: '{pod="restarted"}', value: 1}
+  - name: FlinDataDamaged
+    interval: 1m
+    input_series:
+      - {series: 'flin_data_damaged{pod="lasting"}', values: 1x30}
+      - {series: 'flin_data_damaged{pod="just-found"}', values: 0x25 1x4}
+      - {series: 'flin_data_damaged{pod="repaired"}', values: 1x20 0x9}
+    promql_expr_test:
+      - expr: count by (pod) (ALERTS{alertname="FlinDataDamaged", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{pod="lasting"}', value: 1}
+  - name: FlinClockSkew
+    interval: 1m
+    input_series:
+      - {series: 'flin_clock_offset_seconds{pod="ahead"}', values: 1.5x30}
+      - {series: 'flin_clock_offset_seconds{pod="behind"}', values: -90x30}
+      - {series: 'flin_clock_offset_seconds{pod="close"}', values: -0.4x30}
+      - {series: 'flin_clock_offset_seconds{pod="stepped"}', values: 0x28 60x1}
+    promql_expr_test:
+      - expr: count by (pod) (ALERTS{alertname="FlinClockSkew", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{pod="ahead"}', value: 1}
+          - {labels: '{pod="behind"}', value: 1}
+  - name: FlinTimeAhead
+    interval: 1m
+    input_series:
+      - {series: 'flin_partition_time_ahead_seconds{flin_cluster="ahead", pod="a"}', values: 3600-60x30}
+      - {series: 'flin_partition_time_ahead_seconds{flin_cluster="ahead", pod="b"}', values: 0x30}
+      - {series: 'flin_partition_time_ahead_seconds{flin_cluster="new-leader", pod="a"}', values: 3600x27 0x2}
+      - {series: 'flin_partition_time_ahead_seconds{flin_cluster="new-leader", pod="b"}', values: 0x28 3600x1}
+      - {series: 'flin_partition_time_ahead_seconds{flin_cluster="reset", pod="a"}', values: 3600x20 0x9}
+      - {series: 'flin_partition_time_ahead_seconds{flin_cluster="a-little", pod="a"}', values: 0x27 150-60x2}
+    promql_expr_test:
+      - expr: count by (flin_cluster) (ALERTS{alertname="FlinTimeAhead", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{flin_cluster="ahead"}', value: 1}
+          - {labels: '{flin_cluster="new-leader"}', value: 1}
   - name: FlinClientsRefused
     interval: 1m
     input_series:

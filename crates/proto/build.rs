@@ -17,9 +17,10 @@ const FILES: [&str; 8] = [
 ];
 
 /// The messages of `flin.admin.v1` that the console sends as JSON.
-const JSON_MESSAGES: [&str; 11] = [
+const JSON_MESSAGES: [&str; 12] = [
     "Cluster",
     "Member",
+    "Defect",
     "Rebalance",
     "RebalanceSettings",
     "Transfer",

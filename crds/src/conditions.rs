@@ -6,7 +6,7 @@ pub mod condition {
     pub const AVAILABLE: &str = "Available";
     /// The operator applies a change of the spec. False with a reason if it rejects the change.
     pub const PROGRESSING: &str = "Progressing";
-    /// A node, replica or Secret is missing.
+    /// A node, replica or Secret is missing, or a node has a defect.
     pub const DEGRADED: &str = "Degraded";
     /// Replicas or leaderships are left to move, or Raft groups to split or merge.
     pub const REBALANCING: &str = "Rebalancing";
@@ -41,6 +41,16 @@ pub mod reason {
     pub const DISKS_NEARLY_FULL: &str = "DisksNearlyFull";
     /// Some nodes cannot start, because their volumes are full.
     pub const DISKS_FULL: &str = "DisksFull";
+    /// A replica has computed another result than its leader.
+    pub const REPLICA_DIFFERS: &str = "ReplicaDiffers";
+    /// A running node has found a file that it cannot read.
+    pub const DATA_DAMAGED: &str = "DataDamaged";
+    /// The time of a partition is ahead of the clocks, so its keys and leases do not expire.
+    pub const TIME_AHEAD: &str = "TimeAhead";
+    /// The wall clock of a node is far from those of the others.
+    pub const CLOCK_SKEW: &str = "ClockSkew";
+    /// A node reports a defect that this operator does not know; the message has its words.
+    pub const NODE_DEFECTIVE: &str = "NodeDefective";
     /// Some partitions miss a replica.
     pub const PARTITIONS_UNDER_REPLICATED: &str = "PartitionsUnderReplicated";
     /// Some nodes are not ready or not alive.
@@ -55,7 +65,7 @@ pub mod reason {
     pub const ADOPTION_REFUSED: &str = "AdoptionRefused";
     /// No node has the data of this cluster.
     pub const DATA_LOST: &str = "DataLost";
-    /// Some nodes cannot use their volume, because it belongs to another cluster.
+    /// Some nodes cannot use their volume, because it is damaged or belongs to another cluster.
     pub const MEMBER_DATA_LOST: &str = "MemberDataLost";
     /// The spec is invalid, although the API server accepted it.
     pub const INVALID_SPEC: &str = "InvalidSpec";

@@ -1,21 +1,28 @@
 //! The admin service of a node: reports about node and cluster, and changes of the cluster.
 
+mod defects;
 mod overview;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_data::operation::{DatabaseWrite, Reply, Write};
+use flin_groups::agreed_clock::PARTITION_TOLERANCE_MS;
 use flin_groups::clock::Clock;
 use flin_groups::membership::rebalance::RebalanceMetrics;
 use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::requests::Requests as _;
 use flin_groups::routing::router::Router;
 use flin_groups::{Groups, Input};
 use flin_meta::{Change, ClusterState};
-use flin_proto::admin::{Cluster, ListPartitionsResponse, Node, RecoverResponse};
+use flin_proto::admin::{
+    Cluster, ListPartitionsResponse, Node, RecoverResponse, ResetTimeResponse,
+};
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{ClusterId, NodeId};
+use flin_storage::ids::{ClusterId, NodeId, PartitionId};
 use flin_storage::log::Log;
+use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::UpgradeCoordinator;
@@ -155,6 +162,24 @@ impl Administration for AdminHandler {
     async fn finalize_upgrade(&self, cluster_id: ClusterId) -> Result<FeatureLevel, AdminError> {
         let state = self.state_of(cluster_id)?;
         self.upgrade.finalize(&state).await
+    }
+
+    async fn reset_time(&self, cluster_id: ClusterId) -> Result<ResetTimeResponse, AdminError> {
+        let partitions = (0..self.state_of(cluster_id)?.partitions).map(PartitionId);
+        let reset =
+            Write::Database(DatabaseWrite::ResetTime { tolerance_ms: PARTITION_TOLERANCE_MS });
+        let writes = partitions.map(|partition| self.router.write(partition, vec![reset.clone()]));
+
+        let mut response = ResetTimeResponse::default();
+        for replies in join_all(writes).await {
+            let ahead_ms = match replies?.pop() {
+                Some(Reply::Int(ahead_ms)) => ahead_ms.unsigned_abs(),
+                _ => return Err(AdminError::TryLater("a partition is being restored".into())),
+            };
+            response.partitions += u32::from(ahead_ms > 0);
+            response.ahead_ms = response.ahead_ms.max(ahead_ms);
+        }
+        Ok(response)
     }
 
     async fn step_down(&self, undo: bool) -> Result<u32, AdminError> {

@@ -22,7 +22,7 @@ const EXIT_USAGE: u8 = 64;
 const EXIT_INTERNAL: u8 = 70;
 /// The data volume is full (`EX_CANTCREAT`). Its data are whole.
 const EXIT_DISK_FULL: u8 = 73;
-/// The data directory is not this node's (`EX_CONFIG`).
+/// The data directory is not this node's, or is damaged (`EX_CONFIG`).
 const EXIT_DATA: u8 = 78;
 /// The cluster removed the node: started again, it joins as a new one.
 const EXIT_RETIRED: u8 = 79;
@@ -37,7 +37,7 @@ Exit codes:
   64  a flag, setting, secret or bootstrap file is wrong
   70  something failed inside or on the machine
   73  the data volume is full
-  78  the data directory is not this node's
+  78  the data directory is not this node's, or is damaged and cannot be repaired now
   79  the cluster removed or replaced the node; started again, it joins as a new one";
 
 const MARKDOWN: &str = "markdown";
@@ -125,7 +125,9 @@ impl From<ServerError> for Failure {
             ServerError::Bootstrap(_) | ServerError::Join(JoinError::NoAddress { .. }) => {
                 EXIT_USAGE
             }
-            ServerError::Data(_) | ServerError::Join(JoinError::NobodyToAsk { .. }) => EXIT_DATA,
+            ServerError::Data(_)
+            | ServerError::Damaged { .. }
+            | ServerError::Join(JoinError::NobodyToAsk { .. }) => EXIT_DATA,
             ServerError::Removed | ServerError::Replaced => EXIT_RETIRED,
             _ => EXIT_INTERNAL,
         };
@@ -183,7 +185,7 @@ fn serve(flags: &ArgMatches) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(server::run(settings));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
-    if matches!(ended, Err(ServerError::Recovering)) {
+    if matches!(ended, Err(ServerError::Recovering | ServerError::Repairing)) {
         return Err(restart().into());
     }
     ended.map_err(|error| {

@@ -23,6 +23,7 @@ pub mod listener;
 pub mod metrics;
 pub mod pubsub;
 pub(crate) mod recovery;
+pub(crate) mod repair;
 pub mod resp;
 pub mod server;
 pub mod settings;

@@ -14,7 +14,7 @@
   for: 15m
   labels: {severity: warning}
   annotations:
-    summary: "Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} lacks a node, replica or Secret."
+    summary: "Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} lacks a node, replica or Secret, or a node has a defect."
 - alert: FlinRolloutBlocked
   expr: |
     count by (namespace, flin_cluster) (flin_operator_cluster_condition{reason="RolloutBlocked"})
@@ -76,12 +76,37 @@
   annotations:
     summary: "One in a hundred fsyncs of {{ $labels.namespace }}/{{ $labels.pod }} takes over 100 ms."
 - alert: FlinReplicasDiffer
-  # Not a rate: the replicas still differ when no further entry shows it.
+  # Not a rate: the replicas still differ when no further entry shows it. Only the gauge survives a restart,
+  # and nodes before 0.4.0 have only the counter.
   expr: |
-    flin_raft_digest_mismatches_total > 0
+    flin_replica_differs == 1 or flin_raft_digest_mismatches_total > 0
   labels: {severity: critical}
   annotations:
     summary: "{{ $labels.namespace }}/{{ $labels.pod }} has computed other data than the leader of a partition."
+- alert: FlinDataDamaged
+  # A node repairs itself as soon as the others can do without it, so only damage that lasts needs somebody.
+  expr: |
+    flin_data_damaged == 1
+  for: 15m
+  labels: {severity: critical}
+  annotations:
+    summary: "{{ $labels.namespace }}/{{ $labels.pod }} has a damaged file and has not repaired itself."
+- alert: FlinClockSkew
+  # It warns before the node stops trusting its clock, at 2 s.
+  expr: |
+    abs(flin_clock_offset_seconds) > 1
+  for: 5m
+  labels: {severity: warning}
+  annotations:
+    summary: "The clock of {{ $labels.namespace }}/{{ $labels.pod }} is {{ $value | humanizeDuration }} from those of the other nodes."
+- alert: FlinTimeAhead
+  # The leader of the partition reports it, and may change. A time that is only a little ahead is reached before this fires.
+  expr: |
+    max by (namespace, flin_cluster) (max_over_time(flin_partition_time_ahead_seconds[1m])) > 0
+  for: 5m
+  labels: {severity: warning}
+  annotations:
+    summary: "Keys and leases in {{ $labels.namespace }}/{{ $labels.flin_cluster }} do not expire: its time is {{ $value | humanizeDuration }} ahead."
 - alert: FlinClientsRefused
   expr: |
     rate(flin_client_memory_refusals_total[5m]) > 0 or rate(flin_front_connections_refused_total[5m]) > 0

@@ -4,6 +4,7 @@
 //! on their own. UNKNOWNOUTCOME is returned if a write may still take effect.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use flin_data::operation::Refusal;
@@ -153,6 +154,16 @@ pub fn subcommand_syntax(container: &Command, name: &Bytes) -> Value {
 pub fn unknown_setting(name: &[u8], known: &[&str]) -> Value {
     let (name, known) = (String::from_utf8_lossy(name), known.join(", "));
     Value::error(format!("ERR unknown setting '{name}', there are {known}"))
+}
+
+/// Says which numbers `name` takes, without an error code. `unit` may be empty.
+pub(crate) fn out_of_range(name: &str, unit: &str, allowed: &RangeInclusive<u64>) -> String {
+    let unit = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
+    let range = match (*allowed.start(), *allowed.end()) {
+        (least, u64::MAX) => format!(", {least} or more"),
+        (least, most) => format!(" from {least} to {most}"),
+    };
+    format!("{name} must be a number{unit}{range}")
 }
 
 pub(crate) fn invalid_expire(command: &str) -> Value {

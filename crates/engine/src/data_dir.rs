@@ -4,9 +4,13 @@
 //! identity       the cluster and the node that the data belongs to, as text
 //! founding       exists while the node bootstraps its first groups; the node writes and removes it
 //! joining        the nonce with which a node without an identity asks to join its cluster
-//! retired        the node was removed from its cluster; the next process empties the directory
+//! retired        the node was removed or gives up its data; the next process empties the directory
+//! damaged        the node has found a file that it cannot read
+//! log-lost       the node has learned that its log lacks entries which it has acknowledged
+//! differs        the node has computed another result than a leader
 //! cluster.json   the last known state of the cluster; the node writes it
 //! recovery.json  what the node has to do first at its next start; the node writes and removes it
+//! secrets.json   the digests of secrets that were replaced; the node writes it
 //! lock           locked while a process uses the directory
 //! log/           the shared log
 //! state/         the engine
@@ -16,6 +20,8 @@
 //! it is, and neither opens the directory of the other.
 
 mod embedded;
+mod identity;
+mod marks;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -27,6 +33,9 @@ use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
 pub use embedded::EmbeddedDir;
+pub use identity::Identity;
+use identity::{Owner, read_owner, write_identity_file};
+pub use marks::Mark;
 
 const IDENTITY: &str = "identity";
 const IDENTITY_UNFINISHED: &str = "identity.new";
@@ -36,9 +45,12 @@ pub const BOOTSTRAP_MARKER_FILE: &str = "founding";
 pub const CLUSTER_STATE_FILE: &str = "cluster.json";
 /// The file with what a node has to do first at its next start, after other nodes were lost for good.
 pub const RECOVERY_FILE: &str = "recovery.json";
+/// The file with the digests of the secrets that are still valid.
+pub const ROTATIONS_FILE: &str = "secrets.json";
 const JOINING: &str = "joining";
 const JOINING_UNFINISHED: &str = "joining.new";
 const RETIRED: &str = "retired";
+const RETIRED_UNFINISHED: &str = "retired.new";
 const LOCK: &str = "lock";
 const LOG: &str = "log";
 const STATE: &str = "state";
@@ -46,24 +58,6 @@ const TITLE: &str = "flin data directory";
 
 /// Directories that file systems have in an empty volume: ext4, NetApp and Isilon, Btrfs and GPFS, and ZFS.
 const OF_FILE_SYSTEMS: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
-
-/// The owner of a data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Identity {
-    /// The node's cluster.
-    pub cluster_id: ClusterId,
-    /// The node.
-    pub node_id: NodeId,
-    /// The newest feature level that anything in the directory may belong to. A version that does not know it refuses the
-    /// directory.
-    pub format: FeatureLevel,
-}
-
-impl Identity {
-    fn is_of_same_node(&self, other: &Identity) -> bool {
-        (self.cluster_id, self.node_id) == (other.cluster_id, other.node_id)
-    }
-}
 
 /// Why a directory cannot be used. The message says what to do. A retry can help only with
 /// [`DataDirError::InUse`].
@@ -174,12 +168,6 @@ impl Drop for Lock {
     }
 }
 
-/// The kinds of owners of a directory.
-enum Owner {
-    Node(Identity),
-    Embedded,
-}
-
 impl DataDir {
     /// Locks the directory at `path`. It is created if it is missing, and emptied if it is retired.
     ///
@@ -196,6 +184,16 @@ impl DataDir {
         };
         create_subdirs(&path)?;
         Ok(DataDir { path, identity, emptied, _lock: lock })
+    }
+
+    /// Locks the directory at `path` without reading its identity. It is only good for being [retired](Self::retire).
+    ///
+    /// # Errors
+    /// [`DataDirError::InUse`], or an error of the disk.
+    pub fn lock_damaged(path: impl AsRef<Path>) -> Result<DataDir, DataDirError> {
+        let path = path.as_ref().to_path_buf();
+        let lock = take_lock(&path)?;
+        Ok(DataDir { path, identity: None, emptied: false, _lock: lock })
     }
 
     /// The path of the directory.
@@ -282,10 +280,13 @@ impl DataDir {
 
     /// Marks the directory as retired, durably: the next process that opens it deletes all data.
     pub fn retire(&self) -> Result<(), DataDirError> {
-        let mark = self.path.join(RETIRED);
-        let marked = File::create(&mark).and_then(|file| file.sync_all());
-        marked.map_err(failed("write", &mark))?;
-        sync_dir(&self.path)
+        self.retire_with_nonce("")
+    }
+
+    /// As [`Self::retire`], but the emptied directory has a `nonce`. So its node joins the cluster, and never forms one under its
+    /// old id.
+    pub fn retire_with_nonce(&self, nonce: &str) -> Result<(), DataDirError> {
+        write_atomically(&self.path, RETIRED_UNFINISHED, RETIRED, nonce, "write the mark in")
     }
 }
 
@@ -344,17 +345,19 @@ fn empty_if_retired(path: &Path) -> Result<bool, DataDirError> {
             _ => {}
         }
     }
-    let unfinished_cluster = Path::new(CLUSTER_STATE_FILE).with_extension("new");
-    let files = [
-        BOOTSTRAP_MARKER_FILE,
-        JOINING,
-        JOINING_UNFINISHED,
-        CLUSTER_STATE_FILE,
-        IDENTITY_UNFINISHED,
-        IDENTITY,
-    ];
-    for name in files.into_iter().map(Path::new).chain([unfinished_cluster.as_path()]) {
-        remove(&path.join(name))?;
+    let written_by_node =
+        [CLUSTER_STATE_FILE, RECOVERY_FILE, ROTATIONS_FILE].map(|it| path.join(it));
+    let drafts =
+        written_by_node.iter().flat_map(|it| ["new", "json.new"].map(|end| it.with_extension(end)));
+    let others =
+        [BOOTSTRAP_MARKER_FILE, JOINING, JOINING_UNFINISHED, IDENTITY_UNFINISHED, IDENTITY];
+    let others = Mark::ALL.map(Mark::file).into_iter().chain(others).map(|name| path.join(name));
+    for file in written_by_node.iter().cloned().chain(drafts).chain(others) {
+        remove(&file)?;
+    }
+    let nonce = fs::read_to_string(&mark).map_err(failed("read", &mark))?;
+    if !nonce.is_empty() {
+        write_atomically(path, JOINING_UNFINISHED, JOINING, &nonce, "write the nonce in")?;
     }
     sync_dir(path)?;
     remove(&mark)?;
@@ -412,47 +415,6 @@ fn take_lock(path: &Path) -> Result<Lock, DataDirError> {
         Err(Errno::WOULDBLOCK) => Err(DataDirError::InUse { path: path.to_path_buf() }),
         Err(error) => Err(failed("lock", &lock_path)(error.into())),
     }
-}
-
-fn read_owner(path: &Path) -> Result<Option<Owner>, DataDirError> {
-    let file = path.join(IDENTITY);
-    let text = match fs::read(&file) {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(failed("read", &file)(error)),
-    };
-    let bad = |what: &str| DataDirError::BadIdentity { path: file.clone(), what: what.to_owned() };
-    let mut lines = text.lines();
-    if lines.next() != Some(TITLE) {
-        return Err(bad("it does not begin with `flin data directory`"));
-    }
-    let mut value = |name: &str| {
-        let line = lines.next().and_then(|line| line.split_once(" = "));
-        line.filter(|(found, _)| *found == name).map(|(_, value)| value.to_owned())
-    };
-    // The format is checked first: the rest may look different in a newer one.
-    let format = value("format").and_then(|format| format.parse().ok());
-    let format = format.filter(|format| *format > 0).ok_or_else(|| bad("it has no format"))?;
-    let format = FeatureLevel(format);
-    if format > FeatureLevel::NEWEST {
-        return Err(DataDirError::Newer { path: path.to_path_buf(), found: format });
-    }
-    if text.lines().nth(2) == Some(embedded::EMBEDDED_LINE) {
-        return Ok(Some(Owner::Embedded));
-    }
-    let cluster_id = value("cluster").and_then(|id| id.parse().ok());
-    let node_id = value("node").and_then(|id| id.parse().ok().filter(|id| *id > 0));
-    Ok(Some(Owner::Node(Identity {
-        cluster_id: cluster_id.ok_or_else(|| bad("it has no cluster"))?,
-        node_id: NodeId(node_id.ok_or_else(|| bad("it has no node"))?),
-        format,
-    })))
-}
-
-fn write_identity_file(path: &Path, identity: Identity) -> Result<(), DataDirError> {
-    let Identity { cluster_id, node_id, format } = identity;
-    let text = format!("{TITLE}\nformat = {format}\ncluster = {cluster_id}\nnode = {node_id}\n");
-    write_atomically(path, IDENTITY_UNFINISHED, IDENTITY, &text, "write the identity in")
 }
 
 fn sync_dir(path: &Path) -> Result<(), DataDirError> {

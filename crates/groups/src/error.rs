@@ -55,10 +55,7 @@ pub enum Fatal {
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
     /// The log has a replica of the group, the engine has no state of it.
-    #[error(
-        "the log hosts replica {replica} of group {group}, but its state is gone: the data directory is \
-         damaged; remove it only if the other members are healthy, and let this one join as a new node"
-    )]
+    #[error("the log hosts replica {replica} of group {group}, but its state is gone")]
     StateMissing {
         /// The group.
         group: GroupId,

@@ -23,10 +23,12 @@
 //! | a partition with two owners | [`handover`] lets one log decide, after every replica has stopped serving it |
 //! | two snapshots for one replica that replace each other | [`raft::transfers`] keeps one, and ends it with its term |
 //! | two configuration changes at once | [`membership::moves`] waits until the last one is settled |
+//! | a timestamp from one clock that is far off | [`agreed_clock`] follows the majority |
 //! | log entries dropped that a crash would need | [`raft::log_compaction`] drops only what the engine has flushed |
 //!
 //! [`Stepper`] runs the same code on one thread for simulations.
 
+pub mod agreed_clock;
 pub mod clock;
 mod dependencies;
 pub mod disk_usage;

@@ -1,5 +1,7 @@
 //! The metrics of raft worker and executor.
 
+use std::sync::atomic::AtomicU64;
+
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -35,6 +37,10 @@ pub struct RaftMetrics {
     pub(crate) leaders: Gauge,
     pub(crate) replicas: Gauge,
     pub(crate) log_bytes: Gauge,
+    pub(crate) data_damaged: Gauge,
+    pub(crate) replica_differs: Gauge,
+    pub(crate) clock_offset_seconds: Gauge<f64, AtomicU64>,
+    pub(crate) time_ahead_seconds: Gauge<f64, AtomicU64>,
 }
 
 impl RaftMetrics {
@@ -66,6 +72,10 @@ impl RaftMetrics {
             leaders: Gauge::default(),
             replicas: Gauge::default(),
             log_bytes: Gauge::default(),
+            data_damaged: Gauge::default(),
+            replica_differs: Gauge::default(),
+            clock_offset_seconds: Gauge::default(),
+            time_ahead_seconds: Gauge::default(),
         };
         let m = &metrics;
         let counters = [
@@ -116,10 +126,24 @@ impl RaftMetrics {
             ("raft_leaders", "Groups that this node leads", &m.leaders),
             ("raft_replicas", "Replicas that this node hosts", &m.replicas),
             ("log_bytes", "Bytes of log files on disk", &m.log_bytes),
+            (
+                "data_damaged",
+                "1 if this node has found a file that it cannot read",
+                &m.data_damaged,
+            ),
+            (
+                "replica_differs",
+                "1 if a replica here has differed from its leader",
+                &m.replica_differs,
+            ),
         ];
         for (name, help, gauge) in gauges {
             registry.register(name, help, gauge.clone());
         }
+        let help = "How far the machine's clock is ahead of the median of all nodes";
+        registry.register("clock_offset_seconds", help, m.clock_offset_seconds.clone());
+        let help = "How far the time of a partition that is led here is ahead, if that is too far";
+        registry.register("partition_time_ahead_seconds", help, m.time_ahead_seconds.clone());
         let help = "How long it took to bring the log to stable storage";
         registry.register("log_sync_seconds", help, m.log_sync_seconds.clone());
         let help = "How long entries that were proposed here waited for a majority";

@@ -49,6 +49,9 @@ impl RaftStore {
     /// [`Fatal`]: log and engine do not fit together, or cannot be read.
     pub fn open(deps: Dependencies, mailbox: Mailbox) -> Result<RaftStore, Fatal> {
         let Mailbox { groups, inputs } = mailbox;
+        if deps.cluster_view.defects.own().differs {
+            groups.partitions.note_difference();
+        }
         let mut states = hosting::open_states(&deps.engine, &*deps.log)?;
         groups.ownership.lock().add_all(&states);
         groups.ownership.lock().find_deleted(&*deps.engine)?;

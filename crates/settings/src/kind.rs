@@ -152,6 +152,13 @@ impl fmt::Display for Kind {
 /// A number of bytes, written with the largest unit that divides it.
 pub struct Size(pub u64);
 
+impl Size {
+    /// Reads a size such as `1048576`, `1Mi`, `1MiB` or `1MB`; `None` for any other text, and for more than 64 bits hold.
+    pub fn parse(text: &str) -> Option<Size> {
+        size(text).and_then(|(number, unit)| number.checked_mul(unit)).map(Size)
+    }
+}
+
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match UNITS.iter().find(|(_, unit)| self.0 >= *unit && self.0.is_multiple_of(*unit)) {

@@ -60,7 +60,7 @@ const EXIT_CODES: &str = "
 | 64 | A flag, setting, secret or bootstrap file is wrong. | Change what the message names. A restart does not help. |
 | 70 | The node or the machine failed, for example because of the disk or a port in use. | Start it again. |
 | 73 | The data volume is full. Its data is whole. | Grow the volume, or delete other files on it, and start the node again. |
-| 78 | The data directory cannot be used: another process has it open, it belongs to another cluster or node, other software wrote it, or its files are damaged or incomplete. | Give the node its own data directory, or an empty one. |
+| 78 | The data directory cannot be used: another process has it open, it belongs to another cluster or node, other software wrote it, or its files are damaged and the other nodes cannot replace them now. | Give the node its own data directory. Start a damaged node again once the others run: it then repairs itself. |
 | 79 | The node was removed from the cluster, or another node took its name. | Start it again: it empties its data directory and joins as a new node, once no replica in it is needed any more. |
 ";
 

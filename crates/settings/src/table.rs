@@ -213,6 +213,9 @@ settings! {
     /// space, and serves reads and deletes. If it is not set: a tenth of the volume, at least
     /// 512MiB and at most 1GiB, and never more than half of the volume.
     disk_reserve_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: TIB };
+    /// How fast the node reads all its data in the background, again and again, to find damaged
+    /// files before a client or a repair needs them. The default reads 50GiB in seven hours.
+    scrub_bytes_per_second: u64 = Some("2MiB"), Kind::Bytes { min: 64 << 10, max: GIB };
     /// For caches: the size of the live data of the whole cluster, keys and values counted once,
     /// above which keys are evicted. If it is not set, nothing is evicted. It must be the same on
     /// all nodes.

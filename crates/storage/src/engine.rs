@@ -278,6 +278,12 @@ pub trait Engine: Reader + Send + Sync + 'static {
     /// About how much of the disk a range takes, with rows that are deleted or overwritten and not compacted yet.
     fn disk_bytes(&self, range: &KeyRange) -> DiskBytes;
 
+    /// Reads about `bytes` of rows from the key `from` on, only so that their checksums are checked. Returns where to go on, or
+    /// `None` after the last row. A pass begins with an empty key.
+    fn scrub(&self, _from: &[u8], _bytes: usize) -> Result<Option<Vec<u8>>> {
+        Ok(None)
+    }
+
     /// Says how much of the disk is free, so that compactions do not copy more than there is room for.
     fn set_free_space(&self, _bytes: u64) {}
 

@@ -33,7 +33,7 @@ pub const LEVELS: [Level; 4] = [
     Level {
         version: "0.4.0",
         adds: "replicas that discard their outdated state for a snapshot, and ask for one; \
-               updates of single drains and rebalance settings",
+               updates of single drains and rebalance settings; resetting a partition's time",
     },
 ];
 
@@ -44,7 +44,8 @@ impl FeatureLevel {
     pub const SECOND: FeatureLevel = FeatureLevel(2);
     /// The level of flushes as transactions, and of raft groups with many partitions.
     pub const THIRD: FeatureLevel = FeatureLevel(3);
-    /// The level of replicas that discard their outdated state for a snapshot. Log entries and rows stay those of the third.
+    /// The level of replicas that discard their outdated state for a snapshot. Log entries and rows keep the layout of the
+    /// third, with one more operation: resetting the time.
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
     /// The newest level that this version knows.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);

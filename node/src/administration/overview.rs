@@ -10,6 +10,7 @@ use flin_proto::admin::{
 };
 use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId};
 
+use super::defects::describe;
 use crate::cluster::has_leader;
 
 /// The sources of a report about the cluster at one moment.
@@ -78,6 +79,7 @@ impl Overview<'_> {
         let build = self.cluster_view.build(node);
         let alive = self.cluster_view.is_alive(node, self.now_ms);
         let load = self.cluster_view.load(node).filter(|_| alive).unwrap_or_default();
+        let defects = alive.then(|| self.cluster_view.defects.of(node));
         Member {
             node_id: node.0,
             name: member.name.clone(),
@@ -103,6 +105,7 @@ impl Overview<'_> {
             commands_per_second: load.commands_per_second,
             p99_us: load.p99_us,
             connections: load.connections,
+            defects: defects.map_or_else(Vec::new, |it| describe(&member.name, &it)),
         }
     }
 

@@ -94,6 +94,20 @@ impl JoiningNode {
         Ok(JoiningNode { name, peer_address, client_address, zone, seeds })
     }
 
+    /// Asks all seeds whether the nodes that run are enough for every group. One that says so suffices: another may be cut off.
+    ///
+    /// # Errors
+    /// What they lack.
+    pub(crate) async fn ask_for_quorum(&self, credentials: &Credentials) -> Result<(), String> {
+        let ResolvedSeeds { addresses, .. } = self.seeds.resolve().await;
+        let probes = join_all(addresses.iter().map(|address| probe(credentials, address))).await;
+        match probes.into_iter().filter_map(|answer| answer.ok()?.lacking_quorum).min() {
+            Some(lacking) if lacking.is_empty() => Ok(()),
+            Some(lacking) => Err(lacking),
+            None => Err("no other node of version 0.4.0 or later answers".into()),
+        }
+    }
+
     /// Asks one node after the other to join with `nonce`, which is on disk already, until one accepts. Host names are
     /// resolved again in each round.
     pub(crate) async fn join(&self, credentials: &Credentials, nonce: &str) -> Joined {

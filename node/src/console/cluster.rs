@@ -1,5 +1,7 @@
 //! Calls about the whole cluster. All but the backlog are answered from what this node knows, also without a quorum.
 
+use flin_proto::admin::Cluster;
+use flin_proto::health::Problem;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -34,7 +36,14 @@ pub(super) fn session(call: &Call) -> Value {
 pub(super) async fn overview(call: &Call) -> ApiResult {
     call.check(OBSERVE)?;
     let cluster = call.console.node.admin.get_cluster().await?;
-    Ok(json!({ "problems": cluster.problems(), "hints": cluster.hints(), "cluster": cluster }))
+    Ok(json!({ "problems": problems(&cluster), "hints": cluster.hints(), "cluster": cluster }))
+}
+
+/// The problems of the cluster, and the defects of its members. The message of a defect includes its remedy.
+fn problems(cluster: &Cluster) -> Vec<Problem> {
+    let defects = cluster.members.iter().flat_map(|member| &member.defects);
+    let defects = defects.map(|defect| Problem { what: defect.message.clone(), advice: "" });
+    cluster.problems().into_iter().chain(defects).collect()
 }
 
 pub(super) async fn partitions(call: &Call) -> ApiResult {
@@ -52,4 +61,20 @@ pub(super) fn history(call: &Call, request: HistoryRequest) -> ApiResult {
     let topology = call.console.node.admin.cluster_view.topology();
     let partitions = topology.cluster.as_ref().map_or(0, |cluster| cluster.partitions);
     Ok(call.console.history.to_json(request.window, partitions, request.rows))
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_proto::admin::{Defect, Member};
+
+    use super::*;
+
+    #[test]
+    fn defect_of_a_member_is_a_problem() {
+        let message = "the clock of demo-0 is ahead";
+        let defects = vec![Defect { reason: "ClockSkew".into(), message: message.into() }];
+        let members = vec![Member { alive: true, defects, ..Member::default() }];
+        let cluster = Cluster { formed: true, meta_led: true, members, ..Cluster::default() };
+        assert_eq!(problems(&cluster), [Problem { what: message.into(), advice: "" }]);
+    }
 }

@@ -7,7 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use flin_proto::admin::{Cluster, ListPartitionsResponse, Node, Partition, RecoverResponse};
+use flin_proto::admin::{
+    Cluster, ListPartitionsResponse, Node, Partition, RecoverResponse, ResetTimeResponse,
+};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 use tempfile::TempDir;
@@ -59,6 +61,10 @@ impl Administration for Led {
 
     async fn finalize_upgrade(&self, _: ClusterId) -> Result<FeatureLevel, AdminError> {
         Ok(FeatureLevel::NEWEST)
+    }
+
+    async fn reset_time(&self, _: ClusterId) -> Result<ResetTimeResponse, AdminError> {
+        Ok(ResetTimeResponse::default())
     }
 
     async fn step_down(&self, _: bool) -> Result<u32, AdminError> {

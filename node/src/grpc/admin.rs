@@ -11,9 +11,10 @@ use flin_proto::admin::{
     Cluster, ConfigureRequest, ConfigureResponse, ConfirmFormedRequest, ConfirmFormedResponse,
     FinalizeUpgradeRequest, FinalizeUpgradeResponse, GetClusterRequest, GetNodeRequest,
     ListPartitionsRequest, ListPartitionsResponse, Node, RecoverRequest, RecoverResponse,
-    RemoveMemberRequest, RemoveMemberResponse, SetDrainingRequest, SetDrainingResponse,
-    SetRaftGroupsRequest, SetRaftGroupsResponse, StepDownRequest, StepDownResponse,
-    UpdateDrainingRequest, UpdateDrainingResponse, UpdateRebalanceRequest, UpdateRebalanceResponse,
+    RemoveMemberRequest, RemoveMemberResponse, ResetTimeRequest, ResetTimeResponse,
+    SetDrainingRequest, SetDrainingResponse, SetRaftGroupsRequest, SetRaftGroupsResponse,
+    StepDownRequest, StepDownResponse, UpdateDrainingRequest, UpdateDrainingResponse,
+    UpdateRebalanceRequest, UpdateRebalanceResponse,
 };
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{BadClusterId, ClusterId, NodeId};
@@ -153,6 +154,16 @@ pub trait Administration: Send + Sync + 'static {
         &self,
         cluster_id: ClusterId,
     ) -> impl Future<Output = Result<FeatureLevel, AdminError>> + Send;
+
+    /// Sets the time of the partitions back that are too far ahead of their leaders' clocks.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] for another cluster's id and below feature level 4; [`AdminError::TryLater`] if a partition has
+    /// no leader.
+    fn reset_time(
+        &self,
+        cluster_id: ClusterId,
+    ) -> impl Future<Output = Result<ResetTimeResponse, AdminError>> + Send;
 }
 
 /// `flin.admin.v1.Admin` over an [`Administration`].
@@ -311,6 +322,14 @@ impl<A: Administration> Admin for AdminService<A> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
         let FeatureLevel(feature_level) = self.administration.finalize_upgrade(cluster_id).await?;
         Ok(Response::new(FinalizeUpgradeResponse { feature_level }))
+    }
+
+    async fn reset_time(
+        &self,
+        request: Request<ResetTimeRequest>,
+    ) -> Result<Response<ResetTimeResponse>, Status> {
+        let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
+        Ok(Response::new(self.administration.reset_time(cluster_id).await?))
     }
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use flin_commands::client_memory::ClientMemory;
 use flin_groups::membership::rebalance::RebalanceMetrics;
 use flin_groups::metrics::RaftMetrics;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
@@ -38,6 +39,7 @@ pub struct Metrics {
     pub(crate) tls: TlsMetrics,
     pub(crate) running: running::RunningCollector,
     pub(crate) leaderless: Gauge,
+    pub(crate) scrubs: Counter,
 }
 
 impl Metrics {
@@ -61,6 +63,8 @@ impl Metrics {
         registry.register_collector(Box::new(running.clone()));
         let help = "Partitions of which this node knows no leader";
         registry.register("partitions_leaderless", help, leaderless.clone());
+        let scrubs = Counter::default();
+        registry.register("scrubs", "Times all data were read and found intact", scrubs.clone());
         let tls = TlsMetrics::register(&mut registry);
         let registry = Arc::new(registry);
         Arc::new(Metrics {
@@ -68,6 +72,7 @@ impl Metrics {
             tls,
             running,
             leaderless,
+            scrubs,
             core,
             rebalance,
             resp,

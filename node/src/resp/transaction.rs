@@ -7,6 +7,10 @@ use flin_resp::Value;
 
 const QUEUED: Value = Value::Simple(std::borrow::Cow::Borrowed("QUEUED"));
 
+/// The most memory that the requests of one transaction take, which is what it may use when it runs. The memory for clients is no
+/// limit for them, because the only reservation on a node may exceed it.
+const QUEUED_BYTES_MAX: u64 = 256 << 20;
+
 /// The requests since MULTI, and the keys that are watched.
 pub(super) struct Transaction {
     /// `None`: outside of MULTI.
@@ -77,16 +81,31 @@ impl Transaction {
         QueuedRequests { requests, watched: std::mem::take(&mut self.watched) }
     }
 
-    /// A request was refused: EXEC will execute nothing.
+    /// A request was refused: EXEC will execute nothing, so the queued requests are freed at once.
     pub(super) fn abort(&mut self) {
-        self.is_aborted |= self.is_open();
+        if let Some(requests) = &mut self.requests {
+            *requests = Vec::new();
+            self.reservation.resize(0);
+            self.is_aborted = true;
+        }
     }
 
-    /// Queues a request.
+    /// Queues a request. As in Redis, an aborted transaction replies `QUEUED` and keeps nothing.
     pub(super) fn queue(&mut self, arguments: &[Bytes]) -> Value {
+        if self.is_aborted {
+            return QUEUED;
+        }
         let bytes =
             arguments.iter().map(|argument| argument.len() + size_of::<Bytes>()).sum::<usize>();
-        if let Err(error) = self.reservation.try_resize(self.reservation.bytes() + bytes as u64) {
+        let queued_bytes = self.reservation.bytes() + bytes as u64;
+        if queued_bytes > QUEUED_BYTES_MAX {
+            self.abort();
+            return Value::error(format!(
+                "ERR the transaction is too large: its commands exceed {} MiB, use smaller transactions",
+                QUEUED_BYTES_MAX >> 20
+            ));
+        }
+        if let Err(error) = self.reservation.try_resize(queued_bytes) {
             self.abort();
             return exhausted(error);
         }

@@ -8,7 +8,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use flin_engine::data_dir::{BOOTSTRAP_MARKER_FILE, CLUSTER_STATE_FILE, DataDir, DataDirError};
+use flin_engine::data_dir::{
+    BOOTSTRAP_MARKER_FILE, CLUSTER_STATE_FILE, DataDir, DataDirError, Mark,
+};
 use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::priority::{lower_rocksdb_priority, with_low_priority};
@@ -76,6 +78,12 @@ pub enum DataError {
         /// The data directory.
         path: PathBuf,
     },
+    /// An earlier process has learned that the log lacks entries.
+    #[error("{cause}")]
+    LogLost {
+        /// What it has learned.
+        cause: String,
+    },
     /// The log cannot be used.
     #[error("open the log")]
     Log(#[from] LogError),
@@ -111,16 +119,32 @@ pub(super) struct LockedDataDir {
     directory: DataDir,
     /// The nonce of a request to join, if the node made one and has no identity yet.
     pub(super) nonce: Option<String>,
+    /// Why its identity cannot be read, although its other files are those of this cluster.
+    pub(super) damage: Option<DataError>,
 }
 
 impl LockedDataDir {
     /// Locks the directory of `settings`, unless it belongs to another node. The directory of a removed node is emptied.
     pub(super) fn lock(settings: &Settings, bootstrap: &Bootstrap) -> Result<Self, DataError> {
-        let directory = DataDir::open(&settings.data_dir)?;
+        let path = &settings.data_dir;
+        let is_of_cluster = || {
+            let cached = load_cached(&path.join(CLUSTER_STATE_FILE));
+            cached.is_some_and(|state| state.cluster_id == bootstrap.genesis.cluster_id)
+        };
+        let directory = match DataDir::open(path) {
+            Err(error @ (DataDirError::BadIdentity { .. } | DataDirError::Foreign { .. }))
+                if is_of_cluster() =>
+            {
+                let (directory, damage) = (DataDir::lock_damaged(path)?, Some(error.into()));
+                return Ok(LockedDataDir { directory, nonce: None, damage });
+            }
+            opened => opened?,
+        };
         if directory.was_emptied() {
-            info!(path = %directory.path().display(), "emptied the directory of a node that was removed");
+            info!(path = %path.display(), "emptied the directory of a node that was removed");
         }
-        let mut claim = LockedDataDir { nonce: directory.nonce()?, directory };
+
+        let mut claim = LockedDataDir { nonce: directory.nonce()?, directory, damage: None };
         claim.refuse_other_owner(&settings.node_name, bootstrap)?;
         if claim.nonce.is_some() && claim.node().is_some() {
             claim.directory.clear_nonce()?;
@@ -200,16 +224,26 @@ impl LockedDataDir {
         Ok(self.directory.write_identity(cluster, node, format)?)
     }
 
+    /// The directory, whose identity does not change any more.
+    pub(super) fn share(self) -> Arc<DataDir> {
+        Arc::new(self.directory)
+    }
+}
+
+impl OpenData {
     /// Opens the data of `node`, whose identity is written.
     pub(super) fn open(
-        self,
+        directory: Arc<DataDir>,
         node: NodeId,
         settings: &Settings,
         bootstrap: &Bootstrap,
     ) -> Result<OpenData, DataError> {
-        let path = self.directory.path();
+        let path = directory.path();
+        if let Some(cause) = directory.marked(Mark::LogLost) {
+            return Err(DataError::LogLost { cause });
+        }
         let founding = path.join(BOOTSTRAP_MARKER_FILE);
-        let log_dir = self.directory.log_dir();
+        let log_dir = directory.log_dir();
         if !founding.exists() && is_empty(&log_dir) {
             return Err(DataError::LogGone { path: path.to_owned() });
         }
@@ -230,7 +264,7 @@ impl LockedDataDir {
             ..RocksOptions::default()
         };
         lower_rocksdb_priority(&options);
-        let engine = RocksEngine::open(self.directory.state_dir(), options)?;
+        let engine = RocksEngine::open(directory.state_dir(), options)?;
         let options = TableOptions::beside_rocksdb(
             in_memory(memory.write_buffer_bytes),
             in_memory(memory.hot_record_bytes),
@@ -245,7 +279,7 @@ impl LockedDataDir {
         }
         force_recover(path, node, &engine, &(log.clone() as Arc<dyn Log>))?;
         let cluster_cache = path.join(CLUSTER_STATE_FILE);
-        Ok(OpenData { directory: Arc::new(self.directory), engine, log, cluster_cache })
+        Ok(OpenData { directory, engine, log, cluster_cache })
     }
 }
 

@@ -45,7 +45,7 @@ fn fitting_bytes(setting: u64, segment_bytes: u64, volume_bytes: u64) -> u64 {
 /// Returns on the first failure: a node that cannot flush would fill its disk.
 pub(super) async fn enforce_log_budget(
     engine: Arc<dyn Engine>,
-    log: Arc<SharedLog<RealDisk>>,
+    log: Arc<dyn Log>,
     budget_bytes: u64,
     groups: Groups,
     stop: CancellationToken,
@@ -57,7 +57,6 @@ pub(super) async fn enforce_log_budget(
         }
         let (engine, log, groups) = (engine.clone(), log.clone(), groups.clone());
         let flushed = tokio::task::spawn_blocking(move || {
-            log.mark_end();
             if let Some(durable) = flush(&*engine, &*log, budget_bytes)? {
                 groups.tell_blocking(Input::Durable(durable));
             }
@@ -68,6 +67,15 @@ pub(super) async fn enforce_log_budget(
             Ok(Err(error)) => return Err(error),
             Err(error) => error!(%error, "the flush of the engine panicked"),
         }
+    }
+}
+
+/// Notes again and again how far the log is durable. An older copy of it is noticed unless it is of the last moment.
+pub(super) async fn mark_log_end(log: Arc<SharedLog<RealDisk>>) {
+    loop {
+        sleep(LOOK_INTERVAL).await;
+        let log = log.clone();
+        let _ = tokio::task::spawn_blocking(move || log.mark_end()).await;
     }
 }
 

@@ -1,7 +1,9 @@
 //! Runs a node: opens its data, starts its threads and ports, and shuts them down in order.
 
+mod damaged;
 mod data;
 mod disk_space;
+mod error;
 mod identity;
 mod idle_garbage;
 mod leaders;
@@ -12,24 +14,22 @@ mod ports;
 mod readiness;
 mod reload;
 mod shutdown;
+mod tasks;
 mod threads;
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use flin_groups::clock::Clock;
+use flin_engine::data_dir::DataDir;
+use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::eviction_policy::EvictionPolicy;
-use flin_groups::membership::form::form;
-use flin_groups::membership::rebalance::rebalance;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
-use flin_groups::transaction::resolve_abandoned;
 use flin_groups::{
     Build, CatchUpWindow, Dependencies, Fatal, Groups, Input, Mailbox, RaftStore, Timing,
 };
 use flin_meta::RemovalReason;
-use flin_storage::engine::EngineError;
 use flin_storage::ids::NodeId;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -37,18 +37,21 @@ use tokio_util::task::TaskTracker;
 use tracing::{error, info};
 
 pub use data::DataError;
+pub use error::ServerError;
 pub(crate) use open_files::fit_open_files;
 
 use crate::auth::Auth;
-use crate::bootstrap::{Bootstrap, BootstrapError};
+use crate::bootstrap::Bootstrap;
 use crate::clock::SystemClock;
-use crate::cluster::{self, AdvertisedMember, JoinError, UpgradeCoordinator};
+use crate::cluster::{self, UpgradeCoordinator};
 use crate::metrics::Metrics;
 use crate::recovery::RecoveryCoordinator;
+use crate::repair;
 use crate::settings::Settings;
 use crate::transport::handshake::Credentials;
 use crate::transport::peers::Peers;
 use crate::transport::snapshot::{Limits, SnapshotSender};
+use damaged::DamageHandler;
 use data::{LockedDataDir, OpenData};
 use identity::run_blocking;
 use log_budget::{enforce_log_budget, fit_log_budget};
@@ -59,54 +62,6 @@ use shutdown::Signals;
 
 /// The bytes of old entries in flight to followers: 200 MB/s if a follower takes 20 ms to acknowledge them.
 const CATCH_UP_BYTES: u64 = 4 << 20;
-
-/// Why a node stopped without being told to.
-#[derive(Debug, thiserror::Error)]
-pub enum ServerError {
-    /// The bootstrap file cannot be used.
-    #[error(transparent)]
-    Bootstrap(#[from] BootstrapError),
-    /// The data cannot be used.
-    #[error(transparent)]
-    Data(#[from] DataError),
-    /// The node is not a member of the cluster and cannot ask to join it.
-    #[error(transparent)]
-    Join(#[from] JoinError),
-    /// The cluster removed the node; its data directory is marked to be emptied.
-    #[error("removed from the cluster; starts anew as a new node")]
-    Removed,
-    /// Another node took this one's name while the cluster still counted on its data.
-    #[error(
-        "another node took the name of this one; its data are kept until the cluster has replaced every \
-         replica elsewhere, then it is removed and joins as a new node"
-    )]
-    Replaced,
-    /// The node has to force the recovery of groups that lost their quorum, which it does at its next start.
-    #[error("restarting to recover")]
-    Recovering,
-    /// A port cannot be served.
-    #[error("listen on {address} ({setting})")]
-    Listen {
-        /// The setting that names the address.
-        setting: &'static str,
-        /// The address.
-        address: std::net::SocketAddr,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// The replicas failed.
-    #[error(transparent)]
-    Fatal(#[from] Fatal),
-    /// The engine failed.
-    #[error("the engine failed")]
-    Engine(#[from] EngineError),
-    /// A server failed.
-    #[error("the {0} server ended")]
-    Port(&'static str),
-    /// The system refused a thread or a signal handler.
-    #[error("start")]
-    Start(#[source] std::io::Error),
-}
 
 /// Runs a node until `SIGTERM` or `SIGINT`, transfers its leaderships, and returns. The HTTP port answers all the while,
 /// also before the node has joined its cluster or read its log.
@@ -137,31 +92,69 @@ async fn run_within(
     let has_identity = reload::start(&settings, &context.metrics, &context.tasks, &context.stop);
     context.tasks.spawn(context.auth.clone().write_audit_log(context.stop.clone()));
     let console_slot = ports::open_http(&settings, context).await?;
-    let (data_dir, id) = tokio::select! {
-        settled = identity::determine_identity(data_dir, &settings, &bootstrap, &context.readiness) => settled?,
+    let prepared = tokio::select! {
+        prepared = prepare(context, &settings, &bootstrap, data_dir) => prepared?,
         signal = signals.received() => {
             info!(signal, "stopping before the node has joined the cluster");
             return Ok(());
         }
     };
+
+    let (directory, id, damage) = prepared;
     let (known, told) = (settings.clone(), bootstrap.clone());
-    let data = run_blocking(move || data_dir.open(id, &known, &told)).await?;
+    let data = run_blocking(move || OpenData::open(directory, id, &known, &told)).await;
     has_identity.send_replace(true);
-    let mut node = Node::start(context, settings, bootstrap, id, data)?;
+    let mut node = match data.and_then(|data| Node::start(context, settings, bootstrap, id, data)) {
+        Err(error) if error.is_damage() => {
+            return tokio::select! {
+                ended = damage.after_failed_start(error) => Err(ended),
+                _ = signals.received() => Ok(()),
+            };
+        }
+        started => started?,
+    };
+
     let mut ports = ports::open(&node, console_slot).await?;
-    let ended = node.serve(&mut ports, &mut signals).await;
+    let ended = node.serve(&mut ports, &mut signals, damage.can_repair()).await;
     let orderly = matches!(
         ended,
-        Ok(()) | Err(ServerError::Removed | ServerError::Replaced | ServerError::Recovering)
+        Ok(())
+            | Err(ServerError::Removed
+                | ServerError::Replaced
+                | ServerError::Recovering
+                | ServerError::Repairing)
     );
     node.stop(ports, orderly).await;
-    ended
+    match ended {
+        Err(error) if error.is_damage() => Err(damage.after_failure(error).await),
+        ended => ended,
+    }
+}
+
+/// Determines which node this is, unless its data are known to be damaged and the cluster can replace them.
+async fn prepare(
+    context: &NodeContext,
+    settings: &Settings,
+    bootstrap: &Bootstrap,
+    mut data_dir: LockedDataDir,
+) -> Result<(Arc<DataDir>, NodeId, DamageHandler), ServerError> {
+    let handler =
+        |directory| DamageHandler::new(directory, settings, bootstrap, &context.readiness);
+    if let Some(error) = data_dir.damage.take() {
+        return Err(handler(data_dir.share()).after_failed_start(error.into()).await);
+    }
+    let (data_dir, id) =
+        identity::determine_identity(data_dir, settings, bootstrap, &context.readiness).await?;
+    let directory = data_dir.share();
+    let damage = handler(directory.clone());
+    damage.before_start().await?;
+    Ok((directory, id, damage))
 }
 
 /// What is there before the node itself: clock, metrics, readiness, and the tasks to stop.
 struct NodeContext {
     auth: Arc<Auth>,
-    clock: Arc<dyn Clock>,
+    clock: Arc<AgreedClock>,
     metrics: Arc<Metrics>,
     readiness: Arc<Readiness>,
     tasks: TaskTracker,
@@ -174,7 +167,7 @@ impl NodeContext {
         let metrics = Metrics::new(settings.memory().client_bytes);
         NodeContext {
             auth: Auth::new(settings.secrets.clone(), &settings.audit_log, metrics.auth.clone()),
-            clock: Arc::new(SystemClock::start()),
+            clock: AgreedClock::new(Arc::new(SystemClock::start())),
             metrics,
             readiness: Arc::default(),
             tasks: TaskTracker::new(),
@@ -194,7 +187,7 @@ struct Node {
     router: Router,
     recovery: Arc<RecoveryCoordinator>,
     upgrade: Arc<UpgradeCoordinator>,
-    clock: Arc<dyn Clock>,
+    clock: Arc<AgreedClock>,
     metrics: Arc<Metrics>,
     readiness: Arc<Readiness>,
     data: OpenData,
@@ -223,6 +216,7 @@ impl Node {
             heartbeat_ticks: settings.heartbeat_ticks,
         };
         let cluster_view = ClusterView::new(id);
+        repair::load_marks(&data.directory, &cluster_view);
         context.readiness.set_running(cluster_view.clone(), context.auth.clone());
         let mailbox = Mailbox::new(threads::executor_count());
         let groups = mailbox.groups.clone();
@@ -332,10 +326,16 @@ impl Node {
         })
     }
 
-    /// Serves until a signal comes, the cluster removes the node, or something fails.
-    async fn serve(&mut self, ports: &mut Ports, signals: &mut Signals) -> Result<(), ServerError> {
+    /// Serves until a signal comes, the cluster removes the node, its repair is due, or something fails.
+    async fn serve(
+        &mut self,
+        ports: &mut Ports,
+        signals: &mut Signals,
+        can_repair: bool,
+    ) -> Result<(), ServerError> {
         let (removal_reasons, mut removal_reason) = mpsc::channel(1);
         self.spawn_cluster_tasks(removal_reasons);
+        self.spawn_disk_tasks();
         let log_budget = enforce_log_budget(
             self.data.engine.clone(),
             self.data.log.clone(),
@@ -357,59 +357,11 @@ impl Node {
             }
             Some(removal_reason) = removal_reason.recv() => Err(self.retire(removal_reason).await),
             () = self.recovery.restart.cancelled() => Err(ServerError::Recovering),
+            () = repair::until_due(&self.cluster_view, &*self.clock), if can_repair => Err(ServerError::Repairing),
             Some(fatal) = self.fatal.recv() => Err(fatal.into()),
             failed = log_budget => failed.map_err(ServerError::from),
             Some(port) = ports.ended() => Err(ServerError::Port(port)),
         }
-    }
-
-    /// Starts the tasks that follow the state of the cluster and report this node's own.
-    fn spawn_cluster_tasks(&self, removal_reasons: mpsc::Sender<RemovalReason>) {
-        let genesis = || self.bootstrap.genesis.clone();
-        let (cluster_view, stop) = (|| self.cluster_view.clone(), || self.stop.clone());
-        let cache = self.data.cluster_cache.clone();
-        let (groups, peers) = (self.groups.clone(), self.peers.clone());
-        self.tasks.spawn(cluster::distribute(
-            cluster_view(),
-            groups,
-            peers,
-            cache,
-            removal_reasons,
-            stop(),
-        ));
-        let (join_address, peers) = (self.settings.join_address.clone(), self.peers.clone());
-        self.tasks.spawn(cluster::follow(genesis(), join_address, cluster_view(), peers, stop()));
-        let clock = || self.clock.clone();
-        self.tasks.spawn(form(genesis(), self.groups.clone(), cluster_view(), clock(), stop()));
-        let description = AdvertisedMember::of(&self.settings);
-        self.tasks.spawn(cluster::advertise(
-            description,
-            cluster_view(),
-            self.router.clone(),
-            stop(),
-        ));
-        self.tasks.spawn(rebalance(
-            cluster_view(),
-            self.router.clone(),
-            clock(),
-            self.metrics.rebalance.clone(),
-            stop(),
-        ));
-        self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
-        let (broker, router) = (self.peers.broker.clone(), self.router.clone());
-        let follow_setting = async move { broker.event_setting.follow(router).await };
-        self.tasks.spawn(stop().run_until_cancelled_owned(follow_setting));
-        let (data_dir, reserve) =
-            (self.settings.data_dir.clone(), self.settings.disk_reserve_bytes);
-        self.tasks.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view(), stop()));
-        self.tasks.spawn(disk_space::reclaim_space(
-            self.data.engine.clone(),
-            cluster_view(),
-            stop(),
-        ));
-        let (readiness, gauge) = (self.readiness.clone(), self.metrics.leaderless.clone());
-        let peers = self.peers.clone();
-        self.tasks.spawn(leaders::watch(cluster_view(), peers, clock(), readiness, gauge, stop()));
     }
 
     /// Marks the data directory to be emptied if the node was removed, and returns why the node stops.

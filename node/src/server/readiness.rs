@@ -26,6 +26,7 @@ enum Stage {
     #[default]
     Opening,
     Joining,
+    Damaged,
     Running(Arc<ClusterView>, Arc<Auth>),
 }
 
@@ -39,6 +40,10 @@ struct Leaderless {
 impl Readiness {
     pub(super) fn set_joining(&self) {
         *self.stage.write().expect(POISON) = Stage::Joining;
+    }
+
+    pub(super) fn set_damaged(&self) {
+        *self.stage.write().expect(POISON) = Stage::Damaged;
     }
 
     /// From now on `cluster_view` knows whether the replicas of the node are ready.
@@ -67,6 +72,7 @@ impl Health for Readiness {
         match &*self.stage.read().expect(POISON) {
             Stage::Opening => return Err("the node is opening its data".into()),
             Stage::Joining => return Err("the node is joining the cluster".into()),
+            Stage::Damaged => return Err("the data are damaged, and wait for their repair".into()),
             Stage::Running(cluster_view, auth) => {
                 cluster_view.ready()?;
                 self.has_users(auth.is_stale(), Instant::now())?;

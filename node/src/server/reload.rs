@@ -9,6 +9,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use flin_engine::data_dir::ROTATIONS_FILE;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -21,10 +22,8 @@ use crate::settings::{Rotation, Settings};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The file in the data directory with the digests of the valid secrets. A node that restarts during a rotation finds only
-/// the new value in the secret's file, while other nodes and clients may still have the old one.
-const ROTATIONS_FILE: &str = "secrets.json";
-
+/// The digests of the valid secrets are stored, because a node that restarts during a rotation finds only the new value in the
+/// secret's file, while other nodes and clients may still have the old one.
 type Rotations = BTreeMap<String, Rotation>;
 
 /// Starts to follow the files. The caller sends `true` once the data directory has an identity: nothing may be stored before.

@@ -12,16 +12,19 @@ use flin_storage::feature_level::FeatureLevel;
 use tonic::Status;
 use tracing::info;
 
+use crate::repair::quorum;
+
 /// How long a change that the cluster has committed may take to reach this node.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether the cluster is formed, and the state that this node knows.
-pub(super) fn probe(cluster_view: &ClusterView) -> JoinResponse {
+/// Whether the cluster is formed and has its quorums, and the state that this node knows.
+pub(super) fn probe(cluster_view: &ClusterView, now_ms: u64) -> JoinResponse {
     let state = cluster_view.topology().cluster.clone();
     JoinResponse {
         formed: state.as_ref().is_some_and(|state| state.formed),
         node_id: 0,
         state: state.map(|state| wire_state(&state)),
+        lacking_quorum: Some(quorum::check(cluster_view, None, now_ms).err().unwrap_or_default()),
     }
 }
 
@@ -67,7 +70,12 @@ pub(super) async fn admit(
         ));
     };
     info!(%node, name, "a node joined");
-    Ok(JoinResponse { formed: true, node_id: node.0, state: Some(wire_state(&state)) })
+    Ok(JoinResponse {
+        formed: true,
+        node_id: node.0,
+        state: Some(wire_state(&state)),
+        lacking_quorum: None,
+    })
 }
 
 /// A meta state as it is sent between nodes.
@@ -85,7 +93,8 @@ mod tests {
     #[test]
     fn probe_tells_forming_from_formed_and_carries_the_state() {
         let cluster_view = ClusterView::new(NodeId(1));
-        assert_eq!(probe(&cluster_view), JoinResponse::default());
+        let lacking_quorum = Some("the state of the cluster is not known".into());
+        assert_eq!(probe(&cluster_view, 0), JoinResponse { lacking_quorum, ..Default::default() });
         let member = GenesisMember {
             name: "n1".into(),
             node_id: NodeId(1),
@@ -101,11 +110,11 @@ mod tests {
         };
         let mut state = genesis.begin().unwrap();
         cluster_view.set_cluster(Arc::new(state.clone()));
-        assert!(!probe(&cluster_view).formed);
+        assert!(!probe(&cluster_view, 0).formed);
         state.formed = true;
         state.revision += 1;
         cluster_view.set_cluster(Arc::new(state.clone()));
-        let answer = probe(&cluster_view);
+        let answer = probe(&cluster_view, 0);
         assert!(answer.formed);
         assert_eq!(ClusterState::from_json(&answer.state.unwrap().json).unwrap(), state);
     }

@@ -4,7 +4,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use flin_commands::{Services, transaction};
-use flin_groups::clock::Clock;
+use flin_groups::agreed_clock::AgreedClock;
+use flin_groups::clock::Clock as _;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_groups::{Groups, Input, routing::forward};
@@ -58,7 +59,7 @@ pub(crate) struct PeerService {
     pub(crate) stats: Arc<Stats>,
     pub(crate) router: Router,
     pub(crate) snapshots: Arc<SnapshotReceiver>,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<AgreedClock>,
     pub(crate) recovery: Arc<RecoveryCoordinator>,
     pub(crate) upgrade: Arc<UpgradeCoordinator>,
     /// Ends the streams, for which a graceful shutdown would wait.
@@ -153,7 +154,7 @@ impl Peer for PeerService {
         self.credentials.check_unjoined(request.metadata())?;
         let request = request.into_inner();
         let answer = if request.probe {
-            joining::probe(&self.cluster_view)
+            joining::probe(&self.cluster_view, self.clock.monotonic_ms())
         } else {
             joining::admit(&self.router, &self.cluster_view, request).await?
         };
@@ -192,6 +193,7 @@ impl PeerService {
         if let Some(report) = &batch.report
             && report.node_id == from.0
         {
+            self.clock.observe(from, report.clock_ms);
             self.cluster_view.apply_report(report, self.clock.monotonic_ms());
             self.groups.tell(Input::Leaving { node: from, leaving: report.leaving });
         }

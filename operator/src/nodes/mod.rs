@@ -89,6 +89,17 @@ pub struct ReportedMember {
     pub version: String,
     /// The newest feature level that it knows; 0 if unknown.
     pub feature_level: u32,
+    /// What is wrong with it although it runs. Nodes before 0.4.0 report nothing.
+    pub defects: Vec<Defect>,
+}
+
+/// Something that is wrong with a node that runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Defect {
+    /// Its kind, such as `DataDamaged`. Newer nodes may have kinds that the operator does not know.
+    pub reason: String,
+    /// A clause that names the node, with the remedy.
+    pub message: String,
 }
 
 /// The state of a member.

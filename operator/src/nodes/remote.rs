@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 
 use super::loaded_tls::{self, LoadedTls};
 use super::{
-    AdminCommand, Credentials, MemberState, NodeConnection, NodeError, Nodes, RaftGroups,
+    AdminCommand, Credentials, Defect, MemberState, NodeConnection, NodeError, Nodes, RaftGroups,
     Rebalance, RebalanceSettings, Report, ReportedMember, Transfer,
 };
 
@@ -217,7 +217,12 @@ fn reported_member(member: admin::Member) -> ReportedMember {
         data_bytes: member.data_bytes,
         version: member.version,
         feature_level: member.feature_level,
+        defects: member.defects.into_iter().map(defect).collect(),
     }
+}
+
+fn defect(reported: admin::Defect) -> Defect {
+    Defect { reason: reported.reason, message: reported.message }
 }
 
 fn rebalance(reported: admin::Rebalance) -> Rebalance {

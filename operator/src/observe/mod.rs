@@ -121,7 +121,7 @@ pub async fn observe(
         read::<PodDisruptionBudget>(at, "PodDisruptionBudget", name.clone()),
         read::<StatefulSet>(at, "StatefulSet", names::statefulset(name)),
     )?;
-    let ((passwords, internal_secret), pods) = try_join!(
+    let ((passwords, internal_secret), mut pods) = try_join!(
         passwords::read(at, name, &cluster.passwords),
         pods::read(at, cluster, statefulset.as_ref())
     )?;
@@ -137,6 +137,9 @@ pub async fn observe(
             report::query(nodes, &bootstrap.cluster_id, passwords.credentials(), &pods).await
         }
     };
+    if let Some(report) = &report {
+        pods::forget_past_disk_errors(&mut pods, report);
+    }
     let protection = match cluster.deletion_protection {
         true => Some(protection::read(client).await?),
         false => None,

@@ -10,10 +10,11 @@ use kube::ResourceExt;
 
 use super::quota::{QuotaUsage, quota_usage};
 use super::{Error, Source, list};
+use crate::nodes::Report;
 use crate::validate::ValidatedCluster;
 
 /// The exit code of a node that cannot use its data directory, for instance because it belongs to
-/// another cluster.
+/// another cluster, or is damaged while the other nodes cannot do without it.
 const EXIT_DATA_DIR: i32 = 78;
 /// The exit code of a node whose volume is full.
 const EXIT_DISK_FULL: i32 = 73;
@@ -47,6 +48,8 @@ pub struct Pod {
     pub deletion_deadline: Option<Timestamp>,
     /// Whether none of its containers has started.
     pub is_pending: bool,
+    /// Whether the container of the node runs.
+    pub is_running: bool,
     /// Its IP address.
     pub ip: Option<String>,
     /// Whether it is ready, and so serves clients.
@@ -122,6 +125,16 @@ pub(super) async fn read(
     Ok(pods)
 }
 
+/// Kubernetes keeps the last exit of a container for good. A node that takes part again has got over it, for instance by
+/// emptying its damaged data directory, and may be unready for long while it gets its replicas.
+pub(super) fn forget_past_disk_errors(pods: &mut [Pod], report: &Report) {
+    for pod in pods.iter_mut().filter(|pod| pod.is_running) {
+        if report.members.iter().any(|member| member.name == pod.name && member.alive) {
+            pod.disk_error = None;
+        }
+    }
+}
+
 fn is_owned_by(pod: &KubePod, owner: &str) -> bool {
     pod.metadata.owner_references.iter().flatten().any(|reference| reference.uid == owner)
 }
@@ -163,6 +176,7 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
         terminating,
         deletion_deadline: pod.metadata.deletion_timestamp.as_ref().map(|time| time.0),
         is_pending: status.is_some_and(|status| status.phase.as_deref() == Some("Pending")),
+        is_running: now.is_some_and(|state| state.running.is_some()),
         ip: status.and_then(|status| status.pod_ip.clone()).filter(|ip| !ip.is_empty()),
         ready,
         unready_since: unready_since.filter(|_| !ready),

@@ -4,6 +4,7 @@ use flin_crds::{BootstrapPhase, Phase, RolloutPhase, RolloutStep, ScalePhase, re
 
 use super::ServiceHistory;
 use super::conditions::{ConditionState, ConditionStates, ConditionStatus};
+use super::defects;
 use super::rebalancing::{self, with_transfer_problem};
 use crate::nodes::Report;
 use crate::observe::{Observed, Pod};
@@ -351,6 +352,9 @@ impl<'a> Health<'a> {
             );
             return degraded(reason::DISKS_NEARLY_FULL, message);
         }
+        if let Some(defect) = defects::of_data(report) {
+            return defect;
+        }
         if let Some(name) = &self.state.maintenance.node {
             return degraded(reason::NODE_IN_MAINTENANCE, format!("{name} is in maintenance"));
         }
@@ -367,8 +371,9 @@ impl<'a> Health<'a> {
             };
             return degraded(reason, with_transfer_problem(message, self.report));
         }
-        let message = self.healthy();
-        ConditionState::new(ConditionStatus::False, reason::ALL_NODES_HEALTHY, message)
+        defects::other(report).unwrap_or_else(|| {
+            ConditionState::new(ConditionStatus::False, reason::ALL_NODES_HEALTHY, self.healthy())
+        })
     }
 
     /// The message if no node is missing. Joining nodes are listed separately.
@@ -417,8 +422,8 @@ impl<'a> Health<'a> {
     fn data_lost(&self) -> String {
         let message = self.disk_errors.first().map_or("", |(_, message)| *message);
         format!(
-            "no node has this cluster's data any more ({message}): restore the volumes, or delete the \
-             FlinCluster and its volumes to start without the data"
+            "no node has this cluster's data any more ({message}): restore the volumes or a backup, or \
+             delete the FlinCluster and its volumes to start without the data"
         )
     }
 

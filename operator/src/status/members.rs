@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use flin_crds::{BootstrapPhase, FlinClusterStatus, MemberStatus, names};
 
+use super::defects;
 use crate::nodes::{MemberState, ReportedMember};
 use crate::observe::{Observed, Pod};
 use crate::plan::DesiredState;
@@ -66,7 +67,9 @@ fn message(pod: Option<&Pod>, member: Option<&ReportedMember>) -> Option<String>
                 Some(format!("it is being drained, {} left", replicas(member.holds.into(), 0)))
             }
             MemberState::Lost => Some("its replicas are being created on other nodes".to_owned()),
-            MemberState::Serving | MemberState::Replaced => None,
+            MemberState::Serving | MemberState::Replaced => {
+                defects::describe(member.defects.iter())
+            }
         }
     })
 }

@@ -4,6 +4,7 @@
 
 mod change_events;
 mod conditions;
+mod defects;
 mod event;
 mod events;
 mod health;

@@ -7,6 +7,7 @@ mod backups;
 mod cache;
 mod collections;
 mod crash;
+mod defects;
 mod fake_api_server;
 mod fake_collections;
 mod fake_nodes;

@@ -12,8 +12,9 @@ use flin_proto::admin::catalog_client::CatalogClient;
 use flin_proto::admin::{
     Backlog, Cluster, ConfigureRequest, ConfirmFormedRequest, FinalizeUpgradeRequest,
     FinalizeUpgradeResponse, GetBacklogRequest, GetClusterRequest, ListPartitionsRequest,
-    Partition, RecoverRequest, RecoverResponse, RemoveMemberRequest, SetDrainingRequest,
-    SetRaftGroupsRequest, UpdateDrainingRequest, UpdateRebalanceRequest,
+    Partition, RecoverRequest, RecoverResponse, RemoveMemberRequest, ResetTimeRequest,
+    ResetTimeResponse, SetDrainingRequest, SetRaftGroupsRequest, UpdateDrainingRequest,
+    UpdateRebalanceRequest,
 };
 use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::queues_client::QueuesClient;
@@ -253,6 +254,14 @@ impl Connection {
         request: FinalizeUpgradeRequest,
     ) -> Result<FinalizeUpgradeResponse, Failure> {
         self.answer(self.admin().finalize_upgrade(request).await)
+    }
+
+    /// Sets the time of the partitions that are ahead back.
+    pub(crate) async fn reset_time(
+        &self,
+        request: ResetTimeRequest,
+    ) -> Result<ResetTimeResponse, Failure> {
+        self.answer(self.admin().reset_time(request).await)
     }
 
     /// The channel, for clients of other services.

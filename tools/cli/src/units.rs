@@ -1,5 +1,7 @@
 //! Sizes, times and counts as text.
 
+use flin_settings::Size;
+
 /// So many bytes in at most four digits: `812 B`, `1.5 KiB`, `3.4 GiB`.
 pub(crate) fn bytes(count: u64) -> String {
     if count < 1_024 {
@@ -56,7 +58,8 @@ pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
         "d" => Some(86_400_000),
         _ => None,
     };
-    amount(number, factor)
+    factor
+        .and_then(|factor| number.parse::<u64>().ok()?.checked_mul(factor))
         .ok_or_else(|| "expected a time, as in 500ms, 10s, 5m, 2h or 7d".to_owned())
 }
 
@@ -65,26 +68,9 @@ pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
 /// # Errors
 /// What is expected, for a text that is no such amount or more than 64 bits hold.
 pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let factor = match unit.trim() {
-        "" | "B" => Some(1),
-        "Ki" | "KiB" => Some(1 << 10),
-        "Mi" | "MiB" => Some(1 << 20),
-        "Gi" | "GiB" => Some(1 << 30),
-        "Ti" | "TiB" => Some(1 << 40),
-        "kB" | "KB" => Some(1_000),
-        "MB" => Some(1_000_000),
-        "GB" => Some(1_000_000_000),
-        "TB" => Some(1_000_000_000_000),
-        _ => None,
-    };
-    amount(number, factor)
+    Size::parse(text.trim_end())
+        .map(|size| size.0)
         .ok_or_else(|| "expected bytes, as in 1048576, 512KiB, 64MiB, 1GiB or 1GB".to_owned())
-}
-
-fn amount(number: &str, factor: Option<u64>) -> Option<u64> {
-    number.parse::<u64>().ok()?.checked_mul(factor?)
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("operator", &["crds", "proto", "settings", "shares", "tls"]),
     ("load", &["resp", "tls"]),
-    ("cli", &["backup", "migrate", "proto", "load", "resp", "resp-client", "tls"]),
+    ("cli", &["backup", "migrate", "proto", "load", "resp", "resp-client", "settings", "tls"]),
     ("client", &["resp", "batch", "tls"]),
     ("e2e", &["crds", "proto", "check", "client", "load", "tls"]),
 ];

@@ -1,6 +1,6 @@
 //! The keys that the replay of a partition's log may read or change.
 
-use flin_data::operation::Write;
+use flin_data::operation::{DatabaseWrite, Write};
 use flin_data::transaction::TransactionWrite;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -27,6 +27,7 @@ impl TouchedKeys {
             }
             // Their keys are those that are locked or expire, which the snapshot names.
             Write::Transaction { .. } | Write::ExpireDue { .. } => {}
+            Write::Database(DatabaseWrite::ResetTime { .. }) => {}
             Write::Atomic(writes) => writes.iter().for_each(|write| self.add(write)),
             Write::IfUnchanged { marks, writes } => {
                 marks.iter().for_each(|(key, _)| self.insert(key));

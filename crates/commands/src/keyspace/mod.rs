@@ -1,6 +1,7 @@
 //! All partitions as one keyspace: the operations on keys, queues and topics that RESP and gRPC share.
 
 pub mod atomic_reads;
+pub(crate) mod queue_settings;
 pub mod queues;
 pub mod reply;
 pub mod shard_counts;

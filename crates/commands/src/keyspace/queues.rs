@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::reply::{array, number, parts, unexpected};
 use super::shard_counts::ShardCounts;
-use super::{Deadline, Keyspace, OperationError, all_writes};
+use super::{Deadline, Keyspace, OperationError, all_writes, queue_settings};
 
 /// How long each of several shards is asked to wait at a time. While one client waits at all of them, each may wake this client
 /// and no other for a new message, though it has taken one elsewhere.
@@ -252,7 +252,7 @@ impl<R: Requests> Queues<'_, R> {
         wait: Duration,
         gone: impl Future<Output = ()>,
     ) -> Result<Reply, OperationError> {
-        let deadline = Deadline::after(Some(wait));
+        let deadline = Deadline::after(wait);
         let mut gone = pin!(gone);
         let mut shards = self.shards(queue).await?;
         if shards == 1 && self.leaders_look_first() {
@@ -360,6 +360,7 @@ impl<R: Requests> Queues<'_, R> {
         queue: &Bytes,
         settings: Vec<(QueueSetting, u64)>,
     ) -> Result<Reply, OperationError> {
+        queue_settings::check(&settings)?;
         let there = array(self.read_shard(queue, 0, QueueRead::Settings).await?)?;
         let mut all = BTreeMap::new();
         for (setting, value) in QueueSetting::ALL.into_iter().zip(&there) {

@@ -3,10 +3,12 @@
 //! Looking costs a read, taking costs an entry in a log. So a waiting command first asks the leaders of its keys to reply once
 //! there is something, and tries to take it then; if another client was faster it waits again.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep};
+use flin_groups::clock::Clock;
 use flin_groups::routing::requests::Requests;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::Instant;
@@ -17,29 +19,42 @@ use super::{Keyspace, OperationError};
 const SLICE: Duration = Duration::from_secs(2);
 
 /// Until when a command waits.
-#[derive(Clone, Copy, Debug)]
-pub struct Deadline(Option<Instant>);
+pub struct Deadline {
+    start: Start,
+    limit: Duration,
+}
+
+enum Start {
+    Runtime(Instant),
+    /// Microseconds of the monotonic clock.
+    Clock(Arc<dyn Clock>, u64),
+}
 
 impl Deadline {
-    /// After `limit` from now; `None`: never.
-    pub fn after(limit: Option<Duration>) -> Self {
-        // Nobody waits for longer than 49 days, and an instant has an end.
-        let limit = limit.map(|limit| limit.min(Duration::from_millis(u32::MAX.into())));
-        Deadline(limit.map(|limit| Instant::now() + limit))
+    /// After `limit` from now, by the time of tokio's runtime.
+    pub fn after(limit: Duration) -> Self {
+        Deadline { start: Start::Runtime(Instant::now()), limit }
+    }
+
+    /// The same by a `clock`, for commands that also run in the simulation.
+    pub(crate) fn by_clock(clock: &Arc<dyn Clock>, limit: Duration) -> Self {
+        Deadline { start: Start::Clock(clock.clone(), clock.monotonic_us()), limit }
     }
 
     /// How long leaders are asked to wait next; zero once the time is over.
     pub fn next_slice(&self) -> Duration {
-        self.left().min(SLICE)
+        let elapsed = match &self.start {
+            Start::Runtime(start) => start.elapsed(),
+            Start::Clock(clock, us) => {
+                Duration::from_micros(clock.monotonic_us().saturating_sub(*us))
+            }
+        };
+        self.limit.saturating_sub(elapsed).min(SLICE)
     }
 
     /// Whether the time is over.
     pub fn has_passed(&self) -> bool {
-        self.left().is_zero()
-    }
-
-    fn left(&self) -> Duration {
-        self.0.map_or(SLICE, |deadline| deadline.saturating_duration_since(Instant::now()))
+        self.next_slice().is_zero()
     }
 }
 

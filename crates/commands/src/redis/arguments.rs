@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_data::operation::Expiry;
 use flin_resp::Value;
 
-use crate::errors::{self, NOT_AN_INTEGER, NOT_POSITIVE, SYNTAX};
+use crate::errors::{self, NOT_AN_INTEGER, NOT_POSITIVE, SYNTAX, out_of_range};
 
 /// A 64-bit integer as Redis reads it: exactly as it would write it.
 pub fn integer(argument: &Bytes) -> Result<i64, Value> {
@@ -45,14 +45,8 @@ pub(super) fn number_in(
     allowed: RangeInclusive<u64>,
 ) -> Result<u64, Value> {
     let number = integer(argument).ok().and_then(|number| u64::try_from(number).ok());
-    number.filter(|number| allowed.contains(number)).ok_or_else(|| {
-        let unit = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
-        let range = match (*allowed.start(), *allowed.end()) {
-            (least, u64::MAX) => format!(", {least} or more"),
-            (least, most) => format!(" from {least} to {most}"),
-        };
-        Value::error(format!("ERR {name} must be a number{unit}{range}"))
-    })
+    let refused = || Value::error(format!("ERR {}", out_of_range(name, unit, &allowed)));
+    number.filter(|number| allowed.contains(number)).ok_or_else(refused)
 }
 
 /// Like [`natural`], but with the error of [`number_in`] instead of that of Redis.

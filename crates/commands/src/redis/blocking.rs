@@ -10,12 +10,12 @@ use flin_data::operation::{
     ConsumerGroupWrite, EntryId, Read, Refusal, Reply, StreamRead, StreamWrite, WaitFor, WaiterId,
     WaiterRequest, WaiterStep, Write,
 };
+use flin_groups::clock::{Clock, within};
 use flin_groups::routing::requests::{RequestError, Requests, Route};
 use flin_resp::Value;
 use flin_resp::commands::Command;
 use futures::future::{FutureExt as _, join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use tokio::time::{sleep, timeout};
 
 use crate::Mode;
 use crate::context::Context;
@@ -188,7 +188,8 @@ type KeyError = (Bytes, OperationError);
 
 impl<R: Requests> Run<'_, R> {
     async fn run(&mut self, command: &mut BlockingCommand) -> Result<Value, KeyError> {
-        let deadline = Deadline::after(command.timeout);
+        let limit = command.timeout.unwrap_or(Duration::MAX);
+        let deadline = Deadline::by_clock(&self.context.services.clock, limit);
         self.resolve_last_entries(&mut command.sources).await?;
         loop {
             if let Some(reply) = self.try_all(command).await? {
@@ -202,9 +203,13 @@ impl<R: Requests> Run<'_, R> {
             tokio::select! {
                 biased;
                 () = self.context.client.gone() => return Ok(Value::NullArray),
-                () = self.wait(&command.sources, deadline) => {}
+                () = self.wait(&command.sources, &deadline) => {}
             }
         }
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        &*self.context.services.clock
     }
 
     /// A place behind all that wait already. Clients that only read need none.
@@ -227,11 +232,11 @@ impl<R: Requests> Run<'_, R> {
             let request = WaiterRequest { key: key.clone(), id, what: awaited.clone(), step };
             requests.push(self.keyspace.read(key, Read::Waiter(Box::new(request))));
         }
-        let _ = timeout(GRACE, join_all(requests)).await;
+        let _ = within(self.clock(), GRACE, join_all(requests)).await;
     }
 
     /// Returns when the sources are worth another try.
-    async fn wait(&self, sources: &[Source], deadline: Deadline) {
+    async fn wait(&self, sources: &[Source], deadline: &Deadline) {
         let mut slice = deadline.next_slice();
         for source in sources {
             if let Ok(Some(time)) = self.time_until_claim(source).await {
@@ -241,7 +246,7 @@ impl<R: Requests> Run<'_, R> {
         let awaited: Vec<_> =
             sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
         if self.keyspace.wait_as(self.waiter, awaited, slice).await.is_err() {
-            sleep(RETRY_PAUSE.min(deadline.next_slice())).await;
+            self.clock().sleep(RETRY_PAUSE.min(deadline.next_slice())).await;
         }
     }
 
@@ -275,7 +280,7 @@ impl<R: Requests> Run<'_, R> {
             // What was taken has to be delivered, however long that takes.
             let next = match takes || found.is_empty() {
                 true => replies.next().await,
-                false => timeout(GRACE, replies.next()).await.unwrap_or_default(),
+                false => within(self.clock(), GRACE, replies.next()).await.flatten(),
             };
             let Some((position, reply)) = next else { break };
             match reply {
@@ -322,7 +327,7 @@ impl<R: Requests> Run<'_, R> {
             return Err((source.key.clone(), error));
         }
         if matches!(error, OperationError::Failed { .. }) {
-            sleep(RETRY_PAUSE).await;
+            self.clock().sleep(RETRY_PAUSE).await;
         }
         Ok(None)
     }

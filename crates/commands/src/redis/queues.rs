@@ -1,24 +1,24 @@
 //! Commands on queues. Their names begin with `Q.`, as those of Redis modules do.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    Message, PRIORITY_MAX, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueSetting, QueueWrite,
-    Read, Receipt, Reply, Write,
+    Message, PRIORITY_MAX, QUEUE_MS_MAX, QueueRead, QueueSetting, QueueWrite, Read, Receipt, Reply,
+    Write,
 };
 use flin_data::slot::{partition_of, slot_of};
 use flin_groups::routing::requests::{RequestError, Requests};
 use flin_resp::Value;
 use flin_resp::commands::Command;
 
-use super::arguments::{NOT_NEGATIVE, Options, named_natural, number_in};
+use super::arguments::{Options, named_natural, number_in};
 use super::{Plan, Procedure};
 use crate::Mode;
 use crate::context::Context;
 use crate::errors::{self, SYNTAX};
+use crate::keyspace::queue_settings::unit_and_range;
 use crate::keyspace::queues::{Queues, receipts_by_shard};
 use crate::operation::Operation;
 use crate::reply::{Format, fields, first, plain, value};
@@ -211,7 +211,7 @@ fn redrive(arguments: &[Bytes]) -> Result<QueueWrite, Value> {
     Ok(QueueWrite::Redrive { count, after: 0, reason })
 }
 
-/// `payload`, or `[DELAY ms] [PRIORITY 0-9] [TTL ms] [ID words] [HEADER name value ...] VALUES payload [payload ...]`
+/// `payload`, or `[DELAY ms] [PRIORITY 0-9] [TTL ms] [HEADER name value ...] <VALUES payload [payload ...] | ID words VALUES payload>`
 fn push(key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
     let (mut delay_ms, mut ttl_ms, mut priority) = (0, None, 0);
     let (mut id, mut headers) = (None, Vec::new());
@@ -242,9 +242,13 @@ fn push(key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
         }
         payloads = &arguments[taken..];
     }
-    // An id for deduplication belongs to one message.
-    if payloads.is_empty() || (id.is_some() && payloads.len() > 1) {
+    if payloads.is_empty() {
         return Err(SYNTAX);
+    }
+    if id.is_some() && payloads.len() > 1 {
+        return Err(errors::constant(
+            "ERR syntax error: ID names one message, so VALUES takes one payload",
+        ));
     }
     let messages = payloads.iter().map(|payload| Message {
         payload: payload.clone(),
@@ -320,36 +324,4 @@ fn configure(key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
     };
     let settings = pairs.iter().map(setting).collect::<Result<_, Value>>()?;
     Ok(write_queue(key, QueueWrite::Configure { settings }, plain))
-}
-
-/// The unit and the allowed values of a setting.
-fn unit_and_range(setting: QueueSetting) -> (&'static str, RangeInclusive<u64>) {
-    match setting {
-        QueueSetting::MaxDeliveries => ("", 0..=u64::from(u32::MAX)),
-        QueueSetting::MaxLength => ("messages", NOT_NEGATIVE),
-        QueueSetting::DropOldest => ("", 0..=1),
-        QueueSetting::Shards => ("", 1..=u64::from(QUEUE_SHARDS_MAX)),
-        QueueSetting::VisibilityMs => ("milliseconds", 1..=QUEUE_MS_MAX),
-        QueueSetting::RetentionMs | QueueSetting::DeduplicationMs => {
-            ("milliseconds", 0..=QUEUE_MS_MAX)
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ranges_of_settings_are_those_that_a_queue_accepts() {
-        for setting in QueueSetting::ALL {
-            let (_, allowed) = unit_and_range(setting);
-            let (least, most) = (*allowed.start(), *allowed.end());
-            for value in [least.saturating_sub(1), least, most, most.saturating_add(1)] {
-                let write = QueueWrite::Configure { settings: vec![(setting, value)] };
-                let write = Write::Queue { key: Bytes::from_static(b"jobs"), write };
-                assert_eq!(write.check().is_ok(), allowed.contains(&value), "{setting:?} {value}");
-            }
-        }
-    }
 }

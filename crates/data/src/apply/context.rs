@@ -26,6 +26,8 @@ pub(crate) struct ApplyContext<'a> {
     pub installed: Vec<Bytes>,
     /// Whether a transaction has removed keys that `installed` does not name.
     pub has_flushed: bool,
+    /// The timestamp of the current command, which may be behind the partition's time.
+    stamp: Timestamp,
     /// Bytes of values that the current command keeps in memory beyond its own size.
     command_bytes: usize,
     /// The values among them that are counted once for each key.
@@ -49,6 +51,7 @@ impl<'a> ApplyContext<'a> {
             intents,
             installed,
             has_flushed: false,
+            stamp: Timestamp(0),
             command_bytes: 0,
             replaced_bytes: BTreeMap::new(),
             ids_given: 0,
@@ -72,8 +75,21 @@ impl<'a> ApplyContext<'a> {
         (self.command_bytes, self.ids_given, self.has_met_lock) = (0, 0, false);
         self.replaced_bytes.clear();
         self.replies = Digest::default();
+        self.stamp = timestamp;
         self.state.last_time = self.state.last_time.max(timestamp);
         self.buffer.begin_command(level, index, &self.state);
+    }
+
+    /// Sets the time back to that of the current command, if it is more than `tolerance_ms` ahead. Returns by how much.
+    pub fn reset_time(&mut self, tolerance_ms: u64) -> u64 {
+        let ahead_ms = self.state.last_time.0.saturating_sub(self.stamp.0);
+        if ahead_ms <= tolerance_ms {
+            return 0;
+        }
+        self.state.last_time = self.stamp;
+        self.state.due_from = self.state.due_from.min(self.stamp);
+        self.buffer.ledger.set_time(self.stamp);
+        ahead_ms
     }
 
     /// The [mark](crate::operation::Read::Mark) of `key`.

@@ -88,6 +88,9 @@ pub(super) fn change_databases(
             }
             Ok(Reply::of_size(evicted))
         }
+        DatabaseWrite::ResetTime { tolerance_ms } => {
+            Ok(Reply::of_count(context.reset_time(tolerance_ms)))
+        }
         DatabaseWrite::Remove(keys) => {
             let now = context.now();
             for key in &keys {

@@ -55,6 +55,10 @@ impl Ledger {
         }
     }
 
+    pub fn set_time(&mut self, now: Timestamp) {
+        self.now = now;
+    }
+
     pub fn begin_write(&mut self) {
         self.version = self.version.map(|version| version.wrapping_add(1));
     }

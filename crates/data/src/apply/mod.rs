@@ -361,7 +361,7 @@ fn obeys_locks(write: &Write) -> bool {
         write,
         Write::Transaction { .. }
             | Write::ExpireDue { .. }
-            | Write::Database(DatabaseWrite::CountBytes)
+            | Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::ResetTime { .. })
     )
 }
 

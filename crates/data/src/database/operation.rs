@@ -62,7 +62,7 @@ pub struct Browse {
     pub with_values: bool,
 }
 
-/// A step of emptying, measuring or shrinking the databases of one partition. From feature level 3 on, a flush of all partitions is a transaction instead.
+/// A step of emptying, measuring or shrinking the databases of one partition, or of setting its time. From feature level 3 on, a flush of all partitions is a transaction instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DatabaseWrite {
     /// Empties a database, or with `None` all those of clients, unless the partition has other keys too. Returns an `Array` with
@@ -80,6 +80,11 @@ pub enum DatabaseWrite {
         down_to_bytes: u64,
         /// See [`Record::is_evictable`](crate::keys::Record::is_evictable).
         all_keys: bool,
+    },
+    /// Sets the partition's time back to the timestamp of its command. Returns `Int`: by how many milliseconds.
+    ResetTime {
+        /// A time that is no further ahead stays.
+        tolerance_ms: u64,
     },
 }
 
@@ -177,6 +182,10 @@ impl DatabaseWrite {
                 put_varint(out, *down_to_bytes);
                 out.push(u8::from(*all_keys));
             }
+            DatabaseWrite::ResetTime { tolerance_ms } => {
+                out.push(6);
+                put_varint(out, *tolerance_ms);
+            }
             DatabaseWrite::Flush(None) => out.push(1),
             DatabaseWrite::Flush(Some(database)) => out.extend([2, database.number()]),
             DatabaseWrite::Remove(keys) => {
@@ -198,6 +207,7 @@ impl DatabaseWrite {
                 down_to_bytes: input.varint()?,
                 all_keys: input.flag()?,
             },
+            6 => DatabaseWrite::ResetTime { tolerance_ms: input.varint()? },
             _ => return Err(error),
         })
     }

@@ -42,7 +42,7 @@ impl Write {
         for write in writes {
             match write {
                 Write::Ask(_)
-                | Write::Database(DatabaseWrite::CountBytes)
+                | Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::ResetTime { .. })
                 | Write::ExpireDue { .. }
                 | Write::Transaction { .. } => {}
                 Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {

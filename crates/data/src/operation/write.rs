@@ -232,6 +232,7 @@ impl Write {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
+            Write::Database(DatabaseWrite::ResetTime { .. }) => FeatureLevel::FOURTH,
             Write::Rename { .. }
             | Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::Evict { .. })
             | Write::Restore { write: RestoreWrite::InquireFormat3, .. } => FeatureLevel::THIRD,

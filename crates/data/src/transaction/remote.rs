@@ -73,6 +73,8 @@ pub(super) struct ReadSet {
     pub indexes: (LogIndex, LogIndex),
     /// The time at which the transaction runs in this partition.
     pub time: Timestamp,
+    /// The latest time of the partition that a replica has returned.
+    partition_time: Timestamp,
     /// See [`crate::restore::RestoreState::index_offset`].
     pub index_offset: u64,
     pub bytes: usize,
@@ -89,6 +91,7 @@ impl ReadSet {
             level: FeatureLevel::FIRST,
             indexes: (first.applied, first.applied),
             time: first.time.max(now),
+            partition_time: first.time,
             index_offset: 0,
             bytes: 0,
             pages,
@@ -98,13 +101,19 @@ impl ReadSet {
     pub fn insert(
         &mut self,
         key: Bytes,
-        Rows { applied, index_offset, record, absent_mark, .. }: Rows,
+        Rows { applied, index_offset, time, record, absent_mark, .. }: Rows,
     ) {
         if let Some(mark) = absent_mark {
             self.level = FeatureLevel::THIRD;
             if record.is_none() && !self.records.contains_key(&key) {
                 self.absent_marks.insert(key.clone(), mark);
             }
+        }
+        // The replica has found the key alive. Only a leader's time may end it, and the commit checks that.
+        self.partition_time = self.partition_time.max(time);
+        if let Some(expires) = record.as_ref().and_then(|record| record.expires) {
+            let alive_until = Timestamp(expires.0.saturating_sub(1));
+            self.time = self.time.min(alive_until.max(self.partition_time));
         }
         self.index_offset = self.index_offset.max(index_offset);
         self.indexes = (self.indexes.0.min(applied), self.indexes.1.max(applied));

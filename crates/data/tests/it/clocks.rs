@@ -1,12 +1,19 @@
-//! A key may be written at an earlier time than before: by a transaction whose coordinator's clock is ahead, and then by its leader.
+//! A key may be written at an earlier time than before: by a transaction whose coordinator's clock is ahead, and then by its
+//! leader, or after the partition's time was reset.
 
-use flin_data::operation::{Message, QueueWrite, Receipt, Reply, Write};
+use flin_data::operation::{
+    Condition, DatabaseWrite, Expiry, Message, QueueWrite, Read, Receipt, Reply, Write,
+};
+use flin_data::transaction::Workspace;
 use flin_storage::ids::Timestamp;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::partition::Partition;
 use crate::strategies::transaction_write;
+use crate::transactions::NOW;
+
+const DAY_MS: u64 = 86_400_000;
 
 /// Writes at the time `now`, whatever the partition's time was.
 fn write_at(partition: &mut Partition, now: u64, write: Write) -> Reply {
@@ -55,6 +62,43 @@ fn lease_ends_that_is_shorter_than_the_difference_of_the_clocks() {
     assert_eq!(lease(&mut partition, 1_000, 1, 100), 1);
     assert_eq!(lease(&mut partition, 1_099, 1, 100), 0);
     assert_eq!(lease(&mut partition, 1_100, 1, 100), 1);
+}
+
+fn set_for(key: &'static str, ms: i64) -> Write {
+    let (expiry, condition) = (Expiry::In(ms), Condition::Always);
+    Write::Set { key: key.into(), value: "v".into(), expiry, condition, return_old: false }
+}
+
+#[test]
+fn coordinator_whose_clock_is_ahead_neither_misses_nor_removes_a_live_key() {
+    let mut partition = Partition::of_format_3();
+    partition.write(NOW, set_for("session", 60_000));
+
+    let mut workspace = Workspace::new(1, Timestamp(NOW + 90_000));
+    let found = workspace.transaction(&partition).read(Read::Get { key: "session".into() });
+    assert_eq!(found, Ok(Reply::Bytes("v".into())));
+    let prepares = workspace.into_prepares().expect("it is small");
+    assert!(prepares.values().all(|prepare| prepare.changes.is_empty()));
+}
+
+#[test]
+fn keys_and_leases_end_on_time_again_after_the_time_is_reset() {
+    let reset = Write::Database(DatabaseWrite::ResetTime { tolerance_ms: 5_000 });
+    let reset = Write::decode_all(Write::encode_all(&[reset])).expect("it is read back").remove(0);
+    let expire = Write::ExpireDue { limit: 10 };
+    let mut partition = Partition::of_format_3();
+    push(&mut partition, NOW + DAY_MS, None);
+    partition.write(NOW + DAY_MS, expire.clone());
+
+    assert_eq!(partition.write(NOW + DAY_MS - 5_000, reset.clone()), Reply::Int(0));
+    assert_eq!(partition.write(NOW, reset), Reply::Int(DAY_MS.cast_signed()));
+    assert_eq!(partition.state.last_time, Timestamp(NOW));
+
+    partition.write(NOW, set_for("lock", 500));
+    assert_eq!(lease(&mut partition, NOW, 1, 500), 1);
+    assert_eq!(partition.write(NOW + 499, expire.clone()), Reply::Int(0));
+    assert_eq!(partition.write(NOW + 500, expire), Reply::Int(1));
+    assert_eq!(lease(&mut partition, NOW + 500, 1, 500), 1);
 }
 
 proptest! {

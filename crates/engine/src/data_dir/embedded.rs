@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use flin_storage::feature_level::FeatureLevel;
 
+use super::identity::EMBEDDED_LINE;
 use super::{
     DataDirError, IDENTITY, IDENTITY_UNFINISHED, JOINING, LOG, Lock, Owner, RETIRED, STATE, TITLE,
     create_and_lock, create_subdirs, failed, is_empty_dir, read_owner, write_atomically,
@@ -11,9 +12,6 @@ use super::{
 
 /// The format of new directories: nothing that a later feature level added is stored in them.
 const FORMAT: FeatureLevel = FeatureLevel::FIRST;
-
-/// The third line of the identity. That of a node has its cluster there.
-pub(super) const EMBEDDED_LINE: &str = "embedded";
 
 /// The directory of an embedded database that this process has locked. Dropping it unlocks the directory.
 #[derive(Debug)]

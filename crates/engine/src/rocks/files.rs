@@ -76,12 +76,7 @@ pub(super) fn check_all(db: &DB) -> io::Result<()> {
             Err(error) if error.kind() == ErrorKind::NotFound => "is missing".to_owned(),
             Err(error) => return Err(error),
         };
-        let what = format!(
-            "{} {what}; remove the data directory only if the other members are healthy, and let this one join as \
-             a new node",
-            path.display()
-        );
-        Err(io::Error::new(ErrorKind::InvalidData, what))
+        Err(io::Error::new(ErrorKind::InvalidData, format!("{} {what}", path.display())))
     };
 
     // A compaction may have begun.

@@ -32,6 +32,38 @@ const FIRST_EDITS: usize = 5;
 /// The last MANIFEST that was truncated, as it was before. It lies beside the folder of the database.
 const TORN_COPY: &str = "MANIFEST-torn";
 
+/// Checks that a database which has files also has their list. Without `CURRENT`, RocksDB would begin a new one and delete them.
+///
+/// # Errors
+/// [`ErrorKind::InvalidData`] if `CURRENT` or the MANIFEST that it names is missing.
+pub(super) fn check_exists(db: &Path) -> io::Result<()> {
+    let current = db.join("CURRENT");
+    let what = match fs::read(&current) {
+        Ok(name) => {
+            let name = String::from_utf8_lossy(&name).trim_end().to_owned();
+            match fs::metadata(db.join(&name)) {
+                Ok(found) if found.is_file() => return Ok(()),
+                Err(error) if !is_absent(&error) => return Err(error),
+                _ => format!("names the MANIFEST {name:?}, which is missing"),
+            }
+        }
+        Err(error) if !is_absent(&error) => return Err(error),
+        Err(_) if has_tables(db) => "is missing".to_owned(),
+        Err(_) => return Ok(()),
+    };
+    Err(io::Error::new(ErrorKind::InvalidData, format!("{} {what}", current.display())))
+}
+
+/// Whether there is no such file, or the name is impossible.
+fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput)
+}
+
+fn has_tables(db: &Path) -> bool {
+    let mut entries = fs::read_dir(db).into_iter().flatten().flatten();
+    entries.any(|entry| entry.path().extension().is_some_and(|it| it == "sst"))
+}
+
 /// Truncates the MANIFEST at the first edit that a power failure has torn, and keeps a copy.
 ///
 /// The sync of these edits never returned, so the shared log and the stages still have the data
@@ -46,8 +78,7 @@ pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
     let Some(damage) = find_damage(&manifest) else { return Ok(()) };
     if damage.edits_before < FIRST_EDITS || damage.edits_after > UNSYNCED_EDITS_MAX {
         let what = format!(
-            "{} is damaged at byte {}, and not by a power failure; remove the data directory only if the other \
-             members are healthy, and let this one join as a new node",
+            "{} is damaged at byte {}, and not by a power failure",
             path.display(),
             damage.offset
         );

@@ -163,6 +163,7 @@ impl RocksEngine {
         let mut options = db_options(&options).map_err(|e| EngineError::new(act(), e))?;
         files::cut_at_partitions(&mut options);
         let blob_gc = BlobGc::configure(&mut options, path, &db, free_bytes);
+        manifest::check_exists(&db).map_err(|e| EngineError::new(act(), e))?;
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
         let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(act(), e))?);
         files::check_all(&db).map_err(|e| EngineError::new(act(), e))?;
@@ -373,6 +374,13 @@ impl Engine for RocksEngine {
             rows: rows.into_iter().sum(),
             shared: blob_gc::file_bytes(&self.db) + unflushed,
         }
+    }
+
+    fn scrub(&self, from: &[u8], bytes: usize) -> Result<Option<Vec<u8>>> {
+        if from.is_empty() {
+            files::check_all(&self.db).map_err(|e| EngineError::new("check the files", e))?;
+        }
+        read::scrub(&self.db, from, bytes)
     }
 
     fn set_free_space(&self, bytes: u64) {

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_storage::engine::{EngineError, Reader, Result, Visit};
 use flin_storage::merge::Direction;
-use rocksdb::{ErrorKind, ReadOptions, ReadTier, Snapshot};
+use rocksdb::{DB, ErrorKind, ReadOptions, ReadTier, Snapshot};
 
 use super::RocksEngine;
 use super::tombstones::TombstoneCount;
@@ -119,6 +119,22 @@ impl Reader for RocksReader<'_> {
     fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
         self.visit(self.options(), (from, to), Direction::Descending, visit)
     }
+}
+
+/// See [`Engine::scrub`](flin_storage::engine::Engine::scrub). The blocks that it reads stay out of the cache.
+pub(super) fn scrub(db: &DB, from: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>> {
+    let mut options = ReadOptions::default();
+    options.fill_cache(false);
+    let (mut cursor, mut bytes) = (db.raw_iterator_opt(options), 0);
+    cursor.seek(from);
+    while let Some((key, value)) = cursor.item() {
+        if bytes >= bytes_max {
+            return Ok(Some(key.to_vec()));
+        }
+        bytes += key.len() + value.len();
+        cursor.next();
+    }
+    cursor.status().map(|()| None).map_err(|error| EngineError::new("check the tables", error))
 }
 
 pub(super) fn get(

@@ -274,6 +274,10 @@ impl<E: Engine> Engine for Table<E> {
         self.shared.engine.disk_bytes(range)
     }
 
+    fn scrub(&self, from: &[u8], bytes: usize) -> Result<Option<Vec<u8>>> {
+        self.shared.engine.scrub(from, bytes)
+    }
+
     fn set_free_space(&self, bytes: u64) {
         self.shared.engine.set_free_space(bytes);
     }

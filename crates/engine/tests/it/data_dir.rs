@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use flin_engine::data_dir::{DataDir, DataDirError, Identity};
+use flin_engine::data_dir::{DataDir, DataDirError, Identity, Mark};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 
@@ -132,6 +132,42 @@ fn error_of_a_damaged_identity_says_what_is_wrong() {
 }
 
 #[test]
+fn identity_with_any_flipped_bit_is_refused_or_still_right() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut data = DataDir::open(dir.path()).expect("open");
+    data.write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
+    let (right, file) = (data.identity(), dir.path().join("identity"));
+    drop(data);
+
+    let text = fs::read(&file).expect("read");
+    for at in 0..text.len() {
+        let mut flipped = text.clone();
+        flipped[at] ^= 1 << (at % 3);
+        fs::write(&file, flipped).expect("write");
+        match DataDir::open(dir.path()) {
+            Ok(data) => assert_eq!(data.identity(), right, "byte {at}"),
+            Err(error) => assert!(matches!(error, DataDirError::BadIdentity { .. }), "{error}"),
+        }
+    }
+}
+
+#[test]
+fn marks_stay_until_the_directory_is_emptied() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let open = || DataDir::open(dir.path()).expect("open");
+    let marks = || [Mark::Damaged, Mark::Differs].map(|mark| open().marked(mark));
+    open().write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
+    open().mark(Mark::Damaged, "a wrong checksum").expect("mark");
+    assert_eq!(marks(), [Some("a wrong checksum".to_owned()), None]);
+
+    open().mark(Mark::Differs, "").expect("mark");
+    assert_eq!(marks()[1].as_deref(), Some("an unknown cause"));
+    DataDir::lock_damaged(dir.path()).expect("lock").retire_with_nonce("5f1c").expect("retire");
+    assert_eq!(marks(), [None, None]);
+    assert_eq!(open().nonce().expect("read").as_deref(), Some("5f1c"));
+}
+
+#[test]
 fn identity_is_never_changed() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut data = DataDir::open(dir.path()).expect("open");
@@ -174,7 +210,9 @@ fn retired_directory_is_emptied_by_the_next_process_and_only_once() {
     fs::create_dir(dir.path().join("lost+found")).expect("create");
     let mut data = DataDir::open(dir.path()).expect("open");
     data.write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
-    for file in ["log/1.log", "state/CURRENT", "founding", "cluster.json", "cluster.new"] {
+    let files =
+        "log/1.log state/CURRENT founding cluster.json cluster.new recovery.json secrets.json";
+    for file in files.split(' ').chain(["secrets.json.new", "log-lost"]) {
         fs::write(dir.path().join(file), b"data").expect("write");
     }
     data.retire().expect("retire");

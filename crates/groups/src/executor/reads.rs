@@ -62,7 +62,7 @@ impl Executor {
             return Ok(());
         };
         let (partition, not_leader) = (batch.partition, RequestError::NotLeader { leader: None });
-        let is_trusted = is_leader || !self.worker.partitions.of(partition).differs();
+        let is_trusted = is_leader || !self.worker.partitions.differs();
         let Some(state) = machine.partitions.get(&partition).filter(|_| is_trusted) else {
             drop(batch.answer.send(Err(not_leader)));
             return Ok(());

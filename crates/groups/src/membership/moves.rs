@@ -68,8 +68,9 @@ impl Worker {
             MoveStep::TransferLeader => {
                 let mut excluded = self.leaving_peers.clone();
                 excluded.extend(job.and_then(|job| job.remove).map(|removed| removed.node));
-                let behind = self.deps.cluster_view.nodes_behind();
-                let to = best_target(&status, &hosted.configuration, hosted.id, &excluded, &behind);
+                let avoided = self.deps.cluster_view.avoided_leaders();
+                let to =
+                    best_target(&status, &hosted.configuration, hosted.id, &excluded, &avoided);
                 if let Some(to) = to.filter(|_| status.transferring_to.is_none()) {
                     hosted.transfer_leader(to);
                     self.dirty.insert(group);

@@ -1,4 +1,4 @@
-//! Transfers leaderships to other replicas: to the preferred leaders, and away from a node that shuts down.
+//! Transfers leaderships to other replicas: to the preferred leaders, and away from a node that shuts down or has a defect.
 //!
 //! Leaders do more work than followers, so they have to be spread over the nodes. No central balancer does that
 //! (ADR-0004): the placement names a preferred leader for each group, such that they are spread evenly, and
@@ -33,16 +33,26 @@ impl Worker {
     /// Transfers every leadership for which there is another replica that can take over. They are spread over the
     /// nodes that are at most a tick behind.
     pub(crate) fn transfer_all_leaders(&mut self) {
+        self.transfer_leaders_except_to(&BTreeSet::new());
+    }
+
+    /// The same, but not to the `excluded` nodes.
+    pub(crate) fn transfer_leaders_except_to(&mut self, excluded: &BTreeSet<NodeId>) {
         let mut given = BTreeMap::<NodeId, usize>::new();
-        let behind = self.deps.cluster_view.nodes_behind();
+        let (avoided, excluded) =
+            (self.deps.cluster_view.avoided_leaders(), excluded | &self.leaving_peers);
         for (group, hosted) in self.groups.iter_mut().filter(|(_, hosted)| hosted.is_leader()) {
             let status = hosted.replica.status();
             let rank = |(node, peer): &(NodeId, &PeerProgress)| {
                 let closeness = peer.matched.min(hosted.applied_at_ticks[0]);
-                (!behind.contains(node), closeness, Reverse(given.get(node).copied()), peer.matched)
+                (
+                    !avoided.contains(node),
+                    closeness,
+                    Reverse(given.get(node).copied()),
+                    peer.matched,
+                )
             };
-            let to = targets(&status, &hosted.configuration, hosted.id, &self.leaving_peers)
-                .max_by_key(rank);
+            let to = targets(&status, &hosted.configuration, hosted.id, &excluded).max_by_key(rank);
             if let Some((node, peer)) = to
                 && status.transferring_to.is_none()
             {
@@ -63,7 +73,8 @@ impl Worker {
             return;
         }
         let excluded = self.groups_losing_preferred_leader();
-        let unfit = &self.lagging_nodes() | &self.leaving_peers;
+        let unfit = &(&self.lagging_nodes() | &self.deps.cluster_view.avoided_leaders())
+            | &self.leaving_peers;
         for (group, hosted) in &mut self.groups {
             if transfers == TRANSFERS_PER_PASS {
                 return;
@@ -83,10 +94,9 @@ impl Worker {
         }
     }
 
-    /// The nodes that are more than a tick behind: with the log of a group that is led here, or with applying any log. Writes would
-    /// wait for such a leader: until it has the whole log, and while its executor is busy with old entries.
+    /// The nodes that are more than a tick behind with the log of a group that is led here. Writes would wait for such a leader.
     fn lagging_nodes(&self) -> BTreeSet<NodeId> {
-        let mut lagging = self.deps.cluster_view.nodes_behind();
+        let mut lagging = BTreeSet::new();
         for hosted in self.groups.values().filter(|hosted| hosted.is_leader()) {
             let peers = hosted.replica.status().peers.into_iter();
             let behind = peers.filter(|peer| {
@@ -107,15 +117,15 @@ impl Worker {
     }
 }
 
-/// Of the replicas that can take over from `own`, the one with the longest log. Nodes that are `behind` come last.
+/// Of the replicas that can take over from `own`, the one with the longest log. Nodes that are `avoided` come last.
 pub(crate) fn best_target(
     status: &Status,
     configuration: &Configuration,
     own: ReplicaId,
     leaving: &BTreeSet<NodeId>,
-    behind: &BTreeSet<NodeId>,
+    avoided: &BTreeSet<NodeId>,
 ) -> Option<ReplicaId> {
-    let rank = |(node, peer): &(NodeId, &PeerProgress)| (!behind.contains(node), peer.matched);
+    let rank = |(node, peer): &(NodeId, &PeerProgress)| (!avoided.contains(node), peer.matched);
     targets(status, configuration, own, leaving).max_by_key(rank).map(|(_, peer)| peer.replica)
 }
 

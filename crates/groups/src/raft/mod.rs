@@ -4,6 +4,7 @@
 
 pub(crate) mod catch_up_pace;
 pub(crate) mod commit_times;
+mod defects;
 pub(crate) mod flow_control;
 pub(crate) mod group;
 pub(crate) mod leader_transfer;

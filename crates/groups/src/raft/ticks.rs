@@ -65,6 +65,7 @@ impl Worker {
         self.drive_transfers();
         self.pace_snapshots(commits);
         self.check_executors();
+        self.check_defects();
         if self.stepping_down {
             self.transfer_all_leaders();
         }
@@ -244,7 +245,7 @@ impl Worker {
         let report = LeaderReport {
             node_id: cluster_view.node().0,
             groups: led,
-            clock_ms: self.deps.clock.now().0,
+            clock_ms: self.deps.clock.compare().machine.0,
             leaving: self.stepping_down,
             disk_total_bytes: disk.total,
             disk_free_bytes: disk.free,
@@ -255,6 +256,7 @@ impl Worker {
             load: cluster_view.load(cluster_view.node()),
             confirmations: self.confirmations.clone(),
             is_behind: self.is_behind,
+            defects: Some(cluster_view.defects.own()),
         };
         cluster_view.report(report, self.deps.clock.monotonic_ms());
     }

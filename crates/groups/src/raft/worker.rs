@@ -238,8 +238,8 @@ impl Worker {
 
     fn read(&mut self, reads: Reads) {
         let (since, partitions) = (self.tick, self.partitions.clone());
-        let group =
-            partitions.group_of(reads.partition).ok_or(RequestError::NotLeader { leader: None });
+        let group = partitions.group_of(reads.partition).filter(|group| !self.leaves_reads(*group));
+        let group = group.ok_or(RequestError::NotLeader { leader: None });
         match group.and_then(|group| self.require_leader(group)) {
             Ok(hosted) => {
                 partitions.of(reads.partition).traffic.count_reads(&reads.reads);

@@ -22,6 +22,8 @@ pub(crate) struct Partitions {
     partitions: Vec<LocalPartition>,
     /// Set when the groups are opened.
     reader: OnceLock<LocalReader>,
+    /// Whether a replica has computed another result than its leader. The node then leaves all reads to others.
+    differs: AtomicBool,
 }
 
 /// What threads other than its executor know of one partition.
@@ -35,12 +37,10 @@ pub(crate) struct LocalPartition {
     last_time: AtomicU64,
     /// Whether transactions have locked keys. Readers then need the whole record of the partition.
     has_locks: AtomicBool,
-    /// How often `has_locks` has become true.
-    lockings: AtomicU64,
+    /// How often running reads have become invalid: `has_locks` has become true, or `last_time` has gone back.
+    invalidations: AtomicU64,
     /// Whether the table of transactions has entries.
     has_transactions: AtomicBool,
-    /// Whether this replica has computed another result than its leader. It then leaves all reads to the leader.
-    differs: AtomicBool,
     /// What is served while this node leads.
     pub(crate) traffic: Traffic,
 }
@@ -58,15 +58,6 @@ impl LocalPartition {
         *self.replica.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// Must precede the write of the result that differs.
-    pub(crate) fn note_difference(&self) {
-        self.differs.store(true, Ordering::SeqCst);
-    }
-
-    pub(crate) fn differs(&self) -> bool {
-        self.differs.load(Ordering::SeqCst)
-    }
-
     /// Tells readers of a state, before a reply that rests on it leaves.
     pub(crate) fn publish(&self, state: &PartitionState) {
         self.last_time.store(state.last_time.0, Ordering::Release);
@@ -78,10 +69,12 @@ impl LocalPartition {
     /// Tells readers of a state that the engine is about to get. Locks that it releases still count.
     pub(crate) fn announce(&self, state: &PartitionState) {
         *self.position() = None;
-        self.last_time.store(state.last_time.0, Ordering::Release);
-        if state.transactions.has_locks() && !self.has_locks.swap(true, Ordering::AcqRel) {
-            // A reader that saw no locks could miss this transaction, and find a write that follows it.
-            self.lockings.fetch_add(1, Ordering::AcqRel);
+        // A reader with the time from before a reset would take the keys that follow it for expired.
+        let is_reset = self.last_time.swap(state.last_time.0, Ordering::AcqRel) > state.last_time.0;
+        // A reader that saw no locks could miss this transaction, and find a write that follows it.
+        let locks = state.transactions.has_locks() && !self.has_locks.swap(true, Ordering::AcqRel);
+        if is_reset || locks {
+            self.invalidations.fetch_add(1, Ordering::AcqRel);
         }
     }
 
@@ -98,7 +91,7 @@ impl Partitions {
     /// No replicas, and no engine to read from yet.
     pub(crate) fn new() -> Self {
         let partitions = (0..PARTITIONS_MAX).map(|_| LocalPartition::default()).collect();
-        Partitions { partitions, reader: OnceLock::new() }
+        Partitions { partitions, reader: OnceLock::new(), differs: false.into() }
     }
 
     /// Sets what to read from.
@@ -110,6 +103,20 @@ impl Partitions {
     /// The node's clock, once the groups are open.
     pub(crate) fn clock(&self) -> Option<Arc<dyn Clock>> {
         self.reader.get().map(|reader| reader.clock.clone())
+    }
+
+    /// Must precede the write of the result that differs.
+    pub(crate) fn note_difference(&self) {
+        self.differs.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn differs(&self) -> bool {
+        self.differs.load(Ordering::SeqCst)
+    }
+
+    /// How far the time of `partition` is ahead of `now`.
+    pub(crate) fn time_ahead_ms(&self, partition: PartitionId, now: Timestamp) -> u64 {
+        self.of(partition).last_time.load(Ordering::Acquire).saturating_sub(now.0)
     }
 
     pub(crate) fn of(&self, partition: PartitionId) -> &LocalPartition {
@@ -157,7 +164,6 @@ impl Partitions {
             lease.freshness.is_fresh(now_us)
         };
         self.read_while(partition, is_fresh, |reader, state| reader.read(partition, state, reads))
-            .filter(|_| !self.of(partition).differs())
     }
 
     /// Whether this node has a replica of `partition` that may answer reads in its leader's place.
@@ -190,9 +196,7 @@ impl Partitions {
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         let is_there = || {
-            let local = self.of(partition);
-            let is_at_position = *local.position() == Some(position);
-            (is_at_position || is_active(Bug::ReadAtAnyPosition)) && !local.differs()
+            *self.of(partition).position() == Some(position) || is_active(Bug::ReadAtAnyPosition)
         };
         self.read_while(
             partition,
@@ -215,7 +219,7 @@ impl Partitions {
         let (local, reader) = (self.partitions.get(usize::from(partition.0))?, self.reader.get()?);
         let replica = local.replica();
         let (_, lease) = replica.as_ref()?;
-        let changes = || (lease.revocations(), local.lockings.load(Ordering::Acquire));
+        let changes = || (lease.revocations(), local.invalidations.load(Ordering::Acquire));
         let before = changes();
         if !is_allowed(lease, reader.clock.boot_us()) {
             return None;
@@ -225,7 +229,7 @@ impl Partitions {
         let state = PartitionState { last_time, ..PartitionState::blank() };
         let found = read(reader, Some(&state).filter(|_| !local.has_locks.load(Ordering::Acquire)));
         fence(Ordering::Acquire);
-        found.filter(|_| changes() == before)
+        found.filter(|_| changes() == before && !self.differs())
     }
 }
 

@@ -16,6 +16,7 @@ use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
 use tokio::sync::{Notify, watch};
 
+use super::defects::KnownDefects;
 pub use super::observed::{DiskSpace, LIVENESS_TIMEOUT_MS, Leadership};
 use super::observed::{Observed, ReportedTransfers};
 use crate::membership::build::Build;
@@ -23,6 +24,8 @@ use crate::routing::requests::Topology;
 
 /// What a node knows of the cluster. There is one for each node, which lives as long as it.
 pub struct ClusterView {
+    /// What is wrong with the nodes.
+    pub defects: KnownDefects,
     node: NodeId,
     observed: RwLock<Observed>,
     topology: RwLock<Arc<Topology>>,
@@ -45,6 +48,7 @@ impl ClusterView {
             space_is_short: false,
         };
         Arc::new(ClusterView {
+            defects: KnownDefects::default(),
             node,
             observed: RwLock::new(Observed {
                 not_ready: Some("starting".into()),
@@ -136,6 +140,8 @@ impl ClusterView {
     /// Applies the report of a node: what it leads, how much space it has, and whether it shuts down.
     pub fn apply_report(&self, report: &LeaderReport, now_ms: u64) {
         let node = NodeId(report.node_id);
+        self.defects.set_reported(node, report.defects.as_ref());
+
         let mut changed = false;
         let mut observed = self.observed.write().expect(POISON);
         observed.reported_ms.insert(node, now_ms);
@@ -273,9 +279,10 @@ impl ClusterView {
         })
     }
 
-    /// The nodes that had yet to apply old entries, by their last reports.
-    pub(crate) fn nodes_behind(&self) -> BTreeSet<NodeId> {
-        self.observed.read().expect(POISON).behind.clone()
+    /// The nodes that get a leadership only if no other can take it. By their last reports they have a defect, or have yet to apply
+    /// old entries.
+    pub(crate) fn avoided_leaders(&self) -> BTreeSet<NodeId> {
+        &self.defects.unfit_to_lead() | &self.observed.read().expect(POISON).behind
     }
 
     /// Whether `node` has reported recently. This node always counts as alive.

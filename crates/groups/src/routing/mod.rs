@@ -4,6 +4,7 @@
 
 pub mod cluster_view;
 pub mod completion;
+pub mod defects;
 pub mod forward;
 pub mod in_flight;
 mod observed;

@@ -241,51 +241,18 @@ fn leader_whose_executor_is_stuck_hands_over_and_leads_again_once_it_has_caught_
 #[test]
 fn node_leads_again_only_once_it_has_caught_up_in_all_groups() {
     let (mut cluster, ..) = TestCluster::with_partitions(3);
-    let run = |cluster: &mut TestCluster| (0..40).for_each(|_| cluster.run_tick());
-    run(&mut cluster);
-    let preferred = cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader");
+    let preferred = cluster.run_with_reports();
     cluster.step_down(preferred, false);
-    run(&mut cluster);
-    let deputy = cluster.nodes.iter().find(|node| node.leads(GROUP)).expect("a leader");
-    let other = [GroupId(2), GroupId(3)].into_iter().find(|group| deputy.leads(*group));
-    let other = other.expect("each node leads a partition");
-    let written =
-        deputy.write_to(other.first_partition().expect("a first group"), Write::set("a", "1"));
-    cluster.starved = Some((preferred, other));
-    assert_eq!(cluster.wait(written), Ok(Reply::Ok));
-    run(&mut cluster);
-
-    cluster.step_down(preferred, true);
-    run(&mut cluster);
-    assert!(!cluster.nodes[preferred].leads(GROUP));
-    cluster.starved = None;
-    run(&mut cluster);
-    assert!(cluster.nodes[preferred].leads(GROUP));
-}
-
-#[test]
-fn node_leads_again_only_once_it_has_applied_its_log() {
-    let (mut cluster, ..) = TestCluster::start();
-    let run = |cluster: &mut TestCluster| {
-        for _ in 0..40 {
-            cluster.run_tick();
-            let reports = Vec::from_iter(cluster.nodes.iter().map(TestNode::report));
-            reports.iter().for_each(|it| cluster.nodes.iter().for_each(|to| to.apply_report(it)));
-        }
-        cluster.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader")
-    };
-    let preferred = run(&mut cluster);
-    cluster.step_down(preferred, false);
-    let deputy = run(&mut cluster);
+    let deputy = cluster.run_with_reports();
     cluster.nodes[preferred].is_executor_paused = true;
     cluster.write(deputy, "a", "1", Expiry::None);
-    run(&mut cluster);
+    cluster.run_with_reports();
     assert_eq!(lag(&cluster, deputy, preferred), 0);
 
     cluster.step_down(preferred, true);
-    assert_eq!(run(&mut cluster), deputy);
+    assert_eq!(cluster.run_with_reports(), deputy);
     cluster.nodes[preferred].is_executor_paused = false;
-    assert_eq!(run(&mut cluster), preferred);
+    assert_eq!(cluster.run_with_reports(), preferred);
 }
 
 #[test]

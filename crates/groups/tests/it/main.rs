@@ -1,6 +1,7 @@
 //! The raft store of one node, run step by step.
 
 mod catch_up;
+mod defects;
 mod eviction;
 mod executor;
 mod follower_batches;

@@ -77,6 +77,16 @@ impl TestCluster {
         self.settle();
     }
 
+    /// Runs four seconds in which the nodes exchange their reports, and returns the leader of [`GROUP`].
+    pub fn run_with_reports(&mut self) -> usize {
+        for _ in 0..40 {
+            self.run_tick();
+            let reports = Vec::from_iter(self.nodes.iter().map(TestNode::report));
+            reports.iter().for_each(|it| self.nodes.iter().for_each(|to| to.apply_report(it)));
+        }
+        self.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader")
+    }
+
     /// Delivers messages until there are none, and no node has anything to do.
     pub fn settle(&mut self) {
         loop {

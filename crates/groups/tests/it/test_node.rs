@@ -120,7 +120,7 @@ pub struct TestNode {
     pub is_installer_paused: bool,
     log_budget_bytes: u64,
     outbox: MemoryOutbox,
-    cluster_view: Arc<ClusterView>,
+    pub cluster_view: Arc<ClusterView>,
     clock: Arc<ManualClock>,
     stepper: Stepper,
     pub genesis: Genesis,

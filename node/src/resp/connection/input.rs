@@ -80,6 +80,8 @@ impl<R: Requests> Connection<'_, R> {
             && self.decoder.skip()
         {
             self.reservation.resize(0);
+            // EXEC must not commit the other requests of a transaction without this one.
+            self.session.transaction.abort();
             // What came of it goes now; an error in what follows is met again with the next input.
             let _ = self.decoder.decode(&mut self.input);
             errors::exhausted(exhausted).encode(self.session.protocol, &mut self.output);

@@ -19,6 +19,7 @@ use super::delivery::{Connector, Delivery, OpenError, Responses, SendError};
 use super::slots::Slots;
 use super::{Limits, spawn_yielding};
 use crate::error_chain::error_chain;
+use crate::repair::note_damage;
 use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::peers::Peers;
 use crate::transport::rate_limiter::RateLimiter;
@@ -32,6 +33,7 @@ pub(crate) struct SnapshotSender {
     engine: Arc<dyn Engine>,
     peers: Arc<Peers>,
     groups: Groups,
+    cluster_view: Arc<ClusterView>,
     rate_limiter: RateLimiter,
     metrics: RaftMetrics,
     limits: Limits,
@@ -47,16 +49,25 @@ impl SnapshotSender {
         metrics: RaftMetrics,
         limits: Limits,
     ) -> Arc<Self> {
-        let paced = groups.clone();
+        let (paced, view) = (groups.clone(), cluster_view.clone());
         let rate_limiter = RateLimiter::new(move || {
-            let topology = cluster_view.topology();
+            let topology = view.topology();
             match topology.cluster.as_ref().map_or(0, |state| state.rebalance.bytes_per_second) {
                 0 => paced.snapshot_bytes_per_second(),
                 set => set,
             }
         });
         let slots = Slots::new(&limits);
-        Arc::new(SnapshotSender { engine, peers, groups, rate_limiter, metrics, limits, slots })
+        Arc::new(SnapshotSender {
+            engine,
+            peers,
+            groups,
+            cluster_view,
+            rate_limiter,
+            metrics,
+            limits,
+            slots,
+        })
     }
 
     /// Sends the state of a group and reports the outcome to the raft worker, unless that cancels the transfer before.
@@ -65,6 +76,9 @@ impl SnapshotSender {
         let Some(sent) = transfer.cancel.run_until_cancelled(self.deliver(&transfer)).await else {
             return info!(%group, %node, "cancelled a snapshot");
         };
+        if let Err(SendError::Read(error)) = &sent {
+            note_damage(&self.cluster_view, error);
+        }
         let result = sent.map_err(|error| error_chain(&error));
         match &result {
             Ok(()) => info!(%group, %node, "sent a snapshot"),

@@ -5,7 +5,9 @@ use std::sync::Mutex;
 
 use flin_node::grpc::admin::{AdminError, Administration, ConfigUpdate};
 use flin_node::http::Health;
-use flin_proto::admin::{Cluster, ListPartitionsResponse, Node, RecoverResponse};
+use flin_proto::admin::{
+    Cluster, ListPartitionsResponse, Node, RecoverResponse, ResetTimeResponse,
+};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 
@@ -46,6 +48,10 @@ impl Administration for Fake {
 
     async fn finalize_upgrade(&self, _: ClusterId) -> Result<FeatureLevel, AdminError> {
         Ok(FeatureLevel::NEWEST)
+    }
+
+    async fn reset_time(&self, _: ClusterId) -> Result<ResetTimeResponse, AdminError> {
+        Ok(ResetTimeResponse::default())
     }
 
     async fn step_down(&self, undo: bool) -> Result<u32, AdminError> {

@@ -37,13 +37,15 @@ struct Node {
     ports: [u16; 5],
     /// What only this node is told, beside what all are.
     settings: Vec<(&'static str, String)>,
+    variables: Vec<(&'static str, PathBuf)>,
     version: Version,
     process: Option<Child>,
 }
 
 impl Node {
     fn new(place: Place, version: Version) -> Self {
-        Node { place, ports: free_ports(), settings: Vec::new(), version, process: None }
+        let (settings, variables) = Default::default();
+        Node { place, ports: free_ports(), settings, variables, version, process: None }
     }
 
     /// Where it listens: for Redis clients, gRPC, HTTP, other nodes, and clients that know the cluster.
@@ -180,6 +182,7 @@ impl Cluster {
             .stderr(log)
             // The nodes share the machine; a setting of a test outranks this.
             .env("FLIN_MEMORY_BYTES", "1GiB")
+            .envs(self.nodes[node].variables.clone())
             .envs([("FLIN_CLIENT_PASSWORD_FILE", ""), ("FLIN_PEER_SECRET_FILE", "")]);
         if node >= self.founders {
             command.env("FLIN_ADVERTISED_PEER_ADDRESS", &peer);
@@ -197,6 +200,11 @@ impl Cluster {
     /// Tells one node a setting, from its next start on.
     pub fn set(&mut self, node: usize, name: &'static str, value: String) {
         self.nodes[node].settings.push((name, value));
+    }
+
+    /// Gives one node a variable of the environment, from its next start on.
+    pub fn set_variable(&mut self, node: usize, name: &'static str, value: PathBuf) {
+        self.nodes[node].variables.push((name, value));
     }
 
     /// The version that a node runs, from its next start on.

@@ -3,8 +3,10 @@
 mod administration;
 mod all_nodes;
 mod backup;
+mod clocks;
 pub mod cluster;
 mod console;
+mod damage;
 mod differential;
 mod exporter;
 mod followers;

@@ -13,7 +13,7 @@ use tokio::sync::Barrier;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::processes::cluster::{Cluster, TIMEOUT};
-use crate::resp::wire::{Wire, encode};
+use crate::resp::wire::{Wire, encode, shown};
 
 const MIB: usize = 1 << 20;
 /// The largest value.
@@ -198,6 +198,44 @@ async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
     assert_eq!(found, Value::bulk(value(7, 4 << 10)));
     bystander.check(address).await;
     assert_peak(&cluster, 1, 256.0).await;
+}
+
+/// Sends a transaction of 300 MiB to a node with so much `memory`, and returns the one refusal among the replies to its commands.
+async fn refusal_of_large_transaction(memory: &'static str) -> String {
+    let (cluster, address) = start(1, memory).await;
+    let bystander = Bystander::start(address).await;
+    let mut wire = Wire::connect(address).await;
+    assert_eq!(wire.ask("MULTI").await, "OK");
+
+    let (large, mut replies) = (value(7, MIB), Vec::new());
+    for number in 1..=300 {
+        let key = format!("large-{number}");
+        wire.send(request(&[b"SET", key.as_bytes(), &large])).await;
+        replies.push(shown(&wire.reply().await.expect("the connection stays")));
+        if number % 60 == 0 {
+            bystander.served_again().await;
+        }
+    }
+
+    let aborted = wire.ask("EXEC").await;
+    assert!(aborted.starts_with("-EXECABORT "), "{aborted}");
+    assert_eq!(wire.ask("EXISTS large-1").await, ":0");
+    bystander.check(address).await;
+    assert_peak(&cluster, 1, 512.0).await;
+    replies.retain(|reply| reply != "QUEUED");
+    assert_eq!(replies.len(), 1, "{replies:?}");
+    replies.remove(0)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transaction_of_300_mib_is_refused_at_its_limit_while_others_go_on() {
+    const TOO_LARGE: &str = "-ERR the transaction is too large: its commands exceed 256 MiB";
+    let refusal = refusal_of_large_transaction("2GiB").await;
+    assert!(refusal.starts_with(TOO_LARGE), "{refusal}");
+
+    // A small node runs out of memory for clients before, unless no other client needs any just then.
+    let refusal = refusal_of_large_transaction("1GiB").await;
+    assert!(refusal.starts_with(TOO_LARGE) || refusal.contains("memory for clients"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

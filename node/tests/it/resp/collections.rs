@@ -309,6 +309,7 @@ async fn queues_understand_their_options_and_say_what_is_wrong() {
         Q.CONFIG jobs max-deliveries 1 max-length 2 => OK
         Q.CONFIG jobs => ["max-deliveries" :1 "visibility-ms" :30000 "retention-ms" :0 "max-length" :2 "drop-oldest" :0 "deduplication-ms" :300000 "shards" :1]
         Q.CONFIG jobs colour 1 => -ERR unknown setting 'colour', there are max-deliveries, visibility-ms, retention-ms, max-length, drop-oldest, deduplication-ms, shards
+        Q.CONFIG jobs shards 33 => -ERR shards must be a number from 1 to 32
         Q.CONFIG jobs drop-oldest 7 => -ERR drop-oldest must be a number from 0 to 1
         Q.CONFIG jobs visibility-ms 30s => -ERR visibility-ms must be a number of milliseconds from 1 to 315360000000
         Q.CONFIG jobs max-length -1 => -ERR max-length must be a number of messages, 0 or more
@@ -316,7 +317,7 @@ async fn queues_understand_their_options_and_say_what_is_wrong() {
         Q.PUSH jobs DELAY 5 PRIORITY 10 VALUES a => -ERR PRIORITY must be a number from 0 to 9
         Q.PUSH jobs DELAY 10s VALUES a => -ERR DELAY must be a number of milliseconds from 0 to 315360000000
         Q.PUSH jobs a b => -ERR syntax error
-        Q.PUSH jobs ID one VALUES a b => -ERR syntax error
+        Q.PUSH jobs ID one VALUES a b => -ERR syntax error: ID names one message, so VALUES takes one payload
         Q.ACK jobs nonsense => -ERR malformed receipt, it looks like 1048576-1 and comes with a leased message
         Q.TAKE jobs WAIT 1 => []
         SET text a => OK

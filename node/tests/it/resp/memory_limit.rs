@@ -47,6 +47,27 @@ async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
 }
 
 #[tokio::test]
+async fn request_for_which_there_is_no_memory_aborts_its_transaction() {
+    let store = Store::new();
+    let memory = ClientMemory::new(MEMORY_BYTES);
+    let options = RespOptions { memory: memory.clone(), ..options(&store, Mode::Proxy) };
+    let port = open(store.node(1), options).await;
+    let others = memory.reservation();
+    others.try_resize(MEMORY_BYTES).expect("nobody else has any");
+    let mut wire = Wire::connect(port.address).await;
+    assert_eq!(wire.ask("MULTI").await, "OK");
+    assert_eq!(wire.ask("SET b 1").await, "QUEUED");
+    wire.send(format!("{BEGINNING}{}\r\n", "x".repeat(1 << 20))).await;
+    let refused = shown(&wire.reply().await.unwrap());
+    assert!(refused.starts_with("-TRYAGAIN "), "{refused}");
+
+    drop(others);
+    let aborted = wire.ask("EXEC").await;
+    assert!(aborted.starts_with("-EXECABORT "), "{aborted}");
+    assert_eq!(wire.ask("EXISTS b").await, ":0");
+}
+
+#[tokio::test]
 async fn client_that_does_not_finish_its_request_is_let_go() {
     let (port, memory) = proxy_with_stall_timeout().await;
     let mut wire = Wire::connect(port.address).await;

@@ -29,6 +29,9 @@ pub(crate) struct Options {
 #[serde(rename_all = "camelCase")]
 struct Formed {
     cluster_id: String,
+    /// The defects of members, which forming does not wait for.
+    #[serde(skip)]
+    problems: Vec<String>,
 }
 
 /// What a cluster needs next.
@@ -58,7 +61,7 @@ async fn form(connection: &Connection, timeout: Duration) -> Result<Formed, Fail
     loop {
         let reason = match confirm_if_ready(connection).await {
             Ok(cluster) => match next_step(&cluster) {
-                Step::Done => return Ok(Formed { cluster_id: cluster.cluster_id }),
+                Step::Done => return Ok(Formed::of(&cluster)),
                 Step::Confirm => "the node has not learnt of the confirmation yet".to_owned(),
                 Step::Wait(words) => words,
             },
@@ -99,16 +102,26 @@ fn next_step(cluster: &Cluster) -> Step {
     }
 }
 
+impl Formed {
+    fn of(cluster: &Cluster) -> Formed {
+        Formed { cluster_id: cluster.cluster_id.clone(), problems: super::problems(cluster) }
+    }
+}
+
 impl Printable for Formed {
     fn table(&self) -> String {
-        format!("cluster {} is formed and healthy\n", self.cluster_id)
+        let Self { cluster_id, problems } = self;
+        if problems.is_empty() {
+            return format!("cluster {cluster_id} is formed and healthy\n");
+        }
+        format!("cluster {cluster_id} is formed, but not healthy: {}\n", problems.join("; "))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::tests::healthy;
+    use crate::cluster::tests::{DAMAGE, damaged, healthy};
 
     #[test]
     fn new_cluster_is_confirmed_once_all_its_nodes_run() {
@@ -123,5 +136,12 @@ mod tests {
         let words = "64 of 64 partitions without a leader";
         assert_eq!(next_step(&Cluster { leaderless: 64, ..healthy() }), Step::Wait(words.into()));
         assert_eq!(next_step(&healthy()), Step::Done);
+    }
+
+    #[test]
+    fn forming_reports_a_defect_and_does_not_wait_for_it() {
+        assert_eq!(next_step(&damaged()), Step::Done);
+        let text = Formed::of(&damaged()).table();
+        assert!(text.ends_with(&format!("is formed, but not healthy: {DAMAGE}\n")), "{text}");
     }
 }

@@ -33,6 +33,14 @@ struct Node {
     client_address: String,
     version: Option<String>,
     feature_level: Option<u32>,
+    defects: Vec<Defect>,
+}
+
+/// Something that is wrong with a node that runs.
+#[derive(Debug, Serialize)]
+struct Defect {
+    reason: String,
+    message: String,
 }
 
 /// Lists the nodes.
@@ -68,6 +76,11 @@ impl Node {
             client_address: member.client_address.clone(),
             version: known(member.version.clone()),
             feature_level: (member.feature_level > 0).then_some(member.feature_level),
+            defects: member
+                .defects
+                .iter()
+                .map(|it| Defect { reason: it.reason.clone(), message: it.message.clone() })
+                .collect(),
         }
     }
 
@@ -98,7 +111,7 @@ impl Node {
 
 impl Printable for Members {
     fn table(&self) -> String {
-        columns(
+        let table = columns(
             &[
                 "ID",
                 "NAME",
@@ -115,7 +128,9 @@ impl Printable for Members {
             ],
             &["ID", "PARTITIONS", "LEADING", "ALL REPLICAS", "DATA", "DISK FREE"],
             self.0.iter().map(Node::row),
-        )
+        );
+        let defects = self.0.iter().flat_map(|node| &node.defects);
+        defects.fold(table, |text, defect| format!("{text}{}: {}\n", defect.reason, defect.message))
     }
 }
 
@@ -124,7 +139,7 @@ mod tests {
     use flin_proto::admin::member::State;
 
     use super::*;
-    use crate::cluster::tests::healthy;
+    use crate::cluster::tests::{DAMAGE, damaged, healthy};
 
     #[test]
     fn nodes_are_listed_with_what_they_hold() {
@@ -142,6 +157,16 @@ mod tests {
         let table = Members::of(&cluster).table();
         assert_eq!(table.lines().collect::<Vec<_>>(), lines);
         assert!(table.ends_with('\n'));
+    }
+
+    #[test]
+    fn defect_is_shown_below_the_table_and_listed_with_its_node() {
+        let members = Members::of(&damaged());
+        assert!(members.table().ends_with(&format!("\nDataDamaged: {DAMAGE}\n")));
+        let json = serde_json::to_value(members).unwrap();
+        assert_eq!(json[0]["defects"], serde_json::json!([]));
+        let expected = serde_json::json!([{"reason": "DataDamaged", "message": DAMAGE}]);
+        assert_eq!(json[1]["defects"], expected);
     }
 
     #[test]

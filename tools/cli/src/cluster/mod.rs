@@ -9,6 +9,7 @@ mod raft_groups;
 mod rebalance;
 mod recover;
 mod remove;
+mod reset_time;
 mod status;
 mod transfers;
 mod update;
@@ -81,6 +82,12 @@ pub(crate) enum Task {
     ///
     /// Where the operator runs, it does this by itself a day after an upgrade, or when `spec.upgrade` of the FlinCluster says.
     Finalize,
+    /// Set the time of partitions back after clocks were ahead, so that keys and leases expire again
+    ///
+    /// The time of a partition never goes back by itself. If most clocks were ahead for a moment, nothing expires until the real
+    /// time has caught up. Correct the clocks first. Times to live and leases that began while the time was ahead keep their far
+    /// ends. Repeating it does no harm.
+    ResetTime,
 }
 
 /// Runs a command, and prints its result.
@@ -103,7 +110,16 @@ pub(crate) async fn run(
         Task::Remove(options) => remove::run(connection, format, &options).await,
         Task::Recover(options) => recover::run(connection, format, &options).await,
         Task::Finalize => finalize::run(connection, format).await,
+        Task::ResetTime => reset_time::run(connection, format).await,
     }
+}
+
+/// Why the cluster is not healthy, with the defects of its members. No command may wait until this is empty, because a defect
+/// can last until its node is replaced.
+pub(crate) fn problems(cluster: &Cluster) -> Vec<String> {
+    let defects = cluster.members.iter().flat_map(|member| &member.defects);
+    let problems = cluster.problems().into_iter().map(|problem| problem.what);
+    problems.chain(defects.map(|defect| defect.message.clone())).collect()
 }
 
 /// The name of a member's state in JSON.
@@ -143,7 +159,7 @@ fn known_node(node_id: u64) -> Option<u64> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use flin_proto::admin::{Rebalance, RebalanceSettings};
+    use flin_proto::admin::{Defect, Rebalance, RebalanceSettings};
 
     use super::*;
 
@@ -184,6 +200,16 @@ pub(crate) mod tests {
             oldest_version: "0.2.0".into(),
             ..Default::default()
         }
+    }
+
+    pub(crate) const DAMAGE: &str = "demo-nodes-1 has a damaged file: replace the node";
+
+    /// A cluster whose only problem is [`DAMAGE`].
+    pub(crate) fn damaged() -> Cluster {
+        let mut cluster = healthy();
+        let defect = Defect { reason: "DataDamaged".into(), message: DAMAGE.into() };
+        cluster.members[1].defects.push(defect);
+        cluster
     }
 
     #[test]

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::raft_groups::RaftGroupsStatus;
 use super::rebalance::RebalanceStatus;
-use super::{known_node, node_label};
+use super::{known_node, node_label, problems};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, NONE, Printable, facts, known, print};
@@ -155,14 +155,10 @@ fn versions(cluster: &Cluster) -> BTreeMap<String, Vec<String>> {
     versions
 }
 
-fn problems(cluster: &Cluster) -> Vec<String> {
-    cluster.problems().into_iter().map(|problem| problem.what).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::tests::healthy;
+    use crate::cluster::tests::{DAMAGE, damaged, healthy};
 
     #[test]
     fn healthy_cluster_is_told_in_ten_lines() {
@@ -189,8 +185,9 @@ mod tests {
         replaced.members[2].set_state(State::Replaced);
         let mut lost = silent.clone();
         lost.members[2].set_state(State::Lost);
-        let rows: [(Cluster, &[&str]); 8] = [
+        let rows: [(Cluster, &[&str]); 9] = [
             (healthy(), &[]),
+            (damaged(), &[DAMAGE]),
             (replaced, &[]),
             (silent, &["not heard of: demo-nodes-2"]),
             (lost, &["not heard of: demo-nodes-2"]),

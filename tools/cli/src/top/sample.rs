@@ -3,7 +3,7 @@
 use flin_proto::admin::{Backlog, Cluster, Partition};
 use serde::Serialize;
 
-use crate::cluster::RaftGroupsStatus;
+use crate::cluster::{RaftGroupsStatus, problems};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Printable;
@@ -69,7 +69,7 @@ impl Sample {
             gaps,
             raft_groups: RaftGroupsStatus::of(&self.cluster),
             time: jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
-            problems: self.cluster.problems().into_iter().map(|problem| problem.what).collect(),
+            problems: problems(&self.cluster),
             reads_per_second: partitions().map(|it| u64::from(it.reads_per_second)).sum(),
             writes_per_second: partitions().map(|it| u64::from(it.writes_per_second)).sum(),
             p99_us: members().map(|it| it.p99_us).max().unwrap_or(0),

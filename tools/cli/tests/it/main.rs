@@ -5,6 +5,7 @@
 
 mod backup;
 mod backup_node;
+mod defects;
 mod keys;
 mod ports;
 mod queues;

@@ -55,7 +55,7 @@ fn node_of(versions: &[&str]) -> String {
     serve(cluster)
 }
 
-fn serve(cluster: Cluster) -> String {
+pub fn serve(cluster: Cluster) -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -87,6 +87,23 @@ impl Admin for FakeAdmin {
         }
         (cluster.feature_level, cluster.oldest_version) = (2, "0.2.0".to_owned());
         Ok(Response::new(FinalizeUpgradeResponse { feature_level: 2 }))
+    }
+
+    /// All partitions are a day ahead while a member has a defect. Below feature level 3 the node is too old to know the call.
+    async fn reset_time(&self, request: Request<ResetTimeRequest>) -> RpcResult<ResetTimeResponse> {
+        let mut cluster = self.0.lock().unwrap();
+        assert_eq!(request.into_inner().cluster_id, cluster.cluster_id);
+        match cluster.feature_level {
+            0..=2 => return Err(Status::unimplemented("")),
+            3 => return Err(Status::failed_precondition("the upgrade is not finalized")),
+            _ => {}
+        }
+        let mut response = ResetTimeResponse::default();
+        if cluster.members.iter().any(|member| !member.defects.is_empty()) {
+            response = ResetTimeResponse { partitions: cluster.partitions, ahead_ms: 86_400_000 };
+        }
+        cluster.members.iter_mut().for_each(|member| member.defects.clear());
+        Ok(Response::new(response))
     }
 
     async fn set_raft_groups(

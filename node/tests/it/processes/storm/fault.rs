@@ -13,6 +13,7 @@ use super::Storm;
 use super::damage::{Extent, damage};
 use super::disk::stall;
 use crate::processes::cluster::TIMEOUT;
+use crate::processes::damage::REPAIRS;
 
 /// Longer than leases last and elections take, so that whoever is cut off is led no more.
 const OUTLAST: Duration = Duration::from_secs(2);
@@ -22,10 +23,6 @@ const DARKNESS: Duration = Duration::from_millis(500);
 const BULK_VALUES: usize = 256;
 const BULK_VALUE_BYTES: usize = 64 << 10;
 const BULK_KEYS: usize = 16;
-
-/// What a node says that finds its files damaged.
-const WORDS_OF_DAMAGE: [&str; 4] =
-    ["corrupt", "Corrupt", "damaged", "lost what it had acknowledged"];
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,23 +162,24 @@ impl Storm {
         }
     }
 
-    /// Damages what a node left behind. It must notice or do without; a replica made anew takes its place.
+    /// Damages what a node left behind. It must notice and repair itself, or do without.
     async fn damage(&mut self, node: usize, extent: Extent) {
         // An orderly end writes the state to tables, and what it held the others have by now.
         self.cluster.terminate(node).await;
         self.served().await;
         let what = damage(&self.cluster.data(node), extent, &mut self.rng);
         println!("damaged {what}");
-        self.excuse(node, &WORDS_OF_DAMAGE);
+        let logged = self.cluster.log(node).len();
         self.launch(node);
-        match self.ended_or_ready(node).await {
-            Some(status) => self.assert_excused(node, status),
-            None => {
-                assert_eq!(extent, Extent::OneBit, "{what}: node {node} serves all the same");
-                self.outlast().await;
-                self.cluster.kill(node);
-            }
+        assert_eq!(self.ended_or_ready(node).await, None, "{what}: node {node} has ended");
+        if self.cluster.log(node)[logged..].contains(REPAIRS) {
+            return;
         }
+
+        // The replicas are compared on disk later, so a bit that nobody has read must not stay.
+        assert_eq!(extent, Extent::OneBit, "{what}: node {node} serves all the same");
+        self.outlast().await;
+        self.cluster.kill(node);
         fs::remove_dir_all(self.cluster.data(node)).expect("the data directory");
         self.launch(node);
     }

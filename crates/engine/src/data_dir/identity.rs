@@ -1,0 +1,98 @@
+//! The identity file, which says whose data a directory has. Persisted: keep stable.
+//!
+//! ```text
+//! flin data directory
+//! format = 4
+//! cluster = 5f1c0000-0000-4000-8000-00000000f11e
+//! node = 2
+//! checksum = <CRC-32 of the lines above>
+//! ```
+//!
+//! Versions before 0.4.0 write no checksum, and ignore it.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{ClusterId, NodeId};
+
+use super::{DataDirError, IDENTITY, IDENTITY_UNFINISHED, TITLE, failed, write_atomically};
+
+/// The third line of the identity of an embedded database. That of a node has its cluster there.
+pub(super) const EMBEDDED_LINE: &str = "embedded";
+
+const CHECKSUM: &str = "checksum = ";
+
+/// The owner of a data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// The node's cluster.
+    pub cluster_id: ClusterId,
+    /// The node.
+    pub node_id: NodeId,
+    /// The newest feature level that anything in the directory may belong to. A version that does not know it refuses the
+    /// directory.
+    pub format: FeatureLevel,
+}
+
+impl Identity {
+    pub(super) fn is_of_same_node(&self, other: &Identity) -> bool {
+        (self.cluster_id, self.node_id) == (other.cluster_id, other.node_id)
+    }
+}
+
+/// The kinds of owners of a directory.
+pub(super) enum Owner {
+    Node(Identity),
+    Embedded,
+}
+
+pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>, DataDirError> {
+    let file = path.join(IDENTITY);
+    let text = match fs::read(&file) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(failed("read", &file)(error)),
+    };
+    let bad = |what: &str| DataDirError::BadIdentity { path: file.clone(), what: what.to_owned() };
+    if text.split_once(CHECKSUM).is_some_and(|(above, sum)| sum.trim_end() != checksum(above)) {
+        return Err(bad("its checksum is wrong"));
+    }
+    let mut lines = text.lines();
+    if lines.next() != Some(TITLE) {
+        return Err(bad("it does not begin with `flin data directory`"));
+    }
+    let mut value = |name: &str| {
+        let line = lines.next().and_then(|line| line.split_once(" = "));
+        line.filter(|(found, _)| *found == name).map(|(_, value)| value.to_owned())
+    };
+    // The format is checked first: the rest may look different in a newer one.
+    let format = value("format").and_then(|format| format.parse().ok());
+    let format = format.filter(|format| *format > 0).ok_or_else(|| bad("it has no format"))?;
+    let format = FeatureLevel(format);
+    if format > FeatureLevel::NEWEST {
+        return Err(DataDirError::Newer { path: path.to_path_buf(), found: format });
+    }
+    if text.lines().nth(2) == Some(EMBEDDED_LINE) {
+        return Ok(Some(Owner::Embedded));
+    }
+    let cluster_id = value("cluster").and_then(|id| id.parse().ok());
+    let node_id = value("node").and_then(|id| id.parse().ok().filter(|id| *id > 0));
+    Ok(Some(Owner::Node(Identity {
+        cluster_id: cluster_id.ok_or_else(|| bad("it has no cluster"))?,
+        node_id: NodeId(node_id.ok_or_else(|| bad("it has no node"))?),
+        format,
+    })))
+}
+
+pub(super) fn write_identity_file(path: &Path, identity: Identity) -> Result<(), DataDirError> {
+    let Identity { cluster_id, node_id, format } = identity;
+    let text = format!("{TITLE}\nformat = {format}\ncluster = {cluster_id}\nnode = {node_id}\n");
+    let text = format!("{text}{CHECKSUM}{}\n", checksum(&text));
+    write_atomically(path, IDENTITY_UNFINISHED, IDENTITY, &text, "write the identity in")
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc32fast::hash(text.as_bytes()))
+}

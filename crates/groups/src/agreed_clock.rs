@@ -1,0 +1,285 @@
+//! A wall clock that follows the majority of the nodes when the machine's own is far off.
+//!
+//! The time of a partition never goes back. So one write with a clock that is a day ahead would end all times to live at once, and
+//! then let nothing expire for a day. It is too late to compare clocks after that write. Instead a node keeps the majority's time
+//! as a distance from its boot clock, which never jumps, and checks its wall clock against that at every reading:
+//!
+//! ```text
+//! boot time of a clock = what it shows - this machine's boot clock
+//! agreed time          = median of the boot times + this machine's boot clock
+//! now                  = the wall clock if it is within the tolerance of the agreed time, else the agreed time
+//! ```
+//!
+//! Peers send their wall clocks with their reports, never the agreed time, or a wrong one would keep itself alive. A report is
+//! late by an unknown time, so the latest boot time of the last seconds counts, as NTP takes the sample with the least delay.
+//!
+//! With an even number of clocks, such as two of three, there may be no majority. The last agreed time then decides. A node that
+//! has none takes the earlier side, because a time that is behind does no lasting harm. If most clocks are wrong alike, they win.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use flin_storage::ids::{NodeId, Timestamp};
+
+use crate::clock::{Clock, ClockComparison, Sleep};
+
+/// How far a wall clock may be from the majority. The first report on a connection is up to a second old.
+pub const TOLERANCE_MS: u64 = 2_000;
+/// How far the time of a partition may be ahead. Two leaders that follow each other can be twice the tolerance apart.
+pub const PARTITION_TOLERANCE_MS: u64 = 2 * TOLERANCE_MS + 1_000;
+
+/// A clock counts as skewed once it has been off for so long. If all clocks are set at once, the reports say so before.
+const SKEWED_AFTER_MS: u64 = 2_000;
+/// For so long a peer's clock that seems to have gone back is taken for late reports.
+const LATE_REPORTS_MS: u64 = 3_000;
+/// How long the clock of a silent peer counts.
+const PEER_SILENCE_MS: u64 = 10_000;
+/// How long the agreed time outlasts all peers.
+const ALONE_MS: u64 = 60_000;
+
+/// Stands for no agreed time.
+const NONE: i64 = i64::MIN;
+
+/// The clocks of a machine, with the wall clock checked against those of its peers.
+pub struct AgreedClock {
+    machine: Arc<dyn Clock>,
+    /// The agreed boot time, in milliseconds since the Unix epoch, or [`NONE`].
+    boot_time_ms: AtomicI64,
+    peers: Mutex<PeerClocks>,
+}
+
+/// Moments are those of the boot clock.
+#[derive(Default)]
+struct PeerClocks {
+    clocks: BTreeMap<NodeId, PeerClock>,
+    heard_ms: u64,
+    off_since_ms: Option<u64>,
+}
+
+struct PeerClock {
+    boot_time_ms: i64,
+    heard_ms: u64,
+    /// Since when all reports give an earlier boot time, and the latest of those.
+    earlier: Option<(u64, i64)>,
+}
+
+impl AgreedClock {
+    /// It shows the time of the `machine` until it has heard a peer.
+    pub fn new(machine: Arc<dyn Clock>) -> Arc<Self> {
+        Arc::new(AgreedClock { machine, boot_time_ms: NONE.into(), peers: Mutex::default() })
+    }
+
+    /// Takes the wall clock from the report of a peer.
+    pub fn observe(&self, node: NodeId, clock_ms: u64) {
+        let now_ms = self.boot_ms();
+        let boot_time_ms = boot_time_ms(Timestamp(clock_ms), now_ms);
+        let mut peers = self.peers();
+        let first = PeerClock { boot_time_ms, heard_ms: now_ms, earlier: None };
+        peers.clocks.entry(node).or_insert(first).observe(boot_time_ms, now_ms);
+        peers.heard_ms = now_ms;
+        drop(peers);
+        self.compare();
+    }
+
+    fn boot_ms(&self) -> u64 {
+        self.machine.boot_us() / 1_000
+    }
+
+    fn agreed_boot_time_ms(&self) -> Option<i64> {
+        Some(self.boot_time_ms.load(Relaxed)).filter(|time| *time != NONE)
+    }
+
+    fn peers(&self) -> MutexGuard<'_, PeerClocks> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Clock for AgreedClock {
+    fn now(&self) -> Timestamp {
+        let own = self.machine.now();
+        let Some(boot_time_ms) = self.agreed_boot_time_ms() else { return own };
+        let agreed_ms = self.boot_ms().saturating_add_signed(boot_time_ms);
+        if own.0.abs_diff(agreed_ms) <= TOLERANCE_MS { own } else { Timestamp(agreed_ms) }
+    }
+
+    fn compare(&self) -> ClockComparison {
+        let mut peers = self.peers();
+        let (machine, now_ms) = (self.machine.now(), self.boot_ms());
+        let own = boot_time_ms(machine, now_ms);
+        let agreed = peers.agree(own, self.agreed_boot_time_ms(), now_ms);
+        self.boot_time_ms.store(agreed.unwrap_or(NONE), Relaxed);
+
+        let offset_ms = agreed.map_or(0, |agreed| own.saturating_sub(agreed));
+        let is_off = offset_ms.unsigned_abs() > TOLERANCE_MS;
+        peers.off_since_ms = is_off.then(|| peers.off_since_ms.unwrap_or(now_ms));
+        let is_skewed = peers.off_since_ms.is_some_and(|since| now_ms >= since + SKEWED_AFTER_MS);
+        ClockComparison { machine, offset_ms, is_skewed }
+    }
+
+    fn monotonic_us(&self) -> u64 {
+        self.machine.monotonic_us()
+    }
+
+    fn boot_us(&self) -> u64 {
+        self.machine.boot_us()
+    }
+
+    fn sleep(&self, duration: Duration) -> Sleep {
+        self.machine.sleep(duration)
+    }
+}
+
+impl PeerClocks {
+    /// The median of the boot times, with the `own` one. Without a majority it is as near to the `last` one as they allow.
+    fn agree(&mut self, own: i64, last: Option<i64>, now_ms: u64) -> Option<i64> {
+        self.clocks.retain(|_, clock| now_ms <= clock.heard_ms + PEER_SILENCE_MS);
+        if self.clocks.is_empty() {
+            return last.filter(|_| now_ms <= self.heard_ms + ALONE_MS);
+        }
+        let mut times = Vec::from_iter(self.clocks.values().map(|it| it.boot_time_ms).chain([own]));
+        times.sort_unstable();
+        let (lower, upper) = (times[(times.len() - 1) / 2], times[times.len() / 2]);
+        Some(last.unwrap_or(lower).clamp(lower, upper))
+    }
+}
+
+impl PeerClock {
+    fn observe(&mut self, boot_time_ms: i64, now_ms: u64) {
+        let (since_ms, latest) = self.earlier.unwrap_or((now_ms, boot_time_ms));
+        let latest = latest.max(boot_time_ms);
+        self.heard_ms = now_ms;
+        if latest >= self.boot_time_ms || now_ms >= since_ms + LATE_REPORTS_MS {
+            (self.boot_time_ms, self.earlier) = (latest, None);
+        } else {
+            self.earlier = Some((since_ms, latest));
+        }
+    }
+}
+
+/// When this machine has booted, by a clock that shows `wall` when the boot clock is at `boot_ms`.
+fn boot_time_ms(wall: Timestamp, boot_ms: u64) -> i64 {
+    i64::try_from(wall.0).unwrap_or(i64::MAX).saturating_sub_unsigned(boot_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicU64;
+
+    use super::*;
+
+    const EPOCH_MS: u64 = 1_700_000_000_000;
+    const DAY_MS: i64 = 86_400_000;
+
+    #[derive(Default)]
+    struct Machine {
+        boot_ms: AtomicU64,
+        error_ms: AtomicI64,
+    }
+
+    impl Machine {
+        fn wall_ms(&self, error_ms: i64) -> u64 {
+            (EPOCH_MS + self.boot_ms.load(Relaxed)).saturating_add_signed(error_ms)
+        }
+    }
+
+    impl Clock for Machine {
+        fn now(&self) -> Timestamp {
+            Timestamp(self.wall_ms(self.error_ms.load(Relaxed)))
+        }
+
+        fn monotonic_us(&self) -> u64 {
+            self.boot_ms.load(Relaxed) * 1_000
+        }
+
+        fn sleep(&self, _: Duration) -> Sleep {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    struct Node(Arc<Machine>, Arc<AgreedClock>);
+
+    impl Node {
+        fn with_error(error_ms: i64) -> Self {
+            let machine = Arc::new(Machine { error_ms: error_ms.into(), ..Machine::default() });
+            Node(machine.clone(), AgreedClock::new(machine))
+        }
+
+        /// Lets seconds pass, in each of which it hears peers with these errors.
+        fn hear(&self, seconds: u64, errors_ms: &[i64]) -> &Self {
+            for _ in 0..seconds {
+                self.0.boot_ms.fetch_add(1_000, Relaxed);
+                for (node, error_ms) in (2..).zip(errors_ms) {
+                    self.1.observe(NodeId(node), self.0.wall_ms(*error_ms));
+                }
+                self.1.compare();
+            }
+            self
+        }
+
+        fn jump(&self, error_ms: i64) -> &Self {
+            self.0.error_ms.store(error_ms, Relaxed);
+            self
+        }
+
+        /// The error of the time that it uses.
+        fn error_ms(&self) -> i64 {
+            self.1.now().0.cast_signed() - self.0.wall_ms(0).cast_signed()
+        }
+    }
+
+    #[test]
+    fn jump_of_the_own_clock_never_shows_and_is_reported_once_it_lasts() {
+        for error_ms in [DAY_MS, -DAY_MS, 2_001] {
+            let node = Node::with_error(0);
+            assert_eq!(node.hear(1, &[0, 0]).jump(error_ms).error_ms(), 0);
+            assert!(!node.1.compare().is_skewed);
+
+            assert_eq!(node.hear(2, &[0, 0]).error_ms(), 0);
+            let ClockComparison { machine, offset_ms, is_skewed } = node.1.compare();
+            assert_eq!((machine, offset_ms, is_skewed), (node.0.now(), error_ms, true));
+            assert!(!node.jump(0).1.compare().is_skewed);
+        }
+    }
+
+    #[test]
+    fn own_clock_counts_within_the_tolerance_and_beside_one_wrong_peer() {
+        assert_eq!(Node::with_error(2_000).hear(5, &[0, 0]).error_ms(), 2_000);
+        assert_eq!(Node::with_error(7).hear(5, &[DAY_MS, 0]).error_ms(), 7);
+        assert_eq!(Node::with_error(7).hear(5, &[-DAY_MS, 0]).error_ms(), 7);
+    }
+
+    #[test]
+    fn two_clocks_that_disagree_keep_the_last_agreed_time_or_take_the_earlier_one() {
+        for error_ms in [DAY_MS, -DAY_MS] {
+            let node = Node::with_error(0);
+            assert_eq!(node.hear(1, &[0, 0]).hear(100, &[error_ms]).error_ms(), 0);
+            assert_eq!(node.hear(9, &[0]).jump(error_ms).hear(100, &[0]).error_ms(), 0);
+        }
+        assert_eq!(Node::with_error(DAY_MS).hear(1, &[0]).error_ms(), 0);
+        assert_eq!(Node::with_error(0).hear(1, &[DAY_MS]).error_ms(), 0);
+    }
+
+    #[test]
+    fn clocks_that_are_all_set_are_followed() {
+        let node = Node::with_error(0);
+        assert_eq!(node.hear(1, &[0, 0]).jump(DAY_MS).hear(1, &[DAY_MS; 2]).error_ms(), DAY_MS);
+        assert_eq!(node.jump(0).hear(4, &[0, 0]).error_ms(), 0);
+    }
+
+    #[test]
+    fn reports_that_have_waited_through_a_pause_do_not_set_the_time_back() {
+        let node = Node::with_error(0);
+        node.hear(1, &[0, 0]).0.boot_ms.fetch_add(7_000, Relaxed);
+        assert_eq!(node.hear(1, &[-7_000; 2]).error_ms(), 0);
+    }
+
+    #[test]
+    fn node_that_stays_alone_returns_to_its_own_clock() {
+        let node = Node::with_error(0);
+        assert_eq!(node.hear(1, &[0, 0]).jump(DAY_MS).hear(60, &[]).error_ms(), 0);
+        assert_eq!(node.hear(1, &[]).error_ms(), DAY_MS);
+        assert_eq!(node.hear(1, &[0]).error_ms(), 0);
+    }
+}

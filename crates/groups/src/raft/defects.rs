@@ -1,0 +1,67 @@
+//! Finds the defects of this node that concern time, and gives its leaderships away while it has any.
+
+use flin_storage::ids::{GroupId, NodeId};
+use tracing::{info, warn};
+
+use crate::agreed_clock::PARTITION_TOLERANCE_MS;
+use crate::raft::worker::Worker;
+use crate::routing::defects::is_unfit_to_lead;
+
+impl Worker {
+    /// Called at every tick.
+    pub(crate) fn check_defects(&mut self) {
+        let clock = self.deps.clock.compare();
+        let clock_skew_ms = if clock.is_skewed { clock.offset_ms } else { 0 };
+        let time_ahead_ms = self.time_ahead_ms();
+        let defects = &self.deps.cluster_view.defects;
+        defects.change_own(|own| {
+            log_clock_change(own.clock_skew_ms, clock_skew_ms);
+            (own.clock_skew_ms, own.time_ahead_ms) = (clock_skew_ms, time_ahead_ms);
+        });
+
+        let (own, metrics) = (defects.own(), &self.deps.metrics);
+        metrics.clock_offset_seconds.set(clock.offset_ms as f64 / 1e3);
+        metrics.time_ahead_seconds.set(time_ahead_ms as f64 / 1e3);
+        metrics.data_damaged.set((!own.damage.is_empty()).into());
+        metrics.replica_differs.set(own.differs.into());
+
+        let (is_unfit, unfit) = (is_unfit_to_lead(&own), defects.unfit_to_lead());
+        self.report_due |= is_unfit != unfit.contains(&self.deps.cluster_view.node());
+        if is_unfit {
+            self.transfer_leaders_except_to(&unfit);
+        }
+    }
+
+    /// Whether this node must not answer the reads of a group even as its leader: its data may be wrong, and another node can lead.
+    pub(crate) fn leaves_reads(&self, group: GroupId) -> bool {
+        let differing = self.groups.get(&group).filter(|_| self.partitions.differs());
+        let Some(hosted) = differing.filter(|hosted| hosted.is_leader()) else { return false };
+        let (view, now_ms) = (&self.deps.cluster_view, self.deps.clock.monotonic_ms());
+        let can_lead = |node: &NodeId| {
+            *node != view.node()
+                && view.is_alive(*node, now_ms)
+                && !is_unfit_to_lead(&view.defects.of(*node))
+                && !view.awaits_snapshot(group, *node)
+        };
+        let configuration = &hosted.configuration;
+        configuration.voters.iter().filter_map(|it| configuration.nodes.get(it)).any(can_lead)
+    }
+
+    /// How far the furthest partition that is led here is ahead; 0 within the tolerance.
+    fn time_ahead_ms(&self) -> u64 {
+        let now = self.deps.clock.now();
+        let led = self.groups.values().filter(|hosted| hosted.is_leader());
+        let partitions = led.flat_map(|hosted| &hosted.ownership.partitions);
+        let ahead_ms = partitions.map(|it| self.partitions.time_ahead_ms(*it, now)).max();
+        ahead_ms.filter(|ms| *ms > PARTITION_TOLERANCE_MS).unwrap_or(0)
+    }
+}
+
+fn log_clock_change(before_ms: i64, ahead_ms: i64) {
+    match (before_ms, ahead_ms) {
+        (0, 0) => {}
+        (0, _) => warn!(ahead_ms, "the clock of this machine is wrong: using that of the majority"),
+        (_, 0) => info!("the clock of this machine agrees with the majority again"),
+        _ => {}
+    }
+}

@@ -1,0 +1,72 @@
+//! The defects of a node in words, each with its remedy.
+
+use flin_proto::admin::Defect;
+use flin_proto::peer::Defects;
+
+/// Describes the `defects` of the node called `name`, the worst first.
+pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
+    let Defects { damage, differs, clock_skew_ms, time_ahead_ms } = defects;
+    let mut described = Vec::new();
+    let mut add = |reason: &str, message| described.push(Defect { reason: reason.into(), message });
+
+    if *differs {
+        let remedy = "replace its volume, or first that of the leader if all followers say so";
+        add(
+            "ReplicaDiffers",
+            format!("{name} has computed another result than its leader: {remedy}"),
+        );
+    }
+    if !damage.is_empty() {
+        let remedy = "it repairs itself once the other replicas are a majority that is up to date";
+        add("DataDamaged", format!("{name} cannot read a file ({damage}): {remedy}"));
+    }
+    if *time_ahead_ms > 0 {
+        let ahead = roughly(*time_ahead_ms);
+        let remedy = "correct the clocks, then run `flin cluster reset-time`";
+        add(
+            "TimeAhead",
+            format!(
+                "partitions that {name} leads are {ahead} ahead, and nothing expires in them: {remedy}"
+            ),
+        );
+    }
+    if *clock_skew_ms != 0 {
+        let off = roughly(clock_skew_ms.unsigned_abs());
+        let side = if *clock_skew_ms > 0 { "ahead of" } else { "behind" };
+        add(
+            "ClockSkew",
+            format!("the clock of {name} is {off} {side} those of the other nodes: correct it"),
+        );
+    }
+    described
+}
+
+/// The operator writes the status whenever a message changes, so this changes seldom.
+fn roughly(ms: u64) -> String {
+    let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
+    let (unit_ms, unit) =
+        units.into_iter().find(|(unit_ms, _)| ms >= 2 * unit_ms).unwrap_or((1_000, "seconds"));
+    format!("about {} {unit}", ms.saturating_add(unit_ms / 2) / unit_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_defect_has_its_reason_and_names_the_node() {
+        assert_eq!(describe("n1", &Defects::default()), []);
+        let all = Defects {
+            damage: "a wrong checksum".into(),
+            differs: true,
+            clock_skew_ms: -89_990,
+            time_ahead_ms: 86_399_000,
+        };
+        let described = describe("n1", &all);
+        let reasons = Vec::from_iter(described.iter().map(|it| it.reason.as_str()));
+        assert_eq!(reasons, ["ReplicaDiffers", "DataDamaged", "TimeAhead", "ClockSkew"]);
+        assert!(described.iter().all(|it| it.message.contains("n1")), "{described:?}");
+        assert!(described[2].message.contains("about 24 hours ahead"), "{described:?}");
+        assert!(described[3].message.contains("about 90 seconds behind"), "{described:?}");
+    }
+}

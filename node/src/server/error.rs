@@ -1,0 +1,79 @@
+//! Why a node stops.
+
+use flin_groups::Fatal;
+use flin_storage::engine::EngineError;
+
+use super::data::DataError;
+use crate::bootstrap::BootstrapError;
+use crate::cluster::JoinError;
+use crate::repair::is_damage;
+
+/// Why a node stopped without being told to.
+#[derive(Debug, thiserror::Error)]
+pub enum ServerError {
+    /// The bootstrap file cannot be used.
+    #[error(transparent)]
+    Bootstrap(#[from] BootstrapError),
+    /// The data cannot be used.
+    #[error(transparent)]
+    Data(#[from] DataError),
+    /// The node is not a member of the cluster and cannot ask to join it.
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    /// The cluster removed the node; its data directory is marked to be emptied.
+    #[error("removed from the cluster; starts anew as a new node")]
+    Removed,
+    /// Another node took this one's name while the cluster still counted on its data.
+    #[error(
+        "another node took the name of this one; its data are kept until the cluster has replaced every \
+         replica elsewhere, then it is removed and joins as a new node"
+    )]
+    Replaced,
+    /// The node has to force the recovery of groups that lost their quorum, which it does at its next start.
+    #[error("restarting to recover")]
+    Recovering,
+    /// The data are damaged. The next start empties them, or asks the other nodes whether it may.
+    #[error("restarting to repair the data")]
+    Repairing,
+    /// The data are too damaged to be opened, and the other nodes cannot replace them.
+    #[error("the data are damaged, and stay as they are because {lacking}")]
+    Damaged {
+        /// What the other nodes lack.
+        lacking: String,
+        /// The damage.
+        source: Box<ServerError>,
+    },
+    /// A port cannot be served.
+    #[error("listen on {address} ({setting})")]
+    Listen {
+        /// The setting that names the address.
+        setting: &'static str,
+        /// The address.
+        address: std::net::SocketAddr,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// The replicas failed.
+    #[error(transparent)]
+    Fatal(#[from] Fatal),
+    /// The engine failed.
+    #[error("the engine failed")]
+    Engine(#[from] EngineError),
+    /// A server failed.
+    #[error("the {0} server ended")]
+    Port(&'static str),
+    /// The system refused a thread or a signal handler.
+    #[error("start")]
+    Start(#[source] std::io::Error),
+}
+
+impl ServerError {
+    /// Whether it says that files are damaged.
+    pub(super) fn is_damage(&self) -> bool {
+        match self {
+            ServerError::Data(DataError::LogGone { .. } | DataError::LogLost { .. }) => true,
+            ServerError::Fatal(fatal) => is_damage(fatal),
+            error => is_damage(error),
+        }
+    }
+}

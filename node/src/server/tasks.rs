@@ -1,0 +1,80 @@
+//! The background tasks of a node.
+
+use flin_groups::membership::form::form;
+use flin_groups::membership::rebalance::rebalance;
+use flin_groups::transaction::resolve_abandoned;
+use flin_meta::RemovalReason;
+use tokio::sync::mpsc;
+
+use super::log_budget::mark_log_end;
+use super::{Node, disk_space, leaders};
+use crate::cluster::{self, AdvertisedMember};
+use crate::repair::{Scrubber, save_marks};
+
+impl Node {
+    /// Starts the tasks that follow the state of the cluster and report this node's own.
+    pub(super) fn spawn_cluster_tasks(&self, removal_reasons: mpsc::Sender<RemovalReason>) {
+        let genesis = || self.bootstrap.genesis.clone();
+        let (cluster_view, stop) = (|| self.cluster_view.clone(), || self.stop.clone());
+        let cache = self.data.cluster_cache.clone();
+        let (groups, peers) = (self.groups.clone(), self.peers.clone());
+        self.tasks.spawn(cluster::distribute(
+            cluster_view(),
+            groups,
+            peers,
+            cache,
+            removal_reasons,
+            stop(),
+        ));
+        let (join_address, peers) = (self.settings.join_address.clone(), self.peers.clone());
+        self.tasks.spawn(cluster::follow(genesis(), join_address, cluster_view(), peers, stop()));
+        let clock = || self.clock.clone();
+        self.tasks.spawn(form(genesis(), self.groups.clone(), cluster_view(), clock(), stop()));
+        let description = AdvertisedMember::of(&self.settings);
+        self.tasks.spawn(cluster::advertise(
+            description,
+            cluster_view(),
+            self.router.clone(),
+            stop(),
+        ));
+        self.tasks.spawn(rebalance(
+            cluster_view(),
+            self.router.clone(),
+            clock(),
+            self.metrics.rebalance.clone(),
+            stop(),
+        ));
+        self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
+        let (broker, router) = (self.peers.broker.clone(), self.router.clone());
+        let follow_setting = async move { broker.event_setting.follow(router).await };
+        self.tasks.spawn(stop().run_until_cancelled_owned(follow_setting));
+        let (readiness, gauge) = (self.readiness.clone(), self.metrics.leaderless.clone());
+        let peers = self.peers.clone();
+        self.tasks.spawn(leaders::watch(cluster_view(), peers, clock(), readiness, gauge, stop()));
+    }
+
+    /// Starts the tasks that look after the data volume and its files.
+    pub(super) fn spawn_disk_tasks(&self) {
+        let (cluster_view, stop) = (|| self.cluster_view.clone(), || self.stop.clone());
+        let (data_dir, reserve) =
+            (self.settings.data_dir.clone(), self.settings.disk_reserve_bytes);
+        self.tasks.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view(), stop()));
+        self.tasks.spawn(disk_space::reclaim_space(
+            self.data.engine.clone(),
+            cluster_view(),
+            stop(),
+        ));
+
+        let scrubber = Scrubber {
+            engine: self.data.engine.clone(),
+            log: self.data.log.clone(),
+            bytes_per_second: self.settings.scrub_bytes_per_second,
+            cluster_view: cluster_view(),
+            passes: self.metrics.scrubs.clone(),
+        };
+        self.tasks.spawn(stop().run_until_cancelled_owned(scrubber.run()));
+        let marks = save_marks(self.data.directory.clone(), cluster_view());
+        self.tasks.spawn(stop().run_until_cancelled_owned(marks));
+        self.tasks.spawn(stop().run_until_cancelled_owned(mark_log_end(self.data.log.clone())));
+    }
+}

@@ -1,0 +1,122 @@
+//! Wall clocks of real processes that jump.
+
+use std::fs::{self, File};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use flin_proto::admin::{Cluster as Answer, ResetTimeRequest};
+use tempfile::TempDir;
+
+use super::cluster::{CLUSTER_ID, Cluster, TIMEOUT};
+use super::place::Place;
+use super::retried;
+use super::version::Version;
+
+const DAY_S: u64 = 86_400;
+
+/// A library that sets the wall clock ahead by the length of a file, in seconds.
+const SHIFTED_CLOCK: &str = r#"
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <time.h>
+
+int clock_gettime(clockid_t clock, struct timespec *now) {
+    static int (*real)(clockid_t, struct timespec *);
+    struct stat shift;
+    if (!real) real = dlsym(RTLD_NEXT, "clock_gettime");
+    if (real(clock, now) != 0) return -1;
+    if (clock == CLOCK_REALTIME && stat(getenv("SHIFT_FILE"), &shift) == 0) now->tv_sec += shift.st_size;
+    return 0;
+}
+"#;
+
+struct Clocks(TempDir);
+
+impl Clocks {
+    /// Three nodes whose clocks can be set.
+    async fn start() -> (Clocks, Cluster) {
+        let folder = tempfile::tempdir().expect("a directory");
+        let (source, library) = (folder.path().join("clock.c"), folder.path().join("clock.so"));
+        fs::write(&source, SHIFTED_CLOCK).expect("it is written");
+        let mut compile = Command::new("cc");
+        compile.args(["-shared", "-fPIC", "-o"]).args([&library, &source]);
+        assert!(compile.status().expect("cc links Rust programs too").success());
+
+        let places = (0..3).map(|_| Place::default()).collect();
+        let mut cluster = Cluster::new(Version::Current, places, 4, &[]);
+        for node in 0..3 {
+            cluster.set_variable(node, "LD_PRELOAD", library.clone());
+            cluster.set_variable(node, "SHIFT_FILE", folder.path().join(node.to_string()));
+        }
+        cluster.form().await;
+        cluster.regroup(1).await;
+        (Clocks(folder), cluster)
+    }
+
+    fn set(&self, node: usize, ahead_s: u64) {
+        let file = File::create(self.0.path().join(node.to_string())).expect("a file");
+        file.set_len(ahead_s).expect("it is sparse");
+    }
+}
+
+/// Sets a key that lasts so many milliseconds, unless it exists. Returns whether it did not.
+async fn lock(cluster: &Cluster, node: usize, key: &str, ms: u64) -> bool {
+    let redis = cluster.redis(node).await;
+    let mut set = redis::cmd("SET");
+    set.arg(key).arg(1).arg("NX").arg("PX").arg(ms);
+    let reply: Option<String> =
+        retried(|| async { set.query_async(&mut redis.clone()).await }).await;
+    reply.is_some()
+}
+
+async fn assert_lock_expires(cluster: &Cluster, key: &str) {
+    let deadline = Instant::now() + TIMEOUT;
+    lock(cluster, 0, key, 200).await;
+    while !lock(cluster, 0, key, 200).await {
+        assert!(Instant::now() < deadline, "{key} does not expire");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn reasons(answer: &Answer) -> Vec<&str> {
+    answer.members.iter().flat_map(|it| &it.defects).map(|it| it.reason.as_str()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_whose_clock_jumps_ends_no_key_and_leads_again_once_it_is_right() {
+    let (clocks, cluster) = Clocks::start().await;
+    let leader = cluster.leader(0).await;
+    let leads = |answer: &Answer| answer.raft_groups[0].leader == leader as u64 + 1;
+    assert!(lock(&cluster, leader, "{app}session", 3_600_000).await);
+
+    clocks.set(leader, DAY_S);
+    assert!(!lock(&cluster, leader, "{app}session", 1).await);
+    cluster.ask(0, |answer| reasons(answer) == ["ClockSkew"] && !leads(answer)).await;
+    let offset = cluster.metric(leader, "flin_clock_offset_seconds").await;
+    assert_eq!((offset / 60.0).round(), 24.0 * 60.0);
+
+    clocks.set(leader, 0);
+    cluster.ask(0, |answer| reasons(answer).is_empty() && leads(answer)).await;
+    assert_lock_expires(&cluster, "{app}lock").await;
+    assert!(!lock(&cluster, leader, "{app}session", 1).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn time_that_all_clocks_have_taken_ahead_is_reported_and_can_be_reset() {
+    let (clocks, cluster) = Clocks::start().await;
+    assert!(lock(&cluster, 0, "{app}session", 3_600_000).await);
+    (0..3).for_each(|node| clocks.set(node, DAY_S));
+    assert_lock_expires(&cluster, "{app}session").await;
+
+    (0..3).for_each(|node| clocks.set(node, 0));
+    let mut admin = cluster.wait_for(0, |answer| reasons(answer) == ["TimeAhead"]).await;
+    let request = || ResetTimeRequest { cluster_id: CLUSTER_ID.into() };
+    let reset = admin.reset_time(request()).await.expect("it is reset").into_inner();
+    assert_eq!((reset.partitions, reset.ahead_ms.div_ceil(3_600_000)), (1, 24));
+
+    cluster.ask(0, |answer| reasons(answer).is_empty()).await;
+    assert_lock_expires(&cluster, "{app}lock").await;
+    assert_eq!(admin.reset_time(request()).await.expect("no error").into_inner().partitions, 0);
+}

@@ -1,0 +1,274 @@
+//! A damaged file of one node loses nothing, and the node repairs itself.
+
+use std::fs;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use flin_proto::admin::Cluster as Answer;
+use futures::{StreamExt as _, stream};
+use redis::AsyncCommands as _;
+use tokio::time::sleep;
+
+use super::cluster::{Cluster, TIMEOUT};
+use super::{UNUSABLE_DATA, settled};
+
+/// What a node logs when it gives up its data.
+pub(super) const REPAIRS: &str = "emptying the data directory";
+
+/// The first scrub begins after half a minute, and the repair follows it.
+const HEALING_TIME: Duration = Duration::from_secs(180);
+/// Two nodes that can elect a leader do so in this time.
+const ELECTION_TIME: Duration = Duration::from_millis(2_500);
+const SETTINGS: [(&str, &str); 2] = [("log-segment-bytes", "1MiB"), ("memory-bytes", "256MiB")];
+const KEYS: usize = 300;
+
+/// The three nodes, by what happens to them.
+const DAMAGED: usize = 0;
+const BEHIND: usize = 1;
+const INTACT: usize = 2;
+const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [1, 0, 2], [0, 2, 1], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
+
+/// A kind of file: its folder, and a part of its name. The one with the last name is damaged.
+type Kind = (&'static str, &'static str);
+const IDENTITY: Kind = ("", "identity");
+const SEGMENT: Kind = ("log", ".log");
+const END_MARKER: Kind = ("log", "synced-");
+const CURRENT: Kind = ("state/db", "CURRENT");
+const MANIFEST: Kind = ("state/db", "MANIFEST-");
+const TABLE: Kind = ("state/db", ".sst");
+const BLOBS: Kind = ("state/db", ".blob");
+const KINDS: [Kind; 10] = [
+    IDENTITY,
+    ("", "cluster.json"),
+    SEGMENT,
+    END_MARKER,
+    CURRENT,
+    MANIFEST,
+    TABLE,
+    BLOBS,
+    ("state/db", "OPTIONS-"),
+    ("state/db", "IDENTITY"),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Damage {
+    Cut,
+    Deleted,
+    Older,
+    Flipped,
+}
+
+fn last_file(data: &Path, (folder, part): Kind) -> PathBuf {
+    let entries = fs::read_dir(data.join(folder)).expect("a folder");
+    let names = entries.map(|entry| entry.expect("an entry").file_name());
+    let last = names.filter(|name| name.to_string_lossy().contains(part)).max();
+    data.join(folder).join(last.unwrap_or_else(|| panic!("no {part} in {folder}")))
+}
+
+/// Damages a file in `data`, of which `older` is an earlier copy.
+fn damage(data: &Path, older: &Path, kind: Kind, how: Damage) {
+    let file = last_file(data, kind);
+    let mut bytes = fs::read(&file).expect("a file");
+    // A segment of the log ends in zeros.
+    let middle = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2;
+    match how {
+        Damage::Cut => bytes.truncate(middle),
+        Damage::Flipped => bytes[middle] ^= 1,
+        Damage::Deleted => return fs::remove_file(file).expect("it is removed"),
+        // Its name is its content.
+        Damage::Older if kind == END_MARKER => {
+            let name = last_file(older, kind).file_name().expect("a name").to_owned();
+            return fs::rename(&file, file.with_file_name(name)).expect("it is renamed");
+        }
+        Damage::Older => bytes = fs::read(last_file(older, kind)).expect("a file"),
+    }
+    fs::write(file, bytes).expect("it is written");
+}
+
+/// Values that compress badly. Every hundredth is large enough for a blob file.
+fn pairs(prefix: &str) -> Vec<(String, Vec<u8>)> {
+    let pair = |number: usize| {
+        let key = format!("{prefix}{number}");
+        let words = if number.is_multiple_of(100) { 2_500 } else { 25 };
+        let word = |at: u32| {
+            BuildHasherDefault::<DefaultHasher>::default().hash_one((at, &key)).to_le_bytes()
+        };
+        let value = (0..words).flat_map(word).collect();
+        (key, value)
+    };
+    (0..KEYS).map(pair).collect()
+}
+
+/// Repeats `request` on new connections until it succeeds: the node may restart.
+async fn insist<T: redis::FromRedisValue>(
+    cluster: &Cluster,
+    node: usize,
+    request: &redis::Cmd,
+) -> T {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match request.query_async(&mut cluster.redis(node).await).await {
+            Ok(reply) => return reply,
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn write(cluster: &Cluster, node: usize, prefix: &str) {
+    insist::<()>(cluster, node, redis::cmd("MSET").arg(pairs(prefix))).await;
+}
+
+async fn assert_all(cluster: &Cluster, node: usize, prefix: &str) {
+    let (keys, values): (Vec<_>, Vec<_>) = pairs(prefix).into_iter().unzip();
+    let found: Vec<Option<Vec<u8>>> = insist(cluster, node, redis::cmd("MGET").arg(keys)).await;
+    let right = found.iter().zip(&values).filter(|(found, value)| found.as_ref() == Some(value));
+    assert_eq!(right.count(), KEYS, "keys {prefix}* through node {node}");
+}
+
+fn is_whole(answer: &Answer) -> bool {
+    settled(answer, 3) && answer.members.iter().all(|it| it.alive && it.defects.is_empty())
+}
+
+/// Waits until a node has given up its data, or has read all of them without finding damage.
+async fn until_repaired_or_scrubbed(cluster: &Cluster, node: usize) -> bool {
+    let deadline = Instant::now() + HEALING_TIME;
+    while !cluster.log(node).contains(REPAIRS) {
+        if cluster.http(node, "/metrics").await.contains("flin_scrubs_total 1") {
+            return false;
+        }
+        assert!(Instant::now() < deadline, "neither repaired nor scrubbed");
+        sleep(Duration::from_millis(500)).await;
+    }
+    true
+}
+
+/// Damages one of the two nodes that have the last writes, and starts all in an `order`. Returns whether it repaired itself.
+async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
+    let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
+    let (data, older) = (cluster.data(DAMAGED), cluster.data(DAMAGED).with_extension("older"));
+    write(&cluster, INTACT, "old").await;
+    cluster.kill(BEHIND);
+    // Once this is committed, the node has applied the keys before it. Its orderly end then writes them to tables.
+    write(&cluster, DAMAGED, "old").await;
+    cluster.terminate(DAMAGED).await;
+    assert!(Command::new("cp").arg("-r").args([&data, &older]).status().expect("cp").success());
+
+    cluster.launch(DAMAGED);
+    write(&cluster, DAMAGED, "new").await;
+    assert_all(&cluster, DAMAGED, "new").await;
+    cluster.kill(INTACT);
+    cluster.terminate(DAMAGED).await;
+    damage(&data, &older, kind, how);
+
+    for node in order {
+        cluster.launch(node);
+        sleep(ELECTION_TIME).await;
+    }
+    let is_repaired = until_repaired_or_scrubbed(&cluster, DAMAGED).await;
+    let is_new = |answer: &Answer| answer.members.iter().any(|member| member.node_id > 3);
+    cluster.ask(INTACT, |answer| is_whole(answer) && is_new(answer) == is_repaired).await;
+
+    // The other two have everything by now.
+    cluster.kill(INTACT);
+    for (node, prefix) in [(DAMAGED, "old"), (DAMAGED, "new"), (BEHIND, "new")] {
+        assert_all(&cluster, node, prefix).await;
+    }
+    is_repaired
+}
+
+/// Runs trials side by side, since they mostly wait. Returns those after which the node did not repair itself.
+async fn run_trials(trials: Vec<(Kind, Damage, [usize; 3])>) -> Vec<(Kind, Damage)> {
+    let run = |(number, (kind, how, order))| async move {
+        // Clusters that all form at once would starve each other.
+        sleep(Duration::from_secs(if number < 12 { 2 * number } else { 0 })).await;
+        let outcome = tokio::spawn(survives(kind, how, order)).await;
+        let is_repaired = outcome.unwrap_or_else(|_| panic!("{kind:?} {how:?} {order:?} failed"));
+        println!("{kind:?} {how:?} {order:?}: repaired: {is_repaired}");
+        (!is_repaired).then_some((kind, how))
+    };
+    let outcomes = stream::iter((0_u64..).zip(trials)).map(run).buffer_unordered(12);
+    outcomes.collect::<Vec<_>>().await.into_iter().flatten().collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_a_damaged_file_loses_no_write_and_repairs_itself() {
+    let damages = [
+        (SEGMENT, Damage::Older),
+        (SEGMENT, Damage::Cut),
+        (IDENTITY, Damage::Deleted),
+        (CURRENT, Damage::Deleted),
+        (MANIFEST, Damage::Older),
+        (BLOBS, Damage::Flipped),
+    ];
+    let trials = damages.into_iter().zip(ORDERS).map(|((kind, how), order)| (kind, how, order));
+    assert_eq!(run_trials(trials.collect()).await, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: every kind of file, with every damage, in every order"]
+async fn no_damage_of_one_file_loses_a_write_in_any_order_of_starts() {
+    let mut trials = Vec::new();
+    for order in ORDERS {
+        for how in [Damage::Cut, Damage::Deleted, Damage::Older, Damage::Flipped] {
+            let has_bytes = |kind: &Kind| *kind != END_MARKER;
+            let is_possible =
+                |kind: &Kind| has_bytes(kind) || matches!(how, Damage::Deleted | Damage::Older);
+            trials.extend(KINDS.into_iter().filter(is_possible).map(|kind| (kind, how, order)));
+        }
+    }
+    let unrepaired = run_trials(trials).await;
+    let has_data = |(kind, _): &&(Kind, Damage)| [SEGMENT, TABLE, BLOBS].contains(kind);
+    assert_eq!(unrepaired.iter().find(has_data), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_repaired_later() {
+    let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
+    cluster.regroup(1).await;
+    let leader = cluster.leader(0).await;
+    let (intact, replaced) = ((leader + 1) % 3, (leader + 2) % 3);
+    write(&cluster, leader, "old").await;
+    cluster.terminate(leader).await;
+    damage(&cluster.data(leader), Path::new(""), BLOBS, Damage::Flipped);
+    cluster.launch(leader);
+    cluster.ask(intact, |answer| answer.raft_groups[0].leader == leader as u64 + 1).await;
+
+    cluster.kill(replaced);
+    fs::remove_dir_all(cluster.data(replaced)).expect("the data directory");
+    cluster.launch(replaced);
+    let has_defect = |answer: &Answer| {
+        answer.members.iter().flat_map(|it| &it.defects).any(|it| it.reason == "DataDamaged")
+    };
+    cluster.ask(intact, has_defect).await;
+    assert!(cluster.log(leader).contains("read the state"), "{}", cluster.log(leader));
+
+    let are_new = |answer: &Answer| answer.members.iter().filter(|it| it.node_id > 3).count() == 2;
+    cluster.ask(intact, |answer| is_whole(answer) && are_new(answer)).await;
+    cluster.kill(intact);
+    assert_all(&cluster, leader, "old").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_copy_of_the_data_is_kept_and_serves_what_it_can() {
+    let mut cluster = Cluster::start(1, 1, &SETTINGS).await;
+    write(&cluster, 0, "old").await;
+    cluster.terminate(0).await;
+    let (data, none) = (cluster.data(0), Path::new(""));
+    let (current, blobs) = (last_file(&data, CURRENT), last_file(&data, BLOBS));
+    let name = fs::read(&current).expect("a file");
+
+    damage(&data, none, CURRENT, Damage::Deleted);
+    cluster.launch(0);
+    assert_eq!(cluster.ended(0).await.code(), Some(UNUSABLE_DATA));
+    assert!(cluster.log(0).contains("CURRENT is missing") && blobs.exists(), "{}", cluster.log(0));
+
+    fs::write(current, name).expect("it is written");
+    damage(&data, none, BLOBS, Damage::Flipped);
+    cluster.launch(0);
+    cluster.wait_for_metric(0, "flin_data_damaged", 1.0).await;
+    let small: Vec<u8> = cluster.redis(0).await.get("old1").await.expect("it is intact");
+    assert_eq!(small, pairs("old")[1].1);
+}

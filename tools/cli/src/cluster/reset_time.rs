@@ -1,0 +1,53 @@
+//! `flin cluster reset-time`: sets the time of partitions back after clocks were ahead.
+
+use flin_proto::admin::{ResetTimeRequest, ResetTimeResponse};
+use serde::Serialize;
+use tonic::Code;
+
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::{Format, Printable, print};
+use crate::units::{counted, seconds};
+
+/// What was set back.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TimeReset {
+    partitions: u32,
+    /// How far the furthest of them was ahead.
+    ahead_ms: u64,
+}
+
+/// Sets the time of each partition that is ahead back to the clock of its leader.
+///
+/// # Errors
+/// [`Failure::Refused`] by an older node or before the upgrade is finalized, and those of the connection.
+pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), Failure> {
+    let request = ResetTimeRequest { cluster_id: connection.cluster().await?.cluster_id };
+    match connection.reset_time(request).await {
+        Ok(ResetTimeResponse { partitions, ahead_ms }) => {
+            print(&TimeReset { partitions, ahead_ms }, format)
+        }
+        Err(Failure::Unexpected { address, code: Code::Unimplemented, .. }) => {
+            Err(Failure::Refused(format!(
+                "{address} runs a version before 0.4.0, which cannot reset the time\n\
+                 upgrade all nodes, and run `flin cluster finalize`"
+            )))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+impl Printable for TimeReset {
+    fn table(&self) -> String {
+        if self.partitions == 0 {
+            return "nothing to reset: the time of no partition is ahead\n".to_owned();
+        }
+        format!(
+            "the time of {} was set back; it was up to {} ahead\n\
+             times to live and leases that began meanwhile keep their far ends\n",
+            counted(u64::from(self.partitions), "partition"),
+            seconds(self.ahead_ms / 1_000)
+        )
+    }
+}

@@ -1,0 +1,61 @@
+//! Defects of members, and `flin cluster reset-time`.
+
+use flin_proto::admin::{Cluster, Defect, Member};
+use serde_json::{Value, json};
+
+use crate::upgrade::serve;
+use crate::{answer, command, failure};
+
+const TIME_AHEAD: &str = "the time of partitions on demo-0 is ahead";
+
+/// The address of the only node of a cluster whose time is ahead.
+fn node_ahead(feature_level: u32) -> String {
+    let defects = vec![Defect { reason: "TimeAhead".into(), message: TIME_AHEAD.into() }];
+    serve(Cluster {
+        cluster_id: "00000000-0000-0000-0000-000000000007".into(),
+        formed: true,
+        meta_led: true,
+        partitions: 64,
+        feature_level,
+        members: vec![Member { node_id: 1, alive: true, defects, ..Member::default() }],
+        ..Cluster::default()
+    })
+}
+
+#[test]
+fn defect_makes_the_cluster_unhealthy() {
+    let status = format!("--address {} cluster status", node_ahead(4));
+    let output = command(&status).output().unwrap();
+    assert_eq!(output.status.code(), Some(10));
+    assert!(String::from_utf8(output.stdout).unwrap().contains(TIME_AHEAD));
+
+    let output = command(&format!("{status} -o json")).output().unwrap();
+    assert_eq!(output.status.code(), Some(10));
+    let json: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(json["healthy"], false);
+    assert_eq!(json["problems"], json!([TIME_AHEAD]));
+}
+
+#[test]
+fn time_is_reset_once_and_repeating_it_is_no_error() {
+    let reset = format!("--address {} cluster reset-time", node_ahead(4));
+    let done = answer(&reset);
+    assert!(done.contains("64 partitions was set back; it was up to 1 d 0 h ahead"), "{done}");
+    assert_eq!(answer(&reset), "nothing to reset: the time of no partition is ahead\n");
+}
+
+#[test]
+fn programs_read_how_far_the_time_was_ahead() {
+    let done = answer(&format!("--address {} cluster reset-time -o json", node_ahead(4)));
+    let done: Value = serde_json::from_str(&done).unwrap();
+    assert_eq!(done, json!({"partitions": 64, "aheadMs": 86_400_000}));
+}
+
+#[test]
+fn time_cannot_be_reset_before_the_upgrade() {
+    for (level, cause) in [(2, "runs a version before 0.4.0"), (3, "is not finalized")] {
+        let (code, words) = failure(&format!("--address {} cluster reset-time", node_ahead(level)));
+        assert_eq!(code, 11, "{words}");
+        assert!(words.contains(cause), "{words}");
+    }
+}
