@@ -22,6 +22,8 @@ pub struct MachineClock {
 struct Error {
     /// The offset of the wall clock.
     wall_us: i64,
+    /// A far jump of the wall clock, which adds to its other errors.
+    ahead_us: u64,
     /// How long the machine was suspended, which the monotonic clock does not count.
     suspended_us: u64,
     /// The drift of both clocks, in parts per million; positive is too fast.
@@ -45,6 +47,16 @@ impl MachineClock {
         error.wall_us = error_us - error.drifted_at(now_us);
     }
 
+    /// Sets the wall clock ahead by `ahead_us`, beyond its other errors; 0 takes that back.
+    pub fn set_ahead(&self, ahead_us: u64) {
+        self.error.lock().expect(POISON).ahead_us = ahead_us;
+    }
+
+    /// Whether the wall clock has been set ahead.
+    pub fn is_ahead(&self) -> bool {
+        self.error.lock().expect(POISON).ahead_us > 0
+    }
+
     /// Makes both clocks drift from now on.
     pub fn drift(&self, ppm: i64) {
         let now_us = self.time.now_us();
@@ -62,6 +74,7 @@ impl MachineClock {
     pub fn reset(&self) {
         self.drift(0);
         self.jump(0);
+        self.set_ahead(0);
     }
 }
 
@@ -82,7 +95,7 @@ impl Clock for MachineClock {
         let error = *self.error.lock().expect(POISON);
         let now_us = self.time.now_us();
         let us = (EPOCH_MS * 1_000 + now_us).saturating_add_signed(error.drifted_at(now_us));
-        Timestamp(us.saturating_add_signed(error.wall_us) / 1_000)
+        Timestamp((us.saturating_add_signed(error.wall_us) + error.ahead_us) / 1_000)
     }
 
     fn monotonic_us(&self) -> u64 {

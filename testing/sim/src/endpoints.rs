@@ -6,12 +6,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use flin_commands::Services;
+use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
 
-use crate::clock::MachineClock;
 use crate::ids::MachineId;
 use crate::services::Published;
 
@@ -28,8 +28,8 @@ pub struct Endpoint {
     pub published: Arc<Published>,
     /// What it knows of the cluster.
     pub cluster_view: Arc<ClusterView>,
-    /// The clock of its machine.
-    pub clock: Arc<MachineClock>,
+    /// The clock of its process.
+    pub clock: Arc<AgreedClock>,
     /// The newest feature level that it knows.
     pub feature_level: FeatureLevel,
 }

@@ -36,6 +36,13 @@ pub enum Fault {
     Suspend(u16),
     /// Makes the wall clock jump, so that it is wrong by this many milliseconds.
     ClockJump(i32),
+    /// Makes the wall clock jump far ahead, and come back. All such faults of a run hit the same machine.
+    FarClockJump {
+        /// How far it jumps, in seconds.
+        ahead_s: u32,
+        /// When it comes back, in milliseconds.
+        for_ms: u16,
+    },
     /// Makes both clocks drift by this many parts per million.
     ClockDrift(i32),
     /// Isolates a machine, for this many milliseconds.
@@ -77,6 +84,8 @@ pub(crate) enum FaultEnd {
     RestoreLinks(LinkFault),
     /// Resumes a machine, whose monotonic clock did not advance for `suspended_us`.
     Resume { machine_id: MachineId, suspended_us: u64 },
+    /// Takes a far jump of a wall clock back.
+    RestoreClock(MachineId),
     /// Frees space on a full disk.
     FreeDisk(MachineId),
     /// Restores the sync latency of a slow disk, in microseconds.
@@ -124,7 +133,7 @@ impl fmt::Display for Role {
 }
 
 impl Fault {
-    /// The number of kinds.
+    /// The number of kinds that [`Fault::random`] chooses from.
     pub const KINDS: usize = 28;
 
     /// A random fault. It makes wall clocks wrong by at most `clock_error_ms` in either direction; 0 means any amount.
@@ -162,6 +171,20 @@ impl Fault {
         }
     }
 
+    /// A jump of 10 seconds to a day. Some end before the node gives its leaderships away, and some after that.
+    pub fn far_jump(prng: &mut Prng) -> Fault {
+        let ahead_s_max = *prng.pick(&[60, 3_600, 86_400]).unwrap_or(&60);
+        Fault::FarClockJump {
+            ahead_s: u32::try_from(prng.range(10, ahead_s_max)).unwrap_or(10),
+            for_ms: u16::try_from(prng.range(200, 5_000)).unwrap_or(200),
+        }
+    }
+
+    /// Whether it is a [`Fault::FarClockJump`].
+    pub fn is_far_jump(&self) -> bool {
+        matches!(self, Fault::FarClockJump { .. })
+    }
+
     /// Whether it affects all nodes at once.
     pub fn is_global(&self) -> bool {
         matches!(
@@ -195,6 +218,7 @@ impl Fault {
             Fault::Pause(_) => "pause",
             Fault::Suspend(_) => "suspend",
             Fault::ClockJump(_) => "clock jump",
+            Fault::FarClockJump { .. } => "far clock jump",
             Fault::ClockDrift(_) => "clock drift",
             Fault::Isolate(_) => "isolate",
             Fault::BlockInbound(_) => "inbound partition",

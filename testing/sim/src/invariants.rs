@@ -66,6 +66,20 @@ pub struct Counts {
     pub flushes: u64,
     /// Acknowledged renames in pages.
     pub renames: u64,
+    /// Deliveries of messages from queues.
+    pub queue_messages: u64,
+    /// Delivered entries of the stream.
+    pub stream_entries: u64,
+    /// Delivered entries of the topic.
+    pub topic_entries: u64,
+    /// Popped members of the sorted set.
+    pub sorted_set_members: u64,
+    /// Fields of hashes that expired or were removed.
+    pub ended_fields: u64,
+    /// Blocking pops that returned a value.
+    pub blocking_pops: u64,
+    /// Those of them whose value was pushed while they waited.
+    pub woken_pops: u64,
     /// Objects whose history the checker could not decide within its steps.
     pub undecided: u64,
 }
@@ -90,9 +104,22 @@ impl Counts {
             ("forwarded pipelines", self.forwarded),
             ("flushes", self.flushes),
             ("renames", self.renames),
+            ("queue messages", self.queue_messages),
+            ("stream entries", self.stream_entries),
+            ("topic entries", self.topic_entries),
+            ("sorted set members", self.sorted_set_members),
+            ("ended hash fields", self.ended_fields),
+            ("blocking pops", self.blocking_pops),
+            ("woken pops", self.woken_pops),
             ("undecided histories", self.undecided),
         ]
         .into_iter()
+    }
+
+    /// The messages, entries, members and values that consumers have received.
+    pub fn deliveries(&self) -> u64 {
+        let entries = self.stream_entries + self.topic_entries;
+        self.queue_messages + entries + self.sorted_set_members + self.blocking_pops
     }
 
     /// Adds the totals of another run.
@@ -113,6 +140,13 @@ impl Counts {
         self.forwarded += other.forwarded;
         self.flushes += other.flushes;
         self.renames += other.renames;
+        self.queue_messages += other.queue_messages;
+        self.stream_entries += other.stream_entries;
+        self.topic_entries += other.topic_entries;
+        self.sorted_set_members += other.sorted_set_members;
+        self.ended_fields += other.ended_fields;
+        self.blocking_pops += other.blocking_pops;
+        self.woken_pops += other.woken_pops;
         self.undecided += other.undecided;
     }
 }

@@ -1,6 +1,6 @@
 //! Simulated machines: disk, clocks, and the node that runs on them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memory::MemoryEngine;
 use flin_engine::table::{Table, TableOptions};
+use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock;
 use flin_groups::membership::hosting::{NewReplica, create_replicas};
 use flin_groups::metrics::RaftMetrics;
@@ -87,6 +88,10 @@ pub struct Process {
     pub node: NodeId,
     /// Which process it is.
     pub id: ProcessId,
+    /// The clock of all its code.
+    pub clock: Arc<AgreedClock>,
+    /// The processes that it has had a packet from.
+    pub connected: BTreeSet<ProcessId>,
     /// Runs its groups step by step.
     pub stepper: Stepper,
     /// The mailbox of its groups.
@@ -250,7 +255,8 @@ impl Machine {
         let groups = mailbox.groups.clone();
         let cluster_view = ClusterView::new(node);
         let transport = Transport { node, outgoing: outgoing.clone() };
-        let clock: Arc<dyn Clock> = self.clock.clone();
+        let agreed_clock = AgreedClock::new(self.clock.clone());
+        let clock: Arc<dyn Clock> = agreed_clock.clone();
         let metrics = RaftMetrics::unregistered();
         let deps = Dependencies {
             log: Arc::new(ObservedLog { log: log.clone(), outgoing: outgoing.clone() }),
@@ -284,6 +290,8 @@ impl Machine {
         self.process = Some(Process {
             node,
             id: ProcessId { machine: self.id, incarnation: self.incarnations },
+            clock: agreed_clock,
+            connected: BTreeSet::new(),
             stepper: host.stepper(),
             router: Router::new(groups.clone(), cluster_view.clone(), Arc::new(transport), clock),
             groups,

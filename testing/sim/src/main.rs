@@ -123,12 +123,13 @@ fn replay(options: &Replay) -> ExitCode {
 fn print_trace(outcome: &Outcome) {
     let plan = &outcome.plan;
     print_line!(
-        "seed {}: {} initial members on {} machines, {} partitions, {} clients, {} operations, {} keys",
+        "seed {}: {} initial members on {} machines, {} partitions, {} clients, {} workers, {} operations, {} keys",
         plan.seed,
         plan.initial_members,
         plan.machines,
         plan.partitions,
         plan.clients,
+        plan.workers,
         plan.operations,
         plan.keys
     );

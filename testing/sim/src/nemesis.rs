@@ -14,7 +14,7 @@ use crate::event::Event;
 use crate::fault::{Fault, FaultEnd, Role};
 use crate::ids::MachineId;
 use crate::machine::Machine;
-use crate::network::LinkFault;
+use crate::network::{DELAY_US, LinkFault};
 use crate::plan::PlannedFault;
 use crate::simulator::Simulator;
 
@@ -46,8 +46,12 @@ impl Simulator {
         if self.healed {
             return;
         }
-        let Some((machine_id, role)) = self.target(role, choice, waited_us >= TARGET_WAIT_US)
-        else {
+        let or_any = waited_us >= TARGET_WAIT_US;
+        let target = match fault.is_far_jump() {
+            true => self.far_jump_target(choice, or_any),
+            false => self.target(role, choice, or_any),
+        };
+        let Some((machine_id, role)) = target else {
             if waited_us == 0 && role == Role::Learner {
                 self.create_learners(choice);
             }
@@ -145,6 +149,11 @@ impl Simulator {
                 );
             }
             Fault::ClockJump(ms) => self.machine(machine_id).clock.jump(i64::from(ms) * 1_000),
+            Fault::FarClockJump { ahead_s, for_ms } => {
+                self.jumping_machine = Some(machine_id);
+                self.machine(machine_id).clock.set_ahead(u64::from(ahead_s) * 1_000_000);
+                self.end_after(for_ms, FaultEnd::RestoreClock(machine_id));
+            }
             Fault::ClockDrift(ppm) => self.machine(machine_id).clock.drift(i64::from(ppm)),
             Fault::PacketLoss(ms) => {
                 self.degrade_links(ms, LinkFault { loss_percent: 30, ..LinkFault::default() })
@@ -156,7 +165,7 @@ impl Simulator {
                 );
             }
             Fault::Delay(ms) => {
-                self.degrade_links(ms, LinkFault { delay_us: 300_000, ..LinkFault::default() });
+                self.degrade_links(ms, LinkFault { delay_us: DELAY_US, ..LinkFault::default() });
             }
             Fault::SnapshotFaults(ms) => {
                 self.snapshot_faults += 1;
@@ -186,6 +195,10 @@ impl Simulator {
             FaultEnd::Resume { machine_id, suspended_us } => {
                 self.machine(machine_id).clock.sleep_through(suspended_us);
                 self.resume(machine_id);
+            }
+            FaultEnd::RestoreClock(machine_id) => {
+                self.machine(machine_id).clock.set_ahead(0);
+                self.log(format!("machine {}: the clock comes back", machine_id.0));
             }
             FaultEnd::FreeDisk(machine_id) => {
                 let machine = self.machine(machine_id);

@@ -47,7 +47,9 @@ pub struct Packet {
 }
 
 /// The shortest and the longest latency of a packet without faults.
-const LATENCY_US: (u64, u64) = (100, 1_500);
+pub(crate) const LATENCY_US: (u64, u64) = (100, 1_500);
+/// The longest additional latency of packets while a fault delays them.
+pub(crate) const DELAY_US: u64 = 300_000;
 /// The longest additional latency of packets that may be reordered.
 const REORDER_US: u64 = 20_000;
 

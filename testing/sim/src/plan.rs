@@ -6,7 +6,13 @@ use flin_storage::ids::{ClusterId, NodeId};
 use crate::fault::{Fault, Role};
 use crate::ids::MachineId;
 use crate::machine::LogSize;
+use crate::network::{DELAY_US, LATENCY_US};
 use crate::prng::Prng;
+
+/// When the first fault is injected.
+const FIRST_FAULT_US: u64 = 500_000;
+/// How often a wall clock jumps far ahead, in a run that has such jumps.
+const FAR_JUMPS: u64 = 4;
 
 /// Everything that determines a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,14 +35,14 @@ pub struct Plan {
     pub clients: u8,
     /// The number of additional clients that read from followers; 0 unless a test sets it.
     pub replica_readers: u8,
-    /// The number of additional workers for the queues, and as many for the stream, the topic, the sorted set and the
-    /// hashes; 0 unless a test sets it.
+    /// The number of additional workers for the queues, and as many for the stream, the topic, the sorted set, the
+    /// hashes and the blocking pops. They need clocks with a bounded error.
     pub workers: u8,
     /// The number of operations of all clients together, at least.
     pub operations: u32,
     /// The number of keys: few, so that operations conflict.
     pub keys: u8,
-    /// The largest error of wall clocks. 0 means any error; clients then use no TTLs.
+    /// The largest error of wall clocks, apart from far jumps. 0 means any error; clients then use no TTLs.
     pub clock_error_ms: u64,
     /// Whether some nodes run an earlier version until all faults have ended, as in an upgrade with ways back.
     pub mixes_versions: bool,
@@ -104,7 +110,7 @@ impl Plan {
             sync_us: prng.range(50, 4_000),
             clients: u8::try_from(prng.range(4, 10)).unwrap_or(4),
             replica_readers: 0,
-            workers: 0,
+            workers: if clock_error_ms == 0 { 0 } else { 1 + u8::from(seed % 11 < 4) },
             operations: size.operations,
             keys: u8::try_from(prng.range(6, 24)).unwrap_or(6),
             clock_error_ms,
@@ -118,14 +124,57 @@ impl Plan {
             no_room_percent: if seed % 5 < 2 { 60 } else { 0 },
             faults: Vec::new(),
         };
-        let mut at_us = 500_000;
+        let mut at_us = FIRST_FAULT_US;
         for _ in 0..size.faults {
             let fault = Fault::random(&mut prng, clock_error_ms);
             let role = Role::random(&mut prng);
             plan.faults.push(PlannedFault { at_us, fault, role, choice: prng.next_u64() });
             at_us += prng.range(100_000, 2_500_000);
         }
+        plan.add_far_jumps();
         plan
+    }
+
+    /// Spreads far jumps of a clock among the other faults, in half of the plans that have TTLs and leases.
+    fn add_far_jumps(&mut self) {
+        // A generator of its own, so that the other faults of a recorded seed do not depend on these.
+        let mut prng = Prng::new(self.seed ^ 0xc10c);
+        if self.clock_error_ms == 0 || self.faults.is_empty() || prng.percent(50) {
+            return;
+        }
+        let step_us = (self.last_fault_us() - FIRST_FAULT_US) / (FAR_JUMPS + 1);
+        for number in 1..=FAR_JUMPS {
+            let (at_us, fault) = (FIRST_FAULT_US + number * step_us, Fault::far_jump(&mut prng));
+            let choice = prng.next_u64();
+            self.faults.push(PlannedFault { at_us, fault, role: Role::Leader, choice });
+        }
+        self.faults.sort_by_key(|planned| planned.at_us);
+    }
+
+    /// Whether a wall clock jumps far ahead.
+    pub fn has_far_jumps(&self) -> bool {
+        self.faults.iter().any(|planned| planned.fault.is_far_jump())
+    }
+
+    /// The largest error of the time that a node uses; `None` if it can have any error.
+    ///
+    /// A node whose clock is far ahead takes the time from the reports of its peers, which are late by the delay of packets.
+    pub fn clock_error_us(&self) -> Option<u64> {
+        let delay_us = if self.has_far_jumps() { self.packet_delay_max_us() } else { 0 };
+        (self.clock_error_ms > 0).then_some(self.clock_error_ms * 1_000 + delay_us)
+    }
+
+    /// The longest delay of a packet. It may be queued behind one that waits for a sync of the log.
+    fn packet_delay_max_us(&self) -> u64 {
+        let (mut delay_us, mut sync_us) = (0, self.sync_us);
+        for planned in &self.faults {
+            match planned.fault {
+                Fault::Delay(_) => delay_us = DELAY_US,
+                Fault::SlowDisk(ms) => sync_us = sync_us.max(u64::from(ms) * 1_000),
+                _ => {}
+            }
+        }
+        LATENCY_US.1 + delay_us + sync_us
     }
 
     /// When the last fault is injected.

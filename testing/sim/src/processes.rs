@@ -131,14 +131,14 @@ impl Simulator {
         let id = process.id;
         let published = Arc::<Published>::default();
         let (services, transactions) =
-            services::start(id, process.router.clone(), machine.clock.clone(), published.clone());
+            services::start(id, process.router.clone(), process.clock.clone(), published.clone());
         let endpoint = Endpoint {
             services,
             published,
             node,
             router: process.router.clone(),
             cluster_view: process.cluster_view.clone(),
-            clock: machine.clock.clone(),
+            clock: process.clock.clone(),
             feature_level: machine.feature_level,
         };
         self.endpoints.add(machine_id, endpoint);
@@ -178,7 +178,7 @@ impl Simulator {
         let spawner = self.spawner();
         let machine = &self.machines[&machine_id];
         let process = machine.process.as_ref().expect("it has just started");
-        let clock = || -> Arc<dyn Clock> { machine.clock.clone() };
+        let clock = || -> Arc<dyn Clock> { process.clock.clone() };
         let forming = form(
             self.genesis.clone(),
             process.groups.clone(),

@@ -19,7 +19,6 @@ pub struct Report {
     failed: u64,
     operations: u64,
     unknown: u64,
-    deliveries: u64,
     duration_us: u64,
     counts: Counts,
     coverage: Coverage,
@@ -35,7 +34,6 @@ impl Report {
             failed: 0,
             operations: 0,
             unknown: 0,
-            deliveries: 0,
             duration_us: 0,
             counts: Counts::default(),
             coverage: Coverage::new(),
@@ -49,7 +47,6 @@ impl Report {
         self.failed += u64::from(!outcome.violations.is_empty());
         self.operations += outcome.history.len() as u64;
         self.unknown += outcome.unknown() as u64;
-        self.deliveries += outcome.deliveries.iter().sum::<u64>();
         self.duration_us += outcome.duration_us;
         self.counts.add(&outcome.counts);
         for (fault, count) in &outcome.commit_coverage {
@@ -89,7 +86,7 @@ impl Report {
             self.size.faults,
             self.operations,
             self.unknown,
-            self.deliveries,
+            self.counts.deliveries(),
             self.duration_us / 1_000_000,
             counts.collect::<Vec<_>>().join(",\n"),
             faults.collect::<Vec<_>>().join(",\n"),
@@ -106,7 +103,7 @@ impl fmt::Display for Report {
             self.failed,
             self.operations,
             self.unknown,
-            self.deliveries,
+            self.counts.deliveries(),
             self.duration_us / 1_000_000
         )?;
         let counts: Vec<_> =

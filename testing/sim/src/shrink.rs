@@ -36,7 +36,7 @@ impl Search {
         }
     }
 
-    /// Reduces the number of operations and of clients.
+    /// Reduces the number of operations, of clients and of workers.
     fn fewer_operations(&mut self) {
         while self.best.plan.operations > 50 {
             let mut plan = self.best.plan.clone();
@@ -48,6 +48,13 @@ impl Search {
         while self.best.plan.clients > 1 {
             let mut plan = self.best.plan.clone();
             plan.clients -= 1;
+            if !self.keep_if_failing(plan) {
+                break;
+            }
+        }
+        while self.best.plan.workers > 0 {
+            let mut plan = self.best.plan.clone();
+            plan.workers -= 1;
             if !self.keep_if_failing(plan) {
                 break;
             }

@@ -49,6 +49,8 @@ pub struct Simulator {
     pub(crate) no_room_percent: u64,
     /// The faults of the plan.
     pub(crate) faults: Vec<PlannedFault>,
+    /// The machine whose clock jumps far ahead, after its first jump.
+    pub(crate) jumping_machine: Option<MachineId>,
     pub(crate) coverage: Coverage,
     /// Whether all faults have ended and no more are injected.
     pub(crate) healed: bool,
@@ -87,6 +89,7 @@ impl Simulator {
             snapshot_step_us: 1,
             no_room_percent: 0,
             faults: Vec::new(),
+            jumping_machine: None,
             coverage: Coverage::new(),
             healed: false,
             mixes_versions: false,
@@ -204,7 +207,7 @@ impl Simulator {
             return;
         }
         match event {
-            Event::Deliver { to, packet, .. } => self.deliver(to, packet),
+            Event::Deliver { to, packet, sender, .. } => self.deliver(sender, to, packet),
             Event::RunWorker(process) => self.run_worker(process),
             Event::RunExecutor(process) => self.run_executor(process),
             Event::RunInstaller(process) => self.run_installer(process),

@@ -40,6 +40,23 @@ impl Simulator {
         pick(&running).filter(|_| or_any).map(|machine_id| (machine_id, Role::Follower))
     }
 
+    /// The machine whose clock jumps far ahead, once it leads a partition or if `or_any` is set.
+    ///
+    /// The first jump selects a leader. The others hit the same machine, since a majority of the clocks has to be right.
+    pub(crate) fn far_jump_target(&self, choice: u64, or_any: bool) -> Option<(MachineId, Role)> {
+        let Some(machine_id) = self.jumping_machine else {
+            return self.target(Role::Leader, choice, or_any);
+        };
+        if self.machines[&machine_id].clock.is_ahead() {
+            return None;
+        }
+        let mut groups = self.data_groups().into_iter();
+        match groups.any(|group| self.leader_of(group) == Some(machine_id)) {
+            true => Some((machine_id, Role::Leader)),
+            false => or_any.then_some((machine_id, Role::Follower)),
+        }
+    }
+
     /// The roles that some node has.
     pub(crate) fn roles(&self) -> BTreeSet<Role> {
         Role::ALL.into_iter().filter(|role| self.target(*role, 0, false).is_some()).collect()

@@ -19,8 +19,9 @@ use crate::simulator::Simulator;
 
 impl Simulator {
     /// Delivers a packet to a machine.
-    pub(crate) fn deliver(&mut self, machine_id: MachineId, packet: Packet) {
+    pub(crate) fn deliver(&mut self, sender: ProcessId, machine_id: MachineId, packet: Packet) {
         let Packet { from, to, payload } = packet;
+        let sender_clock = self.machines[&sender.machine].clock.clone();
         let spawner = self.spawner();
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let clock_ms = machine.clock.monotonic_ms();
@@ -33,9 +34,14 @@ impl Simulator {
             }
             return;
         };
+        // In the product each connection begins with a report, so a node knows the clock of a peer before it gets its vote.
+        if process.connected.insert(sender) {
+            process.clock.observe(from, sender_clock.now().0);
+        }
         match payload {
             Payload::Raft(messages) => drop(process.groups.tell(Input::Messages(messages))),
             Payload::Report(report) => {
+                process.clock.observe(from, report.clock_ms);
                 process.cluster_view.apply_report(&report, clock_ms);
                 let leaving = report.leaving;
                 process.groups.tell(Input::Leaving { node: from, leaving });

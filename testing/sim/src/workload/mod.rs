@@ -1,5 +1,6 @@
 //! The workloads that run while faults are injected. Each records what its clients observe, and checks it at the end.
 
+pub(crate) mod blocking_pops;
 pub mod client;
 pub mod commit_faults;
 mod connection;

@@ -56,6 +56,7 @@ fn splits_merges_and_moves_pause_no_request_for_50_ms() {
             log_segment_bytes: 1 << 20,
             mixes_versions: false,
             handover_fault_percent: 0,
+            workers: 0,
             faults: vec![AFTER_20_SECONDS],
             ..Plan::from_seed(seed, PlanSize::default())
         };
@@ -86,10 +87,9 @@ fn transactions_stay_serializable_with_every_fault_at_every_step() {
     const STEPS: usize = 6;
     let mut coverage = CommitCoverage::new();
     let is_covered = (1..=500).any(|seed| {
-        let outcome = run(
-            &Plan { mixes_versions: false, renames: false, ..Plan::from_seed(seed, SMALL) },
-            false,
-        );
+        let plan = Plan::from_seed(seed, SMALL);
+        let outcome =
+            run(&Plan { mixes_versions: false, renames: false, workers: 0, ..plan }, false);
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         coverage.extend(outcome.commit_coverage);
         coverage.len() == STEPS * CommitFault::KINDS
@@ -135,38 +135,67 @@ fn renames_in_pages_lose_and_leave_nothing_with_every_fault_of_a_page() {
     assert!(is_covered, "{acknowledged} renames, {:?}", coverage.keys());
 }
 
-/// Runs the queue, stream, topic, sorted set and hash workloads in this many seeds. Leases need clocks with a bounded error.
-fn run_collections_under_faults(seeds: usize, size: PlanSize) {
-    let (mut deliveries, mut ended_fields) = ([0; 4], 0);
-    let plans = (1..).map(|seed| Plan { workers: 3, ..Plan::from_seed(seed, size) });
-    for plan in plans.filter(|plan| plan.clock_error_ms > 0).take(seeds) {
-        // A test program that is silent for ten minutes is taken to hang.
-        println!("seed {}", plan.seed);
-        let outcome = run(&plan, false);
-        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
-        deliveries.iter_mut().zip(outcome.deliveries).for_each(|(sum, count)| *sum += count);
-        ended_fields += outcome.ended_fields;
-    }
-    assert!(ended_fields > 20 * seeds as u64, "{ended_fields}");
-    assert!(deliveries.iter().all(|count| *count > 20 * seeds as u64), "{deliveries:?}");
+/// Small plans with workers on all data types, which need clocks with a bounded error and nodes of one version.
+fn plans_with_workers() -> impl Iterator<Item = Plan> {
+    let plans = (1..).map(|seed| Plan::from_seed(seed, SMALL));
+    plans.filter(|plan| plan.workers > 0 && !plan.mixes_versions)
 }
 
 #[test]
 fn collections_have_no_anomalies_under_faults() {
-    run_collections_under_faults(20, SMALL);
+    const SEEDS: usize = 20;
+    let mut counts = Counts::default();
+    let plans = (1..).map(|seed| Plan { workers: 3, ..Plan::from_seed(seed, SMALL) });
+    for plan in plans.filter(|plan| plan.clock_error_ms > 0).take(SEEDS) {
+        let outcome = run(&plan, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
+        counts.add(&outcome.counts);
+    }
+    let checked = [
+        counts.queue_messages,
+        counts.stream_entries,
+        counts.topic_entries,
+        counts.sorted_set_members,
+        counts.ended_fields,
+    ];
+    assert!(checked.iter().all(|count| *count > 20 * SEEDS as u64), "{counts:?}");
 }
 
 #[test]
-#[ignore = "long: 500 seeds with every fault"]
-fn collections_have_no_anomalies_in_many_seeds() {
-    run_collections_under_faults(500, PlanSize::default());
+fn blocking_pops_deliver_each_value_once_under_faults() {
+    let mut counts = Counts::default();
+    for plan in plans_with_workers().take(10) {
+        let outcome = run(&plan, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
+        counts.add(&outcome.counts);
+    }
+    assert!(counts.blocking_pops > 100 && counts.woken_pops > 20, "{counts:?}");
+}
+
+#[test]
+fn two_runs_with_workers_and_far_jumps_have_the_same_trace() {
+    for plan in plans_with_workers().filter(Plan::has_far_jumps).take(2) {
+        let prints = [(); 2].map(|()| run(&plan, false).trace.fingerprint());
+        assert_eq!(prints[0], prints[1], "seed {}", plan.seed);
+    }
+}
+
+#[test]
+fn nothing_expires_early_when_the_clock_of_a_leader_jumps_far_ahead() {
+    let mut hits = 0;
+    for plan in plans_with_workers().filter(Plan::has_far_jumps).take(6) {
+        let outcome = run(&plan, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
+        hits += outcome.coverage.get(&("far clock jump", Role::Leader)).copied().unwrap_or(0);
+    }
+    assert!(hits >= 5, "{hits}");
 }
 
 #[test]
 fn every_kind_of_fault_is_planned_for_every_role() {
     let faults = (0..200).flat_map(|seed| Plan::from_seed(seed, PlanSize::default()).faults);
     let mut kinds = std::collections::BTreeSet::new();
-    for planned in faults {
+    for planned in faults.filter(|planned| !planned.fault.is_far_jump()) {
         kinds.insert((planned.fault.kind(), planned.role));
     }
     assert_eq!(kinds.len(), Fault::KINDS * Role::ALL.len());
@@ -179,6 +208,7 @@ fn run_largest_cluster(seed: u64, faults: Vec<PlannedFault>) -> u64 {
         machines: 100,
         partitions: 1_024,
         mixes_versions: false,
+        workers: 0,
         faults,
         ..Plan::from_seed(seed, PlanSize::default())
     };

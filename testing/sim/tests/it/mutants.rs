@@ -14,7 +14,9 @@ const SEEDS: u64 = 150;
 
 /// The plan of a seed, with the workload that `bug` needs.
 fn plan(bug: Bug, seed: u64) -> Plan {
-    let mut plan = Plan::from_seed(seed, PlanSize::default());
+    // Most bugs need neither workers nor far jumps, which would only slow down the search for a seed.
+    let mut plan = Plan { workers: 0, ..Plan::from_seed(seed, PlanSize::default()) };
+    plan.faults.retain(|planned| !planned.fault.is_far_jump());
     match bug {
         Bug::TrustSnapshots => {
             plan.faults[0].fault = Fault::SnapshotFaults(u16::MAX);

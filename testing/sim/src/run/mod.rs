@@ -1,9 +1,11 @@
 //! One run of a plan: forms a cluster, runs the workloads under faults, heals the cluster, and checks everything.
 
+mod checks;
+mod clients;
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use flin_check::linear::{self, FailureKind, Limits, Operation};
-use flin_check::list_append;
+use flin_check::linear::Operation;
 use tokio_util::sync::CancellationToken;
 
 use crate::coverage::Coverage;
@@ -16,18 +18,19 @@ use crate::prng::Prng;
 use crate::runtime::Owner;
 use crate::simulator::Simulator;
 use crate::trace::Trace;
-use crate::workload::client::{Activity, Client};
+use crate::workload::blocking_pops::PopHistory;
+use crate::workload::client::Activity;
 use crate::workload::commit_faults::CommitCoverage;
-use crate::workload::coordinators::{CoordinatorActivity, Coordinators};
-use crate::workload::field_expiry::{FieldClient, FieldHistory};
-use crate::workload::flushes::{FlushClient, FlushHistory};
-use crate::workload::keys::{FIRST_REPLICA_READER, KeyClient, KeyHistory, Keyspace};
-use crate::workload::queue::{QueueHistory, QueueWorker};
-use crate::workload::renames::{RenameClient, RenameHistory};
-use crate::workload::sorted_set::{SortedSetClient, SortedSetHistory};
-use crate::workload::stream::{StreamHistory, StreamReader};
-use crate::workload::topic::{TopicHistory, TopicMember};
-use crate::workload::transactions::{TransactionClient, TransactionHistory};
+use crate::workload::coordinators::CoordinatorActivity;
+use crate::workload::field_expiry::FieldHistory;
+use crate::workload::flushes::FlushHistory;
+use crate::workload::keys::{FIRST_REPLICA_READER, KeyHistory, Keyspace};
+use crate::workload::queue::QueueHistory;
+use crate::workload::renames::RenameHistory;
+use crate::workload::sorted_set::SortedSetHistory;
+use crate::workload::stream::StreamHistory;
+use crate::workload::topic::TopicHistory;
+use crate::workload::transactions::TransactionHistory;
 
 /// How long a new cluster may take to form.
 const FORM_US: u64 = 30_000_000;
@@ -43,8 +46,6 @@ const CONVERGENCE_CHECK_US: u64 = 200_000;
 const FINAL_CHECK_US: u64 = 30_000_000;
 /// The longest pause of a client between two reads from replicas. The more of them overlap, the longer the checker takes.
 const REPLICA_PAUSE_US: u64 = 1_000_000;
-/// The budget of the linearizability checker for one object.
-const STEPS_MAX: u64 = 5_000_000;
 
 /// The outcome of a run.
 #[derive(Clone, Debug)]
@@ -63,10 +64,6 @@ pub struct Outcome {
     pub commit_coverage: CommitCoverage,
     /// The history of the key workload.
     pub history: Vec<Operation>,
-    /// The numbers of delivered messages, stream entries, topic entries and members of the sorted set.
-    pub deliveries: [u64; 4],
-    /// The number of fields of hashes that expired or were removed.
-    pub ended_fields: u64,
     /// The virtual duration, in microseconds.
     pub duration_us: u64,
     /// The trace.
@@ -102,6 +99,7 @@ struct Run<'a> {
     topic_history: TopicHistory,
     sorted_set_history: SortedSetHistory,
     field_history: FieldHistory,
+    pop_history: PopHistory,
     transaction_history: TransactionHistory,
     flush_history: FlushHistory,
     rename_history: RenameHistory,
@@ -129,7 +127,7 @@ impl<'a> Run<'a> {
         let keyspace = Keyspace {
             keys: plan.keys,
             partitions: plan.partitions,
-            clock_error_us: (plan.clock_error_ms > 0).then_some(plan.clock_error_ms * 1_000),
+            clock_error_us: plan.clock_error_us(),
         };
         let operator = Operator {
             cluster_id,
@@ -150,6 +148,7 @@ impl<'a> Run<'a> {
             topic_history: TopicHistory::default(),
             sorted_set_history: SortedSetHistory::default(),
             field_history: FieldHistory::default(),
+            pop_history: PopHistory::default(),
             transaction_history: TransactionHistory::default(),
             flush_history: FlushHistory::default(),
             rename_history: RenameHistory::default(),
@@ -206,7 +205,7 @@ impl<'a> Run<'a> {
         self.plan.workers > 0 && self.keyspace.clock_error_us.is_some()
     }
 
-    /// Whether the run has a sorted set and expiring fields, which older versions do not know.
+    /// Whether the run has a sorted set, expiring fields and blocking pops, not all of which older versions know.
     fn has_new_types(&self) -> bool {
         self.has_queues() && !self.plan.mixes_versions
     }
@@ -243,6 +242,10 @@ impl<'a> Run<'a> {
             if self.has_new_types() {
                 spawner.spawn(Owner::External, self.sorted_set_client().run());
                 spawner.spawn(Owner::External, self.field_client().run());
+                spawner.spawn(Owner::External, self.pop_client().produce());
+                // Two consumers, so that they take turns in the wait queue of a key.
+                spawner.spawn(Owner::External, self.pop_client().consume());
+                spawner.spawn(Owner::External, self.pop_client().consume());
             }
         }
         spawner.spawn(Owner::External, self.transaction_client().run());
@@ -315,6 +318,8 @@ impl<'a> Run<'a> {
         if self.has_new_types() {
             self.run_to_end("read the sorted set", |run| run.sorted_set_client().drain());
             self.run_to_end("read the hashes", |run| run.field_client().drain());
+            self.run_to_end("read what was not popped", |run| run.pop_client().drain());
+            self.run_to_end("wake a blocked pop", |run| run.pop_client().check_wakeup());
         }
     }
 
@@ -336,159 +341,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn client(&mut self) -> Client {
-        Client {
-            time: self.simulator.time.clone(),
-            endpoints: self.simulator.endpoints.clone(),
-            spawner: self.simulator.spawner(),
-            prng: self.simulator.prng.fork(),
-            partitions: self.plan.partitions,
-            activity: self.activity.clone(),
-        }
-    }
-
-    fn worker(&mut self) -> QueueWorker {
-        let clock_error_us = self.keyspace.clock_error_max_us();
-        QueueWorker { client: self.client(), history: self.queue_history.clone(), clock_error_us }
-    }
-
-    fn reader(&mut self, number: u32) -> StreamReader {
-        StreamReader { client: self.client(), history: self.stream_history.clone(), number }
-    }
-
-    fn member(&mut self, number: u32) -> TopicMember {
-        TopicMember { client: self.client(), history: self.topic_history.clone(), number }
-    }
-
-    fn sorted_set_client(&mut self) -> SortedSetClient {
-        SortedSetClient { client: self.client(), history: self.sorted_set_history.clone() }
-    }
-
-    fn field_client(&mut self) -> FieldClient {
-        let clock_error_us = self.keyspace.clock_error_max_us();
-        FieldClient { client: self.client(), history: self.field_history.clone(), clock_error_us }
-    }
-
-    fn transaction_client(&mut self) -> TransactionClient {
-        let history = self.transaction_history.clone();
-        let coordinators =
-            Coordinators::new(self.coordinators.clone(), self.plan.stalls_coordinators);
-        TransactionClient::new(self.client(), history, coordinators)
-    }
-
-    fn flush_client(&mut self) -> FlushClient {
-        let [writers, flushers] =
-            [(); 2].map(|()| Coordinators::new(self.coordinators.clone(), false));
-        FlushClient {
-            client: self.client(),
-            history: self.flush_history.clone(),
-            writers,
-            flushers,
-        }
-    }
-
-    fn rename_client(&mut self) -> RenameClient {
-        let coordinators =
-            Coordinators::new(self.coordinators.clone(), self.plan.stalls_coordinators);
-        RenameClient { client: self.client(), history: self.rename_history.clone(), coordinators }
-    }
-
-    fn key_client(&mut self, number: u32, pause_us: u64) -> KeyClient {
-        KeyClient {
-            number,
-            time: self.simulator.time.clone(),
-            endpoints: self.simulator.endpoints.clone(),
-            spawner: self.simulator.spawner(),
-            prng: self.simulator.prng.fork(),
-            keyspace: self.keyspace,
-            history: self.key_history.clone(),
-            activity: self.activity.clone(),
-            pause_us,
-        }
-    }
-
     fn report_violation(&mut self, violation: String) {
         self.simulator.invariants.report_violation(violation);
-    }
-
-    /// Checks the histories.
-    fn finish(mut self) -> Outcome {
-        let history = self.key_history.operations();
-        self.check_linearizability(&history);
-        self.check_serializability();
-        let anomalies = [
-            self.key_history.unexpected_replies(),
-            self.stream_history.anomalies(),
-            self.topic_history.anomalies(),
-            self.sorted_set_history.anomalies(),
-        ];
-        // The histories of the queues and the hashes are only complete once they are drained.
-        let is_drained = !self.simulator.invariants.is_violated() && self.has_queues();
-        let drained =
-            is_drained.then(|| [self.queue_history.anomalies(), self.field_history.anomalies()]);
-        for anomaly in anomalies.into_iter().chain(drained.into_iter().flatten()).flatten() {
-            self.report_violation(anomaly);
-        }
-        let now_us = self.simulator.time.now_us();
-        for operation in &history {
-            let text = format!("{operation:?}");
-            self.simulator.trace.mix(now_us, u64::from(crc32fast::hash(text.as_bytes())));
-        }
-        let violations = self.simulator.invariants.violations().to_vec();
-        for violation in &violations {
-            self.simulator.log(format!("VIOLATION: {violation}"));
-        }
-        Outcome {
-            plan: self.plan.clone(),
-            violations,
-            counts: self.simulator.invariants.counts,
-            initial_elections: self.initial_elections,
-            coverage: std::mem::take(&mut self.simulator.coverage),
-            commit_coverage: self.coordinators.coverage.take(),
-            history,
-            deliveries: [
-                self.queue_history.deliveries(),
-                self.stream_history.deliveries() as u64,
-                self.topic_history.deliveries() as u64,
-                self.sorted_set_history.deliveries() as u64,
-            ],
-            ended_fields: self.field_history.ended() as u64,
-            duration_us: now_us,
-            trace: self.simulator.trace,
-        }
-    }
-
-    fn check_serializability(&mut self) {
-        let history = self.transaction_history.transactions.take();
-        self.simulator.invariants.counts.scripts = self.transaction_history.scripts.get();
-        let acknowledged = history.iter().filter(|transaction| {
-            transaction.outcome == flin_check::Outcome::Acknowledged
-                && transaction.operations.len() > 1
-        });
-        self.simulator.invariants.counts.transactions = acknowledged.count() as u64;
-        if let Err(anomaly) = list_append::check(&history) {
-            self.report_violation(anomaly.to_string());
-        }
-        self.simulator.invariants.counts.flushes = self.flush_history.flushes();
-        self.simulator.invariants.counts.renames = self.rename_history.renames();
-        if let Some(anomaly) = self.flush_history.anomaly().or(self.rename_history.anomaly()) {
-            self.report_violation(anomaly);
-        }
-    }
-
-    fn check_linearizability(&mut self, history: &[Operation]) {
-        let clock_error_us = self.keyspace.clock_error_max_us();
-        let failures =
-            match linear::check(history, &Limits { clock_error_us, steps_max: STEPS_MAX }) {
-                Ok(failures) => failures,
-                Err(invalid) => return self.report_violation(invalid.to_string()),
-            };
-        for failure in failures {
-            match failure.kind {
-                FailureKind::NotLinearizable => self.report_violation(failure.to_string()),
-                // Not a violation, but reported.
-                FailureKind::Undecided => self.simulator.invariants.counts.undecided += 1,
-            }
-        }
     }
 }
