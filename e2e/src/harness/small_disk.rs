@@ -36,15 +36,23 @@ impl SmallDisks {
         let machines = Machine::workers(kubernetes).await?;
         let disks = Self { kubernetes: kubernetes.clone(), class, machines };
         disks.remove().await.context("remove what an earlier run left")?;
-        let path = disks.path();
+        if let Err(error) = disks.mount(mebibytes).await {
+            disks.remove().await.ok();
+            return Err(error);
+        }
+        Ok(disks)
+    }
+
+    async fn mount(&self, mebibytes: u32) -> Result<()> {
+        let (class, path) = (self.class, self.path());
         let script = format!(
             "mkdir -p {path}; mount -t tmpfs -o size={mebibytes}m {class} {path}; mkdir {path}/volume"
         );
-        try_join_all(disks.machines.iter().map(|machine| machine.run(&script))).await?;
-        for machine in &disks.machines {
-            disks.offer(&machine.name).await?;
+        for machine in &self.machines {
+            machine.run(&script).await?;
+            self.offer(&machine.name).await?;
         }
-        Ok(disks)
+        Ok(())
     }
 
     /// Fills every disk until so much is free.
@@ -57,6 +65,18 @@ impl SmallDisks {
             "free=$(df --output=avail --block-size=1K {path} | tail -n 1); \
              fallocate --length $((free - {mebibytes_left} * 1024))K {path}/ballast"
         );
+        try_join_all(self.machines.iter().map(|machine| machine.run(&script))).await?;
+        Ok(())
+    }
+
+    /// Takes every byte that is free now. It may be repeated.
+    ///
+    /// # Errors
+    /// When a machine refuses, or lacks its disk.
+    pub(crate) async fn fill_completely(&self) -> Result<()> {
+        let path = self.path();
+        // Without the mount, this would fill the disk of the host.
+        let script = format!("mountpoint -q {path}; cat /dev/zero >> {path}/ballast || true");
         try_join_all(self.machines.iter().map(|machine| machine.run(&script))).await?;
         Ok(())
     }

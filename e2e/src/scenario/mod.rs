@@ -285,6 +285,12 @@ const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| operations::volumes::run(kubernetes).boxed_local(),
     },
     Scenario {
+        name: "full-volumes",
+        tier: Tier::Long,
+        about: "all volumes fill up until no node starts; the status says to grow them, and then every key is back",
+        run: |kubernetes| operations::full_volumes::run(kubernetes).boxed_local(),
+    },
+    Scenario {
         name: "lifecycle",
         tier: Tier::Long,
         about: "data outlives hibernation, its StatefulSet and its status; a protected cluster cannot be deleted",

@@ -2,6 +2,7 @@
 
 pub(super) mod addresses;
 pub(super) mod evictions;
+pub(super) mod full_volumes;
 pub(super) mod lifecycle;
 pub(super) mod pod_template;
 pub(super) mod volumes;

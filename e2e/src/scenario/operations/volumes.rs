@@ -7,8 +7,10 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use super::{apply, await_members, await_ready, ensure_refused, pod_uids};
-use crate::harness::{FlinCluster, Kubernetes, SmallDisks, small_spec_with, with_namespace};
+use super::{TIMEOUT, apply, await_members, await_ready, ensure_refused, pod_uids};
+use crate::harness::{
+    FlinCluster, Kubernetes, Poll, SmallDisks, await_condition, small_spec_with, with_namespace,
+};
 
 const CLASS: &str = "e2e-volumes";
 const GROWN_MIB: u32 = 2_048;
@@ -16,14 +18,14 @@ const GROWN_MIB: u32 = 2_048;
 pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, CLASS, async |namespace| {
         let classes = Api::all(kubernetes.client.clone());
-        apply_class(&classes, false).await?;
+        apply_class(&classes, CLASS, false).await?;
         let disks = SmallDisks::make(kubernetes, CLASS, 1_024).await?;
         let tried = async {
             let spec =
                 small_spec_with(json!({"storage": {"size": "1Gi", "storageClassName": CLASS}}));
             let cluster = FlinCluster::create_available(namespace, "growing", spec).await?;
             refuse(&cluster).await.context("without allowVolumeExpansion")?;
-            apply_class(&classes, true).await?;
+            apply_class(&classes, CLASS, true).await?;
             grow(&cluster, &disks).await.context("with allowVolumeExpansion")
         };
         let tried = tried.await;
@@ -34,13 +36,17 @@ pub(crate) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-async fn apply_class(classes: &Api<StorageClass>, allows_expansion: bool) -> Result<()> {
+pub(super) async fn apply_class(
+    classes: &Api<StorageClass>,
+    name: &str,
+    allows_expansion: bool,
+) -> Result<()> {
     let class = json!({
-        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": CLASS},
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name},
         "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer",
         "allowVolumeExpansion": allows_expansion,
     });
-    classes.patch(CLASS, &PatchParams::apply("flin-e2e"), &Patch::Apply(class)).await?;
+    classes.patch(name, &PatchParams::apply("flin-e2e"), &Patch::Apply(class)).await?;
     Ok(())
 }
 
@@ -59,18 +65,32 @@ async fn grow(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
     let before = pod_uids(cluster).await?;
     cluster.change(size("2Gi")).await?;
     cluster.await_reason("Ready", "False", "VolumesGrowing").await?;
-    // The kind cluster has no storage driver that would do this.
-    disks.resize(GROWN_MIB).await?;
-    let claims = cluster.namespace.api::<PersistentVolumeClaim>();
-    for claim in claims.list(&ListParams::default()).await? {
-        let grown = json!({"status": {"capacity": json!(claim.spec)["resources"]["requests"]}});
-        claims
-            .patch_status(&claim.name_any(), &PatchParams::default(), &Patch::Merge(grown))
-            .await?;
-    }
+    expand(cluster, disks).await?;
     await_ready(cluster).await?;
     let has_grown = |member: &Value| member["diskTotalBytes"] == u64::from(GROWN_MIB) << 20;
     await_members(cluster, "the nodes see the space", has_grown).await?;
     ensure!(pod_uids(cluster).await? == before, "pods were restarted");
     ensure_refused(cluster.change(size("1Gi")).await, "never shrinks")
+}
+
+/// Grows the volumes to 2Gi once their claims ask for it. The kind cluster has no storage driver that would do this.
+pub(super) async fn expand(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
+    let claims = cluster.namespace.api::<PersistentVolumeClaim>();
+    let requested =
+        |claim: &PersistentVolumeClaim| json!(claim.spec)["resources"]["requests"].clone();
+    await_condition("every claim asks for 2Gi", TIMEOUT, async || {
+        let all = claims.list(&ListParams::default()).await?.items;
+        let small = all.iter().filter(|claim| requested(claim)["storage"] != "2Gi").count();
+        Ok(Poll::when(small == 0, format!("{small} do not")))
+    })
+    .await?;
+
+    disks.resize(GROWN_MIB).await?;
+    for claim in claims.list(&ListParams::default()).await? {
+        let grown = json!({"status": {"capacity": requested(&claim)}});
+        claims
+            .patch_status(&claim.name_any(), &PatchParams::default(), &Patch::Merge(grown))
+            .await?;
+    }
+    Ok(())
 }
