@@ -580,7 +580,7 @@ spec:
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinclusterdegraded
             summary: Flin cluster {{ $labels.namespace }}/{{ $labels.flin_cluster }} lacks
-              a node, replica or Secret.
+              a node, replica or Secret, or a node has a defect.
           expr: |
             max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Degraded", reason!~"NodeInMaintenance|NodeRestarting"}) == 1
           for: 15m
@@ -683,9 +683,42 @@ spec:
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} has computed other data than
               the leader of a partition.'
           expr: |
-            flin_raft_digest_mismatches_total > 0
+            flin_replica_differs == 1 or flin_raft_digest_mismatches_total > 0
           labels:
             severity: critical
+            team: storage
+        - alert: FlinDataDamaged
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flindatadamaged
+            summary: '{{ $labels.namespace }}/{{ $labels.pod }} has a damaged file and has
+              not repaired itself.'
+          expr: |
+            flin_data_damaged == 1
+          for: 15m
+          labels:
+            severity: critical
+            team: storage
+        - alert: FlinClockSkew
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinclockskew
+            summary: The clock of {{ $labels.namespace }}/{{ $labels.pod }} is {{ $value |
+              humanizeDuration }} from those of the other nodes.
+          expr: |
+            abs(flin_clock_offset_seconds) > 1
+          for: 5m
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinTimeAhead
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flintimeahead
+            summary: 'Keys and leases in {{ $labels.namespace }}/{{ $labels.flin_cluster }}
+              do not expire: its time is {{ $value | humanizeDuration }} ahead.'
+          expr: |
+            max by (namespace, flin_cluster) (max_over_time(flin_partition_time_ahead_seconds[1m])) > 0
+          for: 5m
+          labels:
+            severity: warning
             team: storage
         - alert: FlinClientsRefused
           annotations:
