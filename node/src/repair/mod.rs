@@ -40,7 +40,7 @@ const SILENCE: Duration = Duration::from_millis(2 * LIVENESS_TIMEOUT_MS + 1_000)
 const SETTLING: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Asks the peers of a node that has not opened its data whether they can do without it.
+/// Asks the peers of a node whether they can do without it.
 pub(crate) struct Repair {
     joining: JoiningNode,
     credentials: Credentials,
@@ -74,11 +74,21 @@ impl Repair {
             sleep(INTERVAL).await;
         }
     }
+
+    /// Returns once this node, which runs, is damaged and should stop for its repair.
+    pub(crate) async fn until_due(&self, cluster_view: &ClusterView, clock: &dyn Clock) {
+        let _ = cluster_view.defects.watch_own().wait_for(|own| !own.damage.is_empty()).await;
+        loop {
+            until_settled(cluster_view, clock).await;
+            // The next process asks only the seeds. If none of them answers, it would come back as it is, again and again.
+            if self.joining.ask_for_quorum(&self.credentials).await.is_ok() {
+                return;
+            }
+        }
+    }
 }
 
-/// Returns once this node is damaged, and should stop for its repair.
-pub(crate) async fn until_due(cluster_view: &ClusterView, clock: &dyn Clock) {
-    let _ = cluster_view.defects.watch_own().wait_for(|own| !own.damage.is_empty()).await;
+async fn until_settled(cluster_view: &ClusterView, clock: &dyn Clock) {
     let mut settles = Instant::now() + SETTLING;
     while Instant::now() < settles {
         sleep(INTERVAL).await;

@@ -48,6 +48,7 @@ pub(super) fn may_stop(view: &ClusterView, now_ms: u64) -> bool {
     // Older versions do not answer its question, and a move may need its vote in a joint configuration.
     state.allows(FeatureLevel::FOURTH)
         && state.jobs.is_empty()
+        && state.replication_factor > 1
         && !state.members.keys().any(goes_first)
         && check(view, Some(own), now_ms).is_ok()
 }
@@ -112,6 +113,7 @@ mod tests {
         assert!(!stops(|it| it.damaged.push(3)));
         assert!(!stops(|it| it.leader = 2));
         assert!(!stops(|it| it.healthy = 2));
+        assert!(!stops(|it| it.state.replication_factor = 1));
         assert!(!stops(|it| it.state.rebalance.paused = true));
         assert!(!stops(|it| it.state.feature_level = FeatureLevel::THIRD));
     }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use flin_engine::data_dir::{CLUSTER_STATE_FILE, DataDir, Mark};
 use flin_groups::Fatal;
+use flin_groups::clock::Clock;
+use flin_groups::routing::cluster_view::ClusterView;
 use tracing::{error, warn};
 
 use super::error::ServerError;
@@ -44,9 +46,12 @@ impl DamageHandler {
         DamageHandler { directory, repair, readiness: readiness.clone() }
     }
 
-    /// Whether the node could join again.
-    pub(super) fn can_repair(&self) -> bool {
-        self.repair.is_ok()
+    /// Returns once the running node is damaged, and should stop for its repair.
+    pub(super) async fn until_repair_is_due(&self, cluster_view: &ClusterView, clock: &dyn Clock) {
+        match &self.repair {
+            Ok(repair) => repair.until_due(cluster_view, clock).await,
+            Err(_) => std::future::pending().await,
+        }
     }
 
     /// Gives up data that an earlier process has found damaged, if the cluster can do without them.

@@ -115,7 +115,7 @@ async fn run_within(
     };
 
     let mut ports = ports::open(&node, console_slot).await?;
-    let ended = node.serve(&mut ports, &mut signals, damage.can_repair()).await;
+    let ended = node.serve(&mut ports, &mut signals, &damage).await;
     let orderly = matches!(
         ended,
         Ok(())
@@ -331,7 +331,7 @@ impl Node {
         &mut self,
         ports: &mut Ports,
         signals: &mut Signals,
-        can_repair: bool,
+        damage: &DamageHandler,
     ) -> Result<(), ServerError> {
         let (removal_reasons, mut removal_reason) = mpsc::channel(1);
         self.spawn_cluster_tasks(removal_reasons);
@@ -357,7 +357,7 @@ impl Node {
             }
             Some(removal_reason) = removal_reason.recv() => Err(self.retire(removal_reason).await),
             () = self.recovery.restart.cancelled() => Err(ServerError::Recovering),
-            () = repair::until_due(&self.cluster_view, &*self.clock), if can_repair => Err(ServerError::Repairing),
+            () = damage.until_repair_is_due(&self.cluster_view, &*self.clock) => Err(ServerError::Repairing),
             Some(fatal) = self.fatal.recv() => Err(fatal.into()),
             failed = log_budget => failed.map_err(ServerError::from),
             Some(port) = ports.ended() => Err(ServerError::Port(port)),

@@ -75,6 +75,7 @@ async fn fill_and_grow(namespace: &TestNamespace, disks: &SmallDisks) -> Result<
 
     history.extend(traffic(&cluster, "read", "before", epoch_us).await?.records);
     history.extend(traffic(&cluster, "write", "after", epoch_us).await?.records);
+    history.extend(traffic(&cluster, "read", "after", epoch_us).await?.records);
     let verdict = check(&history)?;
     ensure!(verdict.is_clean(), "after the volumes have grown: {verdict}");
     let acknowledged = verdict.counts.keys_acknowledged;
