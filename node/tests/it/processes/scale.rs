@@ -33,9 +33,10 @@ async fn nodes_that_join_get_their_share_while_clients_write() {
     // Leaderships follow the plan a moment later.
     let all_lead = |answer: &Answer| answer.members.iter().all(|member| member.leaders > 0);
     let answer = cluster.ask(0, |answer| settled(answer, 5) && all_lead(answer)).await;
-    // 45 replicas of partitions on 5 nodes; the 3 of the meta group count too.
+    // Each node has 9 of the 45 replicas of partitions, give or take one. The meta group has 3 more.
+    assert_eq!(answer.members.iter().map(|member| member.holds).sum::<u32>(), 48);
     for member in &answer.members {
-        assert!((8..=10).contains(&member.holds), "{member:?}");
+        assert!((8..=10).contains(&member.replicas), "{member:?}");
         assert!(member.node_id <= 5, "{member:?}");
         assert!(member.disk_total_bytes > 0, "{member:?}");
     }
