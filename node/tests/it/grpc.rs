@@ -13,11 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_commands::client_memory::ClientMemory;
-use flin_commands::transaction::Transactions;
-use flin_data::slot::partition_of_key;
-use flin_groups::routing::requests::RequestError;
 use flin_node::auth::Auth;
-use flin_node::clock::SystemClock;
 use flin_node::grpc::admin::ConfigUpdate;
 use flin_node::grpc::{GrpcOptions, serve};
 use flin_node::settings::Secret;
@@ -51,21 +47,24 @@ use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
 
-use crate::memory::MemoryCluster;
+use crate::test_cluster::{
+    Answer, Layout, PARTITIONS, TestCluster, all_partitions, partition, wait_until,
+};
 use credentials::Credentials;
 use fake::Fake;
 
-const PARTITIONS: u16 = 8;
 const PASSWORD: &str = "hunter2";
 /// The memory limit for all clients of the port.
 const MEMORY_BYTES: u64 = 64 << 20;
 /// What a client takes of a reply before somebody reads it.
 const WINDOW_BYTES: u32 = 64 << 10;
+/// No client of these tests stalls for so long.
+const STALL: Duration = Duration::from_secs(60);
 
 type AuthenticatedChannel = InterceptedService<Channel, Credentials>;
 
 struct TestServer {
-    cluster: MemoryCluster,
+    cluster: Arc<TestCluster>,
     node: Arc<Fake>,
     memory: Arc<ClientMemory>,
     channel: Channel,
@@ -75,12 +74,22 @@ struct TestServer {
 
 impl TestServer {
     async fn open() -> TestServer {
-        TestServer::with_stall_timeout(Duration::from_secs(60)).await
+        TestServer::with_stall_timeout(STALL).await
+    }
+
+    /// One on node 2, whose requests cross the network to the leaders on node 1.
+    async fn on_follower(layout: Layout) -> TestServer {
+        TestServer::start(layout, 2, STALL).await
     }
 
     /// One that bears with a client for as long as `stall`.
     async fn with_stall_timeout(stall: Duration) -> TestServer {
-        let cluster = MemoryCluster::new(PARTITIONS);
+        TestServer::start(Layout::ONE_NODE, 1, stall).await
+    }
+
+    async fn start(layout: Layout, node_id: u64, stall: Duration) -> TestServer {
+        let cluster = TestCluster::start(layout).await;
+        let router = cluster.node(node_id).router.clone();
         let node = Arc::new(Fake { ready: Mutex::new(Ok(())), configured: Mutex::default() });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -90,13 +99,12 @@ impl TestServer {
             request_bytes_max: 1 << 20,
             connections_max: 2,
             routes: Default::default(),
-            transactions: Transactions::start(cluster.clone(), Arc::new(SystemClock::start())),
+            transactions: cluster.node(node_id).services.transactions().clone(),
             stall,
             memory: memory.clone(),
         };
         let stop = CancellationToken::new();
-        let serving =
-            serve(listener, cluster.clone(), node.clone(), node.clone(), options, stop.clone());
+        let serving = serve(listener, router, node.clone(), node.clone(), options, stop.clone());
         let task = tokio::spawn(async move { serving.await.unwrap() });
         let endpoint = grpc_endpoint(&address.to_string(), Duration::from_secs(60)).unwrap();
         let endpoint = endpoint.initial_stream_window_size(WINDOW_BYTES);
@@ -148,7 +156,7 @@ async fn key_lives_as_long_as_it_was_told() {
     let found = keys.get(get("k")).await.unwrap().into_inner();
     assert_eq!((found.found, &found.value[..], found.ttl_ms), (true, &b"v"[..], Some(1_000)));
 
-    server.cluster.pass_ms(1_000);
+    server.cluster.clock.pass_ms(1_000);
     let gone = keys.get(get("k")).await.unwrap().into_inner();
     assert_eq!((gone.found, gone.ttl_ms), (false, None));
     server.close().await;
@@ -306,18 +314,27 @@ async fn scan_walks_all_partitions_in_key_order_page_by_page() {
 
 #[tokio::test]
 async fn replicas_are_read_from_only_when_an_older_answer_will_do() {
-    let server = TestServer::open().await;
+    let server = TestServer::on_follower(Layout::ONE_GROUP).await;
     let mut keys = server.keys();
     keys.set(set("k", "v")).await.unwrap();
     assert!(keys.get(get("k")).await.unwrap().into_inner().found);
-    assert_eq!(server.cluster.replica_reads(), 0);
-    let consistency = Consistency::BoundedStaleness.into();
-    let near = GetRequest { consistency, ..get("k") };
-    assert!(keys.get(near).await.unwrap().into_inner().found);
-    assert_eq!(server.cluster.replica_reads(), 1);
-    let scan = ScanRequest { consistency, ..Default::default() };
-    assert_eq!(keys.scan(scan).await.unwrap().into_inner().pairs.len(), 1);
-    assert_eq!(server.cluster.replica_reads(), 1 + usize::from(PARTITIONS));
+
+    // Only the replica can answer from now on. It may need a moment to learn how stale it is.
+    server.cluster.network.fail_requests(all_partitions(), Answer::TryLater("busy".into()));
+    let consistency: i32 = Consistency::BoundedStaleness.into();
+    wait_until(async || {
+        let near = keys.get(GetRequest { consistency, ..get("k") }).await;
+        near.is_ok_and(|found| found.into_inner().found)
+    })
+    .await;
+    wait_until(async || {
+        let near = keys.scan(ScanRequest { consistency, ..Default::default() }).await;
+        near.is_ok_and(|page| page.into_inner().pairs.len() == 1)
+    })
+    .await;
+    assert_eq!(keys.get(get("k")).await.unwrap_err().code(), Code::Unavailable);
+    assert_eq!(keys.scan(ScanRequest::default()).await.unwrap_err().code(), Code::Unavailable);
+
     let status = keys.get(GetRequest { consistency: 9, ..get("k") }).await.unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
     server.close().await;
@@ -325,13 +342,12 @@ async fn replicas_are_read_from_only_when_an_older_answer_will_do() {
 
 #[tokio::test]
 async fn errors_tell_what_happened() {
-    let server = TestServer::open().await;
+    let server = TestServer::on_follower(Layout::MANY_GROUPS).await;
     let mut keys = server.keys();
-    let partition = partition_of_key(b"k", PARTITIONS);
-    let elsewhere = |key: &String| partition_of_key(key.as_bytes(), PARTITIONS) != partition;
+    let elsewhere = |key: &String| partition(key) != partition("k");
     let other = (0..).map(|i| format!("o{i}")).find(elsewhere).unwrap();
 
-    server.cluster.fail(partition, RequestError::TryLater("no leader".into()));
+    server.cluster.network.fail_requests([partition("k")], Answer::TryLater("no leader".into()));
     assert_eq!(keys.set(set("k", "v")).await.unwrap_err().code(), Code::Unavailable);
     assert_eq!(keys.get(get("k")).await.unwrap_err().code(), Code::Unavailable);
     // Half a batch is done: saying "surely not done" would be a lie.
@@ -340,13 +356,20 @@ async fn errors_tell_what_happened() {
     assert_eq!(status.code(), Code::Unknown);
     assert!(status.message().starts_with("1 of 2 partitions did their part"), "{status}");
 
-    server.cluster.fail(partition, RequestError::Unknown("no majority confirmed it".into()));
+    server
+        .cluster
+        .network
+        .fail_requests([partition("k")], Answer::Unknown("no majority confirmed it".into()));
     assert_eq!(keys.set(set("k", "v")).await.unwrap_err().code(), Code::Unknown);
+    server.close().await;
+}
 
-    server.cluster.close("the cluster is still forming");
-    let status = keys.set(set(&other, "v")).await.unwrap_err();
+#[tokio::test]
+async fn a_cluster_that_is_not_formed_says_so() {
+    let server = TestServer::start(Layout { is_formed: false, ..Layout::ONE_NODE }, 1, STALL).await;
+    let status = server.keys().set(set("k", "v")).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
-    assert_eq!(status.message(), "the cluster is still forming");
+    assert_eq!(status.message(), "the cluster is still forming; try again in a moment");
     server.close().await;
 }
 

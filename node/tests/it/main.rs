@@ -1,9 +1,9 @@
-//! A node's parts against fakes of their neighbours, over real sockets; in [`processes`], whole nodes.
+//! A node's ports on a [`test_cluster`] in this process, over real sockets; in [`processes`], whole nodes.
 
 #![allow(clippy::unwrap_used)]
 
 mod grpc;
-mod memory;
 mod metrics;
 mod processes;
 mod resp;
+mod test_cluster;

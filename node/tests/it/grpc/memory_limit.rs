@@ -19,8 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Asks for a value of [`VALUE_BYTES`], and leaves it to the caller to take the answer.
 async fn ask(server: &TestServer) -> Streaming<GetResponse> {
     let write = Write::set("large", vec![b'x'; VALUE_BYTES]);
-    let partition = partition_of_key(b"large", PARTITIONS);
-    server.cluster.write(partition, vec![write]).await.expect("it is written");
+    let router = &server.cluster.node(1).router;
+    router.write(partition("large"), vec![write]).await.expect("it is written");
     let mut client = Grpc::new(server.authenticated());
     client.ready().await.expect("the server is ready");
     let path = PathAndQuery::from_static("/flin.v1.Keys/Get");

@@ -41,7 +41,7 @@ async fn a_message_goes_from_hand_to_hand_until_it_is_done() {
     let extend =
         ExtendRequest { queue: bytes("jobs"), receipts: receipts.clone(), visible_ms: 500 };
     assert_eq!(queues.extend(extend).await.unwrap().into_inner().good, 1);
-    server.cluster.pass_ms(500);
+    server.cluster.clock.pass_ms(500);
     let acknowledge = AcknowledgeRequest { queue: bytes("jobs"), receipts };
     assert_eq!(queues.acknowledge(acknowledge).await.unwrap().into_inner().good, 0, "too late");
 

@@ -2,12 +2,12 @@
 
 use flin_resp::Value;
 
-use super::fake::proxy;
+use super::ports::proxy;
 use super::wire::Wire;
 
 #[tokio::test]
 async fn replies_can_be_skipped_and_turned_off() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("CLIENT REPLY SKIP\r\nINCR n\r\nINCR n").await, ":2");
     assert_eq!(wire.ask("CLIENT REPLY OFF\r\nINCR n\r\nINCR n\r\nCLIENT REPLY ON").await, "OK");
@@ -16,7 +16,7 @@ async fn replies_can_be_skipped_and_turned_off() {
 
 #[tokio::test]
 async fn clients_are_chosen_by_type_and_address() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut subscriber = Wire::connect(port.address).await;
     subscriber.ask("SUBSCRIBE a").await;
     let mut other = Wire::connect(port.address).await;
@@ -31,7 +31,7 @@ async fn clients_are_chosen_by_type_and_address() {
 
 #[tokio::test]
 async fn client_may_write_a_long_pipeline_before_it_reads() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let value = "x".repeat(100_000);
     wire.send(format!("*2\r\n$4\r\nECHO\r\n$100000\r\n{value}\r\n").repeat(500)).await;

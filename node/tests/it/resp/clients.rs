@@ -7,7 +7,8 @@ use flin_commands::Mode;
 use redis::AsyncCommands;
 use redis::aio::MultiplexedConnection;
 
-use super::fake::{Store, cluster_ports, open, options, password, proxy};
+use super::ports::{cluster_ports, open_with, password, proxy};
+use crate::test_cluster::{Layout, TestCluster};
 
 /// How long an answer may take on a machine that is busy with other tests; the library's own limit is short.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -19,7 +20,7 @@ async fn connect(url: String) -> redis::RedisResult<MultiplexedConnection> {
 
 #[tokio::test]
 async fn a_plain_client_works_in_both_protocols() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     for protocol in ["resp2", "resp3"] {
         let url = format!("redis://{}/0?protocol={protocol}", port.address);
         let mut client = connect(url).await.unwrap();
@@ -48,11 +49,9 @@ async fn a_plain_client_works_in_both_protocols() {
 
 #[tokio::test]
 async fn a_plain_client_authenticates_by_its_url() {
-    let store = Store::new();
+    let cluster = TestCluster::start(Layout::ONE_NODE).await;
     for mode in [Mode::Proxy, Mode::Redirect] {
-        let mut locked = options(&store, mode);
-        locked.auth = password("s3cret");
-        let port = open(store.node(1), locked).await;
+        let port = open_with(&cluster, 1, mode, |options| options.auth = password("s3cret")).await;
         let mut client = connect(format!("redis://:s3cret@{}", port.address)).await.unwrap();
         let pong: String = client.ping().await.unwrap();
         assert_eq!(pong, "PONG");
@@ -63,7 +62,7 @@ async fn a_plain_client_authenticates_by_its_url() {
 
 #[tokio::test]
 async fn a_cluster_client_routes_itself_and_follows_the_leader() {
-    let (store, ports) = cluster_ports().await;
+    let (cluster, ports) = cluster_ports().await;
     let url = format!("redis://{}/", ports[0].address);
     let client =
         redis::cluster::ClusterClient::builder([url]).response_timeout(TIMEOUT).build().unwrap();
@@ -72,9 +71,7 @@ async fn a_cluster_client_routes_itself_and_follows_the_leader() {
         let _: () = connection.set(format!("key:{i}"), i).await.unwrap();
     }
     // Every leadership moves; the client finds out by MOVED.
-    for p in 0..super::fake::PARTITIONS {
-        store.lead(flin_storage::ids::PartitionId(p), Some(u64::from(p + 1) % 3 + 1));
-    }
+    cluster.lead([2, 3, 1, 2, 3, 1, 2, 3]).await;
     for i in 0..100 {
         let value: i64 = connection.incr(format!("key:{i}"), 1).await.unwrap();
         assert_eq!(value, i + 1);

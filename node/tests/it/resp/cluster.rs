@@ -1,34 +1,35 @@
 use flin_commands::Mode;
-use flin_data::slot::{partition_of, slot_of};
+use flin_data::slot::slot_of;
+use flin_storage::ids::PartitionId;
 
-use super::fake::{PARTITIONS, Store, cluster_ports, open, options};
+use super::ports::{cluster_ports, open};
 use super::wire::{Wire, converse};
+use crate::test_cluster::{Layout, TestCluster, partition};
 
 #[tokio::test]
 async fn keys_led_elsewhere_are_answered_with_moved() {
-    let store = Store::new();
-    let port = open(store.node(1), options(&store, Mode::Redirect)).await;
-    let slot = slot_of(b"a");
-    let partition = partition_of(slot, PARTITIONS);
+    let cluster = TestCluster::start(Layout::ONE_GROUP).await;
+    let port = open(&cluster, 2, Mode::Redirect).await;
     let mut wire = Wire::connect(port.address).await;
-    store.lead(partition, Some(2));
-    let moved = format!("-MOVED {slot} node-2.example:6384");
+    let moved = format!("-MOVED {} node-1.example:6384", slot_of(b"a"));
     assert_eq!(wire.ask("GET a").await, moved);
     assert_eq!(wire.ask("SET a 1").await, moved);
     assert_eq!(wire.ask("DEL {a}1 {a}2").await, moved);
-    store.lead(partition, Some(1));
+    cluster.lead([2; 8]).await;
     assert_eq!(wire.ask("SET a 1").await, "OK");
-    store.lead(partition, None);
-    assert_eq!(wire.ask("GET a").await, "-CLUSTERDOWN Hash slot not served: it has no leader");
+
+    let port = open(&cluster, 3, Mode::Redirect).await;
+    let mut wire = Wire::connect(port.address).await;
+    cluster.forget_leader(3, partition("a"));
+    for request in ["GET a", "SET a 2"] {
+        assert_eq!(wire.ask(request).await, "-CLUSTERDOWN Hash slot not served: it has no leader");
+    }
 }
 
 #[tokio::test]
 async fn keys_of_several_slots_are_refused_on_the_cluster_port() {
-    let store = Store::new();
-    for p in 0..PARTITIONS {
-        store.lead(flin_storage::ids::PartitionId(p), Some(1));
-    }
-    let port = open(store.node(1), options(&store, Mode::Redirect)).await;
+    let cluster = TestCluster::start(Layout::ONE_NODE).await;
+    let port = open(&cluster, 1, Mode::Redirect).await;
     let refused = "-CROSSSLOT Keys in request don't hash to the same slot";
     let mut wire = Wire::connect(port.address).await;
     for request in ["MGET a b", "MSET a 1 b 2", "DEL a b", "EXISTS a b", "UNLINK a b"] {
@@ -40,13 +41,12 @@ async fn keys_of_several_slots_are_refused_on_the_cluster_port() {
 
 #[tokio::test]
 async fn topology_is_told_alike_on_both_ports() {
-    let store = Store::new();
     // Neighbours at one node are one range; partition 3 has no leader for now, node 1 is preferred.
-    for (p, node) in [(0, Some(1)), (1, Some(1)), (2, Some(2)), (3, None)] {
-        store.lead(flin_storage::ids::PartitionId(p), node);
-    }
+    let layout = Layout { leaders: [1, 1, 2, 1, 2, 3, 1, 2], ..Layout::MANY_GROUPS };
+    let cluster = TestCluster::start(layout).await;
+    cluster.forget_leader(1, PartitionId(3));
     for mode in [Mode::Proxy, Mode::Redirect] {
-        let port = open(store.node(1), options(&store, mode)).await;
+        let port = open(&cluster, 1, mode).await;
         let mut wire = Wire::connect(port.address).await;
         let slots = wire.ask("CLUSTER SLOTS").await;
         let first =
@@ -81,8 +81,8 @@ async fn topology_is_told_alike_on_both_ports() {
 
 #[tokio::test]
 async fn nodes_of_the_cluster_port_share_the_keys_between_them() {
-    let (store, ports) = cluster_ports().await;
-    let filler = open(store.node(1), options(&store, Mode::Proxy)).await;
+    let (cluster, ports) = cluster_ports().await;
+    let filler = open(&cluster, 1, Mode::Proxy).await;
     let pairs: String = (0..100).map(|i| format!(" key:{i} {i}")).collect();
     Wire::connect(filler.address).await.ask(&format!("MSET{pairs}")).await;
     let (mut counted, mut scanned) = (0, 0);

@@ -1,14 +1,13 @@
 //! Hashes, sets, lists and queues, as a client sees them.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use flin_commands::Mode;
-use flin_groups::routing::requests::RequestError;
 use flin_resp::Value;
 
-use super::fake::{Port, open, options, proxy};
+use super::ports::{Port, follower, open, proxy};
 use super::wire::{Wire, converse};
+use crate::test_cluster::{Answer, Layout, all_partitions, partition};
 
 /// A reply as `redis-cli` shows it.
 fn typed(value: &Value, indent: usize) -> String {
@@ -58,7 +57,7 @@ fn parts(text: &str) -> impl Iterator<Item = &str> {
 
 /// Types what a page shows, and expects what it says. Ids are others here than on the page, which says so.
 async fn follow(page: &str) {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let (mut examples, mut ids) = (0, BTreeMap::<String, String>::new());
     let here = |text: &str, ids: &BTreeMap<String, String>| -> String {
@@ -87,7 +86,7 @@ async fn follow(page: &str) {
 
 #[tokio::test]
 async fn hashes_answer_as_in_redis() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -113,7 +112,7 @@ async fn hashes_answer_as_in_redis() {
 
 #[tokio::test]
 async fn sets_and_lists_answer_as_in_redis() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -146,7 +145,7 @@ async fn sets_and_lists_answer_as_in_redis() {
 
 #[tokio::test]
 async fn a_message_is_leased_until_it_is_acknowledged_or_its_time_is_over() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let id = wire.ask("Q.PUSH jobs hello").await;
     let id = id.strip_prefix(':').expect("an id").to_owned();
@@ -157,7 +156,7 @@ async fn a_message_is_leased_until_it_is_acknowledged_or_its_time_is_over() {
     assert_eq!(wire.ask("Q.TAKE jobs VISIBLE 1000").await, message(&receipt(1), 1));
     assert_eq!(wire.ask("Q.TAKE jobs").await, "[]");
     assert_eq!(wire.ask("Q.LEN jobs").await, r#"["ready" :0 "leased" :1 "delayed" :0 "dead" :0]"#);
-    store.now_ms.fetch_add(1_000, Ordering::Relaxed);
+    cluster.clock.pass_ms(1_000);
     assert_eq!(wire.ask("Q.TAKE jobs WAIT 10000").await, message(&receipt(2), 2));
     assert_eq!(wire.ask(&format!("Q.ACK jobs {id}-1")).await, ":0", "somebody else has it");
     assert_eq!(wire.ask(&format!("Q.ACK jobs {id}-2")).await, ":1");
@@ -166,7 +165,7 @@ async fn a_message_is_leased_until_it_is_acknowledged_or_its_time_is_over() {
 
 #[tokio::test]
 async fn a_queue_with_several_shards_is_like_any_other() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("Q.PUSH jobs first").await;
     assert_eq!(wire.ask("Q.CONFIG jobs shards 4 max-deliveries 1").await, "OK");
@@ -222,17 +221,29 @@ async fn a_queue_with_several_shards_is_like_any_other() {
 
 #[tokio::test]
 async fn a_shard_that_is_away_holds_up_nobody() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("Q.CONFIG jobs shards 4").await;
-    wire.ask("Q.PUSH jobs hello").await;
-    store.fail_next(RequestError::TryLater("it has no leader".into()));
-    assert!(wire.ask("Q.TAKE jobs").await.contains("hello"));
+    // A take may begin at the one shard that answers, so a single round could miss the others.
+    for word in 0..8 {
+        wire.ask(&format!("Q.PUSH jobs ID {word} VALUES hello")).await;
+        let mut holder = "jobs";
+        for shard in ["jobs[1]", "jobs[2]", "jobs[3]"] {
+            if wire.ask(&format!("Q.LEN {shard}")).await.starts_with(r#"["ready" :1 "#) {
+                holder = shard;
+            }
+        }
+        let others = all_partitions().filter(|other| *other != partition(holder));
+        cluster.network.fail_requests(others, Answer::TryLater("it has no leader".into()));
+        let taken = wire.ask("Q.TAKE jobs WAIT 30000").await;
+        assert!(taken.contains("hello"), "{taken}");
+        cluster.network.heal();
+    }
 }
 
 #[tokio::test]
 async fn a_message_is_found_though_other_shards_have_not_noticed_that_leases_are_over() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("Q.CONFIG jobs shards 4").await;
     for round in 0..20 {
@@ -244,7 +255,7 @@ async fn a_message_is_found_though_other_shards_have_not_noticed_that_leases_are
             let receipt = taken.split('"').nth(1).expect("a receipt");
             assert_eq!(wire.ask(&format!("Q.ACK jobs {receipt}")).await, ":1");
         }
-        store.now_ms.fetch_add(31_000, Ordering::Relaxed);
+        cluster.clock.pass_ms(31_000);
     }
     wire.ask("Q.PUSH jobs ID alone VALUES a").await;
     assert_ne!(wire.ask("Q.TAKE jobs").await, "[]");
@@ -254,7 +265,7 @@ async fn a_message_is_found_though_other_shards_have_not_noticed_that_leases_are
 
 #[tokio::test]
 async fn a_queue_that_expires_gets_no_shards() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("Q.PUSH jobs a").await;
     wire.ask("EXPIRE jobs 600").await;
@@ -268,8 +279,8 @@ async fn a_queue_that_expires_gets_no_shards() {
 
 /// Clients of two nodes, neither of which hears what the other is told.
 async fn two_ports() -> ([Wire; 2], [Port; 2]) {
-    let (store, one) = proxy().await;
-    let two = open(store.node(2), options(&store, Mode::Proxy)).await;
+    let (cluster, two) = follower(Layout::ONE_GROUP).await;
+    let one = open(&cluster, 1, Mode::Proxy).await;
     ([Wire::connect(one.address).await, Wire::connect(two.address).await], [one, two])
 }
 
@@ -302,7 +313,7 @@ async fn a_message_for_a_shard_that_was_deleted_begins_the_queue_anew() {
 
 #[tokio::test]
 async fn queues_understand_their_options_and_say_what_is_wrong() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -337,7 +348,7 @@ async fn queues_understand_their_options_and_say_what_is_wrong() {
 
 #[tokio::test]
 async fn partly_refused_push_has_an_error_for_each_message_that_did_not_fit() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("Q.CONFIG jobs max-length 1").await, "OK");
     let pushed = wire.ask("Q.PUSH jobs VALUES one two").await;
@@ -348,7 +359,7 @@ async fn partly_refused_push_has_an_error_for_each_message_that_did_not_fit() {
 
 #[tokio::test]
 async fn missing_queue_counts_as_empty() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"

@@ -1,14 +1,14 @@
 //! Numbered databases, where Redis is no model.
 
 use flin_data::database::Database;
-use flin_storage::ids::PartitionId;
 
-use super::fake::{PARTITIONS, cluster_ports, proxy};
+use super::ports::{cluster_ports, follower, proxy};
 use super::wire::{Wire, converse};
+use crate::test_cluster::{Layout, all_partitions};
 
 #[tokio::test]
 async fn the_prefix_of_a_database_cannot_be_forged() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let key = Database::new(1).unwrap().key(&"a".into());
     let reply = wire.ask(&format!("MSET b 1 \"{}\" 1", key.escape_ascii())).await;
@@ -17,13 +17,13 @@ async fn the_prefix_of_a_database_cannot_be_forged() {
 
 #[tokio::test]
 async fn the_cluster_port_has_one_database() {
-    let (_store, ports) = cluster_ports().await;
+    let (_cluster, ports) = cluster_ports().await;
     converse(ports[0].address, "SELECT 1 => -ERR SELECT is not allowed in cluster mode").await;
 }
 
 #[tokio::test]
 async fn export_lists_the_keys_of_the_selected_database_in_order() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -46,7 +46,7 @@ async fn export_lists_the_keys_of_the_selected_database_in_order() {
 
 #[tokio::test]
 async fn queues_and_topics_with_shards_belong_to_their_database() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -68,7 +68,7 @@ async fn queues_and_topics_with_shards_belong_to_their_database() {
 
 #[tokio::test]
 async fn a_database_that_shares_a_partition_is_emptied_in_several_steps() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let pairs: String = (0..2_500).map(|i| format!(" {{t}}{i} 1")).collect();
     converse(port.address, "SELECT 1 => OK\nSET {t} 1 => OK").await;
     converse(port.address, &format!("MSET{pairs} => OK\nFLUSHDB => OK\nDBSIZE => :0")).await;
@@ -77,10 +77,9 @@ async fn a_database_that_shares_a_partition_is_emptied_in_several_steps() {
 
 #[tokio::test]
 async fn info_replies_while_partitions_do_not() {
-    let (store, port) = proxy().await;
-    for partition in 0..PARTITIONS {
-        store.close_gate(PartitionId(partition));
-    }
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    cluster.network.hold_requests(all_partitions());
     let info = Wire::connect(port.address).await.ask("INFO").await;
     assert!(info.contains("used_memory:") && info.contains("# Keyspace"), "{info}");
+    cluster.network.wait_for_held_request().await;
 }

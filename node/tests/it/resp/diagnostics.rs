@@ -1,11 +1,11 @@
 //! SLOWLOG, LATENCY and FLIN.HOTKEYS. The ports of these tests log every request as slow.
 
-use super::fake::proxy;
+use super::ports::proxy;
 use super::wire::Wire;
 
 #[tokio::test]
 async fn slow_log_has_commands_and_keys_but_no_other_arguments() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     for request in
         ["AUTH hunter2", "HELLO 2 AUTH me hunter2", "hunter2", "EVAL hunter2 1 lock hunter2"]
@@ -22,7 +22,7 @@ async fn slow_log_has_commands_and_keys_but_no_other_arguments() {
 
 #[tokio::test]
 async fn slow_log_is_bounded_and_leaves_out_blocking_commands() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     for _ in 0..130 {
         wire.ask("RPUSH list a").await;
@@ -39,7 +39,7 @@ async fn slow_log_is_bounded_and_leaves_out_blocking_commands() {
 
 #[tokio::test]
 async fn key_with_many_requests_is_hot() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     // Fewer than two samples have a probability below 1e-15.
     let reads = "GET hot\r\n".repeat(10_000);
@@ -50,7 +50,7 @@ async fn key_with_many_requests_is_hot() {
 
 #[tokio::test]
 async fn latency_histogram_counts_the_calls_of_the_named_commands() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     for request in ["SET a 1", "SET a 2", "GET a"] {
         wire.ask(request).await;

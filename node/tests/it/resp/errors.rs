@@ -1,17 +1,17 @@
-use std::sync::Arc;
 use std::time::Duration;
 
 use flin_commands::Mode;
-use flin_groups::routing::requests::RequestError;
+use flin_meta::Change;
 use flin_storage::ids::FeatureLevel;
 use tokio::net::TcpStream;
 
-use super::fake::{Store, open, options, proxy, proxy_with_stall_timeout};
+use super::ports::{follower, open, proxy, proxy_with, proxy_with_stall_timeout};
 use super::wire::{Wire, converse, encode, shown};
+use crate::test_cluster::{Answer, CLUSTER_ID, Layout, TestCluster, partition};
 
 #[tokio::test]
 async fn mistakes_are_answered_in_the_words_of_redis() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         "
@@ -44,88 +44,88 @@ async fn mistakes_are_answered_in_the_words_of_redis() {
 
 #[tokio::test]
 async fn errors_tell_what_happened_to_a_write() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
     let mut wire = Wire::connect(port.address).await;
-    for (error, write, read) in [
-        (RequestError::TryLater("too busy".into()), "-TRYAGAIN too busy", "-TRYAGAIN too busy"),
+    for (answer, write, read) in [
+        (Answer::TryLater("too busy".into()), "-TRYAGAIN too busy", "-TRYAGAIN too busy"),
         (
-            RequestError::Unknown("the connection broke".into()),
+            Answer::Unknown("the connection broke".into()),
             "-UNKNOWNOUTCOME the write may or may not have been applied: the connection broke",
             "-TRYAGAIN the connection broke",
         ),
         (
-            RequestError::NoSpace("the disk is nearly full".into()),
+            Answer::NoSpace("the disk is nearly full".into()),
             "-OOM command not allowed: the disk is nearly full",
             "-OOM command not allowed: the disk is nearly full",
         ),
-        (
-            RequestError::NotLeader { leader: None },
-            "-CLUSTERDOWN Hash slot not served: it has no leader",
-            "-CLUSTERDOWN Hash slot not served: it has no leader",
-        ),
-        (RequestError::Refused("too large".into()), "-ERR too large", "-ERR too large"),
+        (Answer::Refused("too large".into()), "-ERR too large", "-ERR too large"),
     ] {
-        store.fail_next(error.clone());
+        cluster.network.fail_requests([partition("a")], answer);
         assert_eq!(wire.ask("SET a 1").await, write);
-        store.fail_next(error);
         assert_eq!(wire.ask("GET a").await, read);
     }
+    cluster.network.heal();
     assert_eq!(wire.ask("SET a 1").await, "OK");
 }
 
 #[tokio::test]
 async fn a_command_of_several_partitions_fails_if_one_of_them_does() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
+    cluster.network.fail_requests([partition("b")], Answer::TryLater("busy".into()));
+    assert_eq!(wire.ask("MGET a c").await, "[nil nil]");
     for request in ["MGET a b c", "EXISTS a b c", "DBSIZE", "SCAN 0"] {
-        store.fail_next(RequestError::TryLater("busy".into()));
         assert_eq!(wire.ask(request).await, "-TRYAGAIN busy", "{request}");
     }
 }
 
 #[tokio::test]
 async fn a_write_that_some_partitions_have_done_never_says_that_nothing_was_done() {
-    let (store, port) = proxy().await;
-    let mut wire = Wire::connect(port.address).await;
-    store.fail_next(RequestError::TryLater("busy".into()));
-    assert_eq!(wire.ask("FLUSHALL").await, "-TRYAGAIN busy");
-    // Below the third level a flush is no transaction.
-    Arc::make_mut(&mut store.cluster.lock().unwrap()).feature_level = FeatureLevel::SECOND;
-    for request in ["DEL a b c", "UNLINK a b c", "FLUSHALL"] {
-        store.fail_next(RequestError::TryLater("busy".into()));
-        let error = wire.ask(request).await;
-        assert!(error.starts_with("-UNKNOWNOUTCOME"), "{request}: {error}");
-        assert!(error.contains("1 did not: busy"), "{request}: {error}");
+    for feature_level in [FeatureLevel::SECOND, FeatureLevel::NEWEST] {
+        let (cluster, port) = follower(Layout { feature_level, ..Layout::MANY_GROUPS }).await;
+        let mut wire = Wire::connect(port.address).await;
+        cluster.network.fail_requests([partition("b")], Answer::TryLater("busy".into()));
+        let mut partly_done = vec!["DEL a b c", "UNLINK a b c"];
+        // Below the third level a flush is no transaction.
+        if feature_level < FeatureLevel::THIRD {
+            partly_done.push("FLUSHALL");
+        } else {
+            assert_eq!(wire.ask("FLUSHALL").await, "-TRYAGAIN busy");
+        }
+        for request in partly_done {
+            let error = wire.ask(request).await;
+            assert!(error.starts_with("-UNKNOWNOUTCOME"), "{request}: {error}");
+            assert!(error.contains("1 did not: busy"), "{request}: {error}");
+        }
+        assert_eq!(wire.ask("MSET a 1 b 2 c 3").await, "-TRYAGAIN busy");
+        // Of one partition the whole is known.
+        assert_eq!(wire.ask("DEL {b}1 {b}2").await, "-TRYAGAIN busy");
+        cluster.network.heal();
+        assert_eq!(wire.ask("EXISTS a b c").await, ":0");
     }
-    store.fail_next(RequestError::TryLater("busy".into()));
-    assert_eq!(wire.ask("MSET a 1 b 2 c 3").await, "-TRYAGAIN busy");
-    assert_eq!(wire.ask("EXISTS a b c").await, ":0");
-    // Of one partition the whole is known.
-    store.fail_next(RequestError::TryLater("busy".into()));
-    assert_eq!(wire.ask("DEL {a}1 {a}2").await, "-TRYAGAIN busy");
 }
 
 #[tokio::test]
 async fn a_cluster_that_is_not_formed_says_so() {
-    let (store, port) = proxy().await;
-    *store.serving.lock().unwrap() = Err("the cluster is still forming".into());
+    let cluster = TestCluster::start(Layout { is_formed: false, ..Layout::ONE_NODE }).await;
+    let port = open(&cluster, 1, Mode::Proxy).await;
     converse(
         port.address,
         "
-        GET a => -LOADING the cluster is still forming
-        SET a 1 => -LOADING the cluster is still forming
+        GET a => -LOADING the cluster is still forming; try again in a moment
+        SET a 1 => -LOADING the cluster is still forming; try again in a moment
         PING => PONG
         CLUSTER KEYSLOT foo => :12182
         ",
     )
     .await;
-    *store.serving.lock().unwrap() = Ok(());
+    cluster.change(Change::ConfirmFormed { cluster_id: CLUSTER_ID });
     converse(port.address, "SET a 1 => OK").await;
 }
 
 #[tokio::test]
 async fn a_broken_stream_is_answered_once_and_closed() {
-    let (store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     for (input, words) in [
         ("*1\r\nGET\r\n", "-ERR Protocol error: expected '$', got 'G'"),
         ("*-2x\r\n", "-ERR Protocol error: invalid multibulk length"),
@@ -140,14 +140,14 @@ async fn a_broken_stream_is_answered_once_and_closed() {
         assert_eq!(shown(&wire.reply().await.unwrap()), "OK");
         assert_eq!(shown(&wire.reply().await.unwrap()), words);
         assert_eq!(wire.reply().await, None);
+        converse(port.address, r#"GETDEL a => "1""#).await;
     }
     assert_eq!(port.stats.protocol_errors(), 4);
-    assert_eq!(store.calls.lock().unwrap().len(), 4);
 }
 
 #[tokio::test]
 async fn a_client_that_is_still_sending_reads_why_it_is_disconnected() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$20000000\r\n").await;
     wire.send(vec![b'x'; 1 << 20]).await;
@@ -156,16 +156,16 @@ async fn a_client_that_is_still_sending_reads_why_it_is_disconnected() {
 
 #[tokio::test]
 async fn a_browser_is_not_talked_to() {
-    let (store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send("POST / HTTP/1.1\r\nHost: x\r\n\r\nSET a 1\r\n").await;
     assert_eq!(wire.reply().await, None);
-    assert!(store.calls.lock().unwrap().is_empty());
+    converse(port.address, "EXISTS a => :0").await;
 }
 
 #[tokio::test]
 async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
     let mut wire = Wire::connect(port.address).await;
     let key = "k".repeat(70_000);
     for request in ["GET k", "SET k v", "DEL a k", "MGET a k", "MSET a 1 k 2", "EXPIRE k 1"] {
@@ -175,15 +175,12 @@ async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
         let reply = shown(&wire.reply().await.unwrap());
         assert_eq!(reply, "-ERR key exceeds maximum allowed size (65536 bytes)", "{request}");
     }
-    assert!(store.calls.lock().unwrap().is_empty());
+    assert_eq!(cluster.network.forwarded_requests(), 0);
 }
 
 #[tokio::test]
 async fn one_client_too_many_is_told_so() {
-    let store = Store::new();
-    let mut small = options(&store, Mode::Proxy);
-    small.connections_max = 1;
-    let port = open(store.node(1), small).await;
+    let (_cluster, port) = proxy_with(|options| options.connections_max = 1).await;
     let mut first = Wire::connect(port.address).await;
     assert_eq!(first.ask("PING").await, "PONG");
     let mut second = Wire::connect(port.address).await;
@@ -219,18 +216,17 @@ async fn a_client_that_takes_no_replies_is_disconnected() {
 
 #[tokio::test]
 async fn shutdown_answers_what_was_begun() {
-    let (store, mut port) = proxy().await;
-    let gate = store.close_gate(flin_data::slot::partition_of_key(b"a", super::fake::PARTITIONS));
+    let (cluster, mut port) = follower(Layout::ONE_GROUP).await;
+    cluster.network.hold_requests([partition("a")]);
     let mut idle = Wire::connect(port.address).await;
     assert_eq!(idle.ask("PING").await, "PONG");
     let mut wire = Wire::connect(port.address).await;
-    let mut begun = store.begun.subscribe();
     wire.send("SET a 1\r\n").await;
-    begun.wait_for(|begun| *begun == 1).await.unwrap();
+    cluster.network.wait_for_held_request().await;
     port.shutdown.cancel();
     assert_eq!(idle.reply().await, None);
     assert!(!port.serving.is_finished());
-    gate.add_permits(1);
+    cluster.network.heal();
     assert_eq!(shown(&wire.reply().await.unwrap()), "OK");
     assert_eq!(wire.reply().await, None);
     drop(wire);
@@ -242,7 +238,7 @@ async fn shutdown_answers_what_was_begun() {
 /// that a stopping node does not answer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_leaves_no_request_of_a_busy_client_without_an_answer() {
-    let (_store, mut port) = proxy().await;
+    let (_cluster, mut port) = proxy().await;
     let mut clients = tokio::task::JoinSet::new();
     let mut first_replies = Vec::new();
     for client in 0..20 {

@@ -1,12 +1,11 @@
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 
-use super::fake::proxy;
+use super::ports::proxy;
 use super::wire::{Wire, converse, shown};
 
 #[tokio::test]
 async fn strings_answer_as_in_redis() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -46,7 +45,7 @@ async fn strings_answer_as_in_redis() {
 
 #[tokio::test]
 async fn counters_answer_as_in_redis() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         "
@@ -66,7 +65,7 @@ async fn counters_answer_as_in_redis() {
 
 #[tokio::test]
 async fn lives_of_keys_end_when_they_should() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -99,9 +98,9 @@ async fn lives_of_keys_end_when_they_should() {
         "#,
     )
     .await;
-    store.now_ms.fetch_add(1_500, Ordering::SeqCst);
+    cluster.clock.pass_ms(1_500);
     converse(port.address, "EXISTS a b c => :2").await;
-    store.now_ms.fetch_add(1_000, Ordering::SeqCst);
+    cluster.clock.pass_ms(1_000);
     converse(
         port.address,
         "
@@ -114,7 +113,7 @@ async fn lives_of_keys_end_when_they_should() {
 
 #[tokio::test]
 async fn commands_over_all_partitions_cover_them() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let pairs: String = (0..200).map(|i| format!(" key:{i} {i}")).collect();
     assert_eq!(wire.ask(&format!("MSET{pairs}")).await, "OK");
@@ -145,7 +144,7 @@ async fn scan(wire: &mut Wire, options: &str) -> (Vec<String>, usize) {
 
 #[tokio::test]
 async fn scan_meets_every_key_once_when_nothing_changes() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let pairs: String = (0..1000).map(|i| format!(" key:{i} {i}")).collect();
     wire.ask(&format!("MSET{pairs}")).await;
@@ -163,7 +162,7 @@ async fn scan_meets_every_key_once_when_nothing_changes() {
 
 #[tokio::test]
 async fn scan_of_few_keys_needs_one_call() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("MSET a 1 b 2 c 3").await;
     let (found, calls) = scan(&mut wire, "").await;

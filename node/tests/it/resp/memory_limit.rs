@@ -2,11 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use flin_commands::Mode;
 use flin_commands::client_memory::ClientMemory;
-use flin_node::resp::RespOptions;
 
-use super::fake::{Store, open, options, proxy_with_stall_timeout};
+use super::ports::{proxy_with, proxy_with_stall_timeout};
 use super::wire::{Wire, shown};
 
 const MEMORY_BYTES: u64 = 4 << 20;
@@ -24,10 +22,8 @@ async fn wait_for_reserved(memory: &ClientMemory, bytes: u64) {
 
 #[tokio::test]
 async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
-    let store = Store::new();
     let memory = ClientMemory::new(MEMORY_BYTES);
-    let options = RespOptions { memory: memory.clone(), ..options(&store, Mode::Proxy) };
-    let port = open(store.node(1), options).await;
+    let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
     let others = memory.reservation();
     others.try_resize(MEMORY_BYTES).expect("nobody else has any");
     let request = format!("{BEGINNING}{}\r\n", "x".repeat(1 << 20));
@@ -48,10 +44,8 @@ async fn request_for_which_there_is_no_memory_is_told_to_try_later() {
 
 #[tokio::test]
 async fn request_for_which_there_is_no_memory_aborts_its_transaction() {
-    let store = Store::new();
     let memory = ClientMemory::new(MEMORY_BYTES);
-    let options = RespOptions { memory: memory.clone(), ..options(&store, Mode::Proxy) };
-    let port = open(store.node(1), options).await;
+    let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
     let others = memory.reservation();
     others.try_resize(MEMORY_BYTES).expect("nobody else has any");
     let mut wire = Wire::connect(port.address).await;

@@ -1,20 +1,14 @@
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use flin_commands::Mode;
 use flin_commands::client_memory::ClientMemory;
-use flin_data::operation::{Read, Write};
-use flin_data::slot::partition_of_key;
-use flin_groups::routing::requests::RequestError;
-use flin_node::resp::RespOptions;
-use flin_storage::ids::PartitionId;
+use flin_data::operation::Read;
+use flin_groups::routing::cluster_view::DiskSpace;
+use flin_groups::routing::requests::Requests;
 
-use super::fake::{Call, PARTITIONS, Store, open, options, proxy};
+use super::ports::{follower, open, proxy, proxy_with};
 use super::wire::{Wire, shown};
-
-fn partition(key: &str) -> PartitionId {
-    partition_of_key(key.as_bytes(), PARTITIONS)
-}
+use crate::test_cluster::{Layout, TestCluster, partition, wait_until};
 
 /// Keys of different partitions.
 const A: &str = "a";
@@ -22,15 +16,16 @@ const B: &str = "b";
 
 #[tokio::test]
 async fn replies_keep_the_order_of_requests_when_partitions_do_not() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     assert_ne!(partition(A), partition(B));
-    let gate = store.close_gate(partition(A));
-    let mut begun = store.begun.subscribe();
+    cluster.network.hold_requests([partition(A)]);
     let mut wire = Wire::connect(port.address).await;
     wire.send("SET a 1\r\nSET b 2\r\nGET b\r\nPING\r\nGET a\r\n").await;
-    // The batches of b run to their end while those of a are held back.
-    begun.wait_for(|begun| *begun == 3).await.unwrap();
-    gate.add_permits(2);
+    // The write of b takes effect while that of a is held back.
+    cluster.network.wait_for_held_request().await;
+    let mut other = Wire::connect(port.address).await;
+    wait_until(async || other.ask("GET b").await == "\"2\"").await;
+    cluster.network.heal();
     for expected in ["OK", "OK", "\"2\"", "PONG", "\"1\""] {
         assert_eq!(shown(&wire.reply().await.unwrap()), expected);
     }
@@ -38,7 +33,7 @@ async fn replies_keep_the_order_of_requests_when_partitions_do_not() {
 
 #[tokio::test]
 async fn a_read_sees_the_writes_before_it_and_none_after_it() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send("SET a 1\r\nGET a\r\nINCR a\r\nMGET a b\r\nDEL a\r\nGET a\r\n").await;
     for expected in ["OK", "\"1\"", ":2", "[\"2\" nil]", ":1", "nil"] {
@@ -48,70 +43,56 @@ async fn a_read_sees_the_writes_before_it_and_none_after_it() {
 
 #[tokio::test]
 async fn record_at_hand_is_read_at_once_unless_something_of_its_partition_comes_first() {
-    let (store, port) = proxy().await;
+    let cluster = TestCluster::start(Layout::ONE_GROUP).await;
+    let port = open(&cluster, 1, Mode::Proxy).await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("SET a 1").await, "OK");
     assert_eq!(wire.ask("SET b 2").await, "OK");
-    store.records_are_at_hand.store(true, Ordering::SeqCst);
-    store.calls.lock().unwrap().clear();
+    // The leader renews its lease only after somebody has tried to read.
+    let (router, read) = (&cluster.node(1).router, Read::Get { key: A.into() });
+    wait_until(async || router.read_now(partition(A), &read).is_some()).await;
+
+    // The leader hears no follower now, so it can answer only from what it has at hand.
+    cluster.network.hold_messages_to(1);
+    assert_eq!(wire.ask("GET a").await, "\"1\"");
     wire.send("GET a\r\nINCR a\r\nGET a\r\nGET b\r\nSTRLEN b\r\n").await;
+    cluster.network.heal();
     for expected in ["\"1\"", ":2", "\"2\"", "\"2\"", ":1"] {
         assert_eq!(shown(&wire.reply().await.unwrap()), expected);
     }
-    let increment = Write::Increment { key: A.into(), by: 1 };
-    assert_eq!(
-        *store.calls.lock().unwrap(),
-        [
-            Call::Writes(partition(A), vec![increment]),
-            Call::Reads(partition(A), vec![Read::Get { key: A.into() }]),
-        ]
-    );
 }
 
 #[tokio::test]
 async fn what_makes_room_goes_by_itself_where_space_is_short() {
-    let (store, port) = proxy().await;
-    store.space_is_short.store(true, Ordering::Relaxed);
-    store.fail_next(RequestError::NoSpace("full".into()));
+    let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
+    assert_eq!(wire.ask("SET a 0").await, "OK");
+    let disk = DiskSpace { total: 1 << 30, free: 1 << 10, is_short: true };
+    cluster.node(1).cluster_view.set_own_disk(disk);
     wire.send("SET a 1\r\nINCR a\r\nDEL a\r\nEXPIRE a 1\r\n").await;
-    let full = "-OOM command not allowed: full";
-    for expected in [full, full, ":0", ":0"] {
+    let full = "-OOM command not allowed: the disk of node node-1 is nearly full; delete keys, or give \
+                the nodes larger disks";
+    for expected in [full, full, ":1", ":0"] {
         assert_eq!(shown(&wire.reply().await.unwrap()), expected);
     }
-    assert_eq!(store.calls.lock().unwrap().len(), 2);
 }
 
 #[tokio::test]
-async fn writes_of_one_partition_that_follow_each_other_are_one_call() {
-    let (store, port) = proxy().await;
+async fn writes_of_one_group_that_follow_each_other_are_one_entry() {
+    let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.send("SET a 1\r\nSET b 1\r\nINCR a\r\nGET a\r\nSTRLEN a\r\nINCR a\r\n").await;
-    for _ in 0..6 {
-        wire.reply().await.unwrap();
+    let entries = &cluster.node(1).metrics.entries_committed;
+    let before = entries.get();
+    wire.send("SET a 1\r\nSET b 1\r\nINCR a\r\n").await;
+    for expected in ["OK", "OK", ":2"] {
+        assert_eq!(shown(&wire.reply().await.unwrap()), expected);
     }
-    let calls = store.calls.lock().unwrap().clone();
-    let of_a: Vec<Call> = calls
-        .into_iter()
-        .filter(|call| matches!(call, Call::Writes(p, _) | Call::Reads(p, _) if *p == partition(A)))
-        .collect();
-    let increment = || Write::Increment { key: A.into(), by: 1 };
-    assert_eq!(
-        of_a,
-        [
-            Call::Writes(partition(A), vec![Write::set(A, "1"), increment()]),
-            Call::Reads(
-                partition(A),
-                vec![Read::Get { key: A.into() }, Read::Length { key: A.into() }]
-            ),
-            Call::Writes(partition(A), vec![increment()]),
-        ]
-    );
+    assert_eq!(entries.get() - before, 1);
 }
 
 #[tokio::test]
 async fn a_long_pipeline_is_answered_whole() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let requests: String = (0..5_000).map(|i| format!("SET k{i} {i}\r\nGET k{i}\r\n")).collect();
     let (reading, mut writing) = wire.stream.into_split();
@@ -130,11 +111,11 @@ async fn a_long_pipeline_is_answered_whole() {
     drop(writing);
 }
 
-/// How many writes each call has, if 60 of 1 KB arrive at once.
-async fn writes_per_call(memory: Arc<ClientMemory>) -> Vec<usize> {
-    let store = Store::new();
-    let options = RespOptions { memory: memory.clone(), ..options(&store, Mode::Proxy) };
-    let port = open(store.node(1), options).await;
+/// How many log entries 60 writes of 1 KB take if they arrive at once.
+async fn entries_of_a_burst(memory: Arc<ClientMemory>) -> u64 {
+    let (cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
+    let entries = &cluster.node(1).metrics.entries_committed;
+    let before = entries.get();
     let mut wire = Wire::connect(port.address).await;
     wire.ask("PING").await;
     let idle_bytes = memory.reserved_bytes();
@@ -144,27 +125,23 @@ async fn writes_per_call(memory: Arc<ClientMemory>) -> Vec<usize> {
     }
     wire.ask("PING").await;
     assert_eq!(memory.reserved_bytes(), idle_bytes);
-    let calls = store.calls.lock().unwrap();
-    let count = |call: &Call| if let Call::Writes(_, writes) = call { writes.len() } else { 0 };
-    calls.iter().map(count).collect()
+    entries.get() - before
 }
 
 #[tokio::test]
 async fn writes_that_have_arrived_share_one_entry_unless_memory_is_short() {
     let memory = ClientMemory::new(256 << 20);
-    assert_eq!(writes_per_call(memory.clone()).await, [60]);
+    assert_eq!(entries_of_a_burst(memory.clone()).await, 1);
     let others = memory.reservation();
     others.resize(64 << 20);
-    let counts = writes_per_call(memory).await;
-    assert!(counts.iter().all(|count| *count < 33), "{counts:?}");
+    let entries = entries_of_a_burst(memory).await;
+    assert!(entries > 1, "{entries}");
 }
 
 #[tokio::test]
 async fn buffer_of_a_long_pipeline_is_counted_until_its_last_request_is_complete() {
-    let store = Store::new();
-    let options = options(&store, Mode::Proxy);
-    let memory = options.memory.clone();
-    let port = open(store.node(1), options).await;
+    let (cluster, port) = proxy().await;
+    let memory = &cluster.node(1).memory;
     let mut wire = Wire::connect(port.address).await;
     wire.send(format!("SET a {}\r\n", "v".repeat(1_000)).repeat(60) + "*2\r\n$3\r\nDEL\r\n").await;
     for _ in 0..60 {
@@ -177,7 +154,7 @@ async fn buffer_of_a_long_pipeline_is_counted_until_its_last_request_is_complete
 
 #[tokio::test]
 async fn a_value_of_many_reads_arrives_whole() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let value = vec![b'x'; 5 << 20];
     wire.send(format!("*3\r\n$3\r\nSET\r\n$1\r\na\r\n${}\r\n", value.len())).await;

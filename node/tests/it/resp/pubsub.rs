@@ -1,9 +1,8 @@
 //! Publish and subscribe on one node.
 
-use flin_data::slot::partition_of_key;
-
-use super::fake::{PARTITIONS, proxy};
+use super::ports::{follower, proxy};
 use super::wire::{Wire, converse, shown};
+use crate::test_cluster::{Layout, partition};
 
 async fn next(wire: &mut Wire) -> String {
     shown(&wire.reply().await.expect("a message"))
@@ -11,7 +10,7 @@ async fn next(wire: &mut Wire) -> String {
 
 #[tokio::test]
 async fn subscriber_is_restricted_in_resp2_until_it_has_left() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let script = r#"
         UNSUBSCRIBE => ["unsubscribe" nil :0]
         SUBSCRIBE a => ["subscribe" "a" :1]
@@ -29,7 +28,7 @@ async fn subscriber_is_restricted_in_resp2_until_it_has_left() {
 
 #[tokio::test]
 async fn messages_of_pipelines_transactions_and_scripts_keep_their_order() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut subscriber = Wire::connect(port.address).await;
     subscriber.ask("HELLO 3").await;
     subscriber.ask("PSUBSCRIBE a*").await;
@@ -46,22 +45,22 @@ async fn messages_of_pipelines_transactions_and_scripts_keep_their_order() {
 
 #[tokio::test]
 async fn message_waits_for_the_write_before_it() {
-    let (store, port) = proxy().await;
-    let gate = store.close_gate(partition_of_key(b"k", PARTITIONS));
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    cluster.network.hold_requests([partition("k")]);
     let mut subscriber = Wire::connect(port.address).await;
     subscriber.ask("SUBSCRIBE a").await;
     let mut publisher = Wire::connect(port.address).await;
     publisher.send("SET k v\r\nPUBLISH a late\r\n").await;
-    store.begun.subscribe().wait_for(|begun| *begun > 0).await.unwrap();
+    cluster.network.wait_for_held_request().await;
     converse(port.address, "PUBLISH a early => :1").await;
-    gate.add_permits(1);
+    cluster.network.heal();
     assert_eq!(next(&mut subscriber).await, r#"["message" "a" "early"]"#);
     assert_eq!(next(&mut subscriber).await, r#"["message" "a" "late"]"#);
 }
 
 #[tokio::test]
 async fn subscriber_that_does_not_read_is_disconnected() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut subscriber = Wire::connect(port.address).await;
     subscriber.ask("SUBSCRIBE a").await;
     let mut publisher = Wire::connect(port.address).await;

@@ -1,41 +1,42 @@
 //! READONLY: reads from replicas that do not lead.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flin_commands::Mode;
-use flin_data::slot::{partition_of_key, slot_of};
-use flin_storage::ids::PartitionId;
+use flin_data::operation::Read;
+use flin_data::slot::slot_of;
+use flin_groups::STALENESS_MAX;
 use redis::AsyncCommands;
 
-use super::fake::{Call, PARTITIONS, Port, Store, cluster_ports, open, options};
-use super::wire::Wire;
+use super::ports::{Port, cluster_ports, open};
+use super::wire::{Wire, converse, shown};
+use crate::test_cluster::{Layout, TestCluster, partition, wait_until};
 
 /// How long an answer may take on a machine that is busy with other tests.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A port of the first node, where the second leads the key `a`, which is 1.
-async fn follower_of_a(mode: Mode) -> (Arc<Store>, Port, Wire) {
-    let store = Store::new();
-    store.lead(partition_of_key(b"a", PARTITIONS), Some(2));
-    let filler = open(store.node(2), options(&store, Mode::Proxy)).await;
-    assert_eq!(Wire::connect(filler.address).await.ask("SET a 1").await, "OK");
-    let port = open(store.node(1), options(&store, mode)).await;
-    let wire = Wire::connect(port.address).await;
-    (store, port, wire)
+/// Ports of node 1, which leads the key `a`, and of node 2, whose replica knows that `a` is 1; and a connection to node 2.
+async fn follower_of_a(mode: Mode) -> (Arc<TestCluster>, [Port; 2], Wire) {
+    let cluster = TestCluster::start(Layout::ONE_GROUP).await;
+    let ports = [open(&cluster, 1, Mode::Proxy).await, open(&cluster, 2, mode).await];
+    converse(ports[0].address, "SET a 1 => OK").await;
+    wait_until_fresh(&cluster).await;
+    let wire = Wire::connect(ports[1].address).await;
+    (cluster, ports, wire)
 }
 
-/// How many runs of reads were answered by replicas that do not lead.
-fn replica_reads(store: &Store) -> usize {
-    let calls = store.calls.lock().unwrap();
-    calls.iter().filter(|call| matches!(call, Call::ReplicaReads(..))).count()
+/// A first read gives up if the follower takes long to learn how stale it is, so the tests do not make that one.
+async fn wait_until_fresh(cluster: &TestCluster) {
+    let (router, reads) = (&cluster.node(2).router, [Read::Get { key: "a".into() }]);
+    wait_until(async || matches!(router.read_replica(partition("a"), &reads).await, Some(Ok(_))))
+        .await;
 }
 
 #[tokio::test]
 async fn follower_answers_after_readonly_and_says_moved_again_after_readwrite() {
-    let (store, _port, mut wire) = follower_of_a(Mode::Redirect).await;
-    let moved = format!("-MOVED {} node-2.example:6384", slot_of(b"a"));
+    let (cluster, _ports, mut wire) = follower_of_a(Mode::Redirect).await;
+    let moved = format!("-MOVED {} node-1.example:6384", slot_of(b"a"));
     assert_eq!(wire.ask("GET a").await, moved);
     assert_eq!(wire.ask("READONLY").await, "OK");
     assert_eq!(wire.ask("GET a").await, "\"1\"");
@@ -43,9 +44,11 @@ async fn follower_answers_after_readonly_and_says_moved_again_after_readwrite() 
     assert_eq!(wire.ask("EXISTS a").await, ":1");
     assert_eq!(wire.ask("SET a 2").await, moved, "only leaders write");
     assert_eq!(wire.ask("GET a").await, "\"1\"");
-    store.replicas_are_young.store(false, Ordering::SeqCst);
+    cluster.network.hold_messages_to(2);
+    cluster.clock.suspend_for(2 * STALENESS_MAX);
     assert_eq!(wire.ask("GET a").await, moved, "the replica may be too old");
-    store.replicas_are_young.store(true, Ordering::SeqCst);
+    cluster.network.heal();
+    wait_until_fresh(&cluster).await;
     for end in ["READWRITE", "RESET"] {
         wire.ask("READONLY").await;
         assert_eq!(wire.ask("GET a").await, "\"1\"");
@@ -56,26 +59,30 @@ async fn follower_answers_after_readonly_and_says_moved_again_after_readwrite() 
 
 #[tokio::test]
 async fn connection_to_the_proxy_sees_its_own_writes_after_readonly() {
-    let (store, _port, mut wire) = follower_of_a(Mode::Proxy).await;
-    assert_eq!(wire.ask("GET a").await, "\"1\"");
-    assert_eq!(replica_reads(&store), 0, "nobody has asked for it");
+    let (cluster, [leader, follower], mut wire) = follower_of_a(Mode::Proxy).await;
+    // The replica keeps the 1, so each reply tells who has answered.
+    cluster.network.hold_messages_to(2);
+    converse(leader.address, "SET a 2 => OK").await;
+    assert_eq!(wire.ask("GET a").await, "\"2\"", "nobody has asked for the replica");
     wire.ask("READONLY").await;
     assert_eq!(wire.ask("GET a").await, "\"1\"");
-    assert_eq!(replica_reads(&store), 1);
     wire.send("INCR a\r\nGET a\r\n").await;
-    for expected in [":2", "\"2\""] {
-        assert_eq!(super::wire::shown(&wire.reply().await.unwrap()), expected);
+    for expected in [":3", "\"3\""] {
+        assert_eq!(shown(&wire.reply().await.unwrap()), expected);
     }
-    assert_eq!(replica_reads(&store), 1, "the replica may not have what was just written");
-    store.replicas_are_young.store(false, Ordering::SeqCst);
-    assert_eq!(wire.ask("GET a").await, "\"2\"", "the leader answers where no replica can");
+
+    let mut other = Wire::connect(follower.address).await;
+    other.ask("READONLY").await;
+    assert_eq!(other.ask("GET a").await, "\"1\"", "this connection has written nothing");
+    cluster.clock.suspend_for(2 * STALENESS_MAX);
+    assert_eq!(other.ask("GET a").await, "\"3\"", "the leader answers where no replica can");
 }
 
 #[tokio::test]
 async fn topology_shows_replicas_to_those_who_read_from_them() {
-    let store = Store::new();
-    (0..PARTITIONS).for_each(|p| store.lead(PartitionId(p), Some(u64::from(p / 4) + 1)));
-    let port = open(store.node(1), options(&store, Mode::Proxy)).await;
+    let layout = Layout { leaders: [1, 1, 1, 1, 2, 2, 2, 2], ..Layout::MANY_GROUPS };
+    let cluster = TestCluster::start(layout).await;
+    let port = open(&cluster, 1, Mode::Proxy).await;
     let mut wire = Wire::connect(port.address).await;
     let node = |id: u64| format!("[\"node-{id}.example\" :6384 \"{id:040x}\" []]");
     let [one, two, three] = [1, 2, 3].map(node);
@@ -93,13 +100,13 @@ async fn topology_shows_replicas_to_those_who_read_from_them() {
     assert_eq!(shards.matches("\"replica\"").count(), 4, "{shards}");
     wire.ask("READWRITE").await;
     assert_eq!(wire.ask("CLUSTER SLOTS").await, plain);
-    let port = open(store.node(1), options(&store, Mode::Redirect)).await;
+    let port = open(&cluster, 1, Mode::Redirect).await;
     assert_eq!(Wire::connect(port.address).await.ask("CLUSTER SLOTS").await, shown);
 }
 
 #[tokio::test]
 async fn a_cluster_client_finds_the_replicas_and_still_counts_every_key() {
-    let (store, ports) = cluster_ports().await;
+    let (_cluster, ports) = cluster_ports().await;
     let url = format!("redis://{}/", ports[0].address);
     let builder = redis::cluster::ClusterClient::builder([url]).response_timeout(TIMEOUT);
     let replicas = redis::cluster_read_routing::RandomReplicaStrategy;
@@ -107,10 +114,24 @@ async fn a_cluster_client_finds_the_replicas_and_still_counts_every_key() {
     let mut connection = client.get_async_connection().await.unwrap();
     for i in 0..100 {
         let _: () = connection.set(format!("key:{i}"), i).await.unwrap();
-        let value: i64 = connection.get(format!("key:{i}")).await.unwrap();
-        assert_eq!(value, i);
     }
-    assert!(replica_reads(&store) > 0);
+    // Only this key has been read so far, so a GET that another node than its leader has answered was one from a replica.
+    let leader = usize::from(partition("key:0").0 % 3);
+    let has_answered =
+        |port: &Port| port.stats.commands().any(|it| it.name == "get" && it.calls > it.errors);
+    wait_until(async || {
+        let _: Option<i64> = connection.get("key:0").await.unwrap();
+        (0..3).any(|node| node != leader && has_answered(&ports[node]))
+    })
+    .await;
+    for i in 0..100_i64 {
+        // A replica may lack the latest writes.
+        wait_until(async || {
+            let value: Option<i64> = connection.get(format!("key:{i}")).await.unwrap();
+            value == Some(i)
+        })
+        .await;
+    }
     let size: i64 = redis::cmd("DBSIZE").query_async(&mut connection).await.unwrap();
     assert_eq!(size, 100);
 }

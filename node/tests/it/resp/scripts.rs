@@ -1,20 +1,23 @@
 //! Scripts and functions, where a cluster differs from one Redis.
 
 use flin_commands::Mode;
-use flin_data::slot::partition_of_key;
+use flin_data::operation::{Read, Reply};
+use flin_data::transaction::TransactionRead;
+use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_script::Digest;
 
-use super::fake::{Call, PARTITIONS, Port, open, options, proxy};
+use super::ports::{Port, follower, open, proxy};
 use super::wire::{Wire, converse};
 use crate::processes::cluster::TIMEOUT;
+use crate::test_cluster::{Layout, TestCluster, all_partitions, partition};
 
 const NOSCRIPT: &str = "-NOSCRIPT No matching script. Please use EVAL.";
 
-/// Connections to two nodes.
+/// Connections to the leader and to a follower.
 async fn two_nodes() -> ([Port; 2], Wire, Wire) {
-    let (store, first) = proxy().await;
-    let second = open(store.node(2), options(&store, Mode::Proxy)).await;
+    let (cluster, second) = follower(Layout::ONE_GROUP).await;
+    let first = open(&cluster, 1, Mode::Proxy).await;
     let (one, other) = (Wire::connect(first.address).await, Wire::connect(second.address).await);
     ([first, second], one, other)
 }
@@ -55,20 +58,30 @@ async fn every_node_sees_changes_of_libraries_at_once() {
     assert_eq!(other.ask("FCALL f 0").await, "-ERR Function not found");
 }
 
+/// The index of each partition, which grows with every entry that writes to it.
+async fn applied_indexes(cluster: &TestCluster) -> Vec<Reply> {
+    let mut indexes = Vec::new();
+    for partition in all_partitions() {
+        let reads = vec![Read::Transaction(TransactionRead::Applied)];
+        indexes.extend(cluster.node(1).router.read(partition, reads).await.unwrap());
+    }
+    indexes
+}
+
 #[tokio::test]
 async fn a_call_with_one_key_writes_to_one_partition() {
     const SCRIPT: &str = "return redis.call('incr', KEYS[1])";
-    let (store, port) = proxy().await;
+    let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask(&format!(r#"SCRIPT LOAD "{SCRIPT}""#)).await;
+    cluster.node(1).services.transactions().idle().await;
     for key in ["a", "b", "c"] {
-        store.calls.lock().unwrap().clear();
+        let before = applied_indexes(&cluster).await;
         assert_eq!(wire.ask(&format!(r#"EVAL "{SCRIPT}" 1 {key}"#)).await, ":1");
-        let calls = store.calls.lock().unwrap();
-        let written = calls.iter().filter_map(|call| {
-            if let Call::Writes(partition, _) = call { Some(*partition) } else { None }
-        });
-        assert_eq!(written.collect::<Vec<_>>(), [partition_of_key(key.as_bytes(), PARTITIONS)]);
+        let after = applied_indexes(&cluster).await;
+        let written =
+            all_partitions().filter(|it| before[usize::from(it.0)] != after[usize::from(it.0)]);
+        assert_eq!(written.collect::<Vec<_>>(), [partition(key)]);
     }
 }
 
@@ -87,7 +100,7 @@ async fn new_scripts_evict_the_oldest_that_was_not_loaded() {
 
 #[tokio::test]
 async fn a_script_beyond_a_limit_writes_nothing() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -101,7 +114,7 @@ async fn a_script_beyond_a_limit_writes_nothing() {
 
 #[tokio::test]
 async fn an_endless_function_holds_up_nobody_and_can_be_killed() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let (mut busy, mut other) =
         (Wire::connect(port.address).await, Wire::connect(port.address).await);
     busy.ask(&load_library("redis.call('set', 'a', 9) while true do end")).await;
@@ -119,7 +132,7 @@ async fn an_endless_function_holds_up_nobody_and_can_be_killed() {
 
 #[tokio::test]
 async fn a_dump_restores_libraries() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask(&load_library("return 1")).await;
     wire.send("FUNCTION DUMP\r\n").await;

@@ -1,11 +1,11 @@
 //! What administration tools ask: INFO, CONFIG, LATENCY and their kin.
 
-use super::fake::proxy;
+use super::ports::proxy;
 use super::wire::{Wire, converse};
 
 #[tokio::test]
 async fn each_read_is_one_hit_or_miss() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let (mut hits, mut misses) = (0, 0);
     for (requests, new_hits, new_misses) in [
@@ -36,7 +36,7 @@ async fn each_read_is_one_hit_or_miss() {
 
 #[tokio::test]
 async fn codes_of_errors_are_counted_up_to_a_limit() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("NONSENSE").await;
     for letter in 'A'..='Z' {
@@ -52,7 +52,7 @@ async fn codes_of_errors_are_counted_up_to_a_limit() {
 
 #[tokio::test]
 async fn setting_is_accepted_only_with_the_value_that_it_has() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let script = r#"
         CONFIG SET TIMEOUT 0 databases 16 slowlog-log-slower-than 0kb => OK
         CONFIG SET timeout 0 notify-keyspace-events Kg => OK
@@ -66,7 +66,7 @@ async fn setting_is_accepted_only_with_the_value_that_it_has() {
 
 #[tokio::test]
 async fn harmless_commands_are_answered() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     // Every request is slow here.
     for (request, beginning) in [

@@ -1,14 +1,15 @@
 use flin_commands::Mode;
 
-use super::fake::{Store, open, options, password, proxy};
+use super::ports::{open_with, password, proxy, proxy_with};
 use super::wire::{Wire, converse};
+use crate::test_cluster::{Layout, TestCluster};
 
 #[tokio::test]
 async fn nothing_is_done_before_authentication() {
-    let store = Store::new();
-    let mut locked = options(&store, Mode::Proxy);
-    locked.auth = password("secret");
-    let port = open(store.node(1), locked).await;
+    // Whatever a follower does with keys shows on the network.
+    let cluster = TestCluster::start(Layout::ONE_GROUP).await;
+    let port =
+        open_with(&cluster, 2, Mode::Proxy, |options| options.auth = password("secret")).await;
     converse(
         port.address,
         "
@@ -28,7 +29,7 @@ async fn nothing_is_done_before_authentication() {
         ",
     )
     .await;
-    assert!(store.calls.lock().unwrap().is_empty());
+    assert_eq!(cluster.network.forwarded_requests(), 0);
     assert_eq!(port.stats.wrong_passwords(), 2);
     let mut wire = Wire::connect(port.address).await;
     assert!(wire.ask("HELLO 3").await.starts_with("-NOAUTH HELLO must be called"));
@@ -41,10 +42,7 @@ async fn nothing_is_done_before_authentication() {
 
 #[tokio::test]
 async fn an_unauthenticated_client_may_not_send_much() {
-    let store = Store::new();
-    let mut locked = options(&store, Mode::Proxy);
-    locked.auth = password("secret");
-    let port = open(store.node(1), locked).await;
+    let (_cluster, port) = proxy_with(|options| options.auth = password("secret")).await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(
         wire.ask("*2\r\n$4\r\nAUTH\r\n$1000000").await,
@@ -62,7 +60,7 @@ async fn an_unauthenticated_client_may_not_send_much() {
 
 #[tokio::test]
 async fn a_password_that_nobody_asked_for_is_explained() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     assert!(
         wire.ask("AUTH x").await.starts_with("-ERR AUTH <password> called without any password")
@@ -75,7 +73,7 @@ async fn a_password_that_nobody_asked_for_is_explained() {
 
 #[tokio::test]
 async fn resp3_is_spoken_from_hello_on() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send("GET a\r\nHELLO 3\r\nGET a\r\nCONFIG GET max_*\r\nHELLO 2\r\nCONFIG GET max_*\r\n")
         .await;
@@ -90,7 +88,7 @@ async fn resp3_is_spoken_from_hello_on() {
 
 #[tokio::test]
 async fn connections_know_themselves_and_each_other() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut one = Wire::connect(port.address).await;
     let mut two = Wire::connect(port.address).await;
     assert_eq!(one.ask("CLIENT ID").await, ":1");
@@ -119,7 +117,7 @@ async fn connections_know_themselves_and_each_other() {
 
 #[tokio::test]
 async fn quit_answers_what_came_before_it_and_closes() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send("SET a 1\r\nQUIT\r\nSET a 2\r\n").await;
     assert_eq!(super::wire::shown(&wire.reply().await.unwrap()), "OK");
@@ -130,7 +128,7 @@ async fn quit_answers_what_came_before_it_and_closes() {
 
 #[tokio::test]
 async fn the_node_describes_itself() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -166,7 +164,7 @@ async fn the_node_describes_itself() {
 
 #[tokio::test]
 async fn command_docs_describe_arguments() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let push = wire.ask("COMMAND DOCS q.push").await;
     for part in [

@@ -1,15 +1,12 @@
 //! Streams and their groups of consumers, as Redis clients meet them.
 
-use std::sync::atomic::Ordering;
-
-use flin_groups::routing::requests::RequestError;
-
-use super::fake::proxy;
+use super::ports::{follower, proxy};
 use super::wire::{Wire, converse, shown};
+use crate::test_cluster::{Answer, Layout, partition};
 
 #[tokio::test]
 async fn entries_are_added_read_and_removed() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -46,27 +43,25 @@ async fn entries_are_added_read_and_removed() {
         "#,
     )
     .await;
-    store.now_ms.fetch_sub(5, Ordering::SeqCst);
+    cluster.clock.turn_back_ms(5);
     converse(port.address, r#"XADD s * a 5 => "1700000000000-4""#).await;
 }
 
 #[tokio::test]
 async fn stream_that_nobody_leads_does_not_hold_up_the_others() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("XADD a 1-1 n 1").await;
     wire.ask("XADD b 2-2 n 2").await;
-    let away = || store.fail_next(RequestError::TryLater("no leader".into()));
-    away();
+    cluster.network.fail_requests([partition("a")], Answer::TryLater("no leader".into()));
     let found = wire.ask("XREAD STREAMS a b 0 0").await;
     assert_eq!(found, r#"[["b" [["2-2" ["n" "2"]]]]]"#);
-    away();
     assert_eq!(wire.ask("XREAD STREAMS a none 0 0").await, "-TRYAGAIN no leader");
 }
 
 #[tokio::test]
 async fn consumers_share_the_entries_of_a_group() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -88,7 +83,7 @@ async fn consumers_share_the_entries_of_a_group() {
         "#,
     )
     .await;
-    store.now_ms.fetch_add(1_000, Ordering::SeqCst);
+    cluster.clock.pass_ms(1_000);
     converse(
         port.address,
         r#"
@@ -122,7 +117,7 @@ async fn consumers_share_the_entries_of_a_group() {
 
 #[tokio::test]
 async fn a_map_says_which_stream_entries_are_of_in_resp3() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("HELLO 3").await;
     wire.ask("XADD s 1-1 a 1").await;

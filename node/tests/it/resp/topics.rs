@@ -1,15 +1,13 @@
 //! Topics, as a client sees them.
 
-use std::sync::atomic::Ordering;
-
 use flin_batch::{Batch, Entry, Field};
 
-use super::fake::proxy;
+use super::ports::proxy;
 use super::wire::{Wire, converse};
 
 #[tokio::test]
 async fn entries_of_one_key_are_in_one_shard_and_are_added_once() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("T.CREATE orders 4 MAX-LENGTH 1000").await, ":1");
     assert_eq!(wire.ask("T.CREATE orders 4").await, ":0");
@@ -36,7 +34,7 @@ async fn entries_of_one_key_are_in_one_shard_and_are_added_once() {
 
 #[tokio::test]
 async fn who_knows_the_shards_may_name_one() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("T.CREATE orders 2").await;
     let place = r#"["orders[1]" "1700000000000-0"]"#;
@@ -62,7 +60,7 @@ fn batch(count: usize) -> String {
 
 #[tokio::test]
 async fn a_batch_is_handed_on_as_it_came_and_shows_its_entries_to_all() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("T.CREATE orders 2").await;
     let three = batch(3);
@@ -96,7 +94,7 @@ async fn a_batch_is_handed_on_as_it_came_and_shows_its_entries_to_all() {
 
 #[tokio::test]
 async fn a_shard_belongs_to_one_member_at_a_time() {
-    let (store, port) = proxy().await;
+    let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.ask("T.CREATE orders 2").await;
     wire.ask("XADD orders[0] 5-0 n 1").await;
@@ -130,7 +128,7 @@ async fn a_shard_belongs_to_one_member_at_a_time() {
     assert_eq!(wire.ask("T.SEEK orders billing $").await, refused);
 
     // Silence ends a membership.
-    store.now_ms.fetch_add(5_000, Ordering::SeqCst);
+    cluster.clock.pass_ms(5_000);
     let bob = wire.ask("T.JOIN orders billing bob").await;
     assert!(generation(&bob, 0).parse::<u64>().ok() > first.parse().ok(), "{bob}");
     assert!(bob.contains("\"position\" \"5-0\""), "{bob}");
@@ -140,7 +138,7 @@ async fn a_shard_belongs_to_one_member_at_a_time() {
 
 #[tokio::test]
 async fn topics_say_what_is_wrong() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -193,7 +191,7 @@ async fn topics_say_what_is_wrong() {
 
 #[tokio::test]
 async fn publishing_to_an_unknown_name_creates_a_stream_unless_it_names_a_shard() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     let refused = wire.ask("T.PUBLISH odrers[0] key a b").await;
     assert!(refused.starts_with('-'), "{refused}");

@@ -1,11 +1,11 @@
 //! MULTI, EXEC, DISCARD and WATCH.
 
-use super::fake::proxy;
+use super::ports::proxy;
 use super::wire::{Wire, converse};
 
 #[tokio::test]
 async fn requests_are_gathered_and_done_together() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -45,7 +45,7 @@ async fn requests_are_gathered_and_done_together() {
 
 #[tokio::test]
 async fn a_transaction_with_a_mistake_is_not_done() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -61,7 +61,7 @@ async fn a_transaction_with_a_mistake_is_not_done() {
 
 #[tokio::test]
 async fn a_transaction_takes_keys_of_any_partitions() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(
         port.address,
         r#"
@@ -86,7 +86,7 @@ async fn a_transaction_takes_keys_of_any_partitions() {
 
 #[tokio::test]
 async fn nothing_is_done_if_a_watched_key_has_changed() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let [mut one, mut other] =
         [Wire::connect(port.address).await, Wire::connect(port.address).await];
     for (change, done) in [
@@ -120,7 +120,7 @@ async fn nothing_is_done_if_a_watched_key_has_changed() {
 
 #[tokio::test]
 async fn a_whole_transaction_may_come_at_once() {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
     wire.send("SET a 1\r\nWATCH a\r\nINCR a\r\nMULTI\r\nGET a\r\nEXEC\r\nMULTI\r\nINCR a\r\nGET a\r\nEXEC\r\nGET a\r\n").await;
     let mut replies = Vec::new();

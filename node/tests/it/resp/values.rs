@@ -1,10 +1,10 @@
 //! What cannot be compared with Redis about strings, hashes and streams.
 
-use super::fake::proxy;
+use super::ports::proxy;
 use super::wire::converse;
 
 async fn check(script: &str) {
-    let (_store, port) = proxy().await;
+    let (_cluster, port) = proxy().await;
     converse(port.address, script).await;
 }
 

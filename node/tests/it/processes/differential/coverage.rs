@@ -7,7 +7,7 @@ use flin_resp::{Protocol, Value, commands};
 use super::connection::Connection;
 use super::server::RedisServer;
 use super::words;
-use crate::resp::fake::proxy;
+use crate::resp::ports::proxy;
 
 fn field<'a>(map: &'a Value, name: &'static str) -> Option<&'a Value> {
     let Value::Map(fields) = map else { panic!("{map:?} is no map") };
@@ -47,7 +47,7 @@ async fn documented(mut server: Connection) -> BTreeSet<String> {
 
 #[tokio::test]
 async fn every_command_and_option_of_redis_is_supported_or_listed_as_missing() {
-    let (server, (_store, port)) = tokio::join!(RedisServer::start(), proxy());
+    let (server, (_cluster, port)) = tokio::join!(RedisServer::start(), proxy());
     let redis = documented(server.connect().await).await;
     let lacking = &redis - &documented(Connection::tcp(&port.address.to_string()).await).await;
 

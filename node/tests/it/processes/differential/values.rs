@@ -10,7 +10,7 @@ use super::connection::Connection;
 use super::server::RedisServer;
 use super::streams::is_about_producers;
 use super::{Request, seed, shown};
-use crate::resp::fake::proxy;
+use crate::resp::ports::proxy;
 
 /// The placeholders of templates, each with the words that it stands for.
 const WORDS: &[(&str, &str)] = &[
@@ -65,7 +65,7 @@ fn comparable(value: Value) -> Value {
 }
 
 async fn with_servers(test: impl AsyncFnOnce(&mut Servers)) {
-    let (redis, (_store, port)) = tokio::join!(RedisServer::start(), proxy());
+    let (redis, (_cluster, port)) = tokio::join!(RedisServer::start(), proxy());
     let flin = Connection::tcp(&port.address.to_string()).await;
     let mut servers =
         Servers { redis: redis.connect().await, flin, rng: StdRng::seed_from_u64(seed()) };

@@ -1,0 +1,91 @@
+//! The nodes, groups and leaders that a test cluster begins with. Its state is made by the state machine of the meta group.
+
+use flin_data::command::{Committed, Content};
+use flin_data::keys::GroupState;
+use flin_meta::{Change, ClusterState, Genesis, GenesisMember, apply_cluster};
+use flin_storage::engine::WriteBatch;
+use flin_storage::ids::{ClusterId, FeatureLevel, LogIndex, NodeId, Term};
+
+use super::{PARTITIONS, all_partitions};
+
+pub const CLUSTER_ID: ClusterId = ClusterId(7);
+
+/// The id of the node that leads each partition. Partitions of one group need the same.
+pub type Leaders = [u64; PARTITIONS as usize];
+
+/// What a cluster begins with.
+#[derive(Clone, Copy)]
+pub struct Layout {
+    /// 1 or 3. Every node has a replica of every group.
+    pub nodes: u8,
+    /// Whether each partition is a group of its own, as in a cluster that was upgraded. Below level 3 it always is.
+    pub has_group_per_partition: bool,
+    pub leaders: Leaders,
+    pub feature_level: FeatureLevel,
+    pub is_formed: bool,
+}
+
+impl Layout {
+    /// A new cluster of one node, with all partitions in one group.
+    pub const ONE_NODE: Layout = Layout {
+        nodes: 1,
+        has_group_per_partition: false,
+        leaders: [1; PARTITIONS as usize],
+        feature_level: FeatureLevel::NEWEST,
+        is_formed: true,
+    };
+
+    /// A new cluster of three nodes. Node 1 leads its only group.
+    pub const ONE_GROUP: Layout = Layout { nodes: 3, ..Layout::ONE_NODE };
+
+    /// Three nodes with a group for each partition, so that these can fail or move one by one. Node 1 leads all.
+    pub const MANY_GROUPS: Layout = Layout { has_group_per_partition: true, ..Layout::ONE_GROUP };
+
+    pub(super) fn first_state(self) -> ClusterState {
+        let member = |id: u64| GenesisMember {
+            name: format!("node-{id}"),
+            node_id: NodeId(id),
+            peer_address: format!("node-{id}.example:6383"),
+            client_address: format!("node-{id}.example:6384"),
+            zone: String::new(),
+        };
+        let genesis = Genesis {
+            cluster_id: CLUSTER_ID,
+            partitions: PARTITIONS,
+            replication_factor: self.nodes,
+            members: (1..=u64::from(self.nodes)).map(member).collect(),
+        };
+        let mut state = genesis.begin().expect("the genesis is valid");
+
+        // A cluster keeps the groups of its genesis if it is formed before its level rises.
+        if self.has_group_per_partition {
+            apply(&mut state, Change::ConfirmFormed { cluster_id: CLUSTER_ID });
+        }
+        let prepared = state.members.keys().copied().collect();
+        apply(&mut state, Change::SetFeatureLevel { level: self.feature_level, prepared });
+        if self.is_formed {
+            apply(&mut state, Change::ConfirmFormed { cluster_id: CLUSTER_ID });
+        }
+        let change = prefer_leaders(&state, self.leaders);
+        apply(&mut state, change);
+        state
+    }
+}
+
+pub(super) fn prefer_leaders(state: &ClusterState, leaders: Leaders) -> Change {
+    let preferred = all_partitions().zip(leaders).map(|(partition, node)| {
+        let group = state.group_of(partition);
+        let placed = state.replicas_of(group).iter().find(|placed| placed.node == NodeId(node));
+        (group, placed.expect("the node has a replica").replica)
+    });
+    Change::PreferLeaders { based_on: state.revision, leaders: preferred.collect() }
+}
+
+pub(super) fn apply(state: &mut ClusterState, change: Change) {
+    let entry = Committed { index: LogIndex(1), term: Term(1), content: Content::Command(change) };
+    let (mut group, mut batch) = (GroupState::default(), WriteBatch::default());
+    let mut cluster = Some(state.clone());
+    let mut results = apply_cluster(&mut group, &mut cluster, &[entry], &mut batch);
+    results.remove(0).expect("the change is valid");
+    *state = cluster.expect("the cluster has begun");
+}

@@ -1,0 +1,146 @@
+//! A cluster in this process: the Raft store and the router that ship, with log, engine and network in memory.
+//!
+//! Leaders change only when a test asks for it. The preferred leader of a new group campaigns at once, and the election timeout is
+//! longer than any test. The test also stands in for the meta group: it applies changes to the state, and tells all nodes.
+//!
+//! The nodes work on threads of their own, so tests must not pause tokio's time: it would jump to the next timeout while they wait.
+
+mod clock;
+mod layout;
+mod network;
+mod node;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use flin_data::operation::Read;
+use flin_data::slot::partition_of_key;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::{Input, Mailbox};
+use flin_meta::{Change, ClusterState};
+use flin_storage::ids::{NodeId, PartitionId, Term};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use clock::TestClock;
+pub use layout::{CLUSTER_ID, Layout};
+use layout::{Leaders, apply, prefer_leaders};
+pub use network::Answer;
+use network::Network;
+use node::TestNode;
+
+pub const PARTITIONS: u16 = 8;
+
+/// How long anything may take on a machine that is busy with other tests.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Dropping it ends the threads of its nodes.
+pub struct TestCluster {
+    /// The clock of all nodes.
+    pub clock: Arc<TestClock>,
+    pub network: Arc<Network>,
+    nodes: Vec<TestNode>,
+    state: Mutex<ClusterState>,
+    _reports: JoinSet<()>,
+}
+
+impl TestCluster {
+    /// Returns when every partition has the leader that `layout` names, and all nodes know it.
+    pub async fn start(layout: Layout) -> Arc<TestCluster> {
+        let state = Arc::new(layout.first_state());
+        let mailboxes = Vec::from_iter(state.members.keys().map(|id| (*id, Mailbox::new(1))));
+        // Every node creates its replicas before it gets a message for them, so no campaign has to wait for the next tick.
+        for (_, mailbox) in &mailboxes {
+            assert!(mailbox.groups.tell(Input::Cluster(state.clone())));
+        }
+        let handles = mailboxes.iter().map(|(id, mailbox)| (*id, mailbox.groups.clone()));
+        let network = Arc::new(Network::new(handles.collect()));
+        let clock = Arc::new(TestClock::start());
+
+        let mut nodes = Vec::new();
+        for (id, mailbox) in mailboxes {
+            let cluster_view = ClusterView::new(id);
+            cluster_view.set_cluster(state.clone());
+            nodes.push(TestNode::start(cluster_view, mailbox, clock.clone(), network.clone()));
+        }
+        let mut reports = JoinSet::new();
+        for node in &nodes {
+            let views = nodes.iter().map(|other| other.cluster_view.clone()).collect();
+            reports.spawn(network::send_reports(node.cluster_view.clone(), views, clock.clone()));
+        }
+
+        let state = Mutex::new(ClusterState::clone(&state));
+        let cluster = Arc::new(TestCluster { clock, network, nodes, state, _reports: reports });
+        cluster.wait_for_leaders().await;
+        cluster
+    }
+
+    /// The node with this id, from 1 on.
+    pub fn node(&self, id: u64) -> &TestNode {
+        &self.nodes[id as usize - 1]
+    }
+
+    /// Changes the state of the cluster on all nodes.
+    pub fn change(&self, change: Change) {
+        let mut state = self.state.lock().unwrap();
+        apply(&mut state, change);
+        let changed = Arc::new(state.clone());
+        for node in &self.nodes {
+            node.cluster_view.set_cluster(changed.clone());
+            assert!(node.groups.tell(Input::Cluster(changed.clone())));
+        }
+    }
+
+    /// Transfers the leaderships. That takes up to a second, because a leader looks for its preferred successor at every tenth tick.
+    pub async fn lead(&self, leaders: Leaders) {
+        self.change(prefer_leaders(&self.state(), leaders));
+        self.wait_for_leaders().await;
+    }
+
+    /// From now on `node` knows no leader of `partition`: it has heard of a later term, and of nobody who has won it.
+    pub fn forget_leader(&self, node: u64, partition: PartitionId) {
+        let (group, view) = (self.state().group_of(partition), &self.node(node).cluster_view);
+        view.update_leader(group, Term(view.leadership(group).term.0 + 1), None);
+    }
+
+    fn state(&self) -> ClusterState {
+        self.state.lock().unwrap().clone()
+    }
+
+    async fn wait_for_leaders(&self) {
+        let state = self.state();
+        for partition in all_partitions() {
+            let leader: NodeId = state.preferred_leader(state.group_of(partition)).unwrap();
+            let knows =
+                |node: &TestNode| node.cluster_view.topology().leader_of(partition) == Some(leader);
+            wait_until(async || self.nodes.iter().all(knows)).await;
+            // A leader answers a read only after its executor has applied an entry of its term.
+            let groups = &self.node(leader.0).groups;
+            wait_until(async || groups.read(partition, vec![Read::Count]).await.is_ok()).await;
+        }
+    }
+}
+
+impl Drop for TestCluster {
+    fn drop(&mut self) {
+        self.network.close();
+    }
+}
+
+pub fn all_partitions() -> impl Iterator<Item = PartitionId> {
+    (0..PARTITIONS).map(PartitionId)
+}
+
+pub fn partition(key: &str) -> PartitionId {
+    partition_of_key(key.as_bytes(), PARTITIONS)
+}
+
+/// Waits for a condition that nothing announces.
+pub async fn wait_until(mut holds: impl AsyncFnMut() -> bool) {
+    let polling = async {
+        while !holds().await {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    timeout(TIMEOUT, polling).await.expect("the condition holds in time");
+}

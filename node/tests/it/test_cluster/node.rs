@@ -1,0 +1,143 @@
+//! One node of a test cluster, without its ports.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use flin_commands::Services;
+use flin_commands::client_memory::ClientMemory;
+use flin_commands::transaction::{TransactionMetrics, Transactions};
+use flin_engine::disk::MemoryDisk;
+use flin_engine::log::{LogOptions, SharedLog};
+use flin_engine::memory::MemoryEngine;
+use flin_engine::table::{Table, TableOptions};
+use flin_groups::clock::Clock;
+use flin_groups::metrics::RaftMetrics;
+use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::router::Router;
+use flin_groups::transaction::resolve_abandoned;
+use flin_groups::{
+    Build, CatchUpWindow, Dependencies, Fatal, Groups, Input, Mailbox, RaftLoop, RaftStore, Timing,
+};
+use flin_node::pubsub::Broker;
+use tokio::runtime::Builder;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::network::{Network, NetworkOutbox};
+
+/// Ticks as in production, because several timeouts count them. An election timeout takes more than a day.
+const TIMING: Timing =
+    Timing { tick: Duration::from_millis(100), election_ticks: 1_000_000, heartbeat_ticks: 1 };
+
+const TABLE: TableOptions = TableOptions { dirty_bytes: 4 << 20, cache_bytes: 4 << 20 };
+
+/// What the ports of a node share. Dropping it ends its threads.
+pub struct TestNode {
+    pub router: Router,
+    pub cluster_view: Arc<ClusterView>,
+    pub services: Arc<Services>,
+    pub broker: Arc<Broker>,
+    pub memory: Arc<ClientMemory>,
+    pub metrics: RaftMetrics,
+    pub(super) groups: Groups,
+    threads: Vec<JoinHandle<Result<(), Fatal>>>,
+    _tasks: JoinSet<()>,
+}
+
+impl TestNode {
+    pub(super) fn start(
+        cluster_view: Arc<ClusterView>,
+        mailbox: Mailbox,
+        clock: Arc<dyn Clock>,
+        network: Arc<Network>,
+    ) -> TestNode {
+        let (groups, broker) = (mailbox.groups.clone(), Arc::<Broker>::default());
+        groups.set_event_sink(broker.clone());
+        let deps = dependencies(cluster_view.clone(), clock.clone(), network.clone());
+        let metrics = deps.metrics.clone();
+        let (raft, others) = RaftStore::open(deps, mailbox).expect("an empty disk").threads();
+        let mut threads = vec![thread::spawn(move || run_raft(raft))];
+        threads.extend(others.into_iter().map(|(_, body)| thread::spawn(body)));
+
+        let router =
+            Router::new(groups.clone(), cluster_view.clone(), network.clone(), clock.clone());
+        let memory = ClientMemory::new(256 << 20);
+        let services = Services::new(flin_commands::Dependencies {
+            clock: clock.clone(),
+            messages: broker.clone(),
+            memory: memory.clone(),
+            metrics: TransactionMetrics::default(),
+            transactions: Transactions::start(router.clone(), clock.clone()),
+        });
+        network.attach(cluster_view.node(), router.clone(), services.clone());
+        let mut tasks = JoinSet::new();
+        tasks.spawn(resolve_abandoned(router.clone(), clock, CancellationToken::new()));
+        TestNode {
+            router,
+            cluster_view,
+            services,
+            broker,
+            memory,
+            metrics,
+            groups,
+            threads,
+            _tasks: tasks,
+        }
+    }
+}
+
+/// A thread that has failed, or a follower that has computed another result than its leader, fails the test.
+impl Drop for TestNode {
+    fn drop(&mut self) {
+        self.groups.tell_blocking(Input::Stop);
+        let ends = Vec::from_iter(self.threads.drain(..).map(JoinHandle::join));
+        if !thread::panicking() {
+            for end in ends {
+                end.expect("no thread of a node panics").expect("no thread of a node fails");
+            }
+            assert_eq!(self.metrics.digest_mismatches.get(), 0);
+        }
+    }
+}
+
+fn dependencies(
+    cluster_view: Arc<ClusterView>,
+    clock: Arc<dyn Clock>,
+    network: Arc<Network>,
+) -> Dependencies {
+    // A segment is filled with zeros when it is created, so a small one starts sooner.
+    let options = LogOptions { segment_bytes: 256 << 10, prefill: false, ..LogOptions::default() };
+    let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), options);
+    Dependencies {
+        log: Arc::new(log.expect("an empty disk")),
+        engine: Arc::new(Table::new(MemoryEngine::new(), TABLE)),
+        clock,
+        outbox: Box::new(NetworkOutbox(network)),
+        seed: cluster_view.node().0,
+        cluster_view,
+        metrics: RaftMetrics::unregistered(),
+        timing: TIMING,
+        lease_reads: true,
+        answer_bytes_max: u64::MAX,
+        write_bytes_max: 64 << 20,
+        apply_bytes_max: 16 << 20,
+        catch_up_window: CatchUpWindow::new(4 << 20),
+        log_budget_bytes: LogOptions::default().budget_bytes,
+        log_index_bytes_max: u64::MAX,
+        eviction: None,
+        // Nothing waits for a disk, and `block_in_place` would panic on a runtime with one thread.
+        blocking: |work| work(),
+        build: Build::current(),
+    }
+}
+
+/// The worker has a runtime of its own for its ticks, so that it also stops while the test's thread waits for that.
+fn run_raft(mut raft: RaftLoop) -> Result<(), Fatal> {
+    let runtime = Builder::new_current_thread().enable_time().build().unwrap();
+    while raft.turn()? {
+        runtime.block_on(raft.idle());
+    }
+    Ok(())
+}
