@@ -1,6 +1,6 @@
 //! Errors, by what the caller can do about them.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use flin_data::operation::Refusal;
@@ -60,7 +60,19 @@ impl Error {
             _ => Error::unusable(error),
         }
     }
+
+    /// Converts an error of the engine while the database is opened.
+    pub(crate) fn of_opened_engine(error: EngineError) -> Error {
+        match error.source.downcast_ref().map(io::Error::kind) {
+            Some(ErrorKind::InvalidData) => Error::unusable(Damaged(error)),
+            _ => Error::unusable(error),
+        }
+    }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("the database is damaged: restore a backup into an empty directory")]
+struct Damaged(#[source] EngineError);
 
 impl From<DataDirError> for Error {
     fn from(error: DataDirError) -> Error {

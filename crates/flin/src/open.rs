@@ -67,7 +67,7 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies> {
     let rocks_options = RocksOptions { block_cache_bytes: cache_bytes, ..RocksOptions::default() };
     let table_options = TableOptions::beside_rocksdb(rocks_options.write_buffer_bytes, cache_bytes);
     let engine = RocksEngine::open(directory.state_dir(), rocks_options);
-    let engine = Table::with_flusher(engine.map_err(Error::unusable)?, table_options);
+    let engine = Table::with_flusher(engine.map_err(Error::of_opened_engine)?, table_options);
     let engine = engine.map_err(Error::unusable)?;
     Ok(Dependencies {
         engine: Box::new(engine),

@@ -104,6 +104,10 @@ impl Clock for AgreedClock {
         if own.0.abs_diff(agreed_ms) <= TOLERANCE_MS { own } else { Timestamp(agreed_ms) }
     }
 
+    fn machine_now(&self) -> Timestamp {
+        self.machine.now()
+    }
+
     fn compare(&self) -> ClockComparison {
         let mut peers = self.peers();
         let (machine, now_ms) = (self.machine.now(), self.boot_ms());
@@ -115,7 +119,7 @@ impl Clock for AgreedClock {
         let is_off = offset_ms.unsigned_abs() > TOLERANCE_MS;
         peers.off_since_ms = is_off.then(|| peers.off_since_ms.unwrap_or(now_ms));
         let is_skewed = peers.off_since_ms.is_some_and(|since| now_ms >= since + SKEWED_AFTER_MS);
-        ClockComparison { machine, offset_ms, is_skewed }
+        ClockComparison { offset_ms, is_skewed }
     }
 
     fn monotonic_us(&self) -> u64 {
@@ -237,7 +241,8 @@ mod tests {
             assert!(!node.1.compare().is_skewed);
 
             assert_eq!(node.hear(2, &[0, 0]).error_ms(), 0);
-            let ClockComparison { machine, offset_ms, is_skewed } = node.1.compare();
+            let ClockComparison { offset_ms, is_skewed } = node.1.compare();
+            let machine = node.1.machine_now();
             assert_eq!((machine, offset_ms, is_skewed), (node.0.now(), error_ms, true));
             assert!(!node.jump(0).1.compare().is_skewed);
         }

@@ -12,9 +12,7 @@ pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// A machine's wall clock beside those of the other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockComparison {
-    /// What it shows.
-    pub machine: Timestamp,
-    /// How far that is ahead of the majority.
+    /// How far it is ahead of the majority.
     pub offset_ms: i64,
     /// Whether it has been too far off for a while.
     pub is_skewed: bool,
@@ -25,9 +23,14 @@ pub trait Clock: Send + Sync + 'static {
     /// The wall clock, which may jump. It is only used for the timestamps of commands.
     fn now(&self) -> Timestamp;
 
+    /// The machine's own wall clock, which a node reports to its peers even if it is wrong.
+    fn machine_now(&self) -> Timestamp {
+        self.now()
+    }
+
     /// Compares the machine's wall clock with those of the other nodes. It is called at every tick. By default there are none.
     fn compare(&self) -> ClockComparison {
-        ClockComparison { machine: self.now(), offset_ms: 0, is_skewed: false }
+        ClockComparison { offset_ms: 0, is_skewed: false }
     }
 
     /// Milliseconds since an arbitrary moment; never goes back.

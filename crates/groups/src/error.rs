@@ -30,6 +30,12 @@ pub enum Fatal {
         /// What the leader has committed, and where the log ends.
         source: StepError,
     },
+    /// Raft has accepted a snapshot whose content the engine does not have, which is a bug.
+    #[error("the snapshot of group {group} was accepted before it was staged")]
+    SnapshotNotStaged {
+        /// The group.
+        group: GroupId,
+    },
     /// A replica could not be restored or created.
     #[error("host a group")]
     Host(#[from] HostError),

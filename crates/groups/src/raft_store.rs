@@ -49,9 +49,6 @@ impl RaftStore {
     /// [`Fatal`]: log and engine do not fit together, or cannot be read.
     pub fn open(deps: Dependencies, mailbox: Mailbox) -> Result<RaftStore, Fatal> {
         let Mailbox { groups, inputs } = mailbox;
-        if deps.cluster_view.defects.own().differs {
-            groups.partitions.note_difference();
-        }
         let mut states = hosting::open_states(&deps.engine, &*deps.log)?;
         groups.ownership.lock().add_all(&states);
         groups.ownership.lock().find_deleted(&*deps.engine)?;
@@ -129,6 +126,7 @@ fn executors(
 ) -> Vec<Executor> {
     let unsent_replies = InFlightBytes::new(deps.answer_bytes_max);
     groups.partitions.set_reader(LocalReader {
+        cluster_view: deps.cluster_view.clone(),
         engine: deps.engine.clone(),
         clock: deps.clock.clone(),
         unsent_replies: unsent_replies.clone(),

@@ -93,8 +93,8 @@ impl Kind {
             Kind::Number { min, max } => within(number(text), min, max).ok_or_else(refused),
             Kind::OptionalBytes { .. } if text.is_empty() => Ok(Value::Text(String::new())),
             Kind::Bytes { min, max } | Kind::OptionalBytes { min, max } => {
-                let (count, unit) = size(text).ok_or_else(|| UNKNOWN_UNIT.to_owned())?;
-                within(count.checked_mul(unit), min, max).ok_or_else(refused)
+                let Size(bytes) = Size::parse(text).ok_or_else(|| UNKNOWN_UNIT.to_owned())?;
+                within(Some(bytes), min, max).ok_or_else(refused)
             }
             Kind::OneOf(words) if words.contains(&text) => Ok(Value::Text(text.to_owned())),
             Kind::OneOf(_) => Err(refused()),
@@ -155,7 +155,9 @@ pub struct Size(pub u64);
 impl Size {
     /// Reads a size such as `1048576`, `1Mi`, `1MiB` or `1MB`; `None` for any other text, and for more than 64 bits hold.
     pub fn parse(text: &str) -> Option<Size> {
-        size(text).and_then(|(number, unit)| number.checked_mul(unit)).map(Size)
+        let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+        let (count, unit) = (number(digits.trim_end())?, unit_bytes(&text[digits.len()..])?);
+        count.checked_mul(unit).map(Size)
     }
 }
 
@@ -170,12 +172,6 @@ impl fmt::Display for Size {
 
 fn number(text: &str) -> Option<u64> {
     text.replace('_', "").parse().ok()
-}
-
-/// The number of a size, and the bytes of its unit.
-fn size(text: &str) -> Option<(u64, u64)> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    Some((number(digits.trim_end())?, unit_bytes(&text[digits.len()..])?))
 }
 
 fn unit_bytes(given: &str) -> Option<u64> {

@@ -79,7 +79,7 @@ impl Overview<'_> {
         let build = self.cluster_view.build(node);
         let alive = self.cluster_view.is_alive(node, self.now_ms);
         let load = self.cluster_view.load(node).filter(|_| alive).unwrap_or_default();
-        let defects = alive.then(|| self.cluster_view.defects.of(node));
+        let defects = alive.then(|| self.cluster_view.defects_of(node));
         Member {
             node_id: node.0,
             name: member.name.clone(),

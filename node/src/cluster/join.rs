@@ -94,13 +94,15 @@ impl JoiningNode {
         Ok(JoiningNode { name, peer_address, client_address, zone, seeds })
     }
 
-    /// Asks all seeds whether the nodes that run are enough for every group. One that says so suffices: another may be cut off.
+    /// Asks all seeds whether every group has a healthy majority. One that says so suffices: another may be cut off.
     ///
     /// # Errors
     /// What they lack.
     pub(crate) async fn ask_for_quorum(&self, credentials: &Credentials) -> Result<(), String> {
         let ResolvedSeeds { addresses, .. } = self.seeds.resolve().await;
-        let probes = join_all(addresses.iter().map(|address| probe(credentials, address))).await;
+        let request = JoinRequest { probe: true, checks_quorum: true, ..Default::default() };
+        let probes = addresses.iter().map(|it| ask(credentials, it, request.clone(), PROBE_TIMEOUT));
+        let probes = join_all(probes).await;
         match probes.into_iter().filter_map(|answer| answer.ok()?.lacking_quorum).min() {
             Some(lacking) if lacking.is_empty() => Ok(()),
             Some(lacking) => Err(lacking),
@@ -119,6 +121,7 @@ impl JoiningNode {
             zone: self.zone.clone(),
             probe: false,
             feature_level: FeatureLevel::NEWEST.0,
+            checks_quorum: false,
         };
         info!(name = self.name, nonce, asking = ?self.seeds, "joining the cluster");
         let mut complained = Instant::now();

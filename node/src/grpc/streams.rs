@@ -211,7 +211,7 @@ impl<R: Requests> Streams for StreamsService<R> {
         let needed = ["t.read".into(), "streams".into(), stream.clone(), "0".into()];
         caller.check_request(&needed)?;
         let (id, keyspace) = (id(&after)?, self.topics()?.keyspace);
-        let deadline = Deadline::after(Duration::from_millis(wait_ms));
+        let deadline = Deadline::after(self.requests.clock(), Duration::from_millis(wait_ms));
         let found = loop {
             let (source, slice) =
                 ((stream.clone(), WaitFor::Entry { after: id }), deadline.next_slice());

@@ -141,7 +141,7 @@ impl LockedDataDir {
             opened => opened?,
         };
         if directory.was_emptied() {
-            info!(path = %path.display(), "emptied the directory of a node that was removed");
+            info!(path = %path.display(), "emptied the data directory, to join as a new node");
         }
 
         let mut claim = LockedDataDir { nonce: directory.nonce()?, directory, damage: None };

@@ -6,7 +6,7 @@ use flin_storage::engine::EngineError;
 use super::data::DataError;
 use crate::bootstrap::BootstrapError;
 use crate::cluster::JoinError;
-use crate::repair::is_damage;
+use crate::self_repair::is_damage;
 
 /// Why a node stopped without being told to.
 #[derive(Debug, thiserror::Error)]

@@ -74,8 +74,10 @@ pub(super) async fn enforce_log_budget(
 pub(super) async fn mark_log_end(log: Arc<SharedLog<RealDisk>>) {
     loop {
         sleep(LOOK_INTERVAL).await;
-        let log = log.clone();
-        let _ = tokio::task::spawn_blocking(move || log.mark_end()).await;
+        if !log.is_end_marked() {
+            let log = log.clone();
+            let _ = tokio::task::spawn_blocking(move || log.mark_end()).await;
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Runs a node: opens its data, starts its threads and ports, and shuts them down in order.
 
-mod damaged;
+mod damage_handler;
 mod data;
 mod disk_space;
 mod error;
@@ -46,12 +46,12 @@ use crate::clock::SystemClock;
 use crate::cluster::{self, UpgradeCoordinator};
 use crate::metrics::Metrics;
 use crate::recovery::RecoveryCoordinator;
-use crate::repair;
+use crate::self_repair;
 use crate::settings::Settings;
 use crate::transport::handshake::Credentials;
 use crate::transport::peers::Peers;
 use crate::transport::snapshot::{Limits, SnapshotSender};
-use damaged::DamageHandler;
+use damage_handler::DamageHandler;
 use data::{LockedDataDir, OpenData};
 use identity::run_blocking;
 use log_budget::{enforce_log_budget, fit_log_budget};
@@ -124,11 +124,13 @@ async fn run_within(
                 | ServerError::Recovering
                 | ServerError::Repairing)
     );
-    node.stop(ports, orderly).await;
-    match ended {
+    // Stopping takes seconds, in which the process may be killed. So the damage is marked first.
+    let ended = match ended {
         Err(error) if error.is_damage() => Err(damage.after_failure(error).await),
         ended => ended,
-    }
+    };
+    node.stop(ports, orderly).await;
+    ended
 }
 
 /// Determines which node this is, unless its data are known to be damaged and the cluster can replace them.
@@ -216,7 +218,7 @@ impl Node {
             heartbeat_ticks: settings.heartbeat_ticks,
         };
         let cluster_view = ClusterView::new(id);
-        repair::load_marks(&data.directory, &cluster_view);
+        self_repair::load_marks(&data.directory, &cluster_view);
         context.readiness.set_running(cluster_view.clone(), context.auth.clone());
         let mailbox = Mailbox::new(threads::executor_count());
         let groups = mailbox.groups.clone();

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use super::log_budget::mark_log_end;
 use super::{Node, disk_space, leaders};
 use crate::cluster::{self, AdvertisedMember};
-use crate::repair::{Scrubber, save_marks};
+use crate::self_repair::{Scrubber, save_marks};
 
 impl Node {
     /// Starts the tasks that follow the state of the cluster and report this node's own.

@@ -12,20 +12,26 @@ use flin_storage::feature_level::FeatureLevel;
 use tonic::Status;
 use tracing::info;
 
-use crate::repair::quorum;
+use crate::self_repair::quorum;
 
 /// How long a change that the cluster has committed may take to reach this node.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether the cluster is formed and has its quorums, and the state that this node knows.
-pub(super) fn probe(cluster_view: &ClusterView, now_ms: u64) -> JoinResponse {
+/// Whether the cluster is formed, and the state that this node knows.
+pub(super) fn probe(cluster_view: &ClusterView) -> JoinResponse {
     let state = cluster_view.topology().cluster.clone();
     JoinResponse {
         formed: state.as_ref().is_some_and(|state| state.formed),
         node_id: 0,
         state: state.map(|state| wire_state(&state)),
-        lacking_quorum: Some(quorum::check(cluster_view, None, now_ms).err().unwrap_or_default()),
+        lacking_quorum: None,
     }
+}
+
+/// The same, and whether every group has a healthy majority.
+pub(super) fn probe_quorum(cluster_view: &ClusterView, now_ms: u64) -> JoinResponse {
+    let lacking = quorum::check(cluster_view, None, now_ms).err().unwrap_or_default();
+    JoinResponse { lacking_quorum: Some(lacking), ..probe(cluster_view) }
 }
 
 /// Adds the caller as a member, unless it is one already, and returns a state with it.
@@ -41,7 +47,7 @@ pub(super) async fn admit(
     let Some(state) = cluster_view.topology().cluster.clone().filter(|state| state.formed) else {
         return Err(Status::unavailable("the cluster is still forming"));
     };
-    let JoinRequest { nonce, name, peer_address, client_address, zone, probe: _, feature_level } =
+    let JoinRequest { nonce, name, peer_address, client_address, zone, feature_level, .. } =
         request;
     let change = Change::Join {
         nonce: nonce.clone(),
@@ -94,7 +100,7 @@ mod tests {
     fn probe_tells_forming_from_formed_and_carries_the_state() {
         let cluster_view = ClusterView::new(NodeId(1));
         let lacking_quorum = Some("the state of the cluster is not known".into());
-        assert_eq!(probe(&cluster_view, 0), JoinResponse { lacking_quorum, ..Default::default() });
+        assert_eq!(probe_quorum(&cluster_view, 0), JoinResponse { lacking_quorum, ..Default::default() });
         let member = GenesisMember {
             name: "n1".into(),
             node_id: NodeId(1),
@@ -110,11 +116,11 @@ mod tests {
         };
         let mut state = genesis.begin().unwrap();
         cluster_view.set_cluster(Arc::new(state.clone()));
-        assert!(!probe(&cluster_view, 0).formed);
+        assert!(!probe(&cluster_view).formed);
         state.formed = true;
         state.revision += 1;
         cluster_view.set_cluster(Arc::new(state.clone()));
-        let answer = probe(&cluster_view, 0);
+        let answer = probe(&cluster_view);
         assert!(answer.formed);
         assert_eq!(ClusterState::from_json(&answer.state.unwrap().json).unwrap(), state);
     }

@@ -153,10 +153,10 @@ impl Peer for PeerService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         self.credentials.check_unjoined(request.metadata())?;
         let request = request.into_inner();
-        let answer = if request.probe {
-            joining::probe(&self.cluster_view, self.clock.monotonic_ms())
-        } else {
-            joining::admit(&self.router, &self.cluster_view, request).await?
+        let answer = match (request.probe, request.checks_quorum) {
+            (true, true) => joining::probe_quorum(&self.cluster_view, self.clock.monotonic_ms()),
+            (true, false) => joining::probe(&self.cluster_view),
+            (false, _) => joining::admit(&self.router, &self.cluster_view, request).await?,
         };
         Ok(Response::new(answer))
     }

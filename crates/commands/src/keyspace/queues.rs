@@ -252,7 +252,7 @@ impl<R: Requests> Queues<'_, R> {
         wait: Duration,
         gone: impl Future<Output = ()>,
     ) -> Result<Reply, OperationError> {
-        let deadline = Deadline::after(wait);
+        let deadline = Deadline::after(self.keyspace.requests.clock(), wait);
         let mut gone = pin!(gone);
         let mut shards = self.shards(queue).await?;
         if shards == 1 && self.leaders_look_first() {

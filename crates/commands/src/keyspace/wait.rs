@@ -11,7 +11,6 @@ use flin_data::operation::{Read, Reply, WaitFor, WaiterId, WaiterRequest, Waiter
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::Requests;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use tokio::time::Instant;
 
 use super::{Keyspace, OperationError};
 
@@ -20,35 +19,20 @@ const SLICE: Duration = Duration::from_secs(2);
 
 /// Until when a command waits.
 pub struct Deadline {
-    start: Start,
+    clock: Arc<dyn Clock>,
+    start_us: u64,
     limit: Duration,
 }
 
-enum Start {
-    Runtime(Instant),
-    /// Microseconds of the monotonic clock.
-    Clock(Arc<dyn Clock>, u64),
-}
-
 impl Deadline {
-    /// After `limit` from now, by the time of tokio's runtime.
-    pub fn after(limit: Duration) -> Self {
-        Deadline { start: Start::Runtime(Instant::now()), limit }
-    }
-
-    /// The same by a `clock`, for commands that also run in the simulation.
-    pub(crate) fn by_clock(clock: &Arc<dyn Clock>, limit: Duration) -> Self {
-        Deadline { start: Start::Clock(clock.clone(), clock.monotonic_us()), limit }
+    /// After `limit` from now, by the monotonic time of `clock`.
+    pub fn after(clock: &Arc<dyn Clock>, limit: Duration) -> Self {
+        Deadline { clock: clock.clone(), start_us: clock.monotonic_us(), limit }
     }
 
     /// How long leaders are asked to wait next; zero once the time is over.
     pub fn next_slice(&self) -> Duration {
-        let elapsed = match &self.start {
-            Start::Runtime(start) => start.elapsed(),
-            Start::Clock(clock, us) => {
-                Duration::from_micros(clock.monotonic_us().saturating_sub(*us))
-            }
-        };
+        let elapsed = Duration::from_micros(self.clock.monotonic_us().saturating_sub(self.start_us));
         self.limit.saturating_sub(elapsed).min(SLICE)
     }
 

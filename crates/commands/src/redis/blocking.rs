@@ -189,7 +189,7 @@ type KeyError = (Bytes, OperationError);
 impl<R: Requests> Run<'_, R> {
     async fn run(&mut self, command: &mut BlockingCommand) -> Result<Value, KeyError> {
         let limit = command.timeout.unwrap_or(Duration::MAX);
-        let deadline = Deadline::by_clock(&self.context.services.clock, limit);
+        let deadline = Deadline::after(&self.context.services.clock, limit);
         self.resolve_last_entries(&mut command.sources).await?;
         loop {
             if let Some(reply) = self.try_all(command).await? {

@@ -29,12 +29,12 @@ impl Mark {
 }
 
 impl DataDir {
-    /// Marks the directory, durably. `cause` is for people, and a crash may lose it.
+    /// Marks the directory, durably. `cause` is for people, and a crash or a full disk may lose it.
     pub fn mark(&self, mark: Mark, cause: &str) -> Result<(), DataDirError> {
         let path = self.path.join(mark.file());
         let write = || {
             let mut file = File::create(&path)?;
-            file.write_all(cause.as_bytes())?;
+            let _ = file.write_all(cause.as_bytes());
             file.sync_all()
         };
         write().map_err(failed("write", &path))?;

@@ -145,9 +145,18 @@ impl<D: Disk> SharedLog<D> {
         self.mark_end_of(&active);
     }
 
+    /// Whether [`SharedLog::mark_end`] is sure to have nothing to do. This does not wait for a write.
+    pub fn is_end_marked(&self) -> bool {
+        let end = self.writer.try_lock().map(|writer| Self::synced_end(&writer.active));
+        end.is_ok_and(|end| self.end_marker.position() >= Some(end))
+    }
+
     fn mark_end_of(&self, segment: &Segment<D::File>) {
-        let end = Position { sequence: segment.sequence, offset: segment.synced() };
-        self.end_marker.advance(&self.disk, &self.dir, end);
+        self.end_marker.advance(&self.disk, &self.dir, Self::synced_end(segment));
+    }
+
+    fn synced_end(segment: &Segment<D::File>) -> Position {
+        Position { sequence: segment.sequence, offset: segment.synced() }
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer<D::File>> {

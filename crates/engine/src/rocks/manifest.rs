@@ -32,24 +32,25 @@ const FIRST_EDITS: usize = 5;
 /// The last MANIFEST that was truncated, as it was before. It lies beside the folder of the database.
 const TORN_COPY: &str = "MANIFEST-torn";
 
-/// Checks that a database which has files also has their list. Without `CURRENT`, RocksDB would begin a new one and delete them.
+/// The path of the current MANIFEST; `None` in a new database.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidData`] if `CURRENT` or the MANIFEST that it names is missing.
-pub(super) fn check_exists(db: &Path) -> io::Result<()> {
+/// [`ErrorKind::InvalidData`] if `CURRENT` or the MANIFEST that it names is missing. RocksDB would
+/// begin a new list, and delete all files.
+fn current_manifest(db: &Path) -> io::Result<Option<PathBuf>> {
     let current = db.join("CURRENT");
     let what = match fs::read(&current) {
         Ok(name) => {
             let name = String::from_utf8_lossy(&name).trim_end().to_owned();
             match fs::metadata(db.join(&name)) {
-                Ok(found) if found.is_file() => return Ok(()),
+                Ok(found) if found.is_file() => return Ok(Some(db.join(name))),
                 Err(error) if !is_absent(&error) => return Err(error),
                 _ => format!("names the MANIFEST {name:?}, which is missing"),
             }
         }
         Err(error) if !is_absent(&error) => return Err(error),
         Err(_) if has_tables(db) => "is missing".to_owned(),
-        Err(_) => return Ok(()),
+        Err(_) => return Ok(None),
     };
     Err(io::Error::new(ErrorKind::InvalidData, format!("{} {what}", current.display())))
 }
@@ -70,10 +71,10 @@ fn has_tables(db: &Path) -> bool {
 /// that they added. A MANIFEST that cannot be read at all is left to RocksDB, which reports it.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidData`] if edits are damaged that must have been synced. The file is not
-/// changed then.
+/// [`ErrorKind::InvalidData`] if it is missing, or if edits are damaged that must have been synced.
+/// The file is not changed then.
 pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
-    let Some(path) = current_manifest(db) else { return Ok(()) };
+    let Some(path) = current_manifest(db)? else { return Ok(()) };
     let Ok(manifest) = fs::read(&path) else { return Ok(()) };
     let Some(damage) = find_damage(&manifest) else { return Ok(()) };
     if damage.edits_before < FIRST_EDITS || damage.edits_after > UNSYNCED_EDITS_MAX {
@@ -88,12 +89,6 @@ pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(&path)?;
     file.set_len(damage.offset as u64)?;
     file.sync_all()
-}
-
-/// The path of the current MANIFEST.
-fn current_manifest(db: &Path) -> Option<PathBuf> {
-    let name = fs::read_to_string(db.join("CURRENT")).ok()?;
-    Some(db.join(name.trim_end()))
 }
 
 /// The first damage in a MANIFEST.
@@ -176,10 +171,10 @@ mod tests {
             let edit = Edit::Put { key: Bytes::from_static(KEY), value: Bytes::from(vec![value]) };
             open.write(WriteBatch { edits: vec![edit] }).expect("write");
             open.flush().expect("flush");
-            let manifest = current_manifest(&engine.join("db")).expect("an open engine has one");
+            let manifest = current_manifest(&engine.join("db")).ok().flatten().expect("an open engine has one");
             lengths.push(fs::read(manifest).expect("read").len());
         }
-        (current_manifest(&engine.join("db")).expect("a closed engine has one"), lengths)
+        (current_manifest(&engine.join("db")).ok().flatten().expect("a closed engine has one"), lengths)
     }
 
     #[test]

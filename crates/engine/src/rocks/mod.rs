@@ -163,7 +163,6 @@ impl RocksEngine {
         let mut options = db_options(&options).map_err(|e| EngineError::new(act(), e))?;
         files::cut_at_partitions(&mut options);
         let blob_gc = BlobGc::configure(&mut options, path, &db, free_bytes);
-        manifest::check_exists(&db).map_err(|e| EngineError::new(act(), e))?;
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
         let db = Arc::new(DB::open(&options, db).map_err(|e| EngineError::new(act(), e))?);
         files::check_all(&db).map_err(|e| EngineError::new(act(), e))?;

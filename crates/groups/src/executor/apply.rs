@@ -126,7 +126,6 @@ impl Executor {
 
     /// The node keeps running. The leader may be the wrong one, and then all its followers would stop.
     fn report_mismatch(&mut self, partition: PartitionId, index: LogIndex) {
-        self.worker.partitions.note_difference();
         self.cluster_view.defects.note_difference();
         self.metrics.digest_mismatches.inc();
         let now_ms = self.clock.monotonic_ms();

@@ -14,7 +14,7 @@ impl Worker {
         let clock_skew_ms = if clock.is_skewed { clock.offset_ms } else { 0 };
         let time_ahead_ms = self.time_ahead_ms();
         let defects = &self.deps.cluster_view.defects;
-        defects.change_own(|own| {
+        defects.change(|own| {
             log_clock_change(own.clock_skew_ms, clock_skew_ms);
             (own.clock_skew_ms, own.time_ahead_ms) = (clock_skew_ms, time_ahead_ms);
         });
@@ -25,7 +25,7 @@ impl Worker {
         metrics.data_damaged.set((!own.damage.is_empty()).into());
         metrics.replica_differs.set(own.differs.into());
 
-        let (is_unfit, unfit) = (is_unfit_to_lead(&own), defects.unfit_to_lead());
+        let (is_unfit, unfit) = (is_unfit_to_lead(&own), self.deps.cluster_view.unfit_to_lead());
         self.report_due |= is_unfit != unfit.contains(&self.deps.cluster_view.node());
         if is_unfit {
             self.transfer_leaders_except_to(&unfit);
@@ -40,7 +40,7 @@ impl Worker {
         let can_lead = |node: &NodeId| {
             *node != view.node()
                 && view.is_alive(*node, now_ms)
-                && !is_unfit_to_lead(&view.defects.of(*node))
+                && !is_unfit_to_lead(&view.defects_of(*node))
                 && !view.awaits_snapshot(group, *node)
         };
         let configuration = &hosted.configuration;

@@ -57,7 +57,7 @@ impl Worker {
     /// Begins to replace a group's state by the staged snapshot, first in the engine and then in the log. After a crash
     /// between the two the engine is ahead of the log, which [`flin_replica::repair_log`] mends at start.
     pub(crate) fn begin_install(&mut self, group: GroupId, ready: Ready) -> Result<(), Fatal> {
-        let partitions = self.staged.remove(&group).unwrap_or_default();
+        let partitions = self.staged.remove(&group).ok_or(Fatal::SnapshotNotStaged { group })?;
         self.begin_replacement(group, NewState::Snapshot(partitions), Some(ready), None)
     }
 

@@ -245,7 +245,7 @@ impl Worker {
         let report = LeaderReport {
             node_id: cluster_view.node().0,
             groups: led,
-            clock_ms: self.deps.clock.compare().machine.0,
+            clock_ms: self.deps.clock.machine_now().0,
             leaving: self.stepping_down,
             disk_total_bytes: disk.total,
             disk_free_bytes: disk.free,

@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 
 use crate::clock::Clock;
 use crate::dependencies::Blocking;
+use crate::routing::cluster_view::ClusterView;
 use crate::routing::in_flight::InFlightBytes;
 use crate::routing::requests::RequestError;
 
@@ -28,6 +29,7 @@ const UNTRACKED_BYTES_MAX: usize = 16 << 10;
 
 /// What reads on any thread need.
 pub(crate) struct LocalReader {
+    pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) clock: Arc<dyn Clock>,
     /// The bytes of values that were read and not sent to clients yet.

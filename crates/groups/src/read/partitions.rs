@@ -22,8 +22,6 @@ pub(crate) struct Partitions {
     partitions: Vec<LocalPartition>,
     /// Set when the groups are opened.
     reader: OnceLock<LocalReader>,
-    /// Whether a replica has computed another result than its leader. The node then leaves all reads to others.
-    differs: AtomicBool,
 }
 
 /// What threads other than its executor know of one partition.
@@ -91,7 +89,7 @@ impl Partitions {
     /// No replicas, and no engine to read from yet.
     pub(crate) fn new() -> Self {
         let partitions = (0..PARTITIONS_MAX).map(|_| LocalPartition::default()).collect();
-        Partitions { partitions, reader: OnceLock::new(), differs: false.into() }
+        Partitions { partitions, reader: OnceLock::new() }
     }
 
     /// Sets what to read from.
@@ -105,13 +103,9 @@ impl Partitions {
         self.reader.get().map(|reader| reader.clock.clone())
     }
 
-    /// Must precede the write of the result that differs.
-    pub(crate) fn note_difference(&self) {
-        self.differs.store(true, Ordering::SeqCst);
-    }
-
+    /// Whether a replica of this node has computed another result than its leader.
     pub(crate) fn differs(&self) -> bool {
-        self.differs.load(Ordering::SeqCst)
+        self.reader.get().is_some_and(|reader| reader.cluster_view.defects.differs())
     }
 
     /// How far the time of `partition` is ahead of `now`.

@@ -11,12 +11,12 @@ use std::sync::{Arc, RwLock};
 
 use flin_data::handover::Outcome;
 use flin_meta::{ClusterState, MemberState, Position};
-use flin_proto::peer::{GroupMember, HandoverOutcome, LeaderReport, NodeLoad, PartitionLoad};
+use flin_proto::peer::{Defects, GroupMember, HandoverOutcome, LeaderReport, NodeLoad, PartitionLoad};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
 use tokio::sync::{Notify, watch};
 
-use super::defects::KnownDefects;
+use super::defects::{OwnDefects, is_unfit_to_lead};
 pub use super::observed::{DiskSpace, LIVENESS_TIMEOUT_MS, Leadership};
 use super::observed::{Observed, ReportedTransfers};
 use crate::membership::build::Build;
@@ -24,8 +24,8 @@ use crate::routing::requests::Topology;
 
 /// What a node knows of the cluster. There is one for each node, which lives as long as it.
 pub struct ClusterView {
-    /// What is wrong with the nodes.
-    pub defects: KnownDefects,
+    /// What is wrong with this node.
+    pub defects: OwnDefects,
     node: NodeId,
     observed: RwLock<Observed>,
     topology: RwLock<Arc<Topology>>,
@@ -48,7 +48,7 @@ impl ClusterView {
             space_is_short: false,
         };
         Arc::new(ClusterView {
-            defects: KnownDefects::default(),
+            defects: OwnDefects::default(),
             node,
             observed: RwLock::new(Observed {
                 not_ready: Some("starting".into()),
@@ -140,11 +140,10 @@ impl ClusterView {
     /// Applies the report of a node: what it leads, how much space it has, and whether it shuts down.
     pub fn apply_report(&self, report: &LeaderReport, now_ms: u64) {
         let node = NodeId(report.node_id);
-        self.defects.set_reported(node, report.defects.as_ref());
-
         let mut changed = false;
         let mut observed = self.observed.write().expect(POISON);
         observed.reported_ms.insert(node, now_ms);
+        observed.defects.insert(node, report.defects.clone().unwrap_or_default());
         if report.disk_total_bytes > 0 {
             let disk = DiskSpace {
                 total: report.disk_total_bytes,
@@ -282,7 +281,20 @@ impl ClusterView {
     /// The nodes that get a leadership only if no other can take it. By their last reports they have a defect, or have yet to apply
     /// old entries.
     pub(crate) fn avoided_leaders(&self) -> BTreeSet<NodeId> {
-        &self.defects.unfit_to_lead() | &self.observed.read().expect(POISON).behind
+        let unfit = self.unfit_to_lead();
+        &unfit | &self.observed.read().expect(POISON).behind
+    }
+
+    /// The defects of `node`, by its last report.
+    pub fn defects_of(&self, node: NodeId) -> Defects {
+        self.observed.read().expect(POISON).defects.get(&node).cloned().unwrap_or_default()
+    }
+
+    /// The nodes that should lead no group, by their last reports.
+    pub(crate) fn unfit_to_lead(&self) -> BTreeSet<NodeId> {
+        let observed = self.observed.read().expect(POISON);
+        let unfit = observed.defects.iter().filter(|(_, defects)| is_unfit_to_lead(defects));
+        unfit.map(|(node, _)| *node).collect()
     }
 
     /// Whether `node` has reported recently. This node always counts as alive.

@@ -1,73 +1,61 @@
-//! What is wrong with nodes that run: this one, and its peers by their reports.
+//! What is wrong with this node while it runs. Its peers learn that from its reports.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use flin_proto::peer::Defects;
-use flin_storage::ids::NodeId;
 use tokio::sync::watch;
 
-/// The defects of all nodes. Shared by all threads.
+/// The defects of this node. Shared by all threads.
 #[derive(Default)]
-pub struct KnownDefects {
-    own: watch::Sender<Defects>,
-    /// Only of the nodes that have some, this one included.
-    reported: Mutex<BTreeMap<NodeId, Defects>>,
+pub struct OwnDefects {
+    /// Every read checks this one, so it needs no lock.
+    differs: AtomicBool,
+    others: watch::Sender<Defects>,
 }
 
-impl KnownDefects {
-    /// Those of this node.
+impl OwnDefects {
+    /// All of them.
     pub fn own(&self) -> Defects {
-        self.own.borrow().clone()
+        Defects { differs: self.differs(), ..self.others.borrow().clone() }
     }
 
-    /// The same, now and after each change.
-    pub fn watch_own(&self) -> watch::Receiver<Defects> {
-        self.own.subscribe()
+    /// Returns them once `condition` holds for them.
+    pub async fn until(&self, condition: impl Fn(&Defects) -> bool) -> Defects {
+        let mut changes = self.others.subscribe();
+        loop {
+            let own = self.own();
+            if condition(&own) {
+                return own;
+            }
+            let _ = changes.changed().await;
+        }
     }
 
     /// Notes that this node cannot read a file. The first `cause` stays.
     pub fn note_damage(&self, cause: &str) {
-        self.change_own(|own| {
+        self.change(|own| {
             if own.damage.is_empty() {
                 cause.clone_into(&mut own.damage);
             }
         });
     }
 
-    /// Notes that a replica of this node has computed another result than its leader.
+    /// Notes that a replica of this node has computed another result than its leader. The node
+    /// then leaves all reads to others, so this must precede the write of that result.
     pub fn note_difference(&self) {
-        self.change_own(|own| own.differs = true);
+        self.others.send_if_modified(|_| !self.differs.swap(true, Ordering::SeqCst));
     }
 
-    pub(crate) fn change_own(&self, change: impl FnOnce(&mut Defects)) {
-        self.own.send_if_modified(|own| {
+    pub(crate) fn differs(&self) -> bool {
+        self.differs.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn change(&self, change: impl FnOnce(&mut Defects)) {
+        self.others.send_if_modified(|own| {
             let before = own.clone();
             change(own);
             *own != before
         });
-    }
-
-    /// Those of `node`, by its last report.
-    pub fn of(&self, node: NodeId) -> Defects {
-        self.reported().get(&node).cloned().unwrap_or_default()
-    }
-
-    /// The nodes that should lead no group, by their last reports.
-    pub(crate) fn unfit_to_lead(&self) -> BTreeSet<NodeId> {
-        let reported = self.reported();
-        reported.iter().filter(|(_, it)| is_unfit_to_lead(it)).map(|(node, _)| *node).collect()
-    }
-
-    pub(super) fn set_reported(&self, node: NodeId, defects: Option<&Defects>) {
-        match defects.filter(|defects| **defects != Defects::default()) {
-            Some(defects) => self.reported().insert(node, defects.clone()),
-            None => self.reported().remove(&node),
-        };
-    }
-
-    fn reported(&self) -> MutexGuard<'_, BTreeMap<NodeId, Defects>> {
-        self.reported.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use flin_data::handover::Outcome;
 use flin_meta::{ClusterState, Position};
 use flin_proto::peer::{
-    FreezeConfirmation, GroupMember, JobReport, LedGroup, NodeLoad, PartitionLoad, TransferReport,
+    Defects, FreezeConfirmation, GroupMember, JobReport, LedGroup, NodeLoad, PartitionLoad, TransferReport,
 };
 use flin_storage::ids::{GroupId, NodeId, PartitionId, Term};
 
@@ -94,6 +94,7 @@ pub(super) struct Observed {
     /// Each partition by the latest report of its leader.
     pub(super) partitions: BTreeMap<PartitionId, PartitionLoad>,
     pub(super) confirmations: BTreeMap<NodeId, Vec<FreezeConfirmation>>,
+    pub(super) defects: BTreeMap<NodeId, Defects>,
     pub(super) builds: BTreeMap<NodeId, Build>,
     pub(super) loads: BTreeMap<NodeId, NodeLoad>,
     /// The longest lease that each node allows.

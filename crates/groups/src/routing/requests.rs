@@ -12,6 +12,8 @@ use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use futures::future::join_all;
 
+use crate::clock::Clock;
+
 /// Why a request was not answered with a reply, split by what the caller can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
@@ -263,6 +265,9 @@ pub trait Requests: Clone + Send + Sync + 'static {
 
     /// What this node knows of the cluster; cheap.
     fn topology(&self) -> Arc<Topology>;
+
+    /// The clock of this node.
+    fn clock(&self) -> &Arc<dyn Clock>;
 
     /// Applies `writes` at the partition's leader.
     fn write(

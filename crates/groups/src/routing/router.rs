@@ -206,6 +206,10 @@ impl Requests for Router {
     fn topology(&self) -> Arc<Topology> {
         self.cluster_view.topology()
     }
+
+    fn clock(&self) -> &Arc<dyn Clock> {
+        &self.clock
+    }
 }
 
 impl Router {

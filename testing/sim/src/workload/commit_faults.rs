@@ -91,6 +91,10 @@ impl Requests for FaultyRouter {
     fn topology(&self) -> Arc<Topology> {
         self.router.topology()
     }
+
+    fn clock(&self) -> &Arc<dyn flin_groups::clock::Clock> {
+        self.router.clock()
+    }
 }
 
 /// Delivers the messages of one coordinator.

@@ -1,4 +1,4 @@
-//! How a node with damaged data starts and ends. [`crate::repair`] has the whole picture.
+//! How a node with damaged data starts and ends. [`crate::self_repair`] has the whole picture.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use super::readiness::Readiness;
 use crate::bootstrap::Bootstrap;
 use crate::cluster::{JoiningNode, load_cached, random_nonce};
 use crate::error_chain::error_chain;
-use crate::repair::{Repair, save_mark};
+use crate::self_repair::{Repair, save_mark};
 use crate::settings::Settings;
 use crate::transport::handshake::Credentials;
 
-/// How long a node that can run waits for the others to be enough. They may need its vote.
+/// How long a node that can run waits for a majority of the others. They may need its vote.
 const ELECTION_TIME: Duration = Duration::from_secs(3);
 /// How long one waits that cannot run. The others may start later, and its end tells people of the damage.
 const WAIT_TIME: Duration = Duration::from_secs(60);
@@ -48,9 +48,13 @@ impl DamageHandler {
 
     /// Returns once the running node is damaged, and should stop for its repair.
     pub(super) async fn until_repair_is_due(&self, cluster_view: &ClusterView, clock: &dyn Clock) {
-        match &self.repair {
-            Ok(repair) => repair.until_due(cluster_view, clock).await,
-            Err(_) => std::future::pending().await,
+        cluster_view.defects.until(|own| !own.damage.is_empty()).await;
+        loop {
+            match self.possible_repair() {
+                Ok(repair) => return repair.until_due(cluster_view, clock).await,
+                // The replication factor may be raised.
+                Err(_) => clock.sleep(WAIT_TIME).await,
+            }
         }
     }
 
@@ -78,14 +82,14 @@ impl DamageHandler {
         }
     }
 
-    /// Marks the data after `damage` has stopped the node. Returns why the process ends.
+    /// Marks the data after `damage` has stopped the replicas. Returns why the process ends.
     pub(super) async fn after_failure(&self, damage: ServerError) -> ServerError {
         let mark = match damage {
             ServerError::Fatal(Fatal::LostLog { .. }) => Mark::LogLost,
             _ => Mark::Damaged,
         };
         let cause = error_chain(&damage);
-        error!(cause, "the data are damaged: the node has stopped");
+        error!(cause, "the data are damaged: the node stops");
         let is_marked = save_mark(self.directory.clone(), mark, cause).await;
         if is_marked && self.possible_repair().is_ok() { ServerError::Repairing } else { damage }
     }

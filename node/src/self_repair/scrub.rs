@@ -12,7 +12,7 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::damage::note_damage;
+use super::detection::note_damage;
 use crate::error_chain::error_chain;
 
 /// The pause before each pass. A node that has just started has other things to do.

@@ -6,16 +6,16 @@
 //!
 //! ```text
 //! runs and finds damage --> marks its directory, leads nothing, votes on
-//!                                    | the others are enough, or it cannot go on
+//!                                    | the others have a majority, or it cannot go on
 //!                                    v
-//!                                 restarts --> asks its peers --enough--> empties the directory, joins
+//!                                 restarts --> asks its peers --majority--> empties the directory, joins
 //!                                                   ^    |
-//! cannot open its data -----------------------------+    +--not enough--> opens its data, or ends if it cannot
+//! cannot open its data -----------------------------+    +--none--> opens its data, or ends if it cannot
 //! ```
 //!
 //! A replica that [differs](Mark::Differs) from its leader is not repaired: the leader may be the wrong one.
 
-mod damage;
+mod detection;
 pub(crate) mod quorum;
 mod scrub;
 
@@ -28,7 +28,7 @@ use flin_groups::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS};
 use tokio::time::{Instant, sleep};
 use tracing::{error, warn};
 
-pub(crate) use damage::{is_damage, note_damage};
+pub(crate) use detection::{is_damage, note_damage};
 pub(crate) use scrub::Scrubber;
 
 use crate::cluster::JoiningNode;
@@ -36,9 +36,11 @@ use crate::transport::handshake::Credentials;
 
 /// After so long no peer counts a node that has stopped: a leader has missed its reports, and has said so in its own.
 const SILENCE: Duration = Duration::from_millis(2 * LIVENESS_TIMEOUT_MS + 1_000);
-/// For so long the others have to be enough before a node stops. By then it has heard of other damaged nodes.
+/// For so long the others need a majority before a node stops. By then it has heard of other damaged nodes.
 const SETTLING: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The pause before a mark is written again, for example on a full disk.
+const MARK_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Asks the peers of a node whether they can do without it.
 pub(crate) struct Repair {
@@ -75,9 +77,8 @@ impl Repair {
         }
     }
 
-    /// Returns once this node, which runs, is damaged and should stop for its repair.
+    /// Returns once this node, which runs and is damaged, should stop for its repair.
     pub(crate) async fn until_due(&self, cluster_view: &ClusterView, clock: &dyn Clock) {
-        let _ = cluster_view.defects.watch_own().wait_for(|own| !own.damage.is_empty()).await;
         loop {
             until_settled(cluster_view, clock).await;
             // The next process asks only the seeds. If none of them answers, it would come back as it is, again and again.
@@ -110,20 +111,20 @@ pub(crate) fn load_marks(directory: &DataDir, cluster_view: &ClusterView) {
 
 /// Marks `directory` with the defects that this node finds, so that a restart does not hide them.
 pub(crate) async fn save_marks(directory: Arc<DataDir>, cluster_view: Arc<ClusterView>) {
-    let (mut changes, mut saved) = (cluster_view.defects.watch_own(), Vec::new());
-    loop {
-        let own = changes.borrow_and_update().clone();
-        let damaged = (!own.damage.is_empty()).then_some((Mark::Damaged, own.damage));
-        let differs = own.differs.then(|| (Mark::Differs, "see the log of the node".to_owned()));
-        for (mark, cause) in damaged.into_iter().chain(differs) {
-            if !saved.contains(&mark) {
-                saved.push(mark);
-                save_mark(directory.clone(), mark, cause).await;
-            }
-        }
-        if changes.changed().await.is_err() {
-            return;
-        }
+    let damaged = async {
+        let own = cluster_view.defects.until(|own| !own.damage.is_empty()).await;
+        keep_saving(&directory, Mark::Damaged, own.damage).await;
+    };
+    let differs = async {
+        cluster_view.defects.until(|own| own.differs).await;
+        keep_saving(&directory, Mark::Differs, "see the log of the node".to_owned()).await;
+    };
+    tokio::join!(damaged, differs);
+}
+
+async fn keep_saving(directory: &Arc<DataDir>, mark: Mark, cause: String) {
+    while !save_mark(directory.clone(), mark, cause.clone()).await {
+        sleep(MARK_RETRY_PAUSE).await;
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) fn check(
         let Some(leader) = known.leader.filter(|_| has_leader(&known, now_ms)) else {
             return Err(format!("Raft group {group} has no leader"));
         };
-        let defects = view.defects.of(leader);
+        let defects = view.defects_of(leader);
         if Some(leader) == leaving || defects.differs || !defects.damage.is_empty() {
             return Err(format!("the leader of Raft group {group} is not intact"));
         }
@@ -43,12 +43,11 @@ pub(super) fn may_stop(view: &ClusterView, now_ms: u64) -> bool {
     let (own, topology) = (view.node(), view.topology());
     let Some(state) = &topology.cluster else { return false };
     let goes_first = |node: &NodeId| {
-        *node < own && view.is_alive(*node, now_ms) && !view.defects.of(*node).damage.is_empty()
+        *node < own && view.is_alive(*node, now_ms) && !view.defects_of(*node).damage.is_empty()
     };
     // Older versions do not answer its question, and a move may need its vote in a joint configuration.
     state.allows(FeatureLevel::FOURTH)
         && state.jobs.is_empty()
-        && state.replication_factor > 1
         && !state.members.keys().any(goes_first)
         && check(view, Some(own), now_ms).is_ok()
 }
@@ -113,7 +112,6 @@ mod tests {
         assert!(!stops(|it| it.damaged.push(3)));
         assert!(!stops(|it| it.leader = 2));
         assert!(!stops(|it| it.healthy = 2));
-        assert!(!stops(|it| it.state.replication_factor = 1));
         assert!(!stops(|it| it.state.rebalance.paused = true));
         assert!(!stops(|it| it.state.feature_level = FeatureLevel::THIRD));
     }
