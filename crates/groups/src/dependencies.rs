@@ -38,7 +38,7 @@ pub struct Dependencies {
     /// The most bytes of large values that may be in memory between the engine and the clients that read them.
     pub answer_bytes_max: u64,
     /// The most bytes of large writes that are executed and not committed yet: each is in memory several times
-    /// meanwhile.
+    /// meanwhile. A Raft round takes at most four times as many.
     pub write_bytes_max: u64,
     /// The bytes of entries that may wait for the executor before the node takes no new ones.
     pub apply_bytes_max: u64,

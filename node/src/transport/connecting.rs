@@ -89,7 +89,17 @@ impl PeerAddress {
 
     async fn connect_in(&self, mode: Mode) -> Result<PeerConnection, ConnectError> {
         let address = self.host_port();
-        let mut lookup = pin!(resolve(&address));
+        self.connect_with_lookup(mode, &address, resolve(&address)).await
+    }
+
+    /// Connects to what `lookup` finds for `address`, or to the remembered address meanwhile.
+    async fn connect_with_lookup(
+        &self,
+        mode: Mode,
+        address: &str,
+        lookup: impl Future<Output = io::Result<Vec<SocketAddr>>>,
+    ) -> Result<PeerConnection, ConnectError> {
+        let mut lookup = pin!(lookup);
         let mut found = loop {
             let answer = tokio::time::timeout(REMEMBERED_INTERVAL, &mut lookup).await.ok();
             match (answer, self.remembered()) {
@@ -98,7 +108,7 @@ impl PeerAddress {
                 (None, None) => {}
                 (answer, Some(last)) => {
                     let dialed =
-                        self.dial(mode, &address, &[last], CONNECT_TIMEOUT_REMEMBERED).await;
+                        self.dial(mode, address, &[last], CONNECT_TIMEOUT_REMEMBERED).await;
                     if dialed.is_ok() || answer.is_some() {
                         return dialed;
                     }
@@ -107,7 +117,7 @@ impl PeerAddress {
         };
         let last = self.remembered();
         found.sort_by_key(|to| Some(*to) != last);
-        self.dial(mode, &address, &found, CONNECT_TIMEOUT).await
+        self.dial(mode, address, &found, CONNECT_TIMEOUT).await
     }
 
     /// Connects to the first of the addresses `found` that answers. The error is that of the first one.
@@ -170,9 +180,71 @@ const POISON: &str = "no thread panics while it holds the address";
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
+
+    const NAME: &str = "node:1";
+
+    async fn open_port() -> (TcpListener, SocketAddr) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        (listener, address)
+    }
+
+    /// A port that refuses connections, and that no other test gets while the socket lives.
+    fn closed_port() -> (TcpSocket, SocketAddr) {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a port");
+        let address = socket.local_addr().expect("an address");
+        (socket, address)
+    }
+
+    /// Where a connection leads, for a node that was last found at `remembered`.
+    async fn connected_to(
+        remembered: Option<SocketAddr>,
+        lookup: impl Future<Output = io::Result<Vec<SocketAddr>>>,
+    ) -> SocketAddr {
+        let peer = PeerAddress::new(NAME.into(), Dialer::default());
+        if let Some(last) = remembered {
+            peer.remember(NAME, last);
+        }
+
+        let connecting = peer.connect_with_lookup(Mode::Off, NAME, lookup);
+        let connected = tokio::time::timeout(RESOLVE_TIMEOUT, connecting).await;
+        connected.expect("it ends in time").expect("the node listens").destination.address
+    }
+
+    /// A name server that answers only after the remembered address has had its turn.
+    async fn slow_lookup(found: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
+        tokio::time::sleep(REMEMBERED_INTERVAL * 3 / 2).await;
+        Ok(found)
+    }
+
+    #[tokio::test]
+    async fn the_remembered_address_is_used_while_the_name_server_is_silent() {
+        let (_listener, open) = open_port().await;
+        assert_eq!(connected_to(Some(open), std::future::pending()).await, open);
+    }
+
+    #[tokio::test]
+    async fn a_new_node_is_found_at_any_address_from_a_slow_name_server() {
+        let ((_socket, closed), (_listener, open)) = (closed_port(), open_port().await);
+        assert_eq!(connected_to(None, slow_lookup(vec![closed, open])).await, open);
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_moved_is_found_through_a_slow_name_server() {
+        let ((_socket, closed), (_listener, open)) = (closed_port(), open_port().await);
+        assert_eq!(connected_to(Some(closed), slow_lookup(vec![open])).await, open);
+    }
+
+    #[tokio::test]
+    async fn the_remembered_address_is_tried_before_the_others_of_its_name() {
+        let ((_first, other), (_second, last)) = (open_port().await, open_port().await);
+        let lookup = std::future::ready(Ok(vec![other, last]));
+        assert_eq!(connected_to(Some(last), lookup).await, last);
+    }
 
     #[tokio::test]
     async fn a_node_is_found_again_when_its_name_is_not() {

@@ -57,6 +57,9 @@ use crate::raft::worker::Worker;
 
 /// A round takes no further group once it has so many bytes of entries. With one more group it still fits into a record of the log.
 const ROUND_BYTES: usize = 128 << 20;
+/// The record is a copy of the entries. So on a node with little memory, a round is already full
+/// at so many times the memory for large writes.
+const WRITE_BUDGETS_PER_ROUND: u64 = 4;
 
 impl Worker {
     /// Does one round for all dirty groups.
@@ -66,10 +69,10 @@ impl Worker {
         }
         let dirty = std::mem::take(&mut self.dirty);
         let mut readies = Vec::with_capacity(dirty.len());
-        let mut bytes = 0;
+        let (mut bytes, bytes_max) = (0, round_bytes_max(self.deps.write_bytes_max));
         for group in dirty {
             // A staged snapshot counts as ignored unless this round takes it.
-            if bytes >= ROUND_BYTES && !self.staged.contains_key(&group) {
+            if bytes >= bytes_max && !self.staged.contains_key(&group) {
                 self.dirty.insert(group);
                 continue;
             }
@@ -312,7 +315,28 @@ impl Worker {
     }
 }
 
+/// The bytes of entries at which a round is full. Never zero, so that each round takes a group.
+fn round_bytes_max(write_bytes_max: u64) -> usize {
+    let bytes = write_bytes_max.saturating_mul(WRITE_BUDGETS_PER_ROUND);
+    usize::try_from(bytes).unwrap_or(usize::MAX).clamp(1, ROUND_BYTES)
+}
+
 fn appended_bytes(edit: &LogEdit) -> usize {
     let LogEdit::Append { entries, .. } = edit else { return 0 };
     entries.iter().map(|entry| entry.data.len()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_data::operation::PREPARE_BYTES_MAX;
+    use flin_engine::log::RECORD_BYTES_MAX;
+
+    use super::*;
+
+    #[test]
+    fn full_round_and_one_more_group_fit_into_a_record_with_any_memory() {
+        // A group has at most one entry with the largest request, after a few MiB of other entries.
+        let group_bytes = PREPARE_BYTES_MAX * 3 / 2;
+        assert!(round_bytes_max(u64::MAX) + group_bytes <= RECORD_BYTES_MAX);
+    }
 }

@@ -19,7 +19,7 @@ use super::delivery::{Connector, Delivery, OpenError, Responses, SendError};
 use super::slots::Slots;
 use super::{Limits, spawn_yielding};
 use crate::error_chain::error_chain;
-use crate::repair::note_damage;
+use crate::self_repair::note_damage;
 use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::peers::Peers;
 use crate::transport::rate_limiter::RateLimiter;

@@ -252,6 +252,31 @@ async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_whose_log_is_marked_as_lost_does_not_vote_and_joins_as_a_new_node() {
+    let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
+    write(&cluster, INTACT, "old").await;
+    cluster.kill(DAMAGED);
+    cluster.kill(BEHIND);
+    fs::write(cluster.data(DAMAGED).join("log-lost"), "a test says so").expect("it is written");
+
+    // Its files are intact, and its vote would make a majority.
+    cluster.launch(DAMAGED);
+    cluster.wait_for_log(DAMAGED, "a test says so").await;
+    let written = cluster.redis(INTACT).await.set::<_, _, ()>("alone", 1).await;
+    assert!(written.is_err(), "one intact node of three has committed a write");
+    assert!(!cluster.log(DAMAGED).contains(REPAIRS), "{}", cluster.log(DAMAGED));
+
+    cluster.launch(BEHIND);
+    let is_new = |answer: &Answer| answer.members.iter().any(|member| member.node_id > 3);
+    cluster.ask(INTACT, |answer| is_whole(answer) && is_new(answer)).await;
+    assert_eq!(cluster.member(INTACT, DAMAGED).await.node_id, 4);
+
+    // The repaired node is part of every majority now.
+    cluster.kill(INTACT);
+    assert_all(&cluster, DAMAGED, "old").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_copy_of_the_data_is_kept_and_serves_what_it_can() {
     let mut cluster = Cluster::start(1, 1, &SETTINGS).await;
     write(&cluster, 0, "old").await;

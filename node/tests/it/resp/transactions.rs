@@ -1,7 +1,7 @@
 //! MULTI, EXEC, DISCARD and WATCH.
 
 use super::ports::proxy;
-use super::wire::{Wire, converse};
+use super::wire::{Wire, converse, encode, shown};
 
 #[tokio::test]
 async fn requests_are_gathered_and_done_together() {
@@ -125,7 +125,7 @@ async fn a_whole_transaction_may_come_at_once() {
     wire.send("SET a 1\r\nWATCH a\r\nINCR a\r\nMULTI\r\nGET a\r\nEXEC\r\nMULTI\r\nINCR a\r\nGET a\r\nEXEC\r\nGET a\r\n").await;
     let mut replies = Vec::new();
     for _ in 0..11 {
-        replies.push(super::wire::shown(&wire.reply().await.expect("a reply")));
+        replies.push(shown(&wire.reply().await.expect("a reply")));
     }
     let expected = [
         "OK",
@@ -141,4 +141,24 @@ async fn a_whole_transaction_may_come_at_once() {
         r#""3""#,
     ];
     assert_eq!(replies, expected);
+}
+
+#[tokio::test]
+async fn a_transaction_that_writes_more_than_64_mib_to_one_partition_is_refused() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let value = "x".repeat(13 << 20);
+    assert_eq!(wire.ask("MULTI").await, "OK");
+    for key in ["{t}a", "{t}b", "{t}c", "{t}d", "{t}e"] {
+        wire.send(encode(&["SET", key, value.as_str()])).await;
+        assert_eq!(shown(&wire.reply().await.expect("a reply")), "QUEUED");
+    }
+
+    let refused = wire.ask("EXEC").await;
+    assert!(refused.starts_with("-ERR ") && refused.contains("more than 64 MiB"), "{refused}");
+    assert_eq!(wire.ask("DBSIZE").await, ":0");
+
+    assert_eq!(wire.ask("MULTI").await, "OK");
+    assert_eq!(wire.ask("INCR {t}a").await, "QUEUED");
+    assert_eq!(wire.ask("EXEC").await, "[:1]");
 }

@@ -1,0 +1,50 @@
+//! What `/readyz` tells a load balancer about a node that runs.
+
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::cluster::{Cluster, TIMEOUT};
+use super::place::Place;
+use super::proxy::Proxy;
+use super::version::Version;
+use super::{assert_keys, write_keys};
+
+async fn wait_until_not_ready(cluster: &Cluster, node: usize, reason: &str) {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let answer = cluster.http(node, "/readyz").await;
+        if answer.starts_with("HTTP/1.1 503") && answer.contains(reason) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "node {node} last said {answer}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_hears_the_leader_but_cannot_connect_to_it_is_not_ready_until_it_can() {
+    // Only connections to the leader pass the proxy. Its own ones, which carry its reports, do not.
+    let mut cluster = Cluster::new(Version::Current, vec![Place::default()], 4, &[]);
+    let proxy = Proxy::to(cluster.peer_address(0)).await;
+    cluster.set(0, "advertised-peer-address", proxy.address());
+    cluster.form().await;
+    let address = proxy.address();
+    cluster.ask(0, |answer| answer.members.iter().any(|it| it.peer_address == address)).await;
+    write_keys(&mut cluster.redis(0).await, "k", 10).await;
+
+    // The second node gets no replica, because a node that leads a partition is never cut off.
+    cluster.pause(0, true).await;
+    let node = cluster.add();
+    cluster.ready().await;
+    assert_keys(&mut cluster.redis(node).await, "k", 10).await;
+
+    proxy.jam(true);
+    wait_until_not_ready(&cluster, node, "cannot connect to any leader").await;
+    let of_leader = cluster.http(0, "/readyz").await;
+    assert!(of_leader.starts_with("HTTP/1.1 200"), "{of_leader}");
+
+    proxy.jam(false);
+    cluster.ready().await;
+    assert_keys(&mut cluster.redis(node).await, "k", 10).await;
+}
