@@ -109,6 +109,8 @@ pub mod reason {
     pub const INSUFFICIENT_CAPACITY: &str = "InsufficientCapacity";
     /// The image has an older version of Flin than the data of the cluster needs.
     pub const VERSION_TOO_OLD: &str = "VersionTooOld";
+    /// The cluster has to be upgraded to an earlier version than that of the image first.
+    pub const VERSION_TOO_NEW: &str = "VersionTooNew";
     /// The nodes rejected the change; the message has their reason.
     pub const REFUSED_BY_NODES: &str = "RefusedByNodes";
     /// A change of the number of nodes or replicas has not started; the message says why.

@@ -83,7 +83,7 @@ impl Administration for AdminHandler {
 
         let deadline = Instant::now() + FORMING_TIMEOUT;
         self.check_led(&state)?;
-        self.upgrade.finalize_new_cluster(&state).await;
+        self.upgrade.finalize_new_cluster(&state).await?;
 
         // The new feature level replaces the groups of the genesis, and the new groups need leaders and replicas too.
         self.wait_until(deadline, is_ready_to_serve).await;
@@ -132,10 +132,6 @@ impl Administration for AdminHandler {
             self.change(Change::SetReplicationFactor { replication_factor }).await?;
         }
         if let Some(count) = update.raft_groups {
-            if !state.allows(FeatureLevel::THIRD) {
-                let words = "until its upgrade is finalized, the cluster has one Raft group for each partition";
-                return Err(AdminError::Refused(words.into()));
-            }
             self.change(Change::SetRaftGroups { count: Some(count).filter(|count| *count > 0) })
                 .await?;
         }
@@ -165,7 +161,16 @@ impl Administration for AdminHandler {
     }
 
     async fn reset_time(&self, cluster_id: ClusterId) -> Result<ResetTimeResponse, AdminError> {
-        let partitions = (0..self.state_of(cluster_id)?.partitions).map(PartitionId);
+        let state = self.state_of(cluster_id)?;
+        if !state.allows(FeatureLevel::FOURTH) {
+            return Err(AdminError::Refused(format!(
+                "this needs feature level 4, and the cluster has {}: upgrade all nodes, then finalize \
+                 the upgrade",
+                state.feature_level
+            )));
+        }
+
+        let partitions = (0..state.partitions).map(PartitionId);
         let reset =
             Write::Database(DatabaseWrite::ResetTime { tolerance_ms: PARTITION_TOLERANCE_MS });
         let writes = partitions.map(|partition| self.router.write(partition, vec![reset.clone()]));
@@ -242,12 +247,12 @@ impl AdminHandler {
 
 /// Whether a new cluster has its final groups, each with a leader and all its replicas.
 fn is_ready_to_serve(cluster: &Cluster) -> bool {
-    cluster.feature_level >= FeatureLevel::THIRD.0
+    cluster.feature_level >= FeatureLevel::OLDEST_SERVED.0
         && cluster.leaderless == 0
         && cluster.under_replicated == 0
 }
 
-/// Whether replicas are missing that will come by themselves. A cluster may be formed while a node is away.
+/// Whether replicas are missing that will come by themselves. A node may have left since the level was raised.
 fn lacks_replicas_of_live_nodes(cluster: &Cluster) -> bool {
     cluster.under_replicated > 0 && cluster.members.iter().all(|member| member.alive)
 }

@@ -34,7 +34,7 @@ const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const EXIT_CODES: &str = "\
 Exit codes:
    0  it was told to stop, and stopped in order
-  64  a flag, setting, secret or bootstrap file is wrong
+  64  a flag, setting, secret or bootstrap file is wrong, or an upgrade skips 0.3.0
   70  something failed inside or on the machine
   73  the data volume is full
   78  the data directory is not this node's, or is damaged and cannot be repaired now
@@ -122,9 +122,9 @@ impl From<SettingsError> for Failure {
 impl From<ServerError> for Failure {
     fn from(error: ServerError) -> Self {
         let code = match error {
-            ServerError::Bootstrap(_) | ServerError::Join(JoinError::NoAddress { .. }) => {
-                EXIT_USAGE
-            }
+            ServerError::Bootstrap(_)
+            | ServerError::Upgrade(_)
+            | ServerError::Join(JoinError::NoAddress { .. }) => EXIT_USAGE,
             ServerError::Data(_)
             | ServerError::Damaged { .. }
             | ServerError::Join(JoinError::NobodyToAsk { .. }) => EXIT_DATA,

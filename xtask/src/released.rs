@@ -83,11 +83,6 @@ pub(crate) fn ensure_last(workspace: &Workspace, step: &Step) -> Result<()> {
     ensure_programs(workspace, step, list(workspace)?.pop().as_slice(), &PROGRAMS)
 }
 
-/// Builds the programs of all releases that are not there yet.
-pub(crate) fn ensure_all(workspace: &Workspace, step: &Step) -> Result<()> {
-    ensure_programs(workspace, step, &list(workspace)?, &PROGRAMS)
-}
-
 /// Brings the node and the operator of each release into the cluster, and extracts its chart, for scenarios that upgrade.
 pub(crate) fn load_images(workspace: &Workspace, step: &Step) -> Result<()> {
     let releases = list(workspace)?;

@@ -19,18 +19,6 @@ const REDIS_COMMANDS: &str = "bgrewriteaof bgsave debug failover latency lolwut 
     pfselftest psync replconf replicaof restore-asking shutdown slaveof slowlog swapdb sync client|pause \
     client|unpause cluster|failover cluster|replicas cluster|reset memory|doctor memory|stats script|debug";
 
-/// The names that nodes below feature level 3 refuse in a rule.
-const THIRD_LEVEL_NAMES: &str =
-    "delex digest hgetdel hgetex hsetex increx msetex object|idletime xackdel xdelex";
-
-/// Whether a stored `rule`, which may be a selector, names a command that nodes below feature level 3 do not know.
-pub fn needs_third_level(rule: &str) -> bool {
-    let is_new = |name| THIRD_LEVEL_NAMES.split(' ').any(|new| new == name);
-    let mut names =
-        rule.trim_matches(['(', ')']).split(' ').filter_map(|it| it.strip_prefix(['+', '-']));
-    names.any(|name| is_new(name) || name.split('|').next().is_some_and(is_new))
-}
-
 /// Rules about commands, and their result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommandRules {

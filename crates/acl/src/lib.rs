@@ -18,7 +18,6 @@ mod user;
 
 pub use catalog::CommandInfo;
 pub use category::{CATEGORIES, categories_of};
-pub use command_rules::needs_third_level;
 pub use error::{Denial, Problem, RULES_BYTES_MAX, RuleError, shown};
 pub use keys::{KeyUse, keys_of};
 pub use password::PasswordHash;

@@ -23,7 +23,6 @@ mod context;
 mod dependencies;
 pub mod errors;
 pub mod keyspace;
-mod mixed_versions;
 mod operation;
 pub mod pipeline;
 pub mod redis;

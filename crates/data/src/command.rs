@@ -24,7 +24,10 @@ pub struct Command {
 impl Command {
     /// The binary form of an entry without sections.
     pub fn encode(&self) -> Bytes {
-        let mut out = begin_entry(self.stamp, self.writes.iter().map(Write::size_bytes).sum());
+        let write_bytes: usize = self.writes.iter().map(Write::size_bytes).sum();
+        let mut out = Vec::with_capacity(HEAD_BYTES_MAX + write_bytes);
+        out.push(VERSION);
+        put_varint(&mut out, self.stamp.0);
         put_all(&mut out, &self.writes, 0);
         out.into()
     }
@@ -98,26 +101,10 @@ impl CommandEncoder {
             .expect("they were encoded here")
     }
 
-    /// A whole entry without sections, as [`Command::encode`] makes it.
-    pub fn into_entry(self, stamp: Timestamp) -> Bytes {
-        let mut out = begin_entry(stamp, self.out.len());
-        put_varint(&mut out, self.count);
-        out.extend_from_slice(&self.out);
-        out.into()
-    }
-
     /// The writes alone, as a section has them.
     pub fn into_writes(self) -> Bytes {
         self.out.into()
     }
-}
-
-/// Begins an entry without sections, with room for writes of so many bytes.
-fn begin_entry(stamp: Timestamp, write_bytes: usize) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEAD_BYTES_MAX + write_bytes);
-    out.push(VERSION);
-    put_varint(&mut out, stamp.0);
-    out
 }
 
 /// The writes that a [`CommandEncoder`] has put one after the other.

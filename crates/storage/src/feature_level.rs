@@ -5,8 +5,8 @@
 //! state, has risen to that of the addition. It rises once every node runs a version that knows
 //! the level and has marked its data directory with it. From then on an older version refuses to start there.
 //!
-//! [`LEVELS`] has a line for each level. What belongs to one returns it from `feature_level`, such as
-//! `Change::feature_level` in `flin-meta` and `Write::feature_level` in `flin-data`.
+//! [`LEVELS`] has a line for each level. A cluster below [`FeatureLevel::OLDEST_SERVED`] raises its level before it serves
+//! (ADR 58).
 
 pub use crate::ids::FeatureLevel;
 
@@ -47,6 +47,8 @@ impl FeatureLevel {
     /// The level of replicas that discard their outdated state for a snapshot. Log entries and rows keep the layout of the
     /// third, with one more operation: resetting the time.
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
+    /// The oldest level at which this version serves clients. It still applies the log entries of older ones.
+    pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::THIRD;
     /// The newest level that this version knows.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
     /// The newest level that has added something to log entries or rows.

@@ -1,4 +1,4 @@
-//! An upgrade from each release under load: half of the way and back, then forward. If finalizing it raises the feature level,
+//! An upgrade from each release since 0.3.0 under load: half of the way and back, then forward. If finalizing it raises the feature level,
 //! the release is refused afterwards and the cluster serves on. Otherwise the cluster goes back to the release once more.
 
 use std::time::Duration;
@@ -15,6 +15,8 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 const KEYS: u32 = 1_000;
 const PARTITIONS: u32 = 8;
 const NODES: u32 = 3;
+/// A rolling upgrade begins at this feature level or a higher one.
+const LEVEL_MIN: i64 = 3;
 /// The version of this checkout.
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
 /// How long a rollout may take.
@@ -24,7 +26,7 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let mut reports = Vec::new();
-    for release in ReleasedVersion::all()? {
+    for release in ReleasedVersion::all()?.into_iter().filter(|it| it.level >= LEVEL_MIN) {
         let report = upgrade(kubernetes, &release).await;
         reports.push(report.with_context(|| format!("from {}", release.version))?);
     }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_acl::{RuleError, User, needs_third_level};
+use flin_acl::{RuleError, User};
+use flin_groups::routing::cluster_view::UPGRADING;
 use flin_groups::routing::requests::RequestError;
 use flin_meta::{Change, ClusterState, Rejected, StoredUser};
 use flin_storage::ids::FeatureLevel;
@@ -81,13 +82,6 @@ impl Login {
         let account = |stored| Account::new(name, stored, &self.auth.secrets);
         let expected = state.users.get(name);
         let user = edit.apply(name, manager, account(expected))?;
-        if !state.allows(FeatureLevel::THIRD)
-            && let Some(rule) =
-                user.iter().flat_map(|it| &it.rules).find(|it| needs_third_level(it))
-        {
-            let reason = format!("'{rule}' needs feature level 3: finalize the upgrade first");
-            return Err(RequestError::Refused(reason).into());
-        }
         let edited =
             Edited { has_changed: user.as_ref() != expected, account: account(user.as_ref()) };
         // Also a change without effect is committed: this node's state may be old.
@@ -112,9 +106,9 @@ impl Login {
         let known = self.auth.store.get().and_then(|store| Some((&**store, store.state()?)));
         match known.filter(|(_, state)| state.formed) {
             None => Err(RequestError::TryLater(Rejected::NotFormed.to_string())),
-            Some((_, state)) if !state.allows(FeatureLevel::SECOND) => Err(RequestError::Refused(
-                "users need feature level 2: upgrade all nodes, then finalize the upgrade".into(),
-            )),
+            Some((_, state)) if !state.allows(FeatureLevel::OLDEST_SERVED) => {
+                Err(RequestError::TryLater(UPGRADING.into()))
+            }
             Some(known) => Ok(known),
         }
     }

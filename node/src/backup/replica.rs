@@ -16,7 +16,7 @@ use flin_proto::admin::{
     ReadSnapshotResponse, SnapshotCursor,
 };
 use flin_storage::engine::Engine;
-use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId};
+use flin_storage::ids::{LogIndex, PartitionId};
 use flin_storage::log::{Entry, EntryKind, Log, LogError};
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
@@ -78,10 +78,8 @@ impl LocalReplicas {
     /// Returns once the engine has all that was committed before the call, if this node leads the partition.
     async fn read_barrier(&self, partition: PartitionId) -> Result<(), Status> {
         // After an upgrade, a write gives the partition its own index. A backup could not follow that change later.
-        let is_new = self.router.topology().allows(FeatureLevel::THIRD);
-        let operations = match is_new
-            && block_in_place(|| self.state(partition)).is_ok_and(|it| !it.is_separate())
-        {
+        let is_old = block_in_place(|| self.state(partition)).is_ok_and(|it| !it.is_separate());
+        let operations = match is_old {
             true => Operations::Writes(vec![Write::ExpireDue { limit: 1 }]),
             false => Operations::Reads(vec![Read::Type { key: Bytes::new() }]),
         };

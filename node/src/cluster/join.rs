@@ -101,7 +101,8 @@ impl JoiningNode {
     pub(crate) async fn ask_for_quorum(&self, credentials: &Credentials) -> Result<(), String> {
         let ResolvedSeeds { addresses, .. } = self.seeds.resolve().await;
         let request = JoinRequest { probe: true, checks_quorum: true, ..Default::default() };
-        let probes = addresses.iter().map(|it| ask(credentials, it, request.clone(), PROBE_TIMEOUT));
+        let probes =
+            addresses.iter().map(|it| ask(credentials, it, request.clone(), PROBE_TIMEOUT));
         let probes = join_all(probes).await;
         match probes.into_iter().filter_map(|answer| answer.ok()?.lacking_quorum).min() {
             Some(lacking) if lacking.is_empty() => Ok(()),

@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use flin_engine::data_dir::DataDir;
 use flin_groups::clock::Clock;
-use flin_groups::membership::feature_level::{Raise, next_raise};
+use flin_groups::membership::feature_level::{
+    NotUpgraded, Raise, UnsupportedUpgrade, check_versions, next_raise,
+};
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_meta::{Change, ClusterState};
 use flin_proto::peer::PrepareFeatureLevelRequest;
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::NodeId;
+use flin_storage::ids::{GroupId, NodeId};
 use futures::future::try_join_all;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tracing::{info, warn};
 
@@ -22,10 +25,10 @@ use crate::transport::peers::Peers;
 /// How long a node may take to mark its data directory.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often a new cluster tries to begin with the newest feature level, and the pause in between: its nodes have just started
-/// and report every second.
-const FIRST_ATTEMPTS: u32 = 8;
-const FIRST_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a new cluster waits for the reports of its nodes, which come every second.
+const FIRST_REPORTS_TIME: Duration = Duration::from_secs(2);
+/// The pause before a level that has to rise is looked at again.
+const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Raises the feature level of the cluster, and marks the data directory of this node with a level.
 pub(crate) struct UpgradeCoordinator {
@@ -61,18 +64,61 @@ impl UpgradeCoordinator {
         Ok(level)
     }
 
-    /// Raises the feature level of a cluster that is being formed: it has no earlier version to go back to. If nodes do not
-    /// respond or are of different versions, the cluster begins with the first level.
-    pub(crate) async fn finalize_new_cluster(&self, state: &ClusterState) {
-        for attempt in 1..=FIRST_ATTEMPTS {
-            match self.finalize(state).await {
-                Ok(_) => return,
-                Err(error) if attempt == FIRST_ATTEMPTS => {
-                    warn!(%error, "the new cluster begins with the first feature level");
-                }
-                Err(_) => tokio::time::sleep(FIRST_INTERVAL).await,
-            }
+    /// Raises the feature level of a cluster that is being formed: it has no earlier version to go back to.
+    ///
+    /// # Errors
+    /// [`AdminError::TryLater`] while a first member does not respond, [`AdminError::Refused`] if their versions differ.
+    pub(crate) async fn finalize_new_cluster(
+        &self,
+        state: &ClusterState,
+    ) -> Result<(), AdminError> {
+        if state.allows(FeatureLevel::OLDEST_SERVED) {
+            return Ok(());
         }
+
+        let obstacle = || next_raise(&self.cluster_view, state, self.clock.monotonic_ms()).err();
+        let deadline = Instant::now() + FIRST_REPORTS_TIME;
+        while let Some(NotUpgraded::NoResponse(name)) = obstacle() {
+            if Instant::now() >= deadline {
+                let words =
+                    format!("{name} does not respond, and a new cluster needs all its nodes");
+                return Err(AdminError::TryLater(words));
+            }
+            sleep(INTERVAL).await;
+        }
+        self.finalize(state).await.map(drop)
+    }
+
+    /// Raises the level of a cluster that was left below [`FeatureLevel::OLDEST_SERVED`], once all members run this version.
+    /// Returns only if one of them runs an older version.
+    pub(crate) async fn upgrade_old_cluster(&self) -> UnsupportedUpgrade {
+        // This node may have stopped in the middle of a finalization, and have an outdated state.
+        let is_prepared =
+            self.directory.identity().is_some_and(|it| it.format >= FeatureLevel::OLDEST_SERVED);
+        let (view, mut logged) = (&self.cluster_view, String::new());
+        while !view.topology().allows(FeatureLevel::OLDEST_SERVED) {
+            let state = view.topology().cluster.clone();
+            if let Some(state) =
+                state.filter(|it| it.formed && !it.allows(FeatureLevel::OLDEST_SERVED))
+            {
+                let leads = view.leadership(GroupId::META).leader == Some(view.node());
+                let obstacle = match check_versions(view, &state, self.clock.monotonic_ms()) {
+                    Err(unsupported) if !is_prepared => return unsupported,
+                    Err(unsupported) => Some(unsupported.to_string()),
+                    Ok(()) if leads => self.finalize(&state).await.err().map(|it| it.to_string()),
+                    Ok(()) => None,
+                };
+                if let Some(reason) = obstacle.filter(|reason| *reason != logged) {
+                    warn!(
+                        reason,
+                        "the data are of an older version, and their upgrade needs all nodes"
+                    );
+                    logged = reason;
+                }
+            }
+            sleep(INTERVAL).await;
+        }
+        std::future::pending().await
     }
 
     /// Marks the data directory of this node with a level, durably.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_storage::feature_level::FeatureLevel;
 use serde::Deserialize;
 
 use super::Console;
@@ -71,18 +70,8 @@ impl Call {
         let database = Database::new(number).ok_or_else(unknown)?;
         if database != Database::DEFAULT {
             self.check(&[b"select", number.to_string().as_bytes()])?;
-            self.require_databases()?;
         }
         Ok(database)
-    }
-
-    /// Nodes of version 0.1.0 would store the keys of other databases differently.
-    pub(super) fn require_databases(&self) -> ApiResult<()> {
-        let topology = self.console.node.admin.cluster_view.topology();
-        match topology.allows(FeatureLevel::SECOND) {
-            true => Ok(()),
-            false => Err(ApiError::invalid("upgrade all nodes and finalize the upgrade first")),
-        }
     }
 
     /// Writes a change to the audit log.

@@ -96,7 +96,6 @@ pub(super) async fn cancel(call: &Call, queue: Target) -> ApiResult {
 pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
     let StartRequest { queue, reason, rate, limit } = request;
     let key = call.key_for("q.redrive", &queue)?;
-    call.require_databases()?;
     if !(1..=RATE_MAX).contains(&rate) || reason.0.len() > NAME_BYTES_MAX {
         return Err(ApiError::invalid(format!(
             "the speed is 1 to {RATE_MAX} messages a second, and the text at most {NAME_BYTES_MAX} bytes"

@@ -1,6 +1,7 @@
 //! Why a node stops.
 
 use flin_groups::Fatal;
+use flin_groups::membership::feature_level::UnsupportedUpgrade;
 use flin_storage::engine::EngineError;
 
 use super::data::DataError;
@@ -20,6 +21,9 @@ pub enum ServerError {
     /// The node is not a member of the cluster and cannot ask to join it.
     #[error(transparent)]
     Join(#[from] JoinError),
+    /// The node was started in a rolling upgrade from a version that is too old.
+    #[error(transparent)]
+    Upgrade(#[from] UnsupportedUpgrade),
     /// The cluster removed the node; its data directory is marked to be emptied.
     #[error("removed from the cluster; starts anew as a new node")]
     Removed,

@@ -122,7 +122,8 @@ async fn run_within(
             | Err(ServerError::Removed
                 | ServerError::Replaced
                 | ServerError::Recovering
-                | ServerError::Repairing)
+                | ServerError::Repairing
+                | ServerError::Upgrade(_))
     );
     // Stopping takes seconds, in which the process may be killed. So the damage is marked first.
     let ended = match ended {
@@ -360,6 +361,7 @@ impl Node {
             Some(removal_reason) = removal_reason.recv() => Err(self.retire(removal_reason).await),
             () = self.recovery.restart.cancelled() => Err(ServerError::Recovering),
             () = damage.until_repair_is_due(&self.cluster_view, &*self.clock) => Err(ServerError::Repairing),
+            unsupported = self.upgrade.upgrade_old_cluster() => Err(unsupported.into()),
             Some(fatal) = self.fatal.recv() => Err(fatal.into()),
             failed = log_budget => failed.map_err(ServerError::from),
             Some(port) = ports.ended() => Err(ServerError::Port(port)),

@@ -100,7 +100,10 @@ mod tests {
     fn probe_tells_forming_from_formed_and_carries_the_state() {
         let cluster_view = ClusterView::new(NodeId(1));
         let lacking_quorum = Some("the state of the cluster is not known".into());
-        assert_eq!(probe_quorum(&cluster_view, 0), JoinResponse { lacking_quorum, ..Default::default() });
+        assert_eq!(
+            probe_quorum(&cluster_view, 0),
+            JoinResponse { lacking_quorum, ..Default::default() }
+        );
         let member = GenesisMember {
             name: "n1".into(),
             node_id: NodeId(1),

@@ -31,6 +31,8 @@ pub(super) fn plan(
         replicas: recorded,
         pods: &observed.pods,
         report,
+        is_forming_with_mixed_versions: (observed.report.as_ref())
+            .is_some_and(|report| !report.formed && has_mixed_versions(report)),
         scale_under_way: false,
         prior: &cluster.recorded.rollout,
         now,
@@ -74,6 +76,13 @@ pub(super) fn plan(
         None => rollout::plan(&rollout),
     };
     (scale, rollout)
+}
+
+/// Whether the members know different feature levels, as far as they have reported them.
+fn has_mixed_versions(report: &Report) -> bool {
+    let levels = report.members.iter().map(|member| member.feature_level);
+    let known = levels.filter(|level| *level > 0);
+    known.clone().min() != known.max()
 }
 
 /// `spec.replicas`, unless that takes back a scale-up whose nodes are starting. One of those could

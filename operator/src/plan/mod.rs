@@ -257,12 +257,14 @@ fn desired_state(
     let is_idle = !scale.is_under_way() && !rollout.is_under_way();
     let is_settled =
         mode == Mode::Active && is_idle && !is_reserved && report.is_some_and(is_healthy);
+    // An image that is too new waits for an upgrade to be finalized, so it must not hold that up.
+    let wants_older_image = matches!(image_rejection, Some(Rejection::VersionTooOld { .. }));
     let mut upgrade = upgrade::plan(&upgrade::Input {
         settings: &cluster.upgrade,
         // A cluster that is told to be formed raises its feature level by itself, which the report
         // from before does not show.
         report: report.filter(|_| observed.is_published_as_formed()),
-        is_settled: is_settled && image_rejection.is_none(),
+        is_settled: is_settled && !wants_older_image,
         prior: &cluster.recorded.upgrade,
         now,
     });
@@ -322,7 +324,11 @@ fn plan_pod_config(
     }
     let current_image = set.and_then(pod_config::image);
     let oldest_version = oldest_version(cluster, report);
-    let image_rejection = rejection::of_image(&pod_config.image, current_image, oldest_version);
+    let too_old = rejection::of_image(&pod_config.image, current_image, oldest_version);
+    let image_rejection = too_old.or_else(|| {
+        let current = current_image.filter(|_| cluster.is_formed())?;
+        rejection::of_upgrade(&pod_config.image, current, feature_level(cluster, report))
+    });
     if image_rejection.is_some() {
         // No node would start with it, so all keep their image.
         current_image.unwrap_or(&cluster.default_image).clone_into(&mut pod_config.image);
@@ -347,6 +353,14 @@ fn oldest_version<'a>(
         .upgrade
         .oldest_version
         .as_deref())
+}
+
+/// The feature level of the cluster, as reported or recorded; `None` if it is neither. Nodes of the
+/// first release report 0.
+fn feature_level(cluster: &ValidatedCluster, report: Option<&Report>) -> Option<u32> {
+    let recorded = u32::try_from(cluster.recorded.upgrade.feature_level).ok();
+    let reported = report.map(|report| report.feature_level.max(1));
+    reported.max(recorded.filter(|level| *level > 0))
 }
 
 /// The command that applies `spec.rebalance`, if the nodes have other settings. A node must not be

@@ -6,6 +6,12 @@ use flin_crds::reason;
 use super::capacity::DiskShortage;
 use crate::version::Version;
 
+/// The first version that serves no clients below [`INTERMEDIATE_LEVEL`].
+const GATED_VERSION: &str = "0.4.0";
+/// The version that older clusters have to pass through, and its feature level.
+const INTERMEDIATE_VERSION: &str = "0.3.0";
+const INTERMEDIATE_LEVEL: u32 = 3;
+
 /// A rejected change of the spec.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rejection {
@@ -58,6 +64,11 @@ pub enum Rejection {
         /// The oldest version that can.
         oldest: String,
     },
+    /// The image has a version that cannot run beside the nodes at their feature level.
+    VersionTooNew {
+        /// The image.
+        image: String,
+    },
 }
 
 impl Rejection {
@@ -80,6 +91,7 @@ impl Rejection {
             Self::StorageResize { .. } => reason::STORAGE_RESIZE_NOT_SUPPORTED,
             Self::VolumesExist => reason::FOUND_EXISTING_DATA,
             Self::VersionTooOld { .. } => reason::VERSION_TOO_OLD,
+            Self::VersionTooNew { .. } => reason::VERSION_TOO_NEW,
         }
     }
 
@@ -108,6 +120,13 @@ impl Rejection {
                 "the image {image} is older than version {oldest}, which the data of this cluster needs since its \
                  last upgrade became final: no node was changed. Set spec.image to version {oldest} or newer"
             ),
+            Self::VersionTooNew { image } => format!(
+                "a rolling upgrade to the image {image} begins at a finalized \
+                 {INTERMEDIATE_VERSION}: no node was changed. Set spec.image to version \
+                 {INTERMEDIATE_VERSION} and spec.upgrade.finalizeVersion to \
+                 {INTERMEDIATE_VERSION}, and set this image when status.upgrade.featureLevel is \
+                 {INTERMEDIATE_LEVEL}"
+            ),
         }
     }
 }
@@ -123,4 +142,40 @@ pub(super) fn of_image(
     let is_older = Version::of_image(image)? < Version::parse(oldest)?;
     (is_older && current != Some(image))
         .then(|| Rejection::VersionTooOld { image: image.to_owned(), oldest: oldest.to_owned() })
+}
+
+/// Rejects an image to which a formed cluster cannot be rolled from its `current` one. If its
+/// feature `level` is unknown, the tag of the current image decides.
+pub(super) fn of_upgrade(image: &str, current: &str, level: Option<u32>) -> Option<Rejection> {
+    let is_gated = |image: &str| Version::of_image(image) >= Version::parse(GATED_VERSION);
+    let has_old_tag = Version::of_image(current)
+        .is_some_and(|version| Some(version) < Version::parse(INTERMEDIATE_VERSION));
+    let is_behind = level.map_or(has_old_tag, |level| level < INTERMEDIATE_LEVEL);
+
+    // Nodes that all started with a gated version on old volumes raise the level by themselves.
+    (is_behind && is_gated(image) && !is_gated(current))
+        .then(|| Rejection::VersionTooNew { image: image.to_owned() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_upgrades_that_skip_a_finalized_0_3_0_are_rejected() {
+        for (current, level, image, is_rejected) in [
+            ("flin:0.2.0", Some(2), "flin:0.4.0", true),
+            ("flin:0.3.0", Some(2), "flin:1.0.0", true),
+            ("flin:stable", Some(1), "flin:0.4.0", true),
+            ("flin:0.2.0", None, "flin:0.4.0", true),
+            ("flin:0.3.0", None, "flin:0.4.0", false),
+            ("flin:0.3.0", Some(3), "flin:0.4.0", false),
+            ("flin:0.1.0", Some(1), "flin:0.3.0", false),
+            ("flin:0.2.0", Some(2), "flin:stable", false),
+            ("flin:0.4.0", Some(2), "flin:0.4.1", false),
+        ] {
+            let rejection = of_upgrade(image, current, level);
+            assert_eq!(rejection.is_some(), is_rejected, "{current} at {level:?} to {image}");
+        }
+    }
 }

@@ -45,6 +45,9 @@ pub struct Input<'a> {
     pub pods: &'a [Pod],
     /// The report of the nodes; `None` if none responded, or the cluster is not formed.
     pub report: Option<&'a Report>,
+    /// Whether the nodes are not formed and know different feature levels, which keeps them from
+    /// forming.
+    pub is_forming_with_mixed_versions: bool,
     /// Whether the number of nodes or replicas is being changed.
     pub scale_under_way: bool,
     /// The status after the last pass.
@@ -181,7 +184,7 @@ impl Input<'_> {
     /// An outdated pod that serves no clients, so that its restart cannot make anything worse.
     fn broken(&self) -> Option<&Pod> {
         self.outdated().filter(|pod| !pod.ready).find(|pod| {
-            if pod.node_problem().is_some() {
+            if pod.node_problem().is_some() || self.is_forming_with_mixed_versions {
                 return true;
             }
             let Some(report) = self.report else {

@@ -12,7 +12,7 @@ const MESSAGE_CHARS_MAX: usize = 4096;
 
 /// The reasons for which a user has to act. A missing Secret or cluster is not among them, because
 /// a deployment may be about to create it.
-const STALLING: [&str; 16] = [
+const STALLING: [&str; 17] = [
     reason::ADOPTION_REFUSED,
     reason::CLAIMED_TWICE,
     reason::DATA_LOST,
@@ -28,6 +28,7 @@ const STALLING: [&str; 16] = [
     reason::ROLLOUT_BLOCKED,
     reason::SHARDS_FIXED,
     reason::STORAGE_RESIZE_NOT_SUPPORTED,
+    reason::VERSION_TOO_NEW,
     reason::VERSION_TOO_OLD,
 ];
 

@@ -196,6 +196,25 @@ async fn rejected_confirmation_is_repeated_and_blocks_nothing_else() {
 }
 
 #[tokio::test]
+async fn outdated_pods_are_restarted_if_their_version_keeps_the_cluster_from_forming() {
+    let test = TestCluster::new();
+    test.passes(1).await;
+    for ordinal in 0..3 {
+        test.put_pod(ordinal, json!({"ready": false}));
+    }
+    test.change_spec(|spec| spec["image"] = json!("flin-node:0.3.0"));
+    test.passes(1).await;
+    test.put_pod(2, json!({"ready": false}));
+    assert_eq!(test.pods(), [0, 1, 2]);
+
+    test.respond();
+    test.run_versions(["0.1.0", "0.1.0", "0.3.0"]);
+    *test.nodes.refuse_confirmation.lock().expect("not poisoned") = true;
+    test.passes(3).await;
+    assert_eq!(test.pods(), [2]);
+}
+
+#[tokio::test]
 async fn formed_cluster_without_ready_nodes_is_still_forming() {
     let test = TestCluster::new();
     test.passes(1).await;

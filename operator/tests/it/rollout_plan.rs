@@ -87,6 +87,7 @@ impl Case {
             replicas: 3,
             pods: &self.pods,
             report: self.report.as_ref(),
+            is_forming_with_mixed_versions: false,
             scale_under_way: self.scale_under_way,
             prior: &self.prior,
             now: NOW,

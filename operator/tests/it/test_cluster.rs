@@ -281,12 +281,16 @@ impl TestCluster {
         *self.nodes.report.lock().expect("not poisoned") = Some(healthy(&id));
     }
 
-    /// The nodes report that they have these versions. 0.1.0 knows feature level 1, others level 2.
+    /// The nodes report that they have these versions. Unlisted ones know feature level 2.
     pub fn run_versions(&self, versions: [&str; 3]) {
         self.change_report(|report| {
             for (member, version) in report.members.iter_mut().zip(versions) {
                 member.version = version.to_owned();
-                member.feature_level = if version == "0.1.0" { 1 } else { 2 };
+                member.feature_level = match version {
+                    "0.1.0" => 1,
+                    "0.3.0" => 3,
+                    _ => 2,
+                };
             }
             if report.feature_level == 0 {
                 report.feature_level = 1;

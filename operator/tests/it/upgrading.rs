@@ -5,10 +5,12 @@ use flin_operator::nodes::AdminCommand;
 use serde_json::{Value, json};
 
 use crate::rolling::{exists, expect_restart, image_of_the_template, rollout};
-use crate::test_cluster::{DEMO, TestCluster, pod_path};
+use crate::test_cluster::{DEMO, STATEFULSET, TestCluster, pod_path};
 
 const OLD: &str = "flin-node:0.1.0";
 const NEW: &str = "flin-node:0.2.0";
+const INTERMEDIATE: &str = "flin-node:0.3.0";
+const TOO_NEW: &str = "flin-node:0.4.0";
 
 fn upgrade(test: &TestCluster) -> UpgradeStatus {
     test.status().upgrade.expect("it is recorded")
@@ -192,6 +194,63 @@ async fn version_that_cannot_read_the_data_touches_no_pod() {
     set_image(&test, NEW);
     test.passes(2).await;
     assert_eq!(test.condition_summary("Progressing"), "False Settled");
+}
+
+#[tokio::test(start_paused = true)]
+async fn upgrade_that_skips_0_3_0_touches_no_pod() {
+    let test = finalized().await;
+    let pods = || (0..3).map(|ordinal| test.api.get(&pod_path(ordinal))).collect::<Vec<_>>();
+    let before = pods();
+    set_image(&test, TOO_NEW);
+    test.passes(3).await;
+    assert_eq!((image_of_the_template(&test), pods()), (json!(NEW), before));
+    assert_eq!(test.condition_summary("Progressing"), "False VersionTooNew");
+    let message = test.condition("Progressing").message;
+    assert!(message.contains("version 0.3.0 and spec.upgrade.finalizeVersion"), "{message}");
+    assert_eq!(test.api.events(), ["VersionTooNew"]);
+
+    // Nodes that do not respond for a moment keep their image, too.
+    *test.nodes.report.lock().expect("not poisoned") = None;
+    test.passes(2).await;
+    assert_eq!(image_of_the_template(&test), NEW);
+}
+
+#[tokio::test(start_paused = true)]
+async fn default_image_of_a_new_operator_does_not_skip_0_3_0() {
+    let mut test = TestCluster::running().await;
+    // With this annotation the cluster would keep its earlier default anyway.
+    test.api.change(STATEFULSET, |set| {
+        let annotations = set["metadata"]["annotations"].as_object_mut().expect("it has some");
+        annotations.remove("flin.io/default-image");
+    });
+    test.node_image = TOO_NEW.to_owned();
+    test.restart_operator();
+    test.passes(3).await;
+    assert_eq!((image_of_the_template(&test), test.pods()), (json!(OLD), vec![0, 1, 2]));
+    assert_eq!(test.condition_summary("Progressing"), "False VersionTooNew");
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_image_is_taken_once_0_3_0_is_finalized() {
+    let test = TestCluster::running().await;
+    set_image(&test, INTERMEDIATE);
+    let steps = [
+        (2, ["0.1.0", "0.1.0", "0.3.0"]),
+        (1, ["0.1.0", "0.3.0", "0.3.0"]),
+        (0, ["0.3.0", "0.3.0", "0.3.0"]),
+    ];
+    restart(&test, &steps).await;
+    test.passes(2).await;
+
+    set_image(&test, TOO_NEW);
+    test.passes(2).await;
+    assert_eq!(image_of_the_template(&test), INTERMEDIATE);
+    assert_eq!(test.condition_summary("Progressing"), "False VersionTooNew");
+
+    test.change_spec(|spec| spec["upgrade"] = json!({"finalizeVersion": "0.3.0"}));
+    test.passes(2).await;
+    assert_eq!(upgrade(&test).feature_level, 3);
+    assert_eq!(image_of_the_template(&test), TOO_NEW);
 }
 
 #[tokio::test(start_paused = true)]

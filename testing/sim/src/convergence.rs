@@ -203,7 +203,7 @@ impl Simulator {
         let mut violations = Vec::new();
         for (machine_id, machine) in &self.machines {
             let Some(process) = &machine.process else { continue };
-            if machine.feature_level == FeatureLevel::FIRST {
+            if machine.feature_level < FeatureLevel::NEWEST {
                 drop_new_fields(&*process.engine);
             }
             // Of the data that were discarded for a snapshot, only records are left.

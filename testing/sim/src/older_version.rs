@@ -3,36 +3,38 @@
 //! Their processes run the current code. What an earlier version would do differently is checked or done here.
 
 use bytes::Bytes;
-use flin_data::command::Command;
 use flin_data::envelope::Envelope;
+use flin_data::operation::{DatabaseWrite, Write};
 use flin_meta::{Change, ClusterState};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::GroupId;
 use flin_storage::log::{Entry, EntryKind};
 
-/// The newest feature level that the older version of a run knows: that of the first release, or that of the last one.
-pub(crate) fn level_of_seed(seed: u64) -> FeatureLevel {
-    if seed % 3 == 2 { FeatureLevel::THIRD } else { FeatureLevel::FIRST }
-}
+/// The newest feature level that the older version knows, which is 0.3.0.
+pub(crate) const LEVEL: FeatureLevel = FeatureLevel::OLDEST_SERVED;
 
 /// The feature level that a node needs to read a committed entry; one that does not know it stops there.
 pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
-    let level = match entry.kind {
-        EntryKind::Command if entry.data.is_empty() => None,
+    match entry.kind {
+        EntryKind::Command if entry.data.is_empty() => FeatureLevel::FIRST,
         EntryKind::Command if group == GroupId::META => {
-            Change::decode(&entry.data).ok().map(|change| change.feature_level())
+            Change::decode(&entry.data).map_or(FeatureLevel::FIRST, |change| change.feature_level())
         }
-        EntryKind::Command => {
-            let writes = Command::decode(entry.data.clone()).into_iter().flat_map(|it| it.writes);
-            writes.map(|write| write.feature_level()).chain([Envelope::level_of(&entry.data)]).max()
-        }
-        EntryKind::Configuration => None,
-    };
-    level.unwrap_or(FeatureLevel::FIRST)
+        EntryKind::Command if resets_time(entry) => FeatureLevel::FOURTH,
+        EntryKind::Command => Envelope::level_of(&entry.data),
+        EntryKind::Configuration => FeatureLevel::FIRST,
+    }
 }
 
-/// Stores the cluster state as a node of the first version does, which drops every field that it does not know.
+/// Whether an entry has the only write that is newer than the layout of entries.
+fn resets_time(entry: &Entry) -> bool {
+    let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return false };
+    let mut writes = envelope.sections.iter().flat_map(|it| it.writes().unwrap_or_default());
+    writes.any(|write| matches!(write, Write::Database(DatabaseWrite::ResetTime { .. })))
+}
+
+/// Stores the cluster state as an older node does, which drops every field that it does not know.
 pub(crate) fn drop_new_fields(engine: &dyn Engine) {
     if let Ok(Some(known)) = ClusterState::load(engine) {
         let (key, value) = (ClusterState::key(), Bytes::from(known.to_json()));

@@ -27,6 +27,8 @@ const REGROUP_PERCENT: u64 = 30;
 pub struct Operator {
     /// The cluster.
     pub cluster_id: ClusterId,
+    /// See [`Plan::has_old_groups`](crate::plan::Plan::has_old_groups).
+    pub has_old_groups: bool,
     /// The simulated time.
     pub time: Time,
     /// The nodes that it can connect to.
@@ -49,11 +51,13 @@ impl Operator {
                 continue;
             };
             let Some(state) = endpoint.router.topology().cluster.clone() else { continue };
+            // The level is read directly, because a mutant makes `allows` say yes to everything.
+            let is_served = state.feature_level >= FeatureLevel::OLDEST_SERVED;
+            if !is_served && (state.formed || !self.has_old_groups) {
+                self.finalize_upgrade(machine_id, &endpoint, &state).await;
+                continue;
+            }
             if !state.formed {
-                // Some clusters begin with the groups that they need, and the others merge those of their partitions.
-                if self.cluster_id.0.is_multiple_of(2) {
-                    self.finalize_upgrade(machine_id, &endpoint, &state).await;
-                }
                 let change = Change::ConfirmFormed { cluster_id: self.cluster_id };
                 self.request(machine_id, &endpoint, change).await;
                 continue;
@@ -62,10 +66,7 @@ impl Operator {
                 self.finalize_upgrade(machine_id, &endpoint, &state).await;
             }
             self.reconcile_members(machine_id, &endpoint, &state).await;
-            if self.control_plane.regroups()
-                && state.allows(FeatureLevel::THIRD)
-                && self.prng.percent(REGROUP_PERCENT)
-            {
+            if self.control_plane.regroups() && self.prng.percent(REGROUP_PERCENT) {
                 let count = self
                     .prng
                     .pick(&[
@@ -126,10 +127,7 @@ impl Operator {
                 }
                 // The node was asked to leave again before it had started.
                 Some(_) => {}
-                None => {
-                    let level = state.allows(FeatureLevel(2)).then_some(FeatureLevel::NEWEST);
-                    self.request(machine_id, endpoint, join(disk.machine_id, nonce, level)).await;
-                }
+                None => self.request(machine_id, endpoint, join(disk.machine_id, nonce)).await,
             }
         }
         let leaves = |node: &NodeId| {
@@ -176,7 +174,7 @@ impl Operator {
     }
 }
 
-fn join(machine_id: MachineId, nonce: String, feature_level: Option<FeatureLevel>) -> Change {
+fn join(machine_id: MachineId, nonce: String) -> Change {
     let name = machine_id.node_name();
     Change::Join {
         nonce,
@@ -184,6 +182,6 @@ fn join(machine_id: MachineId, nonce: String, feature_level: Option<FeatureLevel
         client_address: format!("{name}:6384"),
         name,
         zone: String::new(),
-        feature_level,
+        feature_level: Some(FeatureLevel::NEWEST),
     }
 }

@@ -46,6 +46,9 @@ pub struct Plan {
     pub clock_error_ms: u64,
     /// Whether some nodes run an earlier version until all faults have ended, as in an upgrade with ways back.
     pub mixes_versions: bool,
+    /// Whether the cluster begins with a group for each partition, as one of 0.2.0 does after its
+    /// upgrade. It is then formed before its level is raised.
+    pub has_old_groups: bool,
     /// Whether some coordinators stall until the outcomes of their transactions are dropped. Such a run takes longer, and ends only
     /// when no outcome is left.
     pub stalls_coordinators: bool,
@@ -115,6 +118,7 @@ impl Plan {
             keys: u8::try_from(prng.range(6, 24)).unwrap_or(6),
             clock_error_ms,
             mixes_versions: Prng::new(!seed).percent(50),
+            has_old_groups: false,
             stalls_coordinators: seed.is_multiple_of(8),
             flushes: seed % 5 == 1,
             renames: seed % 7 == 5,

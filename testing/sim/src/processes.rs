@@ -16,6 +16,7 @@ use crate::endpoints::Endpoint;
 use crate::event::Event;
 use crate::ids::{MachineId, ProcessId};
 use crate::machine::StartError;
+use crate::older_version;
 use crate::runtime::Owner;
 use crate::scheduling::{COMPACT_LOG_US, PULL_STATE_US};
 use crate::services::{self, Published};
@@ -106,12 +107,12 @@ impl Simulator {
         let seed = self.prng.next_u64();
         let (genesis, log_size) = (self.genesis.clone(), self.log_size);
         // The cluster reaches the level of the older version before the first node is upgraded.
-        let is_too_early = self.machines[&machine_id].format < self.older_level;
+        let is_too_early = self.machines[&machine_id].format < older_version::LEVEL;
         let is_older =
             self.mixes_versions && !self.healed && (self.prng.percent(50) || is_too_early);
         let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
         let executors = 1 + (seed % EXECUTORS_MAX) as usize;
-        let version = if is_older { self.older_level } else { FeatureLevel::NEWEST };
+        let version = if is_older { older_version::LEVEL } else { FeatureLevel::NEWEST };
         machine.feature_level = version.max(machine.format);
         if let Err(error) = machine.start(node, &genesis, log_size, executors, seed) {
             return self.handle_failed_start(machine_id, &error);

@@ -56,8 +56,6 @@ pub struct Simulator {
     pub(crate) healed: bool,
     /// Whether nodes start with an earlier version now and then, until all faults have ended.
     pub(crate) mixes_versions: bool,
-    /// The newest feature level that the older version knows.
-    pub(crate) older_level: FeatureLevel,
     /// How many steps of hand-overs are followed by a fault.
     pub(crate) handover_fault_percent: u64,
     pub(crate) control_plane: ControlPlane,
@@ -93,7 +91,6 @@ impl Simulator {
             coverage: Coverage::new(),
             healed: false,
             mixes_versions: false,
-            older_level: FeatureLevel::FIRST,
             handover_fault_percent: 0,
             control_plane: ControlPlane::default(),
             events: BTreeMap::new(),
@@ -251,10 +248,12 @@ impl Simulator {
         machines.find(|machine| machine.identity == Some(node)).map(|machine| machine.id)
     }
 
-    /// Whether the cluster has formed and every group has a leader.
+    /// Whether the cluster has formed, has a level that is served, and every group has a leader.
     pub(crate) fn is_serving(&self) -> bool {
         self.newest_state().is_some_and(|state| {
-            state.formed && state.groups().all(|group| self.leader_of(group).is_some())
+            state.formed
+                && state.feature_level >= FeatureLevel::OLDEST_SERVED
+                && state.groups().all(|group| self.leader_of(group).is_some())
         })
     }
 

@@ -16,7 +16,6 @@ use flin_data::operation::{
     Read, Receipt, Refusal, Reply, TtlUnit, WaitFor, Write, shard_key,
 };
 use flin_groups::routing::requests::{RequestError, Requests};
-use flin_storage::feature_level::FeatureLevel;
 use futures::future::{FutureExt as _, join_all, try_join_all};
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
@@ -255,7 +254,7 @@ impl<R: Requests> Queues<'_, R> {
         let deadline = Deadline::after(self.keyspace.requests.clock(), wait);
         let mut gone = pin!(gone);
         let mut shards = self.shards(queue).await?;
-        if shards == 1 && self.leaders_look_first() {
+        if shards == 1 {
             if gone.as_mut().now_or_never().is_some() {
                 return Ok(Reply::Array(Vec::new()));
             }
@@ -303,12 +302,6 @@ impl<R: Requests> Queues<'_, R> {
             let slice_max = if shards > 1 { SLICE_OF_SEVERAL } else { Duration::MAX };
             (among, slice) = (0..shards, deadline.next_slice().min(slice_max));
         }
-    }
-
-    /// Whether leaders answer a lease from an empty queue without a log entry. Those of version 0.1.0 do not.
-    fn leaders_look_first(&self) -> bool {
-        let topology = self.keyspace.requests.topology();
-        topology.allows(FeatureLevel(2))
     }
 
     /// The first of some shards that has a message within `time`. A shard that does not reply within `time_limit` counts as

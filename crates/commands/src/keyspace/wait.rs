@@ -32,7 +32,8 @@ impl Deadline {
 
     /// How long leaders are asked to wait next; zero once the time is over.
     pub fn next_slice(&self) -> Duration {
-        let elapsed = Duration::from_micros(self.clock.monotonic_us().saturating_sub(self.start_us));
+        let elapsed =
+            Duration::from_micros(self.clock.monotonic_us().saturating_sub(self.start_us));
         self.limit.saturating_sub(elapsed).min(SLICE)
     }
 

@@ -23,7 +23,6 @@ pub use self::pending::FinishedReply;
 use self::batches::Batches;
 use self::pending::{BlindWrites, PendingReply, ReplySource};
 use crate::errors::{self, CROSSSLOT};
-use crate::mixed_versions::has_transactions;
 use crate::operation::Operation;
 use crate::redis::databases::DatabaseCommand;
 use crate::redis::multi_read::MultiRead;
@@ -201,9 +200,6 @@ impl Pipeline {
         let partition = partition_of(slot.unwrap_or(0), partitions);
         let is_one_partition =
             keys.iter().all(|key| partition_of_key(key, partitions) == partition);
-        if !is_one_partition && !has_transactions(&self.topology) {
-            return Err(CROSSSLOT);
-        }
         let operations =
             if is_one_partition && self.transactions == 0 { exec.operations() } else { None };
         let Some((operations, replies)) = operations else {
@@ -245,12 +241,6 @@ impl Pipeline {
     ) -> Result<ReplySource, Value> {
         let request = TransactionRequest::new(content, protocol);
         let keys = &request.keys;
-        let partition = |key: &Bytes| partition_of_key(key, self.partitions().unwrap_or(1));
-        if !has_transactions(&self.topology)
-            && keys.iter().any(|key| partition(key) != partition(&keys[0]))
-        {
-            return Err(CROSSSLOT);
-        }
         // Any node could do it. But a client that knows the cluster is told where the keys are.
         if let (Mode::Redirect, Some(slot), Some(partitions)) =
             (self.mode, self.slot(keys.iter())?, self.partitions())
@@ -319,10 +309,7 @@ impl Pipeline {
         request: Request<'_>,
         operations: &[(PartitionId, Operation)],
     ) -> bool {
-        operations.len() > 1
-            && request.command.scope == Scope::Partition
-            && !request.stale_reads
-            && has_transactions(&self.topology)
+        operations.len() > 1 && request.command.scope == Scope::Partition && !request.stale_reads
     }
 
     fn is_transaction(&self, request: Request<'_>, plan: &Plan) -> bool {

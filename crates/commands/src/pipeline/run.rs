@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flin_data::operation::Write;
 use flin_groups::routing::requests::{GroupWrites, Requests};
 use flin_resp::Value;
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::PartitionId;
 
 use super::Pipeline;
 use super::batches::BATCH_BYTES_MAX;
@@ -81,9 +81,8 @@ impl Pipeline {
                 other => *source = other,
             }
         }
-        let mut submission =
+        let submission =
             Submission::new(self.services.clone(), Origin::Client(client.caller()), self.mode);
-        submission.has_third_level = self.topology.allows(FeatureLevel::THIRD);
         // Boxed, since most pipelines have no transaction.
         let Outcome { forwarded, mut replies, error } =
             Box::pin(transaction::run_all(cluster, &self.topology, submission, requests)).await;

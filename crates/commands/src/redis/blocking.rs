@@ -21,7 +21,6 @@ use crate::Mode;
 use crate::context::Context;
 use crate::errors;
 use crate::keyspace::{Deadline, Keyspace, OperationError};
-use crate::mixed_versions::has_transactions;
 use crate::operation::Operation;
 use crate::redis::list_move::ListMove;
 use crate::reply::{Format, value};
@@ -164,12 +163,6 @@ impl BlockingCommand {
 
     pub(crate) async fn run<R: Requests>(mut self, context: &Context<'_, R>) -> Value {
         let route = if context.mode == Mode::Redirect { Route::LOCAL } else { Route::LEADER };
-        let partitions = context.keyspace.partitions;
-        let needs_transaction =
-            |source: &Source| ListMove::across_partitions(&source.operation, partitions).is_some();
-        if self.sources.iter().any(needs_transaction) && !has_transactions(context.topology) {
-            return errors::CROSSSLOT;
-        }
         let mut run = Run {
             keyspace: Keyspace { route, ..context.keyspace },
             context,
@@ -216,7 +209,7 @@ impl<R: Requests> Run<'_, R> {
     fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
         static SEQUENCE: AtomicU64 = AtomicU64::new(0);
         let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
-        (takes && has_transactions(self.context.topology)).then(|| WaiterId {
+        takes.then(|| WaiterId {
             since: self.context.services.clock.now(),
             node: self.context.topology.node,
             sequence: SEQUENCE.fetch_add(1, Ordering::Relaxed),

@@ -70,9 +70,7 @@ fn administer(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
         .map(|write| Write::Stream { key: key.clone(), write: of_group(write) });
     Ok(atomic(move |atomic| {
         atomic.write(write.clone())?;
-        if atomic.submission.has_third_level {
-            atomic.write(set_count.clone())?;
-        }
+        atomic.write(set_count.clone())?;
         Ok(Value::OK)
     }))
 }

@@ -25,7 +25,7 @@ use super::exec::{Exec, Step};
 use super::jobs;
 use super::request::{Content, TransactionRequest};
 use super::submission::{Origin, Submission};
-use crate::{Mode, Services, errors, mixed_versions};
+use crate::{Mode, Services, errors};
 
 /// Larger transactions stay on the client's node.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
@@ -45,7 +45,6 @@ pub(super) async fn send(
     let Some(partition) =
         destination(topology, requests, || transactions.is_contended()).filter(|_| {
             submission.mode == Mode::Proxy
-                && mixed_versions::forwards_transactions(topology)
                 && !scripting.was_just_flushed(&**clock)
                 && !requests.iter().any(|request| handed_back.skips(request.kind))
         })

@@ -25,8 +25,6 @@ pub(crate) struct Submission {
     pub(crate) mode: Mode,
     /// When they had all arrived, by the monotonic clock.
     pub(crate) received_us: u64,
-    /// Whether all nodes can read the rows of feature level 3. The router cannot tell: an optimistic transaction sends only rows.
-    pub(crate) has_third_level: bool,
 }
 
 /// Whose transactions they are.
@@ -46,15 +44,7 @@ pub(crate) enum Origin {
 
 impl Submission {
     pub(crate) fn new(services: Arc<Services>, origin: Origin, mode: Mode) -> Self {
-        // Nodes forward transactions only from that level on.
-        let has_third_level = matches!(origin, Origin::Peer { .. });
-        Submission {
-            received_us: services.clock.monotonic_us(),
-            services,
-            origin,
-            mode,
-            has_third_level,
-        }
+        Submission { received_us: services.clock.monotonic_us(), services, origin, mode }
     }
 
     /// The rights of the client.

@@ -14,7 +14,7 @@ use crate::operation::{Read, Write};
 use crate::partition_map::PartitionMap;
 use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
-use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
 
 /// An entry is full after so many [steps](MeteredReader), so that its replies do not wait for more than a millisecond of other work.
 const STEPS_MAX: usize = 2_000;
@@ -33,7 +33,6 @@ pub struct OpenEntry<'a> {
     pub(crate) reader: &'a MeteredReader<'a>,
     before: PartitionStates<'a>,
     stamp: Timestamp,
-    pub(crate) level: FeatureLevel,
     sections: PartitionMap<OpenSection<'a>>,
     event_log: EventLog,
     write_bytes: usize,
@@ -75,18 +74,16 @@ pub struct ExecutedSection {
 }
 
 impl<'a> OpenEntry<'a> {
-    /// Opens an entry of `level` at the time `stamp`, on what `reader` holds, of which `before` has the records.
+    /// Opens an entry at the time `stamp`, on what `reader` holds, of which `before` has the records.
     pub fn new(
         reader: &'a MeteredReader<'a>,
         before: PartitionStates<'a>,
         stamp: Timestamp,
-        level: FeatureLevel,
     ) -> Self {
         OpenEntry {
             reader,
             before,
             stamp,
-            level,
             sections: PartitionMap::default(),
             event_log: EventLog::default(),
             write_bytes: 0,
@@ -223,38 +220,22 @@ impl<'a> OpenEntry<'a> {
             .try_for_each(|(partition, before)| self.section(partition).0.undo(before))
     }
 
-    /// Closes the entry, which the leader of `group` proposes at `index` in `term`; `None` if there is nothing to log. Below
-    /// level 3 it has one partition.
+    /// Closes the entry, which the leader of `group` proposes at `index`; `None` if there is nothing to log.
     ///
     /// # Errors
     /// Those of the engine.
-    pub fn finish(
-        self,
-        group: GroupId,
-        index: LogIndex,
-        term: Term,
-    ) -> Result<Option<ExecutedEntry>> {
-        let (count, level) = (self.sections.len(), self.level);
+    pub fn finish(self, group: GroupId, index: LogIndex) -> Result<Option<ExecutedEntry>> {
+        let count = self.sections.len();
         let (mut logged, mut sections) = (Vec::with_capacity(count), Vec::with_capacity(count));
-        let (mut batch, mut bare) = (WriteBatch::default(), None);
+        let mut batch = WriteBatch::default();
         batch.edits.reserve(self.sections.values().map(|it| it.command.count()).sum());
         for (partition, section) in self.sections.into_sorted().filter(|(_, it)| it.is_required) {
             let OpenSection { mut apply, command, is_linked, filled, expirations, .. } = *section;
-            if level >= FeatureLevel::THIRD {
-                apply.end_section(is_linked);
-                let link = if is_linked { index.0 << 16 | u64::from(group.0) } else { 0 };
-                let (index, digest) = (apply.state().applied, apply.digest());
-                logged.push(Section {
-                    partition,
-                    index,
-                    link,
-                    digest,
-                    writes: command.into_writes(),
-                });
-            } else {
-                apply.end_entry(index, term);
-                bare = Some(command.into_entry(self.stamp));
-            }
+            apply.end_section(is_linked);
+            let link = if is_linked { index.0 << 16 | u64::from(group.0) } else { 0 };
+            let (index, digest) = (apply.state().applied, apply.digest());
+            logged.push(Section { partition, index, link, digest, writes: command.into_writes() });
+
             let ApplyContext { state, buffer, intents, installed, has_flushed, .. } = apply.context;
             let expired_keys = buffer.event_log.expired_keys;
             buffer.finish(&mut batch)?;
@@ -269,10 +250,11 @@ impl<'a> OpenEntry<'a> {
                 expired_keys,
             });
         }
-        let envelope =
-            || Envelope { level, stamp: self.stamp, sections: logged, step: None }.encode();
+
+        let level = FeatureLevel::NEWEST_OF_DATA;
+        let envelope = Envelope { level, stamp: self.stamp, sections: logged, step: None };
         Ok((!sections.is_empty()).then(|| ExecutedEntry {
-            data: bare.unwrap_or_else(envelope),
+            data: envelope.encode(),
             batch,
             sections,
         }))
@@ -285,7 +267,7 @@ impl<'a> OpenEntry<'a> {
     fn section(&mut self, partition: PartitionId) -> (&mut OpenSection<'a>, &mut EventLog) {
         let section = self.sections.get_or_insert_with(partition, || {
             let before = (self.before)(partition).expect("the caller has checked the partition");
-            OpenSection::new(self.reader, partition, before, self.stamp, self.level)
+            OpenSection::new(self.reader, partition, before, self.stamp)
         });
         (section, &mut self.event_log)
     }

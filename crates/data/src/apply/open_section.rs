@@ -24,7 +24,6 @@ pub(super) struct OpenSection<'a> {
     /// The partition's record before the entry.
     before: &'a PartitionState,
     stamp: Timestamp,
-    level: FeatureLevel,
     pub command: CommandEncoder,
     /// Whether the section has to be logged. Until then the partition has the time of its section before.
     pub is_required: bool,
@@ -47,13 +46,11 @@ impl<'a> OpenSection<'a> {
         partition: PartitionId,
         before: &'a PartitionState,
         stamp: Timestamp,
-        level: FeatureLevel,
     ) -> Self {
         OpenSection {
             apply: Apply::begin(reader, partition, before.clone()),
             before,
             stamp,
-            level,
             command: CommandEncoder::default(),
             is_required: false,
             is_linked: false,
@@ -64,8 +61,13 @@ impl<'a> OpenSection<'a> {
 
     pub fn require(&mut self) {
         if !mem::replace(&mut self.is_required, true) {
-            self.apply.context.begin_command(self.level, self.before.applied.next(), self.stamp);
+            self.begin();
         }
+    }
+
+    fn begin(&mut self) {
+        let index = self.before.applied.next();
+        self.apply.context.begin_command(FeatureLevel::NEWEST_OF_DATA, index, self.stamp);
     }
 
     /// Executes and logs a write, whose events go to `event_log`.
@@ -106,7 +108,7 @@ impl<'a> OpenSection<'a> {
         }
 
         self.apply.context.reset(self.before);
-        self.apply.context.begin_command(self.level, self.before.applied.next(), self.stamp);
+        self.begin();
         kept.into_iter().try_for_each(|write| self.apply.next_write(write).map(drop))
     }
 }

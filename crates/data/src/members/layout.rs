@@ -20,7 +20,7 @@ use flin_storage::engine::Result;
 pub(super) const HASH_BYTES: usize = HASH_BITS as usize / 8;
 
 /// Whether a member is split.
-pub(super) fn is_long(member: &[u8]) -> bool {
+fn is_long(member: &[u8]) -> bool {
     member.len() > KEY_BYTES_MAX
 }
 

@@ -6,7 +6,6 @@ use crate::codec::{
     Decoder, Malformed, put_byte_strings, put_bytes, put_optional, put_signed, put_varint,
 };
 use crate::limits::PATTERN_BYTES_MAX;
-use crate::members::layout::is_long;
 use crate::refusal::{Refusal, check_value};
 use crate::reply::Reply;
 use crate::string::float::LongDouble;
@@ -155,15 +154,6 @@ impl MembersWrite {
         pairs.iter().map(|(member, _)| member).chain(members)
     }
 
-    pub(crate) fn needs_second_level(&self) -> bool {
-        matches!(
-            self,
-            MembersWrite::IncrementFloat { .. }
-                | MembersWrite::Expire { .. }
-                | MembersWrite::Persist { .. }
-        ) || self.members().any(|member| is_long(member))
-    }
-
     pub(crate) fn grows(&self) -> bool {
         matches!(
             self,
@@ -294,11 +284,6 @@ impl MembersRead {
             | MembersRead::Ttl { members, .. } => members,
             _ => &[],
         }
-    }
-
-    pub(crate) fn needs_second_level(&self) -> bool {
-        matches!(self, MembersRead::Ttl { .. })
-            || self.members().iter().any(|member| is_long(member))
     }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {

@@ -20,7 +20,6 @@ use crate::stream::operation::StreamRead;
 use crate::string::content::BitmapRead;
 use crate::topic::operation::TopicRead;
 use crate::transaction::operation::TransactionRead;
-use flin_storage::ids::FeatureLevel;
 
 /// The unit of a time to live or an expiry in a reply. Seconds are rounded to the nearest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,41 +183,6 @@ pub enum Read {
 }
 
 impl Read {
-    /// The feature level that a node needs to read it.
-    pub fn feature_level(&self) -> FeatureLevel {
-        match self {
-            Read::Members { read, .. } if read.needs_second_level() => FeatureLevel::SECOND,
-            Read::Database(_) | Read::Changes(_) => FeatureLevel::SECOND,
-            Read::Stream { read: StreamRead::LongestIdle { .. }, .. } => FeatureLevel::THIRD,
-            Read::SortedSet { .. }
-            | Read::Await { what: WaitFor::Member, .. }
-            | Read::ScanByHash { kind: Some(Kind::SortedSet), .. } => FeatureLevel::SECOND,
-            Read::List { read: ListRead::Find { .. }, .. }
-            | Read::Queue { read: QueueRead::Inspect(_), .. }
-            | Read::Stream { read: StreamRead::Lag { .. }, .. } => FeatureLevel::SECOND,
-            Read::Get { .. }
-            | Read::GetWithTtl { .. }
-            | Read::GetMany { .. }
-            | Read::Exists { .. }
-            | Read::Length { .. }
-            | Read::GetRange { .. }
-            | Read::Ttl { .. }
-            | Read::Type { .. }
-            | Read::Mark { .. }
-            | Read::Count
-            | Read::ScanByHash { .. }
-            | Read::ScanRange { .. }
-            | Read::Members { .. }
-            | Read::Queue { .. }
-            | Read::Await { .. }
-            | Read::List { .. }
-            | Read::Stream { .. }
-            | Read::Topic { .. } => FeatureLevel::FIRST,
-            Read::Transaction(TransactionRead::Applied) => FeatureLevel::THIRD,
-            Read::Waiter(_) | Read::Bitmap { .. } | Read::Transaction(_) => FeatureLevel::SECOND,
-        }
-    }
-
     /// The binary form of a list of reads.
     pub fn encode_all(reads: &[Read]) -> Bytes {
         codec::encode_all(reads)

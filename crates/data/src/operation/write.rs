@@ -18,7 +18,6 @@ use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 use crate::topic::operation::TopicWrite;
 use crate::transaction::operation::TransactionWrite;
 use crate::transaction::table::TransactionId;
-use flin_storage::ids::FeatureLevel;
 
 /// A write of a partition. Expired keys are absent to all of them. Writes that depend on the value of a string
 /// are refused if the key holds another data type.
@@ -227,51 +226,6 @@ impl Write {
     /// [`Malformed`] for anything that it does not produce, and for a later version.
     pub fn decode_all(bytes: Bytes) -> Result<Vec<Write>, Malformed> {
         codec::decode_all(bytes)
-    }
-
-    /// The feature level that a node needs to read it.
-    pub fn feature_level(&self) -> FeatureLevel {
-        match self {
-            Write::Database(DatabaseWrite::ResetTime { .. }) => FeatureLevel::FOURTH,
-            Write::Rename { .. }
-            | Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::Evict { .. })
-            | Write::Restore { write: RestoreWrite::InquireFormat3, .. } => FeatureLevel::THIRD,
-            Write::Database(_) | Write::Restore { .. } => FeatureLevel::SECOND,
-            Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
-                writes.iter().map(Write::feature_level).max().unwrap_or(FeatureLevel::FIRST)
-            }
-            Write::SortedSet { .. }
-            | Write::Queue {
-                write: QueueWrite::RedriveOne { .. } | QueueWrite::RemoveDead { .. },
-                ..
-            } => FeatureLevel::SECOND,
-            Write::String { .. } | Write::Stream { write: StreamWrite::SetLastId { .. }, .. } => {
-                FeatureLevel::SECOND
-            }
-            Write::Members { write, .. } if write.needs_second_level() => FeatureLevel::SECOND,
-            Write::Ask(read) => read.feature_level(),
-            Write::Stream { write, .. } if write.needs_third_level() => FeatureLevel::THIRD,
-            Write::Transaction { write, .. } if write.needs_third_level() => FeatureLevel::THIRD,
-            Write::Transaction { .. } => FeatureLevel::SECOND,
-            Write::Set { .. }
-            | Write::SetMany { .. }
-            | Write::GetDel { .. }
-            | Write::GetEx { .. }
-            | Write::Delete { .. }
-            | Write::Increment { .. }
-            | Write::Append { .. }
-            | Write::SetRange { .. }
-            | Write::Expire { .. }
-            | Write::Persist { .. }
-            | Write::CompareAndSet { .. }
-            | Write::Flush
-            | Write::ExpireDue { .. }
-            | Write::Members { .. }
-            | Write::List { .. }
-            | Write::Queue { .. }
-            | Write::Topic { .. }
-            | Write::Stream { .. } => FeatureLevel::FIRST,
-        }
     }
 
     /// About how many bytes this write takes in a command, for limits on what is proposed.

@@ -4,7 +4,7 @@ use std::{mem, slice};
 
 use bytes::Bytes;
 use flin_storage::engine::{self, EngineError};
-use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 use crate::apply::meter::STEP_BYTES;
 use crate::apply::{OpenEntry, Savepoints};
@@ -21,18 +21,9 @@ const STEPS_MAX: usize = 8_000;
 /// The steps of an operation beside its rows, with those of the command that it comes from.
 const OPERATION_STEPS: usize = 4;
 
-/// What a transaction in an entry has to know of its cluster.
-#[derive(Clone, Copy, Debug)]
-pub struct ClusterFacts {
-    /// The number of partitions.
-    pub partitions: u16,
-    /// Writes of a later level must not be logged.
-    pub feature_level: FeatureLevel,
-}
-
 struct InEntry<'e, 'a> {
     entry: &'e mut OpenEntry<'a>,
-    cluster: ClusterFacts,
+    partitions: u16,
     now: Timestamp,
     used: KeyMap<PartitionId>,
     savepoints: Savepoints,
@@ -42,19 +33,19 @@ struct InEntry<'e, 'a> {
 
 impl OpenEntry<'_> {
     /// Runs `body`, which names `keys`, as a transaction at the time of `partition`; if that aborts, the entry is as before.
-    /// `source` serves its reads of other groups.
+    /// The cluster has so many `partitions`, and `source` serves its reads of other groups.
     ///
     /// # Errors
     /// Those of the engine; the entry is then of no use.
     pub fn run(
         &mut self,
-        cluster: ClusterFacts,
+        partitions: u16,
         (partition, keys): (PartitionId, &[Bytes]),
         source: &dyn Source,
         body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
     ) -> engine::Result<Result<(), Abort>> {
         let is_locked = |key: &Bytes| {
-            self.has_locked_key(partition_of_key(key, cluster.partitions), slice::from_ref(key))
+            self.has_locked_key(partition_of_key(key, partitions), slice::from_ref(key))
         };
         if keys.iter().any(is_locked) {
             return Ok(Err(Abort::Locked));
@@ -62,7 +53,7 @@ impl OpenEntry<'_> {
         self.reader.limit(STEPS_MAX);
         let (now, used, savepoints) =
             (self.now(partition), KeyMap::default(), Savepoints::default());
-        let mut scope = InEntry { entry: self, cluster, now, used, savepoints, failure: None };
+        let mut scope = InEntry { entry: self, partitions, now, used, savepoints, failure: None };
         let result = body(&mut Transaction::new(&mut scope, source));
         let InEntry { savepoints, failure, .. } = scope;
         self.reader.limit(usize::MAX);
@@ -79,7 +70,7 @@ impl InEntry<'_, '_> {
     /// Admits an operation of so many `bytes` on `keys`, and returns their partition.
     fn admit(&mut self, keys: &[Bytes], bytes: usize) -> Result<PartitionId, Abort> {
         self.entry.reader.count(OPERATION_STEPS + keys.len() + bytes / STEP_BYTES);
-        let partition = partition_of_key(&keys[0], self.cluster.partitions);
+        let partition = partition_of_key(&keys[0], self.partitions);
         if self.entry.is_overfull() || !self.entry.has(partition) {
             return Err(Abort::Declined);
         }
@@ -116,7 +107,7 @@ impl InEntry<'_, '_> {
 
 impl Scope for InEntry<'_, '_> {
     fn partitions(&self) -> u16 {
-        self.cluster.partitions
+        self.partitions
     }
 
     fn now(&self) -> Timestamp {
@@ -124,9 +115,6 @@ impl Scope for InEntry<'_, '_> {
     }
 
     fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort> {
-        if write.feature_level() > self.cluster.feature_level {
-            return Err(Abort::Declined);
-        }
         let partition = self.admit(keys, write.size_bytes())?;
         self.note_used(partition, keys);
         self.entry.add_savepoint(&mut self.savepoints, partition);
@@ -185,7 +173,7 @@ impl Scope for InEntry<'_, '_> {
     }
 
     fn renames(&self) -> bool {
-        self.entry.level >= FeatureLevel::THIRD
+        true
     }
 
     /// No write of the log copies a key.

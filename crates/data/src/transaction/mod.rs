@@ -26,7 +26,6 @@ mod workspace;
 
 pub use change::KeyChange;
 pub use fetch::{Fetch, Rows};
-pub use in_entry::ClusterFacts;
 pub use operation::{Page, Prepare, PrepareFlush, Status, TransactionRead, TransactionWrite, Vote};
 pub use paged_copy::PagedCopy;
 pub use read::is_locked;

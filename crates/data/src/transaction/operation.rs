@@ -187,16 +187,6 @@ impl TransactionWrite {
         }
     }
 
-    pub(crate) fn needs_third_level(&self) -> bool {
-        match self {
-            TransactionWrite::PrepareFlush(_) | TransactionWrite::Stage(_) => true,
-            TransactionWrite::Prepare(share) => {
-                share.changes.iter().any(|change| change.staged_elements().is_some())
-            }
-            _ => false,
-        }
-    }
-
     pub(crate) fn size_hint(&self) -> usize {
         24 + match self {
             TransactionWrite::Lock { keys } => keys.iter().map(|key| key.len() + 4).sum(),

@@ -70,7 +70,7 @@ impl Workspace {
         }
     }
 
-    /// Lets the transaction copy a large value in pages of at most so many `elements`. That needs feature level 3.
+    /// Lets the transaction copy a large value in pages of at most so many `elements`.
     #[must_use]
     pub fn with_pages_of(self, elements: u32) -> Self {
         Workspace { page_elements: Some(elements), ..self }

@@ -6,11 +6,10 @@ use flin_data::command::Command;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::handover::{HandoverStep, Outcome};
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
-use flin_data::transaction::{Abort, ClusterFacts, Fetch, Rows, Source};
+use flin_data::transaction::{Abort, Fetch, Rows, Source};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{
-    FeatureLevel, GroupId, HandoverId, LogIndex, PARTITIONS_MAX, PartitionId, ReplicaId, Term,
-    Timestamp,
+    FeatureLevel, GroupId, HandoverId, LogIndex, PARTITIONS_MAX, PartitionId, ReplicaId, Timestamp,
 };
 use proptest::prelude::*;
 
@@ -43,26 +42,21 @@ fn set_expiring(key: &'static str, ms: i64) -> Write {
 }
 
 /// Lets a leader execute an entry, and returns its content.
-fn lead(
-    leader: &mut Partition,
-    stamp: Timestamp,
-    level: FeatureLevel,
-    fill: impl FnOnce(&mut OpenEntry<'_>),
-) -> Bytes {
+fn lead(leader: &mut Partition, stamp: Timestamp, fill: impl FnOnce(&mut OpenEntry<'_>)) -> Bytes {
     let (reader, state) = (MeteredReader::new(&leader.store), &leader.state);
     let before = |partition| (partition == PARTITION).then_some(state);
-    let mut entry = OpenEntry::new(&reader, &before, stamp, level);
+    let mut entry = OpenEntry::new(&reader, &before, stamp);
     entry.require(PARTITION);
     fill(&mut entry);
-    let executed = entry.finish(GROUP, state.applied.next(), Term(6));
+    let executed = entry.finish(GROUP, state.applied.next());
     let mut executed = executed.expect("the store does not fail").expect("it is required");
     leader.store.write(executed.batch);
     leader.state = executed.sections.remove(0).state;
     executed.data
 }
 
-fn lead_command(leader: &mut Partition, level: FeatureLevel, command: Command) -> Bytes {
-    lead(leader, command.stamp, level, |entry| {
+fn lead_command(leader: &mut Partition, command: Command) -> Bytes {
+    lead(leader, command.stamp, |entry| {
         let writes = command.writes.into_iter().map(|write| (PARTITION, write)).collect();
         entry.write_all(writes, false).expect("the store does not fail");
     })
@@ -134,18 +128,9 @@ proptest! {
     }
 
     #[test]
-    fn leader_below_level_3_logs_the_bare_command(commands in commands()) {
-        let mut leader = Partition::default();
-        for command in commands {
-            let expected = command.encode();
-            prop_assert_eq!(lead_command(&mut leader, FeatureLevel::SECOND, command), expected);
-        }
-    }
-
-    #[test]
     fn digests_agree_whatever_the_runs_and_the_cache(commands in commands(), run in 1..20_usize) {
         let (mut leader, mut follower) = (Partition::default(), Partition::default());
-        let entries = commands.into_iter().map(|command| lead_command(&mut leader, LEVEL, command));
+        let entries = commands.into_iter().map(|command| lead_command(&mut leader, command));
         for run in entries.collect::<Vec<_>>().chunks(run) {
             prop_assert!(!follow(&mut follower, run).contains(&false));
         }
@@ -183,7 +168,7 @@ fn digest_stays_what_it_is() {
         Write::GetDel { key: "absent".into() },
     ];
     let command = Command { stamp: Timestamp(300), writes };
-    let entry = lead_command(&mut Partition::default(), LEVEL, command);
+    let entry = lead_command(&mut Partition::default(), command);
     assert_eq!(Envelope::decode(entry).unwrap().sections[0].digest, Digest(0x9d7f_e681_408b_f56c));
 }
 
@@ -242,9 +227,9 @@ fn follower_with_other_rows_has_another_digest() {
     ] {
         let command = |write| Command { stamp: Timestamp(1), writes: vec![write] };
         let (mut leader, mut follower) = (Partition::default(), Partition::default());
-        lead_command(&mut leader, LEVEL, command(one()));
-        lead_command(&mut follower, LEVEL, command(on_follower));
-        let entry = lead_command(&mut leader, LEVEL, command(write));
+        lead_command(&mut leader, command(one()));
+        lead_command(&mut follower, command(on_follower));
+        let entry = lead_command(&mut leader, command(write));
         assert_eq!(follow(&mut follower, &[entry]), [false], "{what}");
     }
 }
@@ -263,10 +248,9 @@ impl Source for NoOtherPartition {
 
 #[test]
 fn digest_has_nothing_of_an_undone_transaction() {
-    let entry = lead(&mut Partition::default(), Timestamp(1), LEVEL, |entry| {
+    let entry = lead(&mut Partition::default(), Timestamp(1), |entry| {
         entry.write_all(vec![(PARTITION, increment("kept"))], false).unwrap();
-        let cluster = ClusterFacts { partitions: 1, feature_level: LEVEL };
-        let undone = entry.run(cluster, (PARTITION, &[]), &NoOtherPartition, |transaction| {
+        let undone = entry.run(1, (PARTITION, &[]), &NoOtherPartition, |transaction| {
             assert_eq!(transaction.write(increment("kept")), Ok(Reply::Int(-2)));
             assert_eq!(transaction.write(increment("undone")), Ok(Reply::Int(-1)));
             Err(Abort::Declined)

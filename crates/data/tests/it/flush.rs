@@ -8,7 +8,7 @@ use flin_data::restore::RestoreWrite;
 use flin_data::transaction::{
     PrepareFlush, Status, TransactionId, TransactionRead, TransactionWrite, is_locked,
 };
-use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 use crate::partition::Partition;
 use crate::transactions::{COMMIT, LOCKED, NOW, run, step};
@@ -143,10 +143,4 @@ fn only_a_flush_of_all_databases_abandons_a_restore() {
     assert_eq!(step(&mut partition, FLUSH, prepare(None)), Status::Prepared);
     assert_eq!(step(&mut partition, FLUSH, COMMIT), Status::Committed);
     assert_eq!(partition.write(NOW, Write::set("a", "v")), Reply::Ok);
-}
-
-#[test]
-fn flush_is_kept_from_nodes_of_the_second_level() {
-    assert_eq!(of_flush(prepare(None)).feature_level(), FeatureLevel::THIRD);
-    assert_eq!(APPLIED.feature_level(), FeatureLevel::THIRD);
 }

@@ -8,7 +8,6 @@ use flin_data::operation::{
     Browse, Condition, DatabaseRead, EntryId, Expiry, Inspection, Kind, Message, MessagePosition,
     MessageState, QueueRead, QueueSetting, QueueWrite, Read, Reply, StreamRead, StreamWrite, Write,
 };
-use flin_storage::feature_level::FeatureLevel;
 use proptest::prelude::*;
 
 use crate::partition::Partition;
@@ -33,7 +32,6 @@ fn push(partition: &mut Partition, key: &Bytes, payloads: Vec<Bytes>) {
 fn read(partition: &mut Partition, now: u64, read: Read) -> Vec<Reply> {
     let reads = std::slice::from_ref(&read);
     assert_eq!(Read::decode_all(Read::encode_all(reads)).as_deref(), Ok(reads));
-    assert_eq!(read.feature_level(), FeatureLevel::SECOND);
     items(&partition.read(now, &read))
 }
 

@@ -284,11 +284,8 @@ fn transaction_may_change_the_value_before_or_after_it_renames_it() {
 }
 
 #[test]
-fn pages_are_kept_from_nodes_and_entries_of_the_second_level() {
-    let (pages, prepare) = begin(&mut with_list(), 1);
-    for write in [pages[0].clone(), prepare] {
-        assert_eq!(Write::Transaction { id: ID, write }.feature_level(), FeatureLevel::THIRD);
-    }
+fn pages_are_refused_in_entries_of_the_second_level() {
+    let (pages, _) = begin(&mut with_list(), 1);
     let mut partition = Partition { level: FeatureLevel::SECOND, ..Partition::default() };
     lock(&mut partition);
     assert_eq!(step(&mut partition, ID.nonce, pages[0].clone()), Status::Aborted);

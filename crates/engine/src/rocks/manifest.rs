@@ -171,10 +171,16 @@ mod tests {
             let edit = Edit::Put { key: Bytes::from_static(KEY), value: Bytes::from(vec![value]) };
             open.write(WriteBatch { edits: vec![edit] }).expect("write");
             open.flush().expect("flush");
-            let manifest = current_manifest(&engine.join("db")).ok().flatten().expect("an open engine has one");
+            let manifest = current_manifest(&engine.join("db"))
+                .ok()
+                .flatten()
+                .expect("an open engine has one");
             lengths.push(fs::read(manifest).expect("read").len());
         }
-        (current_manifest(&engine.join("db")).ok().flatten().expect("a closed engine has one"), lengths)
+        (
+            current_manifest(&engine.join("db")).ok().flatten().expect("a closed engine has one"),
+            lengths,
+        )
     }
 
     #[test]

@@ -54,7 +54,8 @@ impl Executor {
     pub(super) fn admit(&mut self, requests: Vec<(GroupId, Request)>) {
         let since_ms = self.clock.monotonic_ms();
         for (group, request) in requests {
-            match self.groups.get_mut(&group).filter(|machine| machine.leader.permit.is_some()) {
+            let may_execute = self.may_execute(group);
+            match self.groups.get_mut(&group).filter(|_| may_execute) {
                 Some(machine) => {
                     machine.leader.waiting.push_back(WaitingRequest { request, since_ms });
                     self.busy.insert(group);
@@ -103,13 +104,13 @@ impl Executor {
         Ok(has_more)
     }
 
-    /// The feature level of new entries. This node may learn late that the level has risen, which is harmless, because every
-    /// replica can read older entries. But once a group has an entry of level 3, all its later entries need that level.
-    fn feature_level(&self, machine: &StateMachine) -> FeatureLevel {
-        let level = self.cluster_view.topology().cluster.as_ref().map(|it| it.feature_level);
-        let least =
-            if machine.state.is_separate { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
-        level.unwrap_or(least).clamp(least, FeatureLevel::NEWEST_OF_DATA)
+    /// Whether this node leads `group`, and all its replicas are known to read the entries of this version.
+    pub(super) fn may_execute(&self, group: GroupId) -> bool {
+        self.groups.get(&group).is_some_and(|machine| {
+            machine.leader.permit.is_some()
+                && (machine.state.is_separate
+                    || self.cluster_view.topology().allows(FeatureLevel::OLDEST_SERVED))
+        })
     }
 
     /// Runs requests until an entry is full. Returns whether more of them could run.
@@ -134,8 +135,7 @@ impl Executor {
         let before =
             |partition| uncommitted.state(partition).or_else(|| machine.partitions.get(&partition));
         let index = uncommitted.last_index().unwrap_or(machine.state.applied).next();
-        let mut entry =
-            OpenEntry::new(&reader, &before, self.clock.now(), self.feature_level(machine));
+        let mut entry = OpenEntry::new(&reader, &before, self.clock.now());
         let has_events = self.worker.change_feeds.is_used() || self.worker.event_sink().is_some();
         entry.event_log().is_enabled = has_events;
 
@@ -156,7 +156,7 @@ impl Executor {
         let Execution { entry, executed, step, .. } = execution;
 
         let term = permit.term;
-        if let Some(entry) = entry.finish(group, index, term)? {
+        if let Some(entry) = entry.finish(group, index)? {
             let ExecutedEntry { data, batch, sections } = entry;
             if data.len() > ENTRY_BYTES_MAX {
                 refuse_too_large(executed);
@@ -299,7 +299,7 @@ impl Execution<'_> {
                     .unwrap_or(Err(Abort::Declined))
             };
             let named = (context.partition, submitted.job.keys());
-            let result = self.entry.run(context.cluster, named, &others, run)?;
+            let result = self.entry.run(context.partitions, named, &others, run)?;
             let needed = others.needed.into_inner();
             match result {
                 Ok(()) => {

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply};
-use flin_data::transaction::{Abort, ClusterFacts, Fetch, Rows, Source};
+use flin_data::transaction::{Abort, Fetch, Rows, Source};
 use flin_storage::ids::PartitionId;
 
 use crate::read::partitions::Partitions;
@@ -32,7 +32,8 @@ pub(crate) enum JobOutcome {
 #[derive(Clone)]
 pub(crate) struct JobContext {
     pub(crate) partition: PartitionId,
-    pub(crate) cluster: ClusterFacts,
+    /// The number of partitions of the cluster.
+    pub(crate) partitions: u16,
     /// The replies to reads that they have needed before.
     pub(crate) fetched: Vec<(PartitionId, Read, Reply)>,
 }

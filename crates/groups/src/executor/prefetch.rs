@@ -40,7 +40,7 @@ impl Prefetch {
                 .for_each(|(partition, write)| self.add_write(*partition, write)),
             Request::Jobs { jobs, context } => {
                 for key in jobs.iter().flat_map(|submitted| submitted.job.keys()) {
-                    self.add(partition_of_key(key, context.cluster.partitions), key);
+                    self.add(partition_of_key(key, context.partitions), key);
                 }
             }
         }

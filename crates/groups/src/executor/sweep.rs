@@ -62,8 +62,8 @@ impl Executor {
 
     /// Queues the partitions of `group` that are `due`, behind those that still wait from earlier sweeps.
     fn queue_expirations(&mut self, group: GroupId, due: &BTreeSet<PartitionId>) {
-        let machine = self.groups.get_mut(&group);
-        let Some(machine) = machine.filter(|it| it.leader.permit.is_some()) else { return };
+        let may_execute = self.may_execute(group);
+        let Some(machine) = self.groups.get_mut(&group).filter(|_| may_execute) else { return };
         let queued = &mut machine.leader.expiring.partitions;
         for partition in due.iter().filter(|it| machine.partitions.contains_key(it)) {
             if !queued.contains(partition) {

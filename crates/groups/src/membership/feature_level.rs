@@ -64,6 +64,41 @@ pub fn next_raise(
     Ok((level > state.feature_level).then_some(Raise { level, members }))
 }
 
+/// A member that runs an older version in a cluster whose level this version does not serve.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{name} runs Flin {version}, and the cluster has feature level {level}. A rolling upgrade to this \
+     version begins at a finalized 0.3.0: start the earlier version here again, upgrade all nodes to \
+     0.3.0, and run `flin cluster finalize`. Or stop all nodes, and start them all with this version"
+)]
+pub struct UnsupportedUpgrade {
+    name: String,
+    version: String,
+    level: FeatureLevel,
+}
+
+/// Checks that no older version runs in a cluster below [`FeatureLevel::OLDEST_SERVED`]. It would
+/// send requests that this node does not serve.
+///
+/// # Errors
+/// The first member that does.
+pub fn check_versions(
+    cluster_view: &ClusterView,
+    state: &ClusterState,
+    now_ms: u64,
+) -> Result<(), UnsupportedUpgrade> {
+    let members = state.members.iter().filter(|(_, m)| m.state != MemberState::Replaced);
+    for (node, member) in members.filter(|(node, _)| cluster_view.is_alive(**node, now_ms)) {
+        if let Some(build) = cluster_view.build(*node)
+            && build.feature_level < FeatureLevel::NEWEST
+        {
+            let (name, level) = (member.name.clone(), state.feature_level);
+            return Err(UnsupportedUpgrade { name, version: build.version, level });
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use flin_meta::{Genesis, GenesisMember};

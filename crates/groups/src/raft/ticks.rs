@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use flin_data::handover::Outcome;
 use flin_proto::peer::{HandoverOutcome, LeaderReport, LedGroup, PartitionLoad};
-use flin_storage::ids::{GroupId, NodeId, PartitionId};
+use flin_storage::ids::{FeatureLevel, GroupId, NodeId, PartitionId};
 use tracing::warn;
 
 use crate::error::Fatal;
@@ -15,6 +15,7 @@ use crate::raft::commit_times::CommitTimes;
 use crate::raft::group::{CatchUp, Group};
 use crate::raft::worker::Worker;
 use crate::read::lease;
+use crate::routing::cluster_view::UPGRADING;
 use crate::routing::requests::RequestError;
 
 /// Ticks between two reports to the peers, and between two checks of placement and preferred leaders.
@@ -205,6 +206,7 @@ impl Worker {
         let reason = match &self.cluster {
             None => Some("the cluster's state is not known here yet".to_owned()),
             Some(state) if !state.formed => Some("the cluster is still forming".to_owned()),
+            Some(state) if !state.allows(FeatureLevel::OLDEST_SERVED) => Some(UPGRADING.to_owned()),
             Some(_) if behind > 0 => {
                 Some(format!("{behind} of {} replicas have yet to catch up", behind.max(replicas)))
             }

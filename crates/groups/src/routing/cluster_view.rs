@@ -11,7 +11,9 @@ use std::sync::{Arc, RwLock};
 
 use flin_data::handover::Outcome;
 use flin_meta::{ClusterState, MemberState, Position};
-use flin_proto::peer::{Defects, GroupMember, HandoverOutcome, LeaderReport, NodeLoad, PartitionLoad};
+use flin_proto::peer::{
+    Defects, GroupMember, HandoverOutcome, LeaderReport, NodeLoad, PartitionLoad,
+};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
 use tokio::sync::{Notify, watch};
@@ -400,10 +402,7 @@ impl ClusterView {
 
     fn refresh_topology(&self) {
         let cluster = self.cluster.borrow().clone();
-        let serving = match &cluster {
-            Some(state) if state.formed => Ok(()),
-            _ => Err(FORMING.to_owned()),
-        };
+        let serving = serving(cluster.as_deref());
         // What was observed is read under the topology's lock, so that of two concurrent refreshes the later
         // one never publishes older data.
         let mut topology = self.topology.write().expect(POISON);
@@ -426,6 +425,15 @@ impl ClusterView {
     }
 }
 
+/// Whether a cluster in this `state` serves clients, or why not in words for them.
+fn serving(state: Option<&ClusterState>) -> Result<(), String> {
+    match state.filter(|state| state.formed) {
+        None => Err(FORMING.into()),
+        Some(state) if !state.allows(FeatureLevel::OLDEST_SERVED) => Err(UPGRADING.into()),
+        Some(_) => Ok(()),
+    }
+}
+
 /// Whether `node` was removed or replaced. Its last report then says nothing about the cluster.
 fn has_left(state: &ClusterState, node: NodeId) -> bool {
     let member = state.members.get(&node);
@@ -445,6 +453,9 @@ fn outcome(reported: Option<HandoverOutcome>) -> Outcome {
 }
 
 const FORMING: &str = "the cluster is still forming; try again in a moment";
+/// Why a cluster below [`FeatureLevel::OLDEST_SERVED`] refuses its clients.
+pub const UPGRADING: &str =
+    "the cluster has the data of an older version, and serves once all its nodes run this one";
 const POISON: &str = "no thread panics while it holds the cluster view";
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use flin_data::handover::Outcome;
 use flin_meta::{ClusterState, Position};
 use flin_proto::peer::{
-    Defects, FreezeConfirmation, GroupMember, JobReport, LedGroup, NodeLoad, PartitionLoad, TransferReport,
+    Defects, FreezeConfirmation, GroupMember, JobReport, LedGroup, NodeLoad, PartitionLoad,
+    TransferReport,
 };
 use flin_storage::ids::{GroupId, NodeId, PartitionId, Term};
 

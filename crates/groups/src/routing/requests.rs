@@ -105,15 +105,6 @@ impl Operations {
         }
     }
 
-    /// The feature level that a node needs to read them.
-    pub fn feature_level(&self) -> FeatureLevel {
-        let levels = match self {
-            Operations::Writes(writes) => writes.iter().map(Write::feature_level).max(),
-            Operations::Reads(reads) => reads.iter().map(Read::feature_level).max(),
-        };
-        levels.unwrap_or(FeatureLevel::FIRST)
-    }
-
     /// Whether they change the partition.
     pub fn are_writes(&self) -> bool {
         matches!(self, Operations::Writes(_))

@@ -18,7 +18,6 @@ use flin_data::transaction::TransactionTable;
 use flin_meta::Change;
 use flin_mutant::{Bug, is_active};
 use flin_proto::peer::forward_result::Result as Outcome;
-use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use tokio::sync::oneshot;
 
@@ -153,7 +152,6 @@ impl Requests for Router {
         route: Route,
     ) -> BatchResult {
         self.check_serving()?;
-        self.check_feature_level(&operations)?;
         if let Operations::Reads(reads) = &operations {
             if route.stale_reads
                 && let Some(result) = self.read_replica(partition, reads).await
@@ -261,22 +259,6 @@ impl Router {
 
     fn check_serving(&self) -> Result<(), RequestError> {
         self.cluster_view.topology().serving.clone().map_err(RequestError::TryLater)
-    }
-
-    /// Refuses what older nodes of the cluster could not read.
-    fn check_feature_level(&self, operations: &Operations) -> Result<(), RequestError> {
-        let needed = operations.feature_level();
-        if needed == FeatureLevel::FIRST {
-            return Ok(());
-        }
-        match &self.cluster_view.topology().cluster {
-            Some(cluster) if !cluster.allows(needed) => Err(RequestError::Refused(format!(
-                "this needs feature level {needed}, and the cluster has {}: upgrade all nodes, then \
-                 finalize the upgrade",
-                cluster.feature_level
-            ))),
-            Some(_) | None => Ok(()),
-        }
     }
 
     /// Whether clients are served, and this node has a replica of a partition that another one leads, if any does.

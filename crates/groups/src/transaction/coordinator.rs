@@ -16,7 +16,7 @@ use flin_data::transaction::{
     Abort, Fetch, PagedCopy, Prepare, Status, Transaction, TransactionId, TransactionWrite,
     Workspace,
 };
-use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 use futures::future::join_all;
 
 use super::participants::{Participants, Statuses, has_committed};
@@ -253,10 +253,8 @@ impl<R: Requests> Coordinator<R> {
     ) -> Result<Executed<T>, Failure> {
         let replicas = self.replicas(attempt);
         let failure = |abort| Failure::of_read(abort, &replicas);
-        let mut workspace = Workspace::new(attempt.partitions, self.participants.clock.now());
-        if self.participants.requests.topology().allows(FeatureLevel::THIRD) {
-            workspace = workspace.with_pages_of(self.page_elements);
-        }
+        let mut workspace = Workspace::new(attempt.partitions, self.participants.clock.now())
+            .with_pages_of(self.page_elements);
         for keys in Vec::from_iter(keys.iter()).chunks(PREFETCH_KEYS) {
             let fetches: Vec<_> =
                 keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();

@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use flin_data::operation::{Condition, Expiry, Reply, Write};
 use flin_groups::Input;
-use flin_storage::ids::FeatureLevel;
 
 use crate::ask;
 use crate::test_node::TestNode;
@@ -14,7 +13,6 @@ const HOUR: Expiry = Expiry::In(3_600_000);
 fn cache(policy: &str) -> TestNode {
     let mut node = TestNode::cache_of(policy, 200_000);
     node.tell(Input::Cluster(node.state().into()));
-    node.set_feature_level(FeatureLevel::THIRD);
     node.run_seconds(3);
     node
 }

@@ -9,7 +9,6 @@ use flin_groups::STALENESS_MAX;
 use flin_groups::routing::forward::{Forward, Forwarded, Run, serve};
 use flin_groups::routing::requests::{BatchResult, Requests};
 use flin_groups::routing::router::Router;
-use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
 use futures::future::{join, join_all};
 
@@ -87,9 +86,8 @@ struct Reading {
 }
 
 impl Reading {
-    fn start(level: FeatureLevel) -> Self {
+    fn start() -> Self {
         let (mut cluster, leader, follower) = TestCluster::start();
-        cluster.nodes.iter().for_each(|node| node.set_feature_level(level));
         cluster.write(leader, "a", "1", Expiry::None);
         (0..5).for_each(|_| cluster.run_tick());
         let groups = cluster.nodes[leader].groups.clone();
@@ -141,20 +139,14 @@ fn found(text: &'static str) -> BatchResult {
 
 #[test]
 fn linearizable_reads_share_one_question_to_the_leader() {
-    let mut reading = Reading::start(FeatureLevel::THIRD);
+    let mut reading = Reading::start();
     let reads = join_all([(); 5].map(|()| reading.get()));
     assert_eq!(reading.finish(reads), (vec![found("1"); 5], vec![true]));
 }
 
 #[test]
-fn leader_that_may_be_of_an_older_version_gets_no_question() {
-    let mut reading = Reading::start(FeatureLevel::SECOND);
-    assert_eq!(reading.finish(reading.get()), (found("1"), vec![false]));
-}
-
-#[test]
 fn follower_that_is_behind_forwards_reads_and_soon_stops_asking() {
-    let mut reading = Reading::start(FeatureLevel::THIRD);
+    let mut reading = Reading::start();
     reading.cluster.isolated = Some(reading.follower);
     reading.cluster.write(reading.leader, "a", "2", Expiry::None);
     assert_eq!(reading.finish(reading.get()), (found("2"), vec![true, false]));
@@ -163,7 +155,7 @@ fn follower_that_is_behind_forwards_reads_and_soon_stops_asking() {
 
 #[test]
 fn read_does_not_use_the_answer_to_a_question_from_before_it_began() {
-    let mut reading = Reading::start(FeatureLevel::THIRD);
+    let mut reading = Reading::start();
     let mut early = Box::pin(reading.get());
     assert_eq!([poll(&mut early), poll(&mut early)], [None, None]);
     assert_eq!(reading.answer(), [true]);

@@ -46,7 +46,7 @@ impl Regrouping {
             TestNode::configured(NodeId(id), 3, |deps| deps.engine = engine.clone())
         };
         let (cluster, ..) = TestCluster::of((1..).zip(&engines).map(node).collect(), 2);
-        let state = ClusterState { feature_level: FeatureLevel::THIRD, ..cluster.nodes[0].state() };
+        let state = cluster.nodes[0].state();
         let mut this = Regrouping { cluster, engines, state };
         this.change(Change::SetRaftGroups { count: Some(1) });
         this.run_until(|this| this.leader(OTHER_GROUP).is_some());

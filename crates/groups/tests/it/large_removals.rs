@@ -15,7 +15,7 @@ use flin_groups::Input;
 use flin_groups::clock::{Clock, Sleep};
 use flin_groups::eviction_policy::EvictionPolicy;
 use flin_groups::routing::requests::RequestError;
-use flin_storage::ids::{FeatureLevel, NodeId, Timestamp};
+use flin_storage::ids::{NodeId, Timestamp};
 
 use crate::handovers::{OTHER, Regrouping};
 use crate::test_cluster::TICK;
@@ -89,7 +89,6 @@ fn sweep_that_takes_long_evicts_in_the_largest_partition_and_leaves_the_others_t
     });
     node.genesis.partitions = 2;
     node.tell(Input::Cluster(node.state().into()));
-    node.set_feature_level(FeatureLevel::THIRD);
     node.run_seconds(3);
     for (partition, count) in [(PARTITION, 3), (OTHER, 5)] {
         let pairs = names(0..count).map(|name| (name, Bytes::new())).collect();
@@ -113,7 +112,6 @@ fn sweep_that_takes_long_evicts_in_the_largest_partition_and_leaves_the_others_t
 fn small_node() -> TestNode {
     let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.write_bytes_max = 1_600);
     node.tell(Input::Cluster(node.state().into()));
-    node.set_feature_level(FeatureLevel::THIRD);
     node.run_seconds(3);
     node
 }

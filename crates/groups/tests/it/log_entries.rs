@@ -4,14 +4,16 @@ use flin_data::apply::Digest;
 use flin_data::command::Command;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{EngineKey, GroupState, Record};
-use flin_data::operation::{Reply, Write};
+use flin_data::operation::{Condition, Expiry, Reply, Write};
 use flin_groups::executor::replay::replay;
+use flin_groups::routing::requests::RequestError;
 use flin_storage::engine::{Edit, WriteBatch};
-use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, NodeId, PartitionId, Timestamp};
 use flin_storage::log::{Entry, LogEdit};
 
 use crate::test_cluster::TestCluster;
-use crate::{GROUP, PARTITION};
+use crate::test_node::TestNode;
+use crate::{GROUP, PARTITION, ask};
 
 fn increment() -> Write {
     Write::Increment { key: "n".into(), by: 1 }
@@ -31,21 +33,69 @@ fn mismatches(cluster: &TestCluster) -> Vec<u64> {
     cluster.nodes.iter().map(|node| node.metrics.digest_mismatches.get()).collect()
 }
 
+/// A single node at `level` that has restarted with an entry of an earlier version in its log. The
+/// entry increments `n`, and sets a key that expires at once.
+fn node_with_old_entry(level: FeatureLevel) -> TestNode {
+    let start = |mut node: TestNode| {
+        node.feature_level = level;
+        node.set_cluster(&node.state());
+        node.run_seconds(3);
+        node
+    };
+    let node = start(TestNode::member_of(NodeId(1), 1));
+
+    let (key, value, expiry) = ("brief".into(), "1".into(), Expiry::In(1));
+    let set = Write::Set { key, value, expiry, condition: Condition::Always, return_old: false };
+    let data = Command { stamp: Timestamp(1), writes: vec![increment(), set] }.encode();
+    let last = last_entry(&node);
+    let entries = vec![Entry { index: last.index.next(), data, ..last }];
+    node.log.write(&[LogEdit::Append { group: GROUP, entries }]).expect("it follows the last one");
+
+    start(TestNode::with(NodeId(1), 1, node.log.clone(), node.engine.clone()))
+}
+
+fn last_entry(node: &TestNode) -> Entry {
+    let last = node.log.last_index(GROUP);
+    node.log.entries(GROUP, last, last.next(), u64::MAX).expect("it is in the log").remove(0)
+}
+
+fn has_row(node: &TestNode, key: &[u8]) -> bool {
+    node.engine.get(&EngineKey::Data(key).to_bytes(PARTITION)).expect("it is readable").is_some()
+}
+
 #[test]
-fn leader_logs_bare_commands_below_level_3() {
-    for level in [None, Some(FeatureLevel::FIRST), Some(FeatureLevel::SECOND)] {
-        let (mut cluster, leader, _) = TestCluster::start();
-        level.inspect(|level| cluster.nodes[leader].set_feature_level(*level));
-        let data = log_increment(&mut cluster, leader).data;
-        assert_eq!((data[0], Command::decode(data).unwrap().writes), (1, vec![increment()]));
+fn leader_below_level_3_applies_old_entries_and_logs_neither_writes_nor_expiry() {
+    for level in [FeatureLevel::FIRST, FeatureLevel::SECOND] {
+        let mut node = node_with_old_entry(level);
+        assert!(node.leads(GROUP));
+        assert_eq!(ask(&mut node, increment()), Err(RequestError::NotLeader { leader: None }));
+
+        node.run_seconds(10);
+        assert!(has_row(&node, b"n") && has_row(&node, b"brief"));
+        assert!(last_entry(&node).data.is_empty(), "the last entry is that of the election");
     }
 }
 
 #[test]
+fn leader_goes_on_from_old_entries_once_the_level_is_raised() {
+    let mut node = node_with_old_entry(FeatureLevel::SECOND);
+    node.set_feature_level(FeatureLevel::NEWEST);
+    node.run_seconds(10);
+    assert!(!has_row(&node, b"brief"), "it has expired");
+    assert_eq!(Envelope::level_of(&last_entry(&node).data), FeatureLevel::THIRD);
+    assert_eq!(ask(&mut node, increment()), Ok(Reply::Int(2)));
+}
+
+#[test]
 fn followers_apply_sections_before_they_learn_of_level_3() {
-    let (mut cluster, leader, follower) = TestCluster::start();
-    log_increment(&mut cluster, leader);
+    let node = |id| {
+        let mut node = TestNode::member_of(NodeId(id), 3);
+        node.feature_level = FeatureLevel::SECOND;
+        node
+    };
+    let (mut cluster, leader, follower) = TestCluster::of((1..=3).map(node).collect(), 1);
     cluster.nodes[leader].set_feature_level(FeatureLevel::THIRD);
+    log_increment(&mut cluster, leader);
     let Envelope { level, sections, .. } =
         Envelope::decode(log_increment(&mut cluster, leader).data).unwrap();
 
@@ -68,7 +118,6 @@ fn cluster_of_level_4_logs_entries_of_level_3() {
 #[test]
 fn follower_that_has_diverged_counts_each_mismatch_and_answers_no_read() {
     let (mut cluster, leader, follower) = TestCluster::start();
-    cluster.nodes[leader].set_feature_level(FeatureLevel::THIRD);
     log_increment(&mut cluster, leader);
     let (key, mut value) = (EngineKey::Data(b"n").to_bytes(PARTITION), Vec::new());
     Record::string(None, "7").write(&mut value);

@@ -11,6 +11,7 @@ mod handovers;
 mod large_removals;
 mod log_entries;
 mod processes;
+mod rounds;
 mod routing;
 mod snapshots;
 mod test_cluster;

@@ -124,6 +124,8 @@ pub struct TestNode {
     clock: Arc<ManualClock>,
     stepper: Stepper,
     pub genesis: Genesis,
+    /// The feature level of the first state.
+    pub feature_level: FeatureLevel,
 }
 
 impl TestNode {
@@ -198,6 +200,7 @@ impl TestNode {
             clock,
             stepper,
             genesis,
+            feature_level: FeatureLevel::OLDEST_SERVED,
         }
     }
 
@@ -231,6 +234,7 @@ impl TestNode {
     pub fn state(&self) -> ClusterState {
         let mut state = self.genesis.begin().expect("a valid genesis");
         state.formed = true;
+        state.feature_level = self.feature_level;
         state
     }
 
@@ -257,8 +261,12 @@ impl TestNode {
         assert!(self.cluster_view.set_cluster(raised.into()));
     }
 
-    /// Sends an input to the worker.
+    /// Sends an input to the worker. A meta state also goes to the view, from which the executor
+    /// takes the feature level.
     pub fn tell(&self, input: Input) {
+        if let Input::Cluster(state) = &input {
+            self.cluster_view.set_cluster(state.clone());
+        }
         assert!(self.groups.tell(input), "the mailbox has room");
     }
 
@@ -274,7 +282,6 @@ impl TestNode {
 
     /// Learns of a meta state, in the worker too.
     pub fn set_cluster(&self, state: &ClusterState) {
-        self.cluster_view.set_cluster(state.clone().into());
         self.tell(Input::Cluster(state.clone().into()));
     }
 

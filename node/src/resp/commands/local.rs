@@ -42,7 +42,7 @@ pub(in crate::resp) fn reply<R>(
         "bgsave" => server::background_save(rest),
         "client" => match subcommand(command, rest) {
             Ok(Command { name, .. }) if all_nodes::OF_CLIENT.contains(name) => return None,
-            Ok(Command { name, .. }) => tracking::answer(port, session, topology, name, &rest[1..])
+            Ok(Command { name, .. }) => tracking::answer(port, session, name, &rest[1..])
                 .unwrap_or_else(|| client::answer(session, name, rest)),
             Err(reply) => reply,
         },
@@ -86,7 +86,7 @@ pub(in crate::resp) fn reply<R>(
         "reset" => session.reset(&port.options),
         "role" => server::role(),
         "save" => Value::OK,
-        "select" => databases::select(&mut session.database, &rest[0], port.options.mode, topology),
+        "select" => databases::select(&mut session.database, &rest[0], port.options.mode),
         "slowlog" => sub(command, rest, |name| match user(session) {
             Ok(user) => diagnostics::slow_log(&port.options, user, name, &rest[1..]),
             Err(error) => error,

@@ -11,7 +11,6 @@ use flin_groups::routing::requests::{Requests, Topology};
 use flin_proto::peer::{BrokerRequest, SubscriptionKind, SubscriptionQuery};
 use flin_resp::Value;
 use flin_resp::commands::Command;
-use flin_storage::ids::FeatureLevel;
 
 use super::LaterReply;
 use crate::auth::Login;
@@ -88,11 +87,6 @@ pub(super) fn set_event_filter<R: Requests>(
 ) -> Result<LaterReply, Value> {
     let filter = EventFilter::parse(letters).ok_or(INVALID_FILTER)?;
     let partitions = topology.cluster.as_ref().ok_or(errors::LOADING)?.partitions;
-    if !topology.allows(FeatureLevel::SECOND) {
-        return Err(errors::constant(
-            "ERR keyspace events need feature level 2: finalize the upgrade first",
-        ));
-    }
     let (requests, broker) = (port.requests.clone(), port.options.broker.clone());
     Ok(Box::pin(async move {
         let key = EventSetting::key();

@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use flin_commands::errors::{self, SYNTAX};
 use flin_commands::redis::arguments::{Options, integer};
-use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
-use flin_storage::ids::FeatureLevel;
 
 use crate::resp::Port;
 use crate::resp::clients::ConnectionInfo;
@@ -23,12 +21,11 @@ const PREFIX_BYTES_MAX: usize = 256;
 pub(super) fn answer<R>(
     port: &Port<R>,
     session: &mut Session,
-    topology: &Topology,
     name: &str,
     arguments: &[Bytes],
 ) -> Option<Value> {
     Some(match name {
-        "tracking" => switch(port, session, topology, arguments).err().unwrap_or(Value::OK),
+        "tracking" => switch(port, session, arguments).err().unwrap_or(Value::OK),
         "trackinginfo" => describe(port, session.tracking.as_ref()),
         "caching" => caching(session.tracking.as_mut(), &arguments[0]),
         "getredir" => redirect(session.tracking.as_ref()),
@@ -37,23 +34,13 @@ pub(super) fn answer<R>(
 }
 
 /// `ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
-fn switch<R>(
-    port: &Port<R>,
-    session: &mut Session,
-    topology: &Topology,
-    arguments: &[Bytes],
-) -> Result<(), Value> {
+fn switch<R>(port: &Port<R>, session: &mut Session, arguments: &[Bytes]) -> Result<(), Value> {
     let mut options = parse(&arguments[1..])?;
     let Some(receiver) = port.connections.get(options.redirect.unwrap_or(session.info.id)) else {
         return Err(errors::constant("ERR The client ID you want redirect to does not exist"));
     };
     match arguments[0].to_ascii_lowercase().as_slice() {
         b"off" => session.tracking = None,
-        b"on" if !topology.allows(FeatureLevel::SECOND) => {
-            return Err(errors::constant(
-                "ERR this needs feature level 2: upgrade all nodes, then finalize the upgrade",
-            ));
-        }
         b"on" => {
             complete(&mut options, session.tracking.as_ref().map(|old| &old.options))?;
             authorize(session, &options, &receiver)?;

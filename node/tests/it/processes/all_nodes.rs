@@ -3,9 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::cluster::{Cluster, TIMEOUT};
-use super::place::Place;
 use super::pubsub::{connect, wait_for_reply};
-use super::version::{Release, Version};
 use crate::resp::wire::{Wire, shown};
 
 const PUBLISH: &str = "EVAL \"return redis.call('PUBLISH', 'news', 'x')\" 1 key";
@@ -165,31 +163,4 @@ async fn blocked_consumer_claims_an_entry_once_it_is_idle() {
         .strip_prefix(r#"[["s" [["1-0" ["f" "v"] :"#)
         .and_then(|it| it.strip_suffix(" :1]]]]"));
     assert!(idle_ms.expect(&reply).parse::<u64>().unwrap() >= 300, "{reply}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: needs the programs of older releases"]
-async fn nodes_of_the_second_level_get_nothing_that_they_cannot_read() {
-    let release = Release::older().iter().find(|it| it.level().0 == 2).unwrap();
-    let places = (0..3).map(|_| Place::default()).collect();
-    let mut cluster = Cluster::start_version(Version::Released(release), places, 4, &[]).await;
-    cluster.terminate(0).await;
-    cluster.set_version(0, Version::Current);
-    cluster.launch(0);
-    cluster.ready().await;
-    let mut wires = [connect(&cluster, 0).await, connect(&cluster, 1).await];
-    for (node, request, expected) in [
-        (0, "XADD s 1 f v", "1-0"),
-        (0, "XGROUP CREATE s g 0 ENTRIESREAD 1", "OK"),
-        (1, "XINFO GROUPS s", r#""entries-read" :0"#),
-        (0, "XREADGROUP GROUP g c CLAIM 0 STREAMS s >", "needs feature level 3"),
-        (0, "HSETEX h EX 100 FIELDS 1 f v", ":1"),
-        (1, "HGET h f", r#""v""#),
-        (0, "ACL SETUSER ada +HSETEX", "needs feature level 3"),
-        (0, "ACL SETUSER ada (~a +object|idletime)", "needs feature level 3"),
-        (0, "CLIENT LIST", "missing-node=n1"),
-    ] {
-        let reply = wires[node].ask(request).await;
-        assert!(reply.contains(expected), "{request}: {reply}");
-    }
 }

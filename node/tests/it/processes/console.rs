@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use flin_proto::admin::catalog_client::CatalogClient;
 use flin_proto::admin::{Backlog, GetBacklogRequest};
-use flin_storage::feature_level::FeatureLevel;
 
 use super::cluster::{Cluster, TIMEOUT};
 use super::place::Place;
@@ -33,38 +32,18 @@ async fn backlog(cluster: &Cluster) -> Backlog {
     }
 }
 
-async fn assert_only_what_the_release_knows_is_stored(release: &'static Release) {
-    let mut cluster =
-        Cluster::start_version(Version::Released(release), vec![Place::default()], 2, &[]).await;
+#[tokio::test]
+async fn console_writes_before_the_upgrade_is_finalized() {
+    let released = Version::Released(Release::last());
+    let mut cluster = Cluster::start_version(released, vec![Place::default()], 2, &[]).await;
     cluster.terminate(0).await;
     cluster.set_version(0, Version::Current);
     cluster.launch(0);
     cluster.redis(0).await;
     cluster.ready().await;
-    for (name, body) in [
-        ("key/command", r#"{"database":3,"words":["SET","k","v"]}"#),
-        ("redrive/start", r#"{"name":"q","rate":1,"limit":1}"#),
-        ("message/remove", r#"{"name":"q","shard":0,"id":"1"}"#),
-    ] {
-        let response = call(&cluster, name, body).await;
-        let is_refused = response.starts_with("HTTP/1.1 400") && response.contains("finalize");
-        assert_eq!(is_refused, release.level() < FeatureLevel::SECOND, "{response}");
-    }
-    let response = call(&cluster, "key/command", r#"{"words":["SET","k","v"]}"#).await;
+
+    let response = call(&cluster, "key/command", r#"{"database":3,"words":["SET","k","v"]}"#).await;
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-}
-
-#[tokio::test]
-async fn nothing_is_stored_that_the_last_release_would_store_differently() {
-    assert_only_what_the_release_knows_is_stored(Release::last()).await;
-}
-
-#[tokio::test]
-#[ignore = "long: needs the programs of older releases"]
-async fn nothing_is_stored_that_older_releases_would_store_differently() {
-    for release in Release::older() {
-        assert_only_what_the_release_knows_is_stored(release).await;
-    }
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use flin_batch::{Batch, Entry, Field};
 use flin_data::slot::partition_of_key;
 use flin_proto::admin::Member;
 use flin_resp::commands::{self, Group, Scope};
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::PartitionId;
 
 use super::cluster::Cluster;
 use super::place::Place;
@@ -97,17 +97,13 @@ fn form(reply: &str) -> String {
             form.push(character);
         }
     }
-    // The first release does not have this field of XINFO CONSUMERS.
-    form.replace(r#" "inactive" :0"#, "")
+    form
 }
 
 async fn ask(wire: &mut Wire, words: &[Bytes]) -> String {
     wire.send(encode(words)).await;
     form(&shown(&wire.reply().await.expect("a reply")))
 }
-
-/// Requests with replies that the first release cannot forward, because they are nested too deeply.
-const TOO_DEEP_FOR_0_1_0: [&str; 4] = ["XAUTOCLAIM", "T.GROUPS", "T.GROUP", "EXEC"];
 
 /// Sends every command to every partition through every node, and compares the replies.
 async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
@@ -136,13 +132,7 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
                 continue;
             };
             for (expected, reply) in expected.iter().zip(&replies) {
-                let command = reply.0.split(' ').next().unwrap_or_default();
-                let is_known = cluster.version(node).is_before("0.2.0")
-                    && TOO_DEEP_FOR_0_1_0.contains(&command)
-                    && reply.1.starts_with("-UNKNOWNOUTCOME");
-                if !is_known {
-                    assert_eq!(expected, reply, "partition {partition} through node {node}");
-                }
+                assert_eq!(expected, reply, "partition {partition} through node {node}");
             }
         }
     }
@@ -169,10 +159,7 @@ async fn replies(
     for request in requests.iter().chain(&TRANSACTION) {
         let reply = ask(&mut wire, &words(request)).await;
         let is_lost = reply.contains("OUTCOME") || reply.contains("malformed");
-        assert!(
-            !is_lost || cluster.version(node).is_before("0.2.0"),
-            "{request} through node {node}: {reply}"
-        );
+        assert!(!is_lost, "{request} through node {node}: {reply}");
         // What other nodes and partitions have is different.
         if !["DBSIZE", "SCAN", "RANDOMKEY"].iter().any(|name| request.starts_with(name)) {
             replies.push(((*request).to_owned(), reply));
@@ -197,24 +184,10 @@ async fn reply_of_every_command_is_the_same_through_every_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
-    assert_replies_are_the_same_beside(Release::last()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: needs the programs of older releases"]
-async fn reply_of_every_command_is_the_same_through_nodes_of_older_releases() {
-    for release in Release::older() {
-        assert_replies_are_the_same_beside(release).await;
-    }
-}
-
-async fn assert_replies_are_the_same_beside(release: &'static Release) {
+    let released = Version::Released(Release::last());
     let places = (0..NODES).map(|_| Place::default()).collect();
-    let mut cluster =
-        Cluster::start_version(Version::Released(release), places, PARTITIONS, &[]).await;
-    if release.level() >= FeatureLevel::THIRD {
-        cluster.regroup(PARTITIONS.into()).await;
-    }
+    let mut cluster = Cluster::start_version(released, places, PARTITIONS, &[]).await;
+    cluster.regroup(PARTITIONS.into()).await;
     // The first node is the one whose replies are expected of the others.
     cluster.terminate(0).await;
     cluster.set_version(0, Version::Current);

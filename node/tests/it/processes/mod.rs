@@ -3,6 +3,7 @@
 mod administration;
 mod all_nodes;
 mod backup;
+mod cli;
 mod clocks;
 pub mod cluster;
 mod console;
@@ -19,6 +20,7 @@ pub mod place;
 pub mod proxy;
 mod pubsub;
 mod raft_groups;
+mod readiness;
 mod recovery;
 mod rejoin;
 mod renames;

@@ -63,14 +63,9 @@ pub struct Release {
 }
 
 impl Release {
-    /// The last release, which usual tests run.
+    /// The last release, from which a rolling upgrade begins.
     pub fn last() -> &'static Release {
         RELEASES.last().expect("there is a release")
-    }
-
-    /// All releases before the last, which only long tests run.
-    pub fn older() -> &'static [Release] {
-        &RELEASES[..RELEASES.len() - 1]
     }
 
     /// The newest feature level that it knows.
@@ -82,9 +77,8 @@ impl Release {
         let program = std::env::var_os(RELEASES_DIR)
             .map(|releases| Path::new(&releases).join(&self.version).join("flin-node"));
         program.filter(|program| program.is_file()).unwrap_or_else(|| {
-            let tier = if self == Release::last() { "" } else { " --long" };
             panic!(
-                "${RELEASES_DIR}/{}/flin-node is missing: run `cargo xtask test{tier}`, which builds it",
+                "${RELEASES_DIR}/{}/flin-node is missing: run `cargo xtask test`, which builds it",
                 self.version
             )
         })

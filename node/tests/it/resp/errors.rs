@@ -2,7 +2,6 @@ use std::time::Duration;
 
 use flin_commands::Mode;
 use flin_meta::Change;
-use flin_storage::ids::FeatureLevel;
 use tokio::net::TcpStream;
 
 use super::ports::{follower, open, proxy, proxy_with, proxy_with_stall_timeout};
@@ -81,28 +80,20 @@ async fn a_command_of_several_partitions_fails_if_one_of_them_does() {
 
 #[tokio::test]
 async fn a_write_that_some_partitions_have_done_never_says_that_nothing_was_done() {
-    for feature_level in [FeatureLevel::SECOND, FeatureLevel::NEWEST] {
-        let (cluster, port) = follower(Layout { feature_level, ..Layout::MANY_GROUPS }).await;
-        let mut wire = Wire::connect(port.address).await;
-        cluster.network.fail_requests([partition("b")], Answer::TryLater("busy".into()));
-        let mut partly_done = vec!["DEL a b c", "UNLINK a b c"];
-        // Below the third level a flush is no transaction.
-        if feature_level < FeatureLevel::THIRD {
-            partly_done.push("FLUSHALL");
-        } else {
-            assert_eq!(wire.ask("FLUSHALL").await, "-TRYAGAIN busy");
-        }
-        for request in partly_done {
-            let error = wire.ask(request).await;
-            assert!(error.starts_with("-UNKNOWNOUTCOME"), "{request}: {error}");
-            assert!(error.contains("1 did not: busy"), "{request}: {error}");
-        }
-        assert_eq!(wire.ask("MSET a 1 b 2 c 3").await, "-TRYAGAIN busy");
-        // Of one partition the whole is known.
-        assert_eq!(wire.ask("DEL {b}1 {b}2").await, "-TRYAGAIN busy");
-        cluster.network.heal();
-        assert_eq!(wire.ask("EXISTS a b c").await, ":0");
+    let (cluster, port) = follower(Layout::MANY_GROUPS).await;
+    let mut wire = Wire::connect(port.address).await;
+    cluster.network.fail_requests([partition("b")], Answer::TryLater("busy".into()));
+    assert_eq!(wire.ask("FLUSHALL").await, "-TRYAGAIN busy");
+    for request in ["DEL a b c", "UNLINK a b c"] {
+        let error = wire.ask(request).await;
+        assert!(error.starts_with("-UNKNOWNOUTCOME"), "{request}: {error}");
+        assert!(error.contains("1 did not: busy"), "{request}: {error}");
     }
+    assert_eq!(wire.ask("MSET a 1 b 2 c 3").await, "-TRYAGAIN busy");
+    // Of one partition the whole is known.
+    assert_eq!(wire.ask("DEL {b}1 {b}2").await, "-TRYAGAIN busy");
+    cluster.network.heal();
+    assert_eq!(wire.ask("EXISTS a b c").await, ":0");
 }
 
 #[tokio::test]

@@ -18,10 +18,9 @@ pub type Leaders = [u64; PARTITIONS as usize];
 pub struct Layout {
     /// 1 or 3. Every node has a replica of every group.
     pub nodes: u8,
-    /// Whether each partition is a group of its own, as in a cluster that was upgraded. Below level 3 it always is.
+    /// Whether each partition is a group of its own, as in a cluster that was upgraded.
     pub has_group_per_partition: bool,
     pub leaders: Leaders,
-    pub feature_level: FeatureLevel,
     pub is_formed: bool,
 }
 
@@ -31,7 +30,6 @@ impl Layout {
         nodes: 1,
         has_group_per_partition: false,
         leaders: [1; PARTITIONS as usize],
-        feature_level: FeatureLevel::NEWEST,
         is_formed: true,
     };
 
@@ -62,7 +60,7 @@ impl Layout {
             apply(&mut state, Change::ConfirmFormed { cluster_id: CLUSTER_ID });
         }
         let prepared = state.members.keys().copied().collect();
-        apply(&mut state, Change::SetFeatureLevel { level: self.feature_level, prepared });
+        apply(&mut state, Change::SetFeatureLevel { level: FeatureLevel::NEWEST, prepared });
         if self.is_formed {
             apply(&mut state, Change::ConfirmFormed { cluster_id: CLUSTER_ID });
         }

@@ -11,7 +11,6 @@ use tokio_util::sync::CancellationToken;
 use crate::coverage::Coverage;
 use crate::ids::MachineId;
 use crate::invariants::Counts;
-use crate::older_version;
 use crate::operator::Operator;
 use crate::plan::Plan;
 use crate::prng::Prng;
@@ -115,7 +114,6 @@ impl<'a> Run<'a> {
         let cluster_id = genesis.cluster_id;
         let mut simulator = Simulator::new(prng.fork(), genesis, log_size, Trace::new(traced));
         simulator.mixes_versions = plan.mixes_versions;
-        simulator.older_level = older_version::level_of_seed(plan.seed);
         simulator.handover_fault_percent = plan.handover_fault_percent;
         simulator.snapshot_step_us = plan.snapshot_step_us;
         simulator.no_room_percent = plan.no_room_percent;
@@ -131,6 +129,7 @@ impl<'a> Run<'a> {
         };
         let operator = Operator {
             cluster_id,
+            has_old_groups: plan.has_old_groups,
             time: simulator.time.clone(),
             endpoints: simulator.endpoints.clone(),
             control_plane: simulator.control_plane.clone(),
@@ -205,7 +204,7 @@ impl<'a> Run<'a> {
         self.plan.workers > 0 && self.keyspace.clock_error_us.is_some()
     }
 
-    /// Whether the run has a sorted set, expiring fields and blocking pops, not all of which older versions know.
+    /// Whether the run has a sorted set, expiring fields and blocking pops.
     fn has_new_types(&self) -> bool {
         self.has_queues() && !self.plan.mixes_versions
     }

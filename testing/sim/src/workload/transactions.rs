@@ -16,7 +16,6 @@ use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::{Batch, BatchResult, Operations, Requests, Route};
 use flin_resp::Value;
 use flin_script::Digest;
-use flin_storage::feature_level::FeatureLevel;
 
 use super::client::Client;
 use super::coordinators::{Coordinators, coordinate, outcome_of};
@@ -130,15 +129,13 @@ impl TransactionClient {
         }
     }
 
-    /// Sends `request`, which does `operations`, through a node that has transactions over partitions.
+    /// Sends `request`, which does `operations`, through a random node.
     fn send_alone(&mut self, request: RedisRequest, operations: Vec<Operation>) {
         let Some((machine_id, endpoint)) = self.client.random_node() else { return };
-        if endpoint.router.topology().allows(FeatureLevel(2)) {
-            let complete = self.invoke(operations);
-            self.client.spawner.spawn(Owner::Process(machine_id), async move {
-                complete(redis::run(&endpoint, vec![request]).await.remove(0).map(replies_of));
-            });
-        }
+        let complete = self.invoke(operations);
+        self.client.spawner.spawn(Owner::Process(machine_id), async move {
+            complete(redis::run(&endpoint, vec![request]).await.remove(0).map(replies_of));
+        });
     }
 
     fn send_random(&mut self, first_key: u32) {

@@ -202,12 +202,13 @@ fn every_kind_of_fault_is_planned_for_every_role() {
 }
 
 /// Runs 100 nodes with 1,024 partitions, which must hold no election. Returns the raft messages of a node in a second.
-fn run_largest_cluster(seed: u64, faults: Vec<PlannedFault>) -> u64 {
+fn run_largest_cluster(seed: u64, has_old_groups: bool, faults: Vec<PlannedFault>) -> u64 {
     let plan = Plan {
         initial_members: 100,
         machines: 100,
         partitions: 1_024,
         mixes_versions: false,
+        has_old_groups,
         workers: 0,
         faults,
         ..Plan::from_seed(seed, PlanSize::default())
@@ -224,12 +225,12 @@ fn run_largest_cluster(seed: u64, faults: Vec<PlannedFault>) -> u64 {
 #[ignore = "long: the largest cluster that the operator allows"]
 fn new_cluster_of_100_nodes_serves_without_elections() {
     // Heartbeats and their answers are 5/s * 2 * 2 followers * 101 groups / 100 nodes. Clients and the start add to that.
-    assert!(run_largest_cluster(3, vec![AFTER_20_SECONDS]) < 3 * 20);
+    assert!(run_largest_cluster(3, false, vec![AFTER_20_SECONDS]) < 3 * 20);
 }
 
 #[test]
 #[ignore = "long: the largest cluster that the operator allows"]
 fn upgraded_cluster_of_100_nodes_serves_without_elections() {
-    // With this seed it forms before its level is raised, and so begins with 1,025 groups.
-    assert!(run_largest_cluster(6, Vec::new()) < 2 * 205);
+    // It begins with 1,025 groups.
+    assert!(run_largest_cluster(6, true, Vec::new()) < 2 * 205);
 }

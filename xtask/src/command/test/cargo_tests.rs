@@ -36,7 +36,7 @@ pub(super) fn processes(workspace: &Workspace, step: &Step) -> Result<Tests> {
 
 /// The tests with `#[ignore = "long: ..."]`. Their output goes to the log at once, so that they are not taken to hang.
 pub(super) fn long(workspace: &Workspace, step: &Step) -> Result<Tests> {
-    released::ensure_all(workspace, step)?;
+    released::ensure_last(workspace, step)?;
     libtest::run(of_workspace(workspace)?.arg("--tests"), &["--ignored", "--nocapture"], step)
 }
 

@@ -12,7 +12,6 @@ use crate::context::Context;
 use crate::errors::constant;
 use crate::keyspace::OperationError;
 use crate::keyspace::reply::{array, number, parts, unexpected};
-use crate::mixed_versions::has_transactions;
 
 /// Where a page begins. For clients it is `PARTITION:NAME`, and `0` at both ends of the walk.
 #[derive(Default)]
@@ -44,9 +43,6 @@ pub(super) async fn page<R: Requests>(
 ) -> Result<Value, OperationError> {
     if !context.client.caller().is_some_and(|caller| caller.user().reads_all_under(b"")) {
         return Ok(constant("NOPERM EXPORT needs the right to read all keys"));
-    }
-    if !has_transactions(context.topology) {
-        return Ok(constant("ERR EXPORT is not available until the upgrade is finalized"));
     }
     let (partition, partitions) = (cursor.partition, context.keyspace.partitions);
     if partition >= partitions {

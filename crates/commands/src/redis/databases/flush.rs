@@ -34,7 +34,7 @@ pub(super) async fn key_by_key<P: Partitions>(
     Ok(())
 }
 
-pub(crate) async fn remove_keys<P: Partitions>(
+async fn remove_keys<P: Partitions>(
     partitions: &P,
     partition: PartitionId,
     database: Database,

@@ -1,16 +1,16 @@
 //! Commands on whole databases.
 
 mod export;
-pub(crate) mod flush;
+mod flush;
 mod listing;
-pub(crate) mod partitions;
+mod partitions;
 mod statistics;
 
 use bytes::Bytes;
 use flin_acl::User;
 use flin_data::database::Database;
 use flin_data::operation::{Kind, Refusal};
-use flin_groups::routing::requests::{Requests, Topology};
+use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use futures::future::try_join_all;
 
@@ -18,7 +18,6 @@ use super::arguments::{Options, integer};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
 use crate::context::Context;
 use crate::errors::{self, SYNTAX, constant};
-use crate::mixed_versions::{flush_by_partition, has_atomic_flushes, has_databases};
 use crate::transaction::atomic::{Atomic, Stop};
 use crate::transaction::optimistic::{Interrupt, Scheduling};
 use crate::{Caller, Mode};
@@ -77,9 +76,6 @@ impl DatabaseCommand {
     pub(super) async fn run<R: Requests>(&self, context: &Context<'_, R>) -> Value {
         let result = match self {
             Self::Export(database, cursor) => export::page(context, *database, cursor).await,
-            Self::Flush(database) if !has_atomic_flushes(context.topology) => {
-                flush_by_partition(context, *database).await.map(|()| Value::OK)
-            }
             Self::Flush(database) => flush::run(context, *database).await.map(|()| Value::OK),
             Self::Info(sections) => Ok(statistics::info(context, sections).await),
             _ => {
@@ -158,16 +154,11 @@ pub(super) fn numbered(argument: &Bytes) -> Result<Database, Value> {
 }
 
 /// `SELECT index`
-pub fn select(selected: &mut Database, index: &Bytes, mode: Mode, topology: &Topology) -> Value {
+pub fn select(selected: &mut Database, index: &Bytes, mode: Mode) -> Value {
     *selected = match numbered(index) {
         Ok(Database::DEFAULT) => Database::DEFAULT,
         Ok(_) if mode == Mode::Redirect => {
             return constant("ERR SELECT is not allowed in cluster mode");
-        }
-        Ok(_) if !has_databases(topology) => {
-            return constant(
-                "ERR DB index is out of range: there is only database 0 until the upgrade is finalized",
-            );
         }
         Ok(database) => database,
         Err(error) => return error,

@@ -12,7 +12,6 @@ use tokio::time::timeout;
 
 use super::partitions::{Partitions, execute};
 use crate::context::Context;
-use crate::mixed_versions::has_databases;
 
 /// Partitions that take longer are left out: clients send INFO when they connect, also during a failover.
 const READ_TIME: Duration = Duration::from_millis(250);
@@ -37,15 +36,11 @@ pub(super) async fn info<R: Requests>(context: &Context<'_, R>, other: &[u8]) ->
     Value::Verbatim([other, text.as_bytes()].concat().into())
 }
 
-/// The reply to [`DatabaseRead::Statistics`], or as much of its beginning as is known.
+/// The reply to [`DatabaseRead::Statistics`]; nothing if it does not come in time.
 async fn numbers<R: Requests>(context: &Context<'_, R>, partition: PartitionId) -> Vec<Reply> {
-    let read = match has_databases(context.topology) {
-        true => Read::Database(DatabaseRead::Statistics),
-        false => Read::Count,
-    };
+    let read = Read::Database(DatabaseRead::Statistics);
     match timeout(READ_TIME, execute(context, partition, Operations::Reads(vec![read]))).await {
         Ok(Ok(Reply::Array(numbers))) => numbers,
-        Ok(Ok(count)) => vec![count],
         _ => Vec::new(),
     }
 }

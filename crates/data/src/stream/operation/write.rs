@@ -85,17 +85,6 @@ pub enum StreamWrite {
 }
 
 impl StreamWrite {
-    pub(crate) fn needs_third_level(&self) -> bool {
-        matches!(
-            self,
-            StreamWrite::Group {
-                write: ConsumerGroupWrite::SetEntriesRead { .. }
-                    | ConsumerGroupWrite::ClaimAndDeliver { .. },
-                ..
-            }
-        )
-    }
-
     pub(crate) fn grows(&self) -> bool {
         match self {
             StreamWrite::Add { .. }

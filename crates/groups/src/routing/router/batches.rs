@@ -17,8 +17,7 @@ impl Router {
     pub(super) async fn write_in_executor(&self, writes: GroupWrites) -> Option<BatchResult> {
         let (topology, &(partition, _)) = (self.cluster_view.topology(), writes.writes.first()?);
         let is_plain = |(partition, write): &(PartitionId, Write)| {
-            topology.allows(write.feature_level())
-                && !self.groups.needs_handoff(*partition, slice::from_ref(write))
+            !self.groups.needs_handoff(*partition, slice::from_ref(write))
         };
         // Where space is short, the writes that free some must not be refused with the others.
         let may_run = topology.serving.is_ok()
@@ -39,7 +38,6 @@ impl Router {
             batches.into_iter().enumerate().partition(|(_, batch)| {
                 !batch.route.stale_reads
                     && !self.needs_handoff(batch)
-                    && self.check_feature_level(&batch.operations).is_ok()
                     && topology.leads(batch.partition)
             });
         let run = |numbered| self.run_numbered(numbered);

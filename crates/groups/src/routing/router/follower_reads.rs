@@ -14,7 +14,6 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use flin_data::operation::Read;
 use flin_mutant::{Bug, is_active};
 use flin_proto::peer::PositionsQuestion;
-use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{NodeId, PartitionId};
 
 use super::{Attempt, Destination, Forwardable, REPLICA_TIME, Router};
@@ -69,8 +68,7 @@ impl Router {
     ) -> Option<BatchResult> {
         let topology = self.cluster_view.topology();
         let leader = topology.leader_of(partition).filter(|leader| *leader != topology.node)?;
-        let is_worth_asking = topology.allows(FeatureLevel::THIRD)
-            && are_few_keys(reads)
+        let is_worth_asking = are_few_keys(reads)
             && self.groups.partitions.may_have_position(partition)
             && self.shared().partitions.entry(partition).or_default().forwards_until_ms
                 <= self.clock.monotonic_ms();

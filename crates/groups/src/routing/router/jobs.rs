@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use flin_data::transaction::ClusterFacts;
-use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::PartitionId;
 
 use super::{OUTCOME_TIME, PAUSE_MIN, Router, TOO_LATE, lost};
@@ -26,8 +24,8 @@ impl Router {
         let mut result = JobsResult { committed: 0, error: None };
         let mut fetched = Vec::new();
         for _ in 0..ATTEMPTS_MAX {
-            let Some(cluster) = self.facts_if_leading(partition) else { break };
-            let context = JobContext { partition, cluster, fetched: fetched.clone() };
+            let Some(partitions) = self.partitions_if_leading(partition) else { break };
+            let context = JobContext { partition, partitions, fetched: fetched.clone() };
             let (committed, end) = self.submit(&jobs[result.committed..], context).await;
             result.committed += committed;
             match end {
@@ -50,17 +48,12 @@ impl Router {
 
     /// `None` unless the executor of this node may run transactions of `partition`. While a disk is nearly full, only the commit of
     /// an optimistic transaction can tell whether it needs space.
-    fn facts_if_leading(&self, partition: PartitionId) -> Option<ClusterFacts> {
+    fn partitions_if_leading(&self, partition: PartitionId) -> Option<u16> {
         let topology = self.cluster_view.topology();
         let cluster = topology.cluster.as_ref()?;
-        let may_run = topology.serving.is_ok()
-            && cluster.allows(FeatureLevel::SECOND)
-            && !topology.space_is_short
-            && topology.leads(partition);
-        may_run.then_some(ClusterFacts {
-            partitions: cluster.partitions,
-            feature_level: cluster.feature_level,
-        })
+        let may_run =
+            topology.serving.is_ok() && !topology.space_is_short && topology.leads(partition);
+        may_run.then_some(cluster.partitions)
     }
 
     /// Returns how many of `jobs` have committed, and how the next one has ended.

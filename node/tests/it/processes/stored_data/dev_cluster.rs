@@ -20,7 +20,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 const FIRST_PORT: &str = "7380";
 /// Where the first node serves gRPC.
 const GRPC_URL: &str = "http://127.0.0.1:7381";
-static PORTS: Mutex<()> = Mutex::const_new(());
+/// Whoever runs nodes on these ports holds it.
+pub static PORTS: Mutex<()> = Mutex::const_new(());
 
 /// A running cluster. Its nodes end with it.
 pub struct DevCluster {

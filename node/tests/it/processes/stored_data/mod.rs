@@ -7,7 +7,7 @@
 
 pub mod backup;
 mod content;
-mod dev_cluster;
+pub mod dev_cluster;
 mod format_2;
 mod format_3;
 mod notation;
@@ -16,12 +16,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use flin_storage::feature_level::FeatureLevel;
 use tempfile::TempDir;
 
 use dev_cluster::DevCluster;
 
 /// The folder in each archive.
-const FOLDER: &str = "compat";
+pub const FOLDER: &str = "compat";
 /// Keys that were written just before the nodes were killed: `late:1` is `v1`, and so on.
 const LATE_KEYS: std::ops::RangeInclusive<u32> = 1..=300;
 /// The newest format whose additions [`write`] and [`read`] know.
@@ -52,7 +53,7 @@ fn new_sample(format: u32) -> Option<PathBuf> {
 }
 
 /// The format of the data of a cluster.
-fn format_of(data: &Path) -> u32 {
+pub fn format_of(data: &Path) -> u32 {
     let identity = fs::read_to_string(data.join("node-0/identity")).expect("an identity");
     let format = identity.lines().find_map(|line| line.strip_prefix("format = ")?.parse().ok());
     format.expect("an identity has a format")
@@ -98,12 +99,22 @@ async fn read(cluster: &DevCluster, format: u32) -> Vec<String> {
     lines
 }
 
-/// What clients find in a copy of stored data that nodes of this version open.
-async fn read_stored(format: u32, is_killed: bool) -> Vec<String> {
+/// A copy of stored data, in the [`FOLDER`] of the returned directory.
+pub fn extract(format: u32, is_killed: bool) -> TempDir {
     let archive = format!("format-{format}{}.tar.zst", if is_killed { "-killed" } else { "" });
     println!("{archive}");
     let directory = TempDir::new().expect("a temporary directory");
     tar(&["--extract"], &stored_data().join(archive), directory.path());
+    directory
+}
+
+/// Checks that nodes of this version find all content of a format in a copy of its data.
+pub async fn assert_all_there(directory: &TempDir, format: u32) {
+    assert_same(&read_stored(directory, format, false).await, &expected(format));
+}
+
+/// What clients find in a copy of stored data that nodes of this version open.
+async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<String> {
     let data = directory.path().join(FOLDER);
     let cluster = DevCluster::start(&data).await;
     let found = read(&cluster, format).await;
@@ -114,9 +125,13 @@ async fn read_stored(format: u32, is_killed: bool) -> Vec<String> {
         let stored = if is_killed { format_3::GROUPS_AFTER_MERGE } else { format_3::GROUPS };
         assert_eq!(cluster.overview().await.raft_groups.len(), stored);
     }
+
+    // Nodes raise a level that they do not serve. Any other stays, so the release may come back.
+    let is_served = FeatureLevel(format) >= FeatureLevel::OLDEST_SERVED;
+    let level = if is_served { format } else { FeatureLevel::NEWEST.0 };
+    assert_eq!(cluster.overview().await.feature_level, level);
     cluster.stop();
-    // Before the upgrade is finalized, the release may come back.
-    assert_eq!(format_of(&data), format);
+    assert_eq!(format_of(&data), level);
     found
 }
 
@@ -138,7 +153,7 @@ fn assert_same(found: &[String], expected: &[String]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_every_format_are_all_there() {
     for format in stored_formats() {
-        assert_same(&read_stored(format, false).await, &expected(format));
+        assert_all_there(&extract(format, false), format).await;
     }
 }
 
@@ -152,7 +167,7 @@ async fn data_of_every_format_are_all_there_after_the_nodes_were_killed() {
             let (key, value) = (format!("late:{number}"), format!("v{number}"));
             content::line(key.as_bytes(), b"string", -1, &notation::bytes(value.as_bytes()))
         }));
-        let mut found = read_stored(format, true).await;
+        let mut found = read_stored(&extract(format, true), format, true).await;
         found.sort();
         expected.sort();
         assert_same(&found, &expected);

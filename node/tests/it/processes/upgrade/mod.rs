@@ -5,6 +5,7 @@
 //! is finalized. If that raises the feature level, the release does not start any more. Otherwise all nodes go back to it.
 
 mod keys;
+mod old_data;
 mod queues;
 mod snapshots;
 mod streams;
@@ -105,11 +106,7 @@ impl Upgrade {
     async fn assert_level_stays(&self, older: usize) {
         let mut wire = Wire::connect(self.cluster.resp_address(JOINING).parse().unwrap()).await;
         let reply = wire.ask("ACL SETUSER ada").await;
-        if self.release.level() < FeatureLevel::SECOND {
-            assert!(reply.contains("finalize the upgrade"), "{reply}");
-        } else {
-            assert_eq!(reply, "OK");
-        }
+        assert_eq!(reply, "OK");
 
         let finalized = self.cluster.finalize_upgrade(JOINING).await;
         if self.raises_level() {
@@ -137,12 +134,7 @@ impl Upgrade {
             let newest = FeatureLevel::NEWEST.0;
             self.cluster.ask(node, |answer| answer.feature_level == newest).await;
         }
-        // Below level 3 each partition was a group. Those on the same nodes are merged while the clients work.
-        let had_groups = self.release.level() >= FeatureLevel::THIRD;
-        let is_merged = |answer: &flin_proto::admin::Cluster| {
-            (had_groups || answer.merges > 0) && settled(answer, NODES)
-        };
-        self.cluster.ask(JOINING, is_merged).await;
+        self.cluster.ask(JOINING, |answer| settled(answer, NODES)).await;
         self.keys.renew(&mut || client(&self.cluster, &mut self.random, &self.recorder)).await;
         self.stop_clients(queues, streams).await;
     }
@@ -342,12 +334,4 @@ async fn upgrade_from(release: &'static Release) {
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_is_upgraded_while_clients_use_it_and_the_release_may_come_back_until_the_end() {
     upgrade_from(Release::last()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: needs the programs of older releases"]
-async fn cluster_is_upgraded_from_each_older_release() {
-    for release in Release::older() {
-        upgrade_from(release).await;
-    }
 }
