@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use flin_storage::engine::EngineError;
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId};
 
 /// The result of everything in this crate.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -46,6 +46,20 @@ pub enum Error {
         /// What is wrong.
         what: String,
     },
+    /// A section with a `Prepare` has not given the digest that its leader has logged.
+    #[error(
+        "entry {index} of partition {partition} gives another result than it did in the cluster, \
+         so the restore could lose a transaction: restore a time before {time}, or another \
+         backup, or use the version of Flin that wrote the log"
+    )]
+    ReplayDiffers {
+        /// The partition.
+        partition: PartitionId,
+        /// The index of the section.
+        index: LogIndex,
+        /// When it was proposed, in the form of RFC 3339.
+        time: String,
+    },
     /// The key is wrong, missing, or given for a backup without encryption.
     #[error("{0}")]
     Key(String),
@@ -64,7 +78,11 @@ impl Error {
     pub fn is_transient(&self) -> bool {
         !matches!(
             self,
-            Error::Damaged { .. } | Error::Key(_) | Error::KeyChanged(_) | Error::Refused(_)
+            Error::Damaged { .. }
+                | Error::ReplayDiffers { .. }
+                | Error::Key(_)
+                | Error::KeyChanged(_)
+                | Error::Refused(_)
         )
     }
 

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
+use flin_data::apply::Digest;
 use flin_data::command::Command;
 use flin_data::envelope::Envelope;
 use flin_data::operation::Write;
@@ -22,6 +23,15 @@ pub(super) struct Log<'a> {
     pub cut: Vec<u64>,
     /// No id and no version was made of a greater index.
     pub index_max: u64,
+}
+
+/// What an entry of the log has for one partition.
+pub(crate) struct LoggedCommand {
+    pub command: Command,
+    /// See [`flin_data::envelope::Section::link`].
+    pub link: u64,
+    /// What its leader has computed. Entries below level 3 have no digest.
+    pub digest: Option<Digest>,
 }
 
 /// What is stored by partition and index: commands, and the transactions that take each kind of step.
@@ -46,7 +56,8 @@ impl<'a> Log<'a> {
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
         let checkpoint = objects.read_log(backup, time_ms, |partition, index, encoded| {
             scratch.put(key(Table::Commands, partition, index).into(), encoded.clone())?;
-            let Some((Command { stamp, writes }, link)) = decode_command(partition, encoded)?
+            let Some(LoggedCommand { command: Command { stamp, writes }, link, .. }) =
+                decode_command(partition, encoded)?
             else {
                 return Ok(());
             };
@@ -84,13 +95,13 @@ impl<'a> Log<'a> {
     pub fn commands(
         &self,
         partition: PartitionId,
-        mut visit: impl FnMut(FeatureLevel, Option<Command>, usize) -> Result<()>,
+        mut visit: impl FnMut(FeatureLevel, Option<LoggedCommand>, usize) -> Result<()>,
     ) -> Result<()> {
         let [from, to] = [0, self.cut[usize::from(partition.0)] + 1]
             .map(|index| key(Table::Commands, partition, index));
         self.scratch.scan(&from, &to, |_, command| {
             let decoded = decode_command(partition, Bytes::copy_from_slice(command))?;
-            visit(Envelope::level_of(command), decoded.map(|(command, _)| command), command.len())
+            visit(Envelope::level_of(command), decoded, command.len())
         })
     }
 
@@ -116,22 +127,25 @@ impl<'a> Log<'a> {
     }
 }
 
-/// The command in an entry of the log of `partition` with its [link](flin_data::envelope::Section::link), unless the entry is
-/// empty. Its digest is of no use here: a restore loads only some keys.
+/// The command in an entry of the log of `partition`, unless the entry is empty.
 pub(crate) fn decode_command(
     partition: PartitionId,
     encoded: Bytes,
-) -> Result<Option<(Command, u64)>> {
+) -> Result<Option<LoggedCommand>> {
     let newer = |error| Error::Refused(format!("the log needs a newer version of Flin: {error}"));
-    if !Envelope::is_envelope(&encoded) {
-        return (!encoded.is_empty())
-            .then(|| Ok((Command::decode(encoded).map_err(newer)?, 0)))
-            .transpose();
+    if encoded.is_empty() {
+        return Ok(None);
     }
+    if !Envelope::is_envelope(&encoded) {
+        let command = Command::decode(encoded).map_err(newer)?;
+        return Ok(Some(LoggedCommand { command, link: 0, digest: None }));
+    }
+
     let Envelope { stamp, sections, .. } = Envelope::decode(encoded).map_err(newer)?;
     match &sections[..] {
         [own] if own.partition == partition => {
-            Ok(Some((Command { stamp, writes: own.writes().map_err(newer)? }, own.link)))
+            let command = Command { stamp, writes: own.writes().map_err(newer)? };
+            Ok(Some(LoggedCommand { command, link: own.link, digest: Some(own.digest) }))
         }
         _ => Err(Error::damaged(
             format!("an entry of partition {partition}"),

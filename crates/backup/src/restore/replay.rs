@@ -1,9 +1,18 @@
 //! Brings a partition from its snapshot to the cut, with the state machine that the nodes have.
+//!
+//! A `Prepare` validates marks, which are hashes of records. If the replay has given a record other
+//! bytes than it had in the cluster, the transaction aborts here although it has committed there.
+//! So a section with a `Prepare` has to give the digest that its leader has logged.
+//!
+//! That holds for a healthy backup although only some keys are loaded. A digest covers replies,
+//! changed records without their namespaces, and the number of keys. Every key that the log reads,
+//! changes or expires is loaded, and the number of keys goes on from the snapshot's record.
 
 use std::collections::BTreeSet;
 use std::mem;
 
 use bytes::Bytes;
+use flin_data::apply::Digest;
 use flin_data::command::Command;
 use flin_data::database::Database;
 use flin_data::keys::{EngineKey, PartitionState, partition_range};
@@ -19,8 +28,8 @@ use crate::format::payload::Part;
 use crate::objects::{Objects, part_path};
 use crate::progress::Progress;
 use crate::restore::ingest::Ingest;
-use crate::restore::log::Log;
-use crate::restore::scratch::Scratch;
+use crate::restore::log::{Log, LoggedCommand};
+use crate::restore::scratch::{ReplayEntry, Scratch};
 use crate::restore::touched::TouchedKeys;
 
 /// The bytes of commands that are applied together.
@@ -40,8 +49,8 @@ impl Replay<'_> {
     pub fn run(&self, snapshot: &Snapshot) -> Result<PartitionState> {
         let partition = snapshot.partition;
         let (mut touched, mut last_stamp) = (TouchedKeys::new(), Timestamp(0));
-        self.log.commands(snapshot.partition, |_, command, _| {
-            if let Some(Command { stamp, writes }) = command {
+        self.log.commands(snapshot.partition, |_, logged, _| {
+            if let Some(Command { stamp, writes }) = logged.map(|logged| logged.command) {
                 last_stamp = last_stamp.max(stamp);
                 writes.iter().for_each(|write| touched.add(write));
             }
@@ -49,8 +58,9 @@ impl Replay<'_> {
         })?;
         let mut state = self.read_snapshot(snapshot, touched, last_stamp)?;
         let (mut run, mut run_bytes) = (Vec::new(), 0);
-        self.log.commands(snapshot.partition, |level, command, bytes| {
-            run.push((level, command));
+        self.log.commands(snapshot.partition, |level, logged, bytes| {
+            let digest = logged.as_ref().and_then(required_digest);
+            run.push(ReplayEntry { level, command: logged.map(|logged| logged.command), digest });
             run_bytes += bytes;
             if run_bytes >= RUN_BYTES {
                 run_bytes = 0;
@@ -181,17 +191,23 @@ impl Replay<'_> {
         writes: Vec<Write>,
     ) -> Result<()> {
         let level = if state.is_separate() { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
-        self.scratch.apply(
-            partition,
-            state,
-            [(level, Some(Command { stamp: Timestamp(0), writes }))],
-        )
+        let command = Some(Command { stamp: Timestamp(0), writes });
+        self.scratch.apply(partition, state, [ReplayEntry { level, command, digest: None }])
     }
 
     fn send_rows(&self, rows: Vec<Row>) -> Result<()> {
         self.progress.add_bytes(rows.iter().map(Row::size_bytes).sum())?;
         if rows.is_empty() { Ok(()) } else { self.ingest.send(rows) }
     }
+}
+
+/// The digest of a section with a `Prepare`. A difference in another one does not stop a restore,
+/// as it does not stop a follower.
+fn required_digest(logged: &LoggedCommand) -> Option<Digest> {
+    let is_prepare = |write: &Write| {
+        matches!(write, Write::Transaction { write: TransactionWrite::Prepare(_), .. })
+    };
+    logged.digest.filter(|_| logged.command.writes.iter().any(is_prepare))
 }
 
 fn decode(origin: &str, page: Bytes) -> Result<Vec<Row>> {

@@ -5,12 +5,12 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use bytes::Bytes;
-use flin_data::apply::Apply;
+use flin_data::apply::{Apply, Digest};
 use flin_data::command::{Command, Committed, Content};
 use flin_data::keys::PartitionState;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
-use flin_storage::ids::{FeatureLevel, PartitionId};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 use tempfile::TempDir;
 
 use crate::error::{Error, Result};
@@ -21,6 +21,15 @@ pub(super) struct Scratch<'a> {
     pub engine: RocksEngine,
     progress: &'a Progress,
     _folder: TempDir,
+}
+
+/// An entry of a partition that is to be applied.
+pub(super) struct ReplayEntry {
+    pub level: FeatureLevel,
+    /// `None` for an empty entry.
+    pub command: Option<Command>,
+    /// The digest that the command has to give, if that is checked.
+    pub digest: Option<Digest>,
 }
 
 impl<'a> Scratch<'a> {
@@ -60,33 +69,42 @@ impl<'a> Scratch<'a> {
         visited
     }
 
-    /// Applies `commands` as the entries that follow `state`, each at its level.
+    /// Applies `entries`, which follow `state`.
+    ///
+    /// # Errors
+    /// [`Error::ReplayDiffers`] if one does not give its digest, and those of the engine.
     pub fn apply(
         &self,
         partition: PartitionId,
         state: &mut PartitionState,
-        commands: impl IntoIterator<Item = (FeatureLevel, Option<Command>)>,
+        entries: impl IntoIterator<Item = ReplayEntry>,
     ) -> Result<()> {
         let (mut index, term, mut batch) =
             (state.applied, state.applied_term, WriteBatch::default());
         let mut run = Apply::begin(&self.engine, partition, state.clone());
-        for (level, command) in commands {
+        for ReplayEntry { level, command, digest } in entries {
             if run.is_full() {
                 let state = run.finish(&mut batch)?;
                 self.engine.write(mem::take(&mut batch))?;
                 run = Apply::begin(&self.engine, partition, state);
             }
+
             index = index.next();
-            run.entry_at(
-                level,
-                Committed {
-                    index,
-                    term,
-                    content: command.map_or(Content::Nothing, Content::Command),
-                },
-            )?;
+            let stamp = command.as_ref().map_or(Timestamp(0), |command| command.stamp);
+            let content = command.map_or(Content::Nothing, Content::Command);
+            run.entry_at(level, Committed { index, term, content })?;
+            if digest.is_some_and(|digest| digest != run.digest()) {
+                return Err(replay_differs(partition, index, stamp));
+            }
         }
+
         *state = run.finish(&mut batch)?;
         Ok(self.engine.write(batch)?)
     }
+}
+
+fn replay_differs(partition: PartitionId, index: LogIndex, stamp: Timestamp) -> Error {
+    let time = jiff::Timestamp::from_millisecond(stamp.0.cast_signed());
+    let time = time.map_or_else(|_| format!("{stamp} ms"), |time| time.to_string());
+    Error::ReplayDiffers { partition, index, time }
 }

@@ -7,7 +7,7 @@ use flin_backup::{
     Error, Position, Positions, Repository, Restored, Result, Selection, Source, Target, Until,
     User,
 };
-use flin_data::apply::{Apply, Digest};
+use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{Kind, PartitionState, Space};
@@ -107,24 +107,20 @@ impl Cluster {
     pub fn write_to(&self, partition: PartitionId, write: Write) -> Reply {
         let mut state = self.lock();
         let command = Command { stamp: Timestamp(state.now_ms), writes: vec![write] };
-        let encoded = if state.entry_level >= FeatureLevel::THIRD {
-            let index = state.groups[usize::from(partition.0)].0.applied.next();
-            let sections = vec![Section::new(partition, index, Digest::default(), &command.writes)];
-            Envelope { level: state.entry_level, stamp: command.stamp, sections, step: None }
-                .encode()
-        } else {
-            command.encode()
-        };
         let level = state.entry_level;
         let (group, log) = &mut state.groups[usize::from(partition.0)];
-        log.push(encoded);
-        let content = Content::Command(command);
-        let (entry, mut batch) = (
-            Committed { index: group.applied.next(), term: Term(0), content },
-            WriteBatch::default(),
-        );
+
+        let (index, content) = (group.applied.next(), Content::Command(command.clone()));
         let mut run = Apply::begin(&self.engine, partition, group.clone());
-        let mut replies = run.entry_at(level, entry).unwrap();
+        let mut replies = run.entry_at(level, Committed { index, term: Term(0), content }).unwrap();
+        log.push(if level >= FeatureLevel::THIRD {
+            let sections = vec![Section::new(partition, index, run.digest(), &command.writes)];
+            Envelope { level, stamp: command.stamp, sections, step: None }.encode()
+        } else {
+            command.encode()
+        });
+
+        let mut batch = WriteBatch::default();
         *group = run.finish(&mut batch).unwrap();
         self.engine.write(batch).unwrap();
         replies.remove(0)

@@ -5,6 +5,7 @@
 mod archive;
 mod cluster;
 mod damage;
+mod digests;
 mod feature_levels;
 mod processes;
 mod restore;

@@ -20,6 +20,7 @@ mod pending_entries;
 mod properties;
 mod queue_life;
 mod queues;
+mod recorded_logs;
 mod removed;
 mod replies;
 mod runs;

@@ -1,0 +1,86 @@
+//! A restore checks the digest of each section with a `Prepare`.
+
+use flin_backup::{Archiver, Error, Folder, Repository, Until};
+use flin_data::apply::Digest;
+use flin_data::envelope::{Envelope, Section};
+use flin_data::operation::{Read, Reply, Write};
+use flin_data::transaction::TransactionId;
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
+
+use crate::cluster::Cluster;
+use crate::store::MemoryStore;
+
+fn append(key: &'static str) -> Write {
+    Write::Append { key: key.into(), value: "more".into() }
+}
+
+/// One partition. Its snapshot has a key that the log does not touch. The log has a write of `a` at
+/// 20 ms, and then entry 3: a transaction at 30 ms that depends on this write.
+fn cluster_with_transaction() -> (Cluster, Repository) {
+    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    source.write(Write::set("u", "untouched"));
+    repository.create(source.at(10), None).unwrap();
+    source.at(20).write(Write::set("a", "first"));
+
+    let id = TransactionId { started: Timestamp(30), nonce: 1 };
+    let write = source.at(30).prepares([append("a"), append("b")]).remove(0);
+    source.write_to(PartitionId(0), Write::Transaction { id, write });
+    assert_eq!(source.existing("abu"), "abu");
+    (source, repository)
+}
+
+/// Changes the logged write of `a`, so that its replay gives another record than the cluster has.
+fn falsify_write(source: &Cluster) {
+    let mut state = source.lock();
+    let entry = &mut state.groups[0].1[1];
+    let mut envelope = Envelope::decode(entry.clone()).unwrap();
+    let writes = [Write::set("a", "other")];
+    envelope.sections = vec![Section::new(PartitionId(0), LogIndex(2), Digest(0), &writes)];
+    *entry = envelope.encode();
+}
+
+fn archive(source: &Cluster, repository: &Repository) {
+    Archiver::new(repository, source.at(1_000)).round(|gap| panic!("{gap}")).unwrap();
+}
+
+#[test]
+fn transaction_gives_its_digest_although_the_replay_loads_only_some_keys() {
+    let (source, repository) = cluster_with_transaction();
+    archive(&source, &repository);
+    assert_eq!(Cluster::restored(&repository, Until::Latest).rows(), source.rows());
+}
+
+/// `crates/data/tests/recorded-logs/record.py` has made it. Its snapshots have every type of key.
+/// Its log changes them, and has expiries, transactions over Raft groups and paged copies.
+#[test]
+fn archive_of_a_released_cluster_gives_its_digests() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recorded-archive");
+    let target = Cluster::restored(&Repository::new(Folder::new(folder)), Until::Latest);
+
+    // The last transaction of the archive is the only one that writes this key.
+    assert_eq!(target.read(Read::Get { key: "spread:5".into() }), Reply::Bytes("1".into()));
+}
+
+#[test]
+fn restore_fails_if_a_prepare_gives_another_digest() {
+    let (source, repository) = cluster_with_transaction();
+    falsify_write(&source);
+    archive(&source, &repository);
+
+    let error = Cluster::new(1).restore_from(&repository, Until::Latest).unwrap_err();
+    assert!(matches!(error, Error::ReplayDiffers { index: LogIndex(3), .. }), "{error}");
+    assert!(error.to_string().contains("before 1970-01-01T00:00:00.03"), "{error}");
+    assert!(!error.is_transient());
+}
+
+#[test]
+fn time_before_a_prepare_that_differs_can_be_restored_into_the_same_target() {
+    let (source, repository) = cluster_with_transaction();
+    falsify_write(&source);
+    archive(&source, &repository);
+
+    let target = Cluster::new(1);
+    target.restore_from(&repository, Until::Latest).unwrap_err();
+    target.restore_from(&repository, Until::Time(29)).unwrap();
+    assert_eq!(target.existing("abu"), "au");
+}

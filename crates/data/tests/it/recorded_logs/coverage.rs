@@ -1,0 +1,191 @@
+//! The recordings have every kind of write at each level, except those that are named here.
+//!
+//! A new variant does not compile until [`Coverage`] lists it. The tests then fail until it has a
+//! recording or an exception. The variants of a nested enum count only if their parent occurs.
+
+use std::collections::BTreeSet;
+
+use flin_data::command::Content;
+use flin_data::envelope::Envelope;
+use flin_data::handover::HandoverStep;
+use flin_data::operation::{
+    ConsumerGroupWrite, DatabaseWrite, ListWrite, MembersWrite, QueueWrite, SortedSetWrite,
+    StreamWrite, StringWrite, TopicGroupWrite, TopicWrite, Write,
+};
+use flin_data::restore::RestoreWrite;
+use flin_data::transaction::TransactionWrite;
+
+use super::recording::{Recording, content};
+
+#[test]
+fn recording_of_level_1_has_every_write_of_that_level() {
+    Coverage::of_bare_entries(&Recording::read(1)).assert_lacks(&[
+        // Level 2 has added these.
+        "Write::Database",
+        "Write::Restore",
+        "Write::SortedSet",
+        "Write::String",
+        "Write::Transaction",
+        "MembersWrite::Expire",
+        "MembersWrite::IncrementFloat",
+        "MembersWrite::Persist",
+        "QueueWrite::RedriveOne",
+        "QueueWrite::RemoveDead",
+        "StreamWrite::SetLastId",
+        // Level 3 has added these.
+        "Write::Rename",
+        "ConsumerGroupWrite::ClaimAndDeliver",
+        "ConsumerGroupWrite::SetEntriesRead",
+    ]);
+}
+
+#[test]
+fn recording_of_level_2_has_every_write_of_that_level() {
+    Coverage::of_bare_entries(&Recording::read(2)).assert_lacks(&[
+        // Nodes send `DatabaseWrite::Flush` instead.
+        "Write::Flush",
+        // Level 3 has added these.
+        "Write::Rename",
+        "ConsumerGroupWrite::ClaimAndDeliver",
+        "ConsumerGroupWrite::SetEntriesRead",
+        "DatabaseWrite::CountBytes",
+        "DatabaseWrite::Evict",
+        "RestoreWrite::InquireFormat3",
+        "TransactionWrite::PrepareFlush",
+        "TransactionWrite::Stage",
+        // Level 4 has added it.
+        "DatabaseWrite::ResetTime",
+    ]);
+}
+
+#[test]
+fn recordings_have_every_write_of_level_3() {
+    let mut coverage = Coverage::default();
+    for envelope in Recording::all().iter().flat_map(Recording::envelopes) {
+        coverage.add_envelope(&envelope);
+    }
+    coverage.assert_lacks(&[
+        // A flush is a transaction at this level.
+        "Write::Flush",
+        "DatabaseWrite::Flush",
+        "DatabaseWrite::Remove",
+        // It takes a node that fails in the middle of a hand-over, and it changes no row.
+        "HandoverStep::CallOff",
+        // Level 4 has added it.
+        "DatabaseWrite::ResetTime",
+    ]);
+}
+
+/// Notes all variants of an enum as known, and that of `$value` as seen.
+macro_rules! note {
+    ($coverage:ident, $value:ident, $name:ident: $($variant:ident)+) => {{
+        let seen = match $value {
+            $($name::$variant { .. } => stringify!($variant),)+
+        };
+        $coverage.note(stringify!($name), &[$(stringify!($variant)),+], seen);
+    }};
+}
+
+/// Variants by their paths, such as `ListWrite::Push`.
+#[derive(Default)]
+struct Coverage {
+    known: BTreeSet<String>,
+    seen: BTreeSet<String>,
+}
+
+impl Coverage {
+    fn of_bare_entries(recording: &Recording) -> Coverage {
+        let mut coverage = Coverage::default();
+        for (_, entry) in &recording.entries {
+            if !Envelope::is_envelope(entry)
+                && let Content::Command(command) = content(entry)
+            {
+                coverage.add_all(&command.writes);
+            }
+        }
+        coverage
+    }
+
+    fn assert_lacks(&self, expected: &[&str]) {
+        let lacking: BTreeSet<&str> =
+            self.known.difference(&self.seen).map(String::as_str).collect();
+        assert_eq!(lacking, expected.iter().copied().collect::<BTreeSet<&str>>());
+    }
+
+    fn add_envelope(&mut self, envelope: &Envelope) {
+        for section in &envelope.sections {
+            self.add_all(&section.writes().expect("the writes can be decoded"));
+        }
+        if let Some(step) = &envelope.step {
+            note! { self, step, HandoverStep: Freeze TakeOver CallOff Resolve }
+        }
+    }
+
+    fn add_all(&mut self, writes: &[Write]) {
+        for write in writes {
+            note! { self, write, Write:
+                Set SetMany GetDel GetEx Delete Increment Append SetRange Expire Persist Rename
+                CompareAndSet Atomic IfUnchanged Ask String Members List SortedSet Queue Stream
+                Topic Transaction Restore Database Flush ExpireDue
+            }
+            self.add_nested(write);
+        }
+    }
+
+    fn add_nested(&mut self, write: &Write) {
+        match write {
+            Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => self.add_all(writes),
+            Write::String { write, .. } => note! { self, write, StringWrite:
+                SetIfEqual IncrementFloat BitFields AddToHyperLogLog
+            },
+            Write::Members { write, .. } => note! { self, write, MembersWrite:
+                Put Remove Increment IncrementFloat Expire Persist Pop
+            },
+            Write::List { write, .. } => note! { self, write, ListWrite:
+                Push Pop Move Remove Set Insert Trim
+            },
+            Write::SortedSet { write, .. } => note! { self, write, SortedSetWrite:
+                Add Increment Remove RemoveRange Pop
+            },
+            Write::Queue { write, .. } => note! { self, write, QueueWrite:
+                Push Lease Acknowledge Return Extend Redrive RedriveOne RemoveDead Purge Delete
+                Configure
+            },
+            Write::Stream { write, .. } => self.add_stream_write(write),
+            Write::Topic { write, .. } => self.add_topic_write(write),
+            Write::Transaction { write, .. } => note! { self, write, TransactionWrite:
+                Lock Unlock Stage Prepare PrepareFlush Inquire Finish Forget
+            },
+            Write::Restore { write, .. } => note! { self, write, RestoreWrite:
+                Inquire InquireFormat3 Begin Rows Finish
+            },
+            Write::Database(write) => note! { self, write, DatabaseWrite:
+                Flush Remove CountBytes Evict ResetTime
+            },
+            _ => {}
+        }
+    }
+
+    fn add_stream_write(&mut self, write: &StreamWrite) {
+        note! { self, write, StreamWrite: Add Append AppendBatch Limit Trim Delete SetLastId Group }
+        if let StreamWrite::Group { write, .. } = write {
+            note! { self, write, ConsumerGroupWrite:
+                Create Set SetEntriesRead Delete CreateConsumer DeleteConsumer Deliver
+                ClaimAndDeliver Redeliver Acknowledge Claim ClaimAll
+            }
+        }
+    }
+
+    fn add_topic_write(&mut self, write: &TopicWrite) {
+        note! { self, write, TopicWrite: Create Group }
+        if let TopicWrite::Group { write, .. } = write {
+            note! { self, write, TopicGroupWrite: Join Leave Commit Seek Delete }
+        }
+    }
+
+    fn note(&mut self, name: &str, variants: &[&str], seen: &str) {
+        if self.seen.insert(format!("{name}::{seen}")) {
+            self.known.extend(variants.iter().map(|variant| format!("{name}::{variant}")));
+        }
+    }
+}
