@@ -38,7 +38,7 @@ pub trait Caller: Send + Sync {
     /// The right that is missing, in words.
     fn authorize_call(&self, command: &Command, request: &[Bytes]) -> Result<(), String>;
 
-    /// The node's reply to INFO, PUBSUB or OBJECT IDLETIME with the arguments `rest`; `None` if the client has no RESP port.
+    /// The node's reply to INFO, PUBSUB, OBJECT IDLETIME or FUNCTION with the arguments `rest`; `None` if the client has no RESP port.
     fn ask_node(
         &self,
         _command: &'static Command,

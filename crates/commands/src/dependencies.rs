@@ -6,19 +6,23 @@ use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_groups::clock::Clock;
+use flin_groups::routing::router::Router;
 use flin_proto::peer::Publication;
 use flin_resp::commands::Command;
+use futures::future::BoxFuture;
 
 use crate::client_memory::ClientMemory;
 use crate::transaction::{TransactionMetrics, Transactions};
 
 /// What commands use of their node.
 pub struct Dependencies {
+    /// The way to the Raft groups.
+    pub router: Router,
     /// The clock of `TIME` and of caches.
     pub clock: Arc<dyn Clock>,
     /// Where messages go.
     pub messages: Arc<dyn Messages>,
-    /// The memory for the replies to forwarded transactions.
+    /// The memory for the replies to forwarded requests.
     pub memory: Arc<ClientMemory>,
     /// The counters of transactions.
     pub metrics: TransactionMetrics,
@@ -33,6 +37,9 @@ pub trait Messages: Send + Sync {
 
     /// Sends it to the subscribers of all nodes.
     fn publish(&self, publication: Publication);
+
+    /// Resolves once the nodes that respond have all that was published before the call.
+    fn delivered(&self) -> BoxFuture<'_, ()>;
 
     /// Whether keyspace events are wanted.
     fn wants_events(&self) -> bool;

@@ -1,18 +1,12 @@
 //! What the requests of clients mean, without sockets or sessions. RESP, gRPC, the console, scripts and the simulation all use it.
 //!
-//! ```text
-//!  arguments --redis::plan--> operations --pipeline--> a batch for each partition --+
-//!                   |                                                               +--> the executor of the leader
-//!                   +-------> a transaction --transaction--> the node that leads ---+
-//!                                                                   |
-//!                                   it spans partitions, or is slow +--> an optimistic transaction
-//! ```
+//! A [`pipeline`] has the requests that arrived together. It divides them by Raft group into
+//! [parts](part), which run on the leaders of these groups. A command is defined once, in [`redis`],
+//! and works the same alone, in `MULTI` and in a script. [`keyspace`] has the queues and topics,
+//! which span partitions.
 //!
-//! A command is defined once, in [`redis`], and works the same alone, in `MULTI` and in a script. [`keyspace`] has the queues and
-//! topics, which span partitions.
-//!
-//! The cluster is a parameter ([`Requests`](flin_groups::routing::requests::Requests)), and so are the clock, the rights of users
-//! and the delivery of messages ([`Dependencies`], [`Client`]).
+//! The cluster is a parameter, and so are the clock, the rights of users and the delivery of
+//! messages ([`Dependencies`], [`Client`]).
 
 // A test that unwraps fails with the line it stands on, which is all that a test needs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -24,6 +18,7 @@ mod dependencies;
 pub mod errors;
 pub mod keyspace;
 mod operation;
+pub mod part;
 pub mod pipeline;
 pub mod redis;
 mod reply;
@@ -32,10 +27,12 @@ pub mod transaction;
 mod usage;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use flin_groups::clock::Clock;
+use flin_groups::routing::router::Router;
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
 pub use client::{Caller, Client, Mode};
 pub use dependencies::{Dependencies, Messages};
@@ -52,6 +49,7 @@ use crate::usage::{KeyUsage, now_s};
 
 /// The dependencies and caches of commands. A node has one for all its ports.
 pub struct Services {
+    router: Router,
     clock: Arc<dyn Clock>,
     messages: Arc<dyn Messages>,
     memory: Arc<ClientMemory>,
@@ -59,8 +57,6 @@ pub struct Services {
     transactions: Transactions,
     /// The kinds of transactions that the executors of this node have declined.
     declined: Backoff,
-    /// The kinds that other nodes have handed back.
-    handed_back: Backoff,
     scripting: Scripting,
     shard_counts: ShardCounts,
     commit_counts: CommitCounts,
@@ -70,16 +66,16 @@ pub struct Services {
 impl Services {
     /// With empty caches.
     pub fn new(dependencies: Dependencies) -> Arc<Self> {
-        let Dependencies { clock, messages, memory, metrics, transactions } = dependencies;
+        let Dependencies { router, clock, messages, memory, metrics, transactions } = dependencies;
         Arc::new(Services {
             usage: KeyUsage::new(now_s(&*clock)),
+            router,
             clock,
             messages,
             memory,
             metrics,
             transactions,
             declined: Backoff::default(),
-            handed_back: Backoff::default(),
             scripting: Scripting::default(),
             shard_counts: ShardCounts::default(),
             commit_counts: CommitCounts::default(),
@@ -91,12 +87,17 @@ impl Services {
         &self.transactions
     }
 
-    /// `SCRIPT KILL` or `FUNCTION KILL`, which must not wait for other transactions.
-    pub fn kill_script(&self, container: &Command) -> Value {
-        self.scripting.kill(container)
+    /// Stops the slow `functions` of this node, or else its slow scripts, and returns whether there were any.
+    pub fn kill_scripts(&self, functions: bool) -> bool {
+        self.scripting.kill(functions)
     }
 
-    /// The hits and misses of the reads that have run through this node.
+    /// For how long the oldest slow function of this node has run, and its request.
+    pub fn slow_function(&self) -> Option<(Duration, Vec<Bytes>)> {
+        self.scripting.slow_function()
+    }
+
+    /// The hits and misses of the reads that have run on this node.
     pub fn lookups(&self) -> Lookups {
         self.usage.lookups()
     }

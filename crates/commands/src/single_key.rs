@@ -7,11 +7,11 @@ use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_resp::commands::{self, Command, Flag, Group};
 
+use crate::errors;
 use crate::keyspace::{Keyspace, OperationError};
 use crate::operation::Operation;
+use crate::redis::single::SingleOperation;
 use crate::transaction::Call;
-use crate::transaction::exec::{Exec, Step, StepReply};
-use crate::usage::Lookups;
 
 /// A request that is one operation on one key, and never waits.
 pub struct SingleKeyRequest {
@@ -19,8 +19,8 @@ pub struct SingleKeyRequest {
     pub command: &'static Command,
     /// The key as its database stores it.
     pub key: Bytes,
-    operation: Option<Operation>,
-    replies: Vec<StepReply>,
+    /// Or the reply if the arguments are invalid.
+    single: Result<SingleOperation, Value>,
 }
 
 impl SingleKeyRequest {
@@ -34,15 +34,9 @@ impl SingleKeyRequest {
                 && command.accepts(arguments.len())
         })?;
         let [name] = command.keys(arguments).collect::<Vec<_>>()[..] else { return None };
-        let step = Step::Call(Call { command, database, arguments: arguments.to_vec() });
-        let (mut operations, replies) =
-            Exec { steps: vec![step], watched: Vec::new() }.operations()?;
-        Some(SingleKeyRequest {
-            command,
-            key: database.key(name),
-            operation: operations.pop(),
-            replies,
-        })
+        let call = Call { command, database, arguments: arguments.to_vec() };
+        let single = SingleOperation::of(&call, 1)?;
+        Some(SingleKeyRequest { command, key: database.key(name), single })
     }
 
     /// Returns the reply of the command, which is an error if its arguments are invalid. With a `mark`, a write is made only if the
@@ -52,21 +46,21 @@ impl SingleKeyRequest {
         keyspace: &Keyspace<'_, R>,
         mark: Option<u64>,
     ) -> Result<Option<Value>, OperationError> {
-        let replies = match (self.operation, mark) {
-            (None, _) => Vec::new(),
-            (Some(Operation::Read(read)), _) => vec![keyspace.read(&self.key, read).await?],
-            (Some(Operation::Write(write)), None) => vec![keyspace.write(&self.key, write).await?],
-            (Some(Operation::Write(write)), Some(mark)) => {
+        let SingleOperation { operation, format, .. } = match self.single {
+            Ok(single) => single,
+            Err(invalid) => return Ok(Some(invalid)),
+        };
+        let reply = match (operation, mark) {
+            (Operation::Read(read), _) => keyspace.read(&self.key, read).await?,
+            (Operation::Write(write), None) => keyspace.write(&self.key, write).await?,
+            (Operation::Write(write), Some(mark)) => {
                 let (marks, writes) = (vec![(self.key.clone(), mark)], vec![write]);
                 match keyspace.write(&self.key, Write::IfUnchanged { marks, writes }).await? {
-                    Reply::Array(replies) => replies,
+                    Reply::Array(mut replies) => replies.pop().unwrap_or(Reply::Nil),
                     _ => return Ok(None),
                 }
             }
         };
-        Ok(match StepReply::collect(self.replies, replies, &mut Lookups::default()) {
-            Value::Array(mut values) => values.pop(),
-            value => Some(value),
-        })
+        Ok(Some(reply.accepted().map_or_else(|it| errors::refused(it, self.command), format)))
     }
 }

@@ -24,7 +24,7 @@ use crate::handover::local::LocalOwnership;
 use crate::installer::InstallerQueue;
 use crate::read::partitions::Partitions;
 use crate::routing::completion::{Completion, ReplySender, completion, single_completion};
-use crate::routing::requests::{BatchResult, GroupWrites, Operations, RequestError};
+use crate::routing::requests::{BatchResult, Operations, RequestError};
 use crate::snapshot::{SnapshotContent, TransferId};
 use crate::wait::key_notifier::KeyNotifier;
 
@@ -157,7 +157,6 @@ impl Groups {
             batches.into_iter().zip(senders).filter_map(|((partition, operations), answer)| {
                 match operations {
                     Operations::Writes(writes) => {
-                        let writes = GroupWrites::of(partition, writes);
                         Some(Request::Writes { partition, writes, answer })
                     }
                     Operations::Reads(reads) => {
@@ -191,17 +190,6 @@ impl Groups {
         result.unwrap_or_else(|| Err(stopped(are_writes)))
     }
 
-    /// Executes writes of the group that has `partition`, if this node leads it.
-    pub(crate) async fn write_group(
-        &self,
-        partition: PartitionId,
-        writes: GroupWrites,
-    ) -> BatchResult {
-        let (answer, completion) = single_completion();
-        self.execute([Request::Writes { partition, writes, answer }]);
-        completion.only().await.unwrap_or_else(|| Err(stopped(true)))
-    }
-
     /// Answers a run of reads, linearizably, if no other node has to be asked: this one has the group's lease. At worst it
     /// waits for a disk.
     pub(crate) fn read_at_once(
@@ -215,11 +203,6 @@ impl Groups {
         } else {
             self.partitions.read(partition, reads)
         }
-    }
-
-    /// Answers a read of one key, linearizably, if its record is at hand and this node has the group's lease.
-    pub(crate) fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
-        self.partitions.read_now(partition, read)
     }
 
     /// Answers a run of reads, linearizably, if this node leads the partition: at once where its lease allows that.

@@ -5,8 +5,9 @@ use flin_commands::Messages;
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_groups::EventSink;
-use flin_proto::peer::Publication;
+use flin_proto::peer::{BrokerRequest, Publication};
 use flin_resp::commands::Command;
+use futures::future::BoxFuture;
 
 use super::{Broker, events};
 use crate::resp::monitor;
@@ -18,6 +19,11 @@ impl Messages for Broker {
 
     fn publish(&self, publication: Publication) {
         Broker::publish(self, vec![publication]);
+    }
+
+    fn delivered(&self) -> BoxFuture<'_, ()> {
+        // Each node executes the requests of this one in their order.
+        Box::pin(async { drop(self.broadcast(BrokerRequest::default()).await) })
     }
 
     fn wants_events(&self) -> bool {

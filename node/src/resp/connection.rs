@@ -233,8 +233,7 @@ impl<R: Requests> Connection<'_, R> {
     /// Takes requests off the input until there is no whole one left or a bound is met.
     fn decode(&mut self) -> (Pipeline, Flow) {
         let options = &self.port.options;
-        let mut pipeline =
-            Pipeline::new(options.mode, self.port.requests.topology(), self.port.services.clone());
+        let mut pipeline = Pipeline::new(options.mode, self.port.services.clone());
         if !self.session.renew(&options.auth, pipeline.topology()) {
             return (pipeline, Flow::Drop);
         }
@@ -287,7 +286,7 @@ impl<R: Requests> Connection<'_, R> {
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
         let client =
             &ConnectedClient { port: self.port, stream: self.stream.tcp(), session: &self.session };
-        let replies = pipeline.run(&self.port.requests, &reservation, client).await;
+        let replies = pipeline.run(&reservation, client).await;
         let may_block = mem::take(&mut self.may_block);
         let is_unblocked =
             may_block && self.session.info.blocking.send_replace(Blocking::No) == Blocking::Failed;

@@ -90,6 +90,7 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
     let replicas =
         LocalReplicas::new(node.router.clone(), engine, log, node.tasks.clone(), node.stop.clone());
     let services = Services::new(Dependencies {
+        router: node.router.clone(),
         clock: node.clock.clone(),
         messages: node.peers.broker.clone(),
         memory: node.metrics.client_memory.clone(),

@@ -3,7 +3,8 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use flin_commands::{Services, transaction};
+use flin_commands::Services;
+use flin_commands::part::serve_part;
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock as _;
 use flin_groups::routing::cluster_view::ClusterView;
@@ -102,11 +103,7 @@ impl Peer for PeerService {
     ) -> Result<Response<Self::ForwardStream>, Status> {
         self.credentials.check(request.metadata())?;
         let (answers, stream) = mpsc::channel(ANSWERS_MAX);
-        let leader = Leader {
-            groups: self.groups.clone(),
-            router: self.router.clone(),
-            services: self.services.clone(),
-        };
+        let leader = Leader { groups: self.groups.clone(), services: self.services.clone() };
         let work = serve_forwarded(leader, request.into_inner(), answers);
         let stop = self.stop.clone();
         // The task ends with either stream: the peer ends one of them, a stop of this node the other.
@@ -204,7 +201,6 @@ impl PeerService {
 /// What forwarded requests use of this node.
 struct Leader {
     groups: Groups,
-    router: Router,
     services: Arc<Services>,
 }
 
@@ -236,11 +232,8 @@ async fn serve_forwarded(
 }
 
 async fn serve(leader: &Leader, request: ForwardRequest) -> ForwardResult {
-    let Leader { groups, router, services } = leader;
     // Boxed, so that the futures of plain operations stay small.
-    let run_transactions = |partition, message| {
-        Box::pin(transaction::serve_forwarded(router, services, partition, message))
-    };
-    let outcome = forward::serve(groups, request.group, request.request, run_transactions).await;
+    let run_part = |message| Box::pin(serve_part(&leader.services, message));
+    let outcome = forward::serve(&leader.groups, request.group, request.request, run_part).await;
     ForwardResult { id: request.id, result: Some(outcome) }
 }

@@ -24,7 +24,7 @@ pub struct Endpoint {
     pub router: Router,
     /// What its commands share.
     pub services: Arc<Services>,
-    /// What its transactions have published.
+    /// What the transactions of all nodes have published.
     pub published: Arc<Published>,
     /// What it knows of the cluster.
     pub cluster_view: Arc<ClusterView>,

@@ -60,8 +60,10 @@ pub struct Counts {
     pub transactions: u64,
     /// Acknowledged Lua scripts.
     pub scripts: u64,
-    /// Pipelines of transactions that a node has got from another one.
+    /// Parts of pipelines that a node has got from another one.
     pub forwarded: u64,
+    /// Pipelines over two partitions of one group whose order was checked.
+    pub ordered_pipelines: u64,
     /// Acknowledged flushes.
     pub flushes: u64,
     /// Acknowledged renames in pages.
@@ -102,6 +104,7 @@ impl Counts {
             ("transactions", self.transactions),
             ("scripts", self.scripts),
             ("forwarded pipelines", self.forwarded),
+            ("ordered pipelines", self.ordered_pipelines),
             ("flushes", self.flushes),
             ("renames", self.renames),
             ("queue messages", self.queue_messages),
@@ -138,6 +141,7 @@ impl Counts {
         self.transactions += other.transactions;
         self.scripts += other.scripts;
         self.forwarded += other.forwarded;
+        self.ordered_pipelines += other.ordered_pipelines;
         self.flushes += other.flushes;
         self.renames += other.renames;
         self.queue_messages += other.queue_messages;

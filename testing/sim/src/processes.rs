@@ -19,7 +19,7 @@ use crate::machine::StartError;
 use crate::older_version;
 use crate::runtime::Owner;
 use crate::scheduling::{COMPACT_LOG_US, PULL_STATE_US};
-use crate::services::{self, Published};
+use crate::services;
 use crate::simulator::Simulator;
 
 /// Each process has one to so many executors.
@@ -130,7 +130,7 @@ impl Simulator {
         let machine = &self.machines[&machine_id];
         let process = machine.process.as_ref().expect("it has just started");
         let id = process.id;
-        let published = Arc::<Published>::default();
+        let published = self.published.clone();
         let (services, transactions) =
             services::start(id, process.router.clone(), process.clock.clone(), published.clone());
         let endpoint = Endpoint {

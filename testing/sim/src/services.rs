@@ -16,7 +16,7 @@ use flin_resp::commands::Command;
 use crate::ids::ProcessId;
 use crate::outgoing::ONE_THREAD;
 
-/// The messages that transactions have published on a node.
+/// The messages that transactions have published on any node.
 #[derive(Default)]
 pub struct Published(Mutex<Vec<Bytes>>);
 
@@ -28,9 +28,10 @@ pub(crate) fn start(
     published: Arc<Published>,
 ) -> (Arc<Services>, impl Future<Output = ()>) {
     let seed = u64::from(id.machine.0) << 48 | u64::from(id.incarnation) << 32;
-    let (transactions, runner) = Transactions::without_threads(router, clock.clone(), seed);
+    let (transactions, runner) = Transactions::without_threads(router.clone(), clock.clone(), seed);
     let (memory, metrics) = (ClientMemory::new(u64::MAX), TransactionMetrics::default());
-    let dependencies = Dependencies { clock, messages: published, memory, metrics, transactions };
+    let dependencies =
+        Dependencies { router, clock, messages: published, memory, metrics, transactions };
     (Services::new(dependencies), runner)
 }
 
@@ -48,6 +49,10 @@ impl Messages for Published {
 
     fn publish(&self, publication: Publication) {
         self.0.lock().expect(ONE_THREAD).push(publication.payload);
+    }
+
+    fn delivered(&self) -> futures::future::BoxFuture<'_, ()> {
+        Box::pin(async {})
     }
 
     fn wants_events(&self) -> bool {

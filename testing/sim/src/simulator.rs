@@ -21,6 +21,7 @@ use crate::network::Network;
 use crate::plan::PlannedFault;
 use crate::prng::Prng;
 use crate::runtime::{Owner, Spawner, Tasks, Time};
+use crate::services::Published;
 use crate::trace::Trace;
 
 /// A simulated cluster with everything around it.
@@ -31,6 +32,7 @@ pub struct Simulator {
     pub(crate) network: Network,
     pub(crate) machines: BTreeMap<MachineId, Machine>,
     pub(crate) endpoints: Endpoints,
+    pub(crate) published: Arc<Published>,
     pub(crate) invariants: Invariants,
     pub(crate) trace: Trace,
     pub(crate) genesis: Genesis,
@@ -76,6 +78,7 @@ impl Simulator {
             network: Network::default(),
             machines: BTreeMap::new(),
             endpoints: Endpoints::default(),
+            published: Arc::default(),
             invariants: Invariants::default(),
             trace,
             genesis,

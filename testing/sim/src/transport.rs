@@ -1,6 +1,6 @@
 //! Delivers packets to processes, and publishes their state to each other, as the transport of the product does.
 
-use flin_commands::transaction::serve_forwarded;
+use flin_commands::part::serve_part;
 use flin_engine::disk::Crash;
 use flin_groups::Input;
 use flin_groups::clock::Clock;
@@ -48,16 +48,13 @@ impl Simulator {
             }
             Payload::Request { id, group, operations } => {
                 self.invariants.counts.forwarded +=
-                    u64::from(matches!(operations, Request::Transactions(_)));
+                    u64::from(matches!(operations, Request::Part(_) | Request::Transactions(_)));
                 let (groups, outgoing) = (process.groups.clone(), process.outgoing.clone());
-                let Endpoint { router, services, .. } =
+                let Endpoint { services, .. } =
                     self.endpoints.get(machine_id).expect("its process runs");
                 spawner.spawn(Owner::Process(machine_id), async move {
-                    let run_transactions = |partition, message| {
-                        serve_forwarded(&router, &services, partition, message)
-                    };
-                    let outcome =
-                        forward::serve(&groups, group, Some(operations), run_transactions).await;
+                    let run_part = |message| serve_part(&services, message);
+                    let outcome = forward::serve(&groups, group, Some(operations), run_part).await;
                     let payload = Payload::Response { id, outcome };
                     let packet = Packet { from: to, to: from, payload };
                     outgoing.lock().expect(ONE_THREAD).packets.push((packet, false));

@@ -1,69 +1,116 @@
 //! The keys of a pipeline that has not run yet.
 
 use std::collections::BTreeSet;
-use std::slice;
 
 use bytes::Bytes;
 use flin_data::keys::hash_of;
-use flin_data::operation::{Read, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write};
+use flin_data::operation::{Read, WaitFor, WaiterId, WaiterRequest, WaiterStep};
 use flin_groups::routing::requests::Requests;
+use flin_resp::commands::{Command, Flag, Group, Scope};
 use flin_storage::ids::Timestamp;
 use futures::future::join_all;
 
-use super::Pipeline;
-use crate::pipeline::pending::ReplySource;
+use super::{Ending, Pipeline};
+use crate::operation::Operation;
+use crate::part::request::{Content, PartRequest};
+use crate::redis::Procedure;
+use crate::redis::single::SingleOperation;
 
 /// The most keys of its transactions that a connection remembers.
 const REMEMBERED_KEYS_MAX: usize = 256;
 
 impl Pipeline {
-    /// The keys of its batches, once for each write.
-    pub fn written_keys(&self) -> Vec<Bytes> {
-        let keys = |(_, write)| Write::written_keys(slice::from_ref(write));
-        self.batches.writes().filter_map(keys).flatten().collect()
-    }
-
-    /// The keys that its transactions name.
-    pub fn transaction_keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.replies.iter().flat_map(|reply| match &reply.source {
-            ReplySource::Atomic(request, _) => &request.keys[..],
-            _ => &[],
-        })
-    }
-
-    /// Lets blocked clients take what the connection's last transactions have pushed, before this pipeline can (ADR 38).
-    /// `remembered` has the hashes of their keys.
-    pub async fn yield_to_waiters(
-        &mut self,
-        requests: &impl Requests,
-        remembered: &mut BTreeSet<u64>,
-    ) {
-        if !remembered.is_empty() {
-            let id = WaiterId { since: Timestamp(0), node: self.topology.node, sequence: 0 };
-            let mut yields = Vec::new();
-            for (partition, write) in self.batches.writes() {
-                let key = awaitable_key(write).filter(|key| remembered.remove(&hash_of(key)));
-                if let Some(key) = key.cloned() {
-                    let request =
-                        WaiterRequest { key, id, what: WaitFor::Value, step: WaiterStep::Yield };
-                    yields.push(requests.read(partition, vec![Read::Waiter(request.into())]));
+    /// The keys of its plain writes, once for each write; and the keys that its other requests may change.
+    pub fn written_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
+        let partitions = self.topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
+        let (mut plain, mut others) = (Vec::new(), Vec::new());
+        for request in self.requests.iter().filter(|request| !request.only_reads) {
+            let singles = request.content.calls().map(|call| SingleOperation::of(call, partitions));
+            let singles = singles.collect::<Option<Vec<_>>>();
+            let Some(singles) = singles.filter(|_| !request.location.spans_partitions) else {
+                let is_plain = matches!(&request.content, Content::Call(it) if it.command.scope == Scope::PartitionEach);
+                let keys = if is_plain { &mut plain } else { &mut others };
+                request.content.each_key(&mut |key| keys.push(key.clone()));
+                continue;
+            };
+            for single in singles.into_iter().flatten() {
+                if let Operation::Write(write) = single.operation {
+                    plain.extend(write.keys());
                 }
             }
+        }
+
+        if let Some(Ending::Procedure { procedure: Procedure::Split(split), .. }) =
+            self.ending.as_deref()
+        {
+            plain.extend(split.written_keys());
+        }
+        (plain, others)
+    }
+
+    /// Whether `command` has to begin another pipeline, so that it does not take what a transaction
+    /// of this one pushes to blocked clients.
+    pub fn would_overtake(&self, command: &Command) -> bool {
+        self.may_push_unawaited && is_awaitable(command) && command.has(Flag::Write)
+    }
+
+    /// Lets blocked clients take what the connection's last transactions have pushed, before this
+    /// pipeline can (ADR 38). `remembered` has the hashes of their keys.
+    pub async fn yield_to_waiters(&mut self, remembered: &mut BTreeSet<u64>) {
+        let (router, mut yields) = (&self.services.router, Vec::new());
+        let id = WaiterId { since: Timestamp(0), node: self.topology.node, sequence: 0 };
+        let remembers = !remembered.is_empty();
+        for request in self.requests.iter().filter(|request| remembers && may_pop(request)) {
+            request.content.each_key(&mut |key| {
+                if let Some(partition) = request.location.partition
+                    && remembered.remove(&hash_of(key))
+                {
+                    let (key, step) = (key.clone(), WaiterStep::Yield);
+                    let request = WaiterRequest { key, id, what: WaitFor::Value, step };
+                    yields.push(router.read(partition, vec![Read::Waiter(request.into())]));
+                }
+            });
+        }
+        if !yields.is_empty() {
             join_all(yields).await;
         }
-        if self.transactions > 0 {
-            *remembered =
-                self.transaction_keys().take(REMEMBERED_KEYS_MAX).map(|key| hash_of(key)).collect();
+
+        if self.may_push_unawaited {
+            remembered.clear();
+            for request in self.requests.iter().filter(|request| may_push_unawaited(request)) {
+                request.content.each_key(&mut |key| {
+                    if remembered.len() < REMEMBERED_KEYS_MAX {
+                        remembered.insert(hash_of(key));
+                    }
+                });
+            }
         }
     }
 }
 
-/// The key of a write to a data type that clients block on.
-fn awaitable_key(write: &Write) -> Option<&Bytes> {
-    match write {
-        Write::List { key, .. } | Write::SortedSet { key, .. } | Write::Stream { key, .. } => {
-            Some(key)
+/// Whether it is a plain write to a data type that clients block on.
+fn may_pop(request: &PartRequest) -> bool {
+    !request.only_reads
+        && !request.location.spans_partitions
+        && !request.content.has_script()
+        && request.content.calls().any(|call| is_awaitable(call.command))
+}
+
+fn is_awaitable(command: &Command) -> bool {
+    matches!(command.group, Group::List | Group::SortedSet | Group::Stream)
+}
+
+/// Whether it may be a transaction that pushes, and so does not wait for blocked clients.
+pub(super) fn may_push_unawaited(request: &PartRequest) -> bool {
+    match &request.content {
+        _ if request.only_reads => false,
+        Content::Exec(_) => request.location.spans_partitions || request.content.has_script(),
+        Content::Call(call) => {
+            let Command { group, scope, name, .. } = *call.command;
+            let is_plain = group == Group::String
+                || scope == Scope::PartitionEach
+                || (matches!(name, "lmove" | "rpoplpush") && !request.location.spans_partitions);
+            group == Group::Scripting || (request.location.keys > 1 && !is_plain)
         }
-        _ => None,
     }
 }

@@ -1,90 +1,95 @@
-//! The requests that arrived together: their operations as [batches], and their replies in order.
+//! The requests of one client that arrived together, and their replies in order.
+//!
+//! Requests on keys go into [parts](crate::part). A *procedure* has several steps that this node
+//! controls, such as a blocking pop or a loop over shards. It ends its pipeline, and begins after
+//! everything before it.
 
-mod batches;
-mod execute;
 mod keys;
-mod pending;
 mod run;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_data::database::Database;
-use flin_data::operation::{PREPARE_BYTES_MAX, Read, Reply};
-use flin_data::slot::{partition_of, partition_of_key, slot_of};
-use flin_groups::routing::requests::{RequestError, Requests, Route, Topology};
-use flin_resp::commands::{Command, Scope};
+use flin_data::operation::PREPARE_BYTES_MAX;
+use flin_groups::routing::requests::{Requests, Topology};
+use flin_resp::commands::{Command, Flag, Group, Scope};
 use flin_resp::{Protocol, Value};
-use flin_storage::ids::PartitionId;
 use futures::future::BoxFuture;
 
-pub use self::pending::FinishedReply;
-
-use self::batches::Batches;
-use self::pending::{BlindWrites, PendingReply, ReplySource};
+pub use self::run::FinishedReply;
 use crate::errors::{self, CROSSSLOT};
-use crate::operation::Operation;
+use crate::part::Answer;
+use crate::part::request::{Content, PartRequest};
 use crate::redis::databases::DatabaseCommand;
-use crate::redis::multi_read::MultiRead;
-use crate::redis::{Plan, Procedure, in_database};
-use crate::reply::value;
-use crate::transaction::exec::StepReply;
-use crate::transaction::request::{Content, TransactionRequest};
+use crate::redis::split::SplitCommand;
+use crate::redis::{self, Plan, Procedure, in_database};
 use crate::transaction::{Call, Exec};
-use crate::usage::{Lookups, now_s};
+use crate::usage::now_s;
 use crate::{Mode, Services};
 
-/// So many bytes of replies are read from memory at once, for which nothing is reserved.
-const READ_NOW_BYTES_MAX: usize = 16 << 10;
+/// A command that need not be atomic, such as `DEL`, goes partition by partition if it has more
+/// keys. Other clients then run in between.
+const UNSPLIT_KEYS_MAX: usize = 1_024;
 
-/// The most transactions of a pipeline: those of other clients wait for them.
-const TRANSACTIONS_MAX: usize = 256;
+const TOO_LARGE: Value = errors::constant(
+    "ERR the transaction writes more than 64 MiB to one partition, use smaller ones",
+);
 
 /// The requests of one client that are executed together.
 pub struct Pipeline {
     mode: Mode,
     /// The cluster when the pipeline began.
     topology: Arc<Topology>,
-    batches: Batches,
-    replies: Vec<PendingReply>,
-    reads: usize,
-    /// The size of the replies that were in memory.
-    read_bytes: usize,
-    /// How many requests are transactions. Only others of these can follow them.
-    transactions: usize,
     services: Arc<Services>,
+    replies: Vec<PendingReply>,
+    /// The requests that go into parts.
+    requests: VecDeque<PartRequest>,
+    /// What makes the last reply.
+    ending: Option<Box<Ending>>,
+    reads: usize,
+    /// Whether a request may push without waiting for blocked clients.
+    may_push_unawaited: bool,
     began_s: u32,
-    /// Those of the reads from memory.
-    lookups: Lookups,
 }
 
-/// A request on keys.
-#[derive(Clone, Copy)]
-pub struct Request<'a> {
-    /// The command.
-    pub command: &'static Command,
-    /// As the client has sent them, the name first.
-    pub arguments: &'a [Bytes],
-    /// The selected database.
-    pub database: Database,
-    /// Whether a follower may execute it.
-    pub stale_reads: bool,
+struct PendingReply {
+    /// The command's position in the command table, for the counters.
+    command: Option<usize>,
+    protocol: Protocol,
+    /// Null until its request has run.
+    answer: Answer,
+}
+
+/// The last request of a pipeline, which begins after everything before it.
+enum Ending {
+    Procedure {
+        command: &'static Command,
+        stale_reads: bool,
+        procedure: Procedure,
+    },
+    /// Reads the versions of keys.
+    Watch {
+        command: &'static Command,
+        keys: Vec<Bytes>,
+    },
+    /// A command of the node.
+    Future(BoxFuture<'static, Value>),
 }
 
 impl Pipeline {
     /// An empty pipeline.
-    pub fn new(mode: Mode, topology: Arc<Topology>, services: Arc<Services>) -> Self {
+    pub fn new(mode: Mode, services: Arc<Services>) -> Self {
         Pipeline {
             mode,
-            topology,
-            batches: Batches::default(),
-            replies: Vec::new(),
-            reads: 0,
-            read_bytes: 0,
-            transactions: 0,
-            lookups: Lookups::default(),
+            topology: services.router.topology(),
             began_s: now_s(&*services.clock),
             services,
+            replies: Vec::new(),
+            requests: VecDeque::new(),
+            ending: None,
+            reads: 0,
+            may_push_unawaited: false,
         }
     }
 
@@ -110,44 +115,37 @@ impl Pipeline {
 
     /// Whether no other request may follow.
     pub fn is_closed(&self) -> bool {
-        self.transactions >= TRANSACTIONS_MAX
-            || matches!(
-                self.replies.last().map(|reply| &reply.source),
-                Some(
-                    ReplySource::Procedure { .. }
-                        | ReplySource::Future(_)
-                        | ReplySource::Watch { .. }
-                )
-            )
+        self.ending.is_some()
     }
 
-    /// Appends a reply that is known already.
-    pub fn push_reply(&mut self, command: Option<usize>, protocol: Protocol, value: Value) {
-        self.replies.push(PendingReply { command, protocol, source: ReplySource::Ready(value) });
-    }
-
-    /// Appends a request on keys; returns false if it has to wait for the next pipeline. `position` is that of the command in the
-    /// command table. What `requests` has in memory is read at once.
-    pub fn push_request(
-        &mut self,
-        requests: &impl Requests,
-        position: Option<usize>,
-        protocol: Protocol,
-        request: Request<'_>,
-    ) -> bool {
-        let source = match self.plan(request) {
-            Ok(plan) if self.transactions > 0 && !self.is_transaction(request, &plan) => {
-                return false;
-            }
-            Ok(plan) => self.push_plan(requests, protocol, request, plan),
-            Err(error) => Err(error),
-        };
+    /// Appends a reply that is known already. `position` is that of its command in the command table.
+    pub fn push_reply(&mut self, position: Option<usize>, protocol: Protocol, value: Value) {
         self.replies.push(PendingReply {
             command: position,
             protocol,
-            source: source.unwrap_or_else(ReplySource::Ready),
+            answer: Answer::Value(value),
         });
-        true
+    }
+
+    /// Appends a command on keys, which a follower may answer with older data if `stale_reads`.
+    pub fn push_call(
+        &mut self,
+        position: Option<usize>,
+        protocol: Protocol,
+        call: Call,
+        stale_reads: bool,
+    ) {
+        let error = self.add(Content::Call(call), protocol, stale_reads).err();
+        self.push_reply(position, protocol, error.unwrap_or(Value::Null));
+    }
+
+    /// Appends EXEC.
+    pub fn push_exec(&mut self, position: Option<usize>, protocol: Protocol, exec: Exec) {
+        let reply = match exec.known_reply() {
+            Some(reply) => Some(reply),
+            None => self.add(Content::Exec(exec), protocol, false).err(),
+        };
+        self.push_reply(position, protocol, reply.unwrap_or(Value::Null));
     }
 
     /// Appends a command of the node, which begins after everything before it.
@@ -157,11 +155,8 @@ impl Pipeline {
         protocol: Protocol,
         reply: BoxFuture<'static, Value>,
     ) {
-        self.replies.push(PendingReply {
-            command: position,
-            protocol,
-            source: ReplySource::Future(reply),
-        });
+        self.ending = Some(Ending::Future(reply).into());
+        self.push_reply(position, protocol, Value::Null);
     }
 
     /// Appends INFO: the `sections` of the node, then that of the keyspace.
@@ -173,250 +168,92 @@ impl Pipeline {
         sections: Bytes,
     ) {
         let procedure = Procedure::Database(DatabaseCommand::Info(sections));
-        let source = ReplySource::Procedure { command, stale_reads: false, procedure };
-        self.replies.push(PendingReply { command: position, protocol, source });
+        self.ending = Some(Ending::Procedure { command, stale_reads: false, procedure }.into());
+        self.push_reply(position, protocol, Value::Null);
     }
 
-    /// Appends EXEC.
-    pub fn push_exec(
-        &mut self,
-        position: Option<usize>,
-        command: &'static Command,
-        protocol: Protocol,
-        exec: Exec,
-    ) {
-        let source = self.plan_exec(command, protocol, exec).unwrap_or_else(ReplySource::Ready);
-        self.replies.push(PendingReply { command: position, protocol, source });
-    }
-
-    fn plan_exec(
-        &mut self,
-        command: &'static Command,
-        protocol: Protocol,
-        exec: Exec,
-    ) -> Result<ReplySource, Value> {
-        let (keys, partitions) = (exec.keys(), self.partitions().unwrap_or(1));
-        let slot = self.slot(keys.iter())?;
-        let partition = partition_of(slot.unwrap_or(0), partitions);
-        let is_one_partition =
-            keys.iter().all(|key| partition_of_key(key, partitions) == partition);
-        let operations =
-            if is_one_partition && self.transactions == 0 { exec.operations() } else { None };
-        let Some((operations, replies)) = operations else {
-            return self.push_transaction(Content::Exec(exec), protocol, None);
-        };
-        let Some(slot) = slot else {
-            return Err(StepReply::collect(replies, Vec::new(), &mut Lookups::default()));
-        };
-        for call in exec.calls() {
-            call.keys().for_each(|key| self.services.usage.touch(call.command, &key, self.began_s));
-        }
-        let (route, first) = (self.route(false), self.batches.count);
-        let only_reads = operations.iter().all(|operation| matches!(operation, Operation::Read(_)));
-        let is_atomic = !(only_reads && exec.watched.is_empty());
-        if is_atomic {
-            let write = exec.into_write(operations);
-            if write.size_bytes() > PREPARE_BYTES_MAX {
-                return Err(errors::constant(
-                    "ERR the transaction writes more than 64 MiB to one partition, use smaller ones",
-                ));
-            }
-            self.push(partition, route, Operation::Write(write));
-        } else {
-            // Reads that follow each other are executed on the state of one moment.
-            self.reads += operations.len();
-            for operation in operations {
-                self.push(partition, route, operation);
-            }
-        }
-        let operations = first..self.batches.count;
-        Ok(ReplySource::Transaction { command, slot, operations, is_atomic, replies })
-    }
-
-    fn push_transaction(
+    /// Takes the request whose reply comes next.
+    fn add(
         &mut self,
         content: Content,
         protocol: Protocol,
-        blind: Option<BlindWrites>,
-    ) -> Result<ReplySource, Value> {
-        let request = TransactionRequest::new(content, protocol);
-        let keys = &request.keys;
-        // Any node could do it. But a client that knows the cluster is told where the keys are.
-        if let (Mode::Redirect, Some(slot), Some(partitions)) =
-            (self.mode, self.slot(keys.iter())?, self.partitions())
-            && let Some(leader @ Some(_)) =
-                self.topology.leaders.get(usize::from(partition_of(slot, partitions).0)).copied()
-            && leader != Some(self.topology.node)
-        {
-            return Err(errors::failed(
-                &RequestError::NotLeader { leader },
-                true,
-                Some(slot),
-                self.mode,
-                &self.topology,
-            ));
-        }
-        self.transactions += 1;
-        Ok(ReplySource::Atomic(request, blind))
-    }
-
-    fn plan(&self, request: Request<'_>) -> Result<Plan, Value> {
-        let Request { command, arguments, database, .. } = request;
-        let Some(partitions) = self.partitions() else {
-            return Err(errors::LOADING);
-        };
-        Ok(
-            match crate::redis::plan(
-                command,
-                &in_database(command, arguments, database),
-                partitions,
-                database,
-            )? {
-                // A queue that surely has one shard is like any other key.
-                Plan::Procedure(Procedure::Queue(queue))
-                    if queue.may_be_single()
-                        && self.services.shard_counts.shards(queue.queue()) == Some(1) =>
-                {
-                    match queue.single() {
-                        Ok((operation, format)) => {
-                            operation
-                                .check()
-                                .map_err(|refusal| errors::refused(refusal, command))?;
-                            Plan::One(operation, format)
-                        }
-                        Err(queue) => Plan::Procedure(Procedure::Queue(*queue)),
-                    }
-                }
-                Plan::ByPartition(operations, merge)
-                    if self.is_multi_partition(request, &operations)
-                        && operations.iter().all(|(_, it)| matches!(it, Operation::Read(_))) =>
-                {
-                    let read = |(partition, operation)| match operation {
-                        Operation::Read(read) => Some((partition, read)),
-                        Operation::Write(_) => None,
-                    };
-                    let reads = operations.into_iter().filter_map(read).collect();
-                    Plan::Procedure(Procedure::MultiRead(MultiRead { reads, merge }))
-                }
-                plan => plan,
-            },
-        )
-    }
-
-    /// Whether the `operations` of a request are in several partitions, and have to be atomic.
-    fn is_multi_partition(
-        &self,
-        request: Request<'_>,
-        operations: &[(PartitionId, Operation)],
-    ) -> bool {
-        operations.len() > 1 && request.command.scope == Scope::Partition && !request.stale_reads
-    }
-
-    fn is_transaction(&self, request: Request<'_>, plan: &Plan) -> bool {
-        match plan {
-            Plan::ByPartition(operations, _) => self.is_multi_partition(request, operations),
-            plan => matches!(plan, Plan::Atomic(_) | Plan::Script),
-        }
-    }
-
-    fn push_plan(
-        &mut self,
-        requests: &impl Requests,
-        protocol: Protocol,
-        request: Request<'_>,
-        plan: Plan,
-    ) -> Result<ReplySource, Value> {
-        let Request { command, arguments, database, stale_reads } = request;
-        let partitions = self.partitions().unwrap_or(1);
-        let touch = |key: &&Bytes| self.services.usage.touch(command, key, self.began_s);
-        let slot =
-            self.slot(command.keys(&in_database(command, arguments, database)).inspect(touch))?;
-        let (route, first) = (self.route(stale_reads), self.batches.count);
-        let (operations, merge) = match plan {
-            Plan::One(operation, format) => {
-                let slot = slot.expect("a command with one operation has a key");
-                let partition = partition_of(slot, partitions);
-                if let Operation::Read(read) = &operation {
-                    if let Some(reply) = self.read_now(requests, partition, read) {
-                        let reply = value(reply, format, command);
-                        self.lookups.count(command, &reply);
-                        return Err(reply);
-                    }
-                    self.reads += 1;
-                }
-                let operation = self.push(partition, route, operation);
-                return Ok(ReplySource::One { command, slot, operation, format });
-            }
-            Plan::ByPartition(operations, merge)
-                if !self.is_multi_partition(request, &operations) =>
-            {
-                (operations, merge)
-            }
-            // It is planned again each time that it runs, which may be on another node.
-            Plan::Atomic(_) | Plan::Script | Plan::ByPartition(..) => {
-                let call = Call { command, database, arguments: arguments.to_vec() };
-                let blind = BlindWrites::of(command, plan);
-                return self.push_transaction(Content::Call(call), protocol, blind);
-            }
-            Plan::Procedure(procedure) => {
-                return Ok(ReplySource::Procedure { command, stale_reads, procedure });
-            }
-            Plan::Watch(keys) => {
-                let slot = slot.expect("WATCH has a key");
-                let route = self.route(false);
-                for key in &keys {
-                    let read = Operation::Read(Read::Mark { key: key.clone() });
-                    self.push(partition_of_key(key, partitions), route, read);
-                }
-                let operations = first..self.batches.count;
-                return Ok(ReplySource::Watch { command, slot, keys, operations });
-            }
-        };
-        for (partition, operation) in operations {
-            if let Operation::Read(Read::GetMany { keys }) = &operation {
-                self.reads += keys.len();
-            }
-            self.push(partition, route, operation);
-        }
-        Ok(ReplySource::Merged { command, slot, operations: first..self.batches.count, merge })
-    }
-
-    fn partitions(&self) -> Option<u16> {
-        self.topology.cluster.as_ref().map(|cluster| cluster.partitions)
-    }
-
-    fn route(&self, stale_reads: bool) -> Route {
-        Route { forward: self.mode == Mode::Proxy, stale_reads }
-    }
-
-    /// The slot of the first key; on port 6384 all keys must share it. It goes through all `keys`.
-    fn slot(&self, mut keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<Option<u16>, Value> {
-        let Some(first) = keys.next().map(|key| slot_of(key.as_ref())) else { return Ok(None) };
-        let apart =
-            keys.filter(|key| self.mode == Mode::Redirect && slot_of(key.as_ref()) != first);
-        if apart.count() > 0 {
+        stale_reads: bool,
+    ) -> Result<(), Value> {
+        let partitions = self.topology.cluster.as_ref().ok_or(errors::LOADING)?.partitions;
+        let request = PartRequest::new(self.len(), content, protocol, stale_reads, &self.topology);
+        if self.mode == Mode::Redirect && request.location.spans_slots {
             return Err(CROSSSLOT);
         }
-        Ok(Some(first))
-    }
-
-    /// The reply to a read, if the record is in memory and no earlier operation concerns the same partition.
-    fn read_now(
-        &mut self,
-        requests: &impl Requests,
-        partition: PartitionId,
-        read: &Read,
-    ) -> Option<Reply> {
-        if self.read_bytes > READ_NOW_BYTES_MAX || self.batches.may_use(partition) {
-            return None;
+        for call in request.content.calls() {
+            call.each_key(&mut |key| self.services.usage.touch(call.command, key, self.began_s));
         }
-        let reply = requests.read_now(partition, read)?;
-        self.read_bytes += reply.value_bytes();
-        Some(reply)
+
+        match &request.content {
+            Content::Call(call) if may_be_procedure(call, &request) => {
+                self.ending =
+                    self.ending_of(call, &request, partitions, stale_reads)?.map(Box::new);
+            }
+            Content::Exec(exec) if !request.location.spans_partitions => {
+                let writes = exec.calls().filter(|call| call.command.has(Flag::Write));
+                if writes.map(Call::size_bytes).sum::<usize>() > PREPARE_BYTES_MAX {
+                    return Err(TOO_LARGE);
+                }
+            }
+            _ => {}
+        }
+        if self.ending.is_none() {
+            self.reads += if request.only_reads { request.location.keys } else { 0 };
+            self.may_push_unawaited |= keys::may_push_unawaited(&request);
+            self.requests.push_back(request);
+        }
+        Ok(())
     }
 
-    /// Appends an operation to the batches; returns its number.
-    fn push(&mut self, partition: PartitionId, route: Route, operation: Operation) -> usize {
-        self.batches.push(&self.topology, partition, route, operation)
+    /// The procedure that `call` is; `None` if it goes into a part after all.
+    fn ending_of(
+        &self,
+        call: &Call,
+        request: &PartRequest,
+        partitions: u16,
+        stale_reads: bool,
+    ) -> Result<Option<Ending>, Value> {
+        let Call { command, database, ref arguments } = *call;
+        let arguments = in_database(command, arguments, database);
+        let procedure = match redis::plan(command, &arguments, partitions, database)? {
+            // A queue that surely has one shard is like any other key.
+            Plan::Procedure(Procedure::Queue(queue))
+                if queue.may_be_single()
+                    && self.services.shard_counts.shards(queue.queue()) == Some(1) =>
+            {
+                let Err(queue) = queue.single() else { return Ok(None) };
+                Procedure::Queue(*queue)
+            }
+            Plan::Procedure(procedure) => procedure,
+            Plan::ByPartition(operations, merge) if is_split(call, request) => {
+                Procedure::Split(SplitCommand { operations, merge })
+            }
+            Plan::Watch(keys) => return Ok(Some(Ending::Watch { command, keys })),
+            _ => return Ok(None),
+        };
+        Ok(Some(Ending::Procedure { command, stale_reads, procedure }))
     }
+}
+
+/// Whether this node has to look at the arguments of `call`. All others only the leader parses.
+fn may_be_procedure(call: &Call, request: &PartRequest) -> bool {
+    matches!(call.command.group, Group::Queue | Group::Topic | Group::Transactions)
+        || call.command.has(Flag::Blocking)
+        || matches!(call.command.name, "lmpop" | "zmpop")
+        || request.location.keys == 0
+        || is_split(call, request)
+}
+
+/// Whether `call` is executed partition by partition, if it has an operation for each.
+fn is_split(call: &Call, request: &PartRequest) -> bool {
+    let (location, is_atomic) = (request.location, call.command.scope != Scope::PartitionEach);
+    location.spans_partitions
+        && match location.group {
+            None => !is_atomic || request.only_reads,
+            Some(_) => !is_atomic && location.keys > UNSPLIT_KEYS_MAX,
+        }
 }

@@ -1,155 +1,145 @@
-//! Runs a pipeline: its batches, then its transactions, then the procedure at its end.
+//! Runs a pipeline: its parts, and then the procedure at its end.
 
-use bytes::Bytes;
-use flin_data::operation::Write;
-use flin_groups::routing::requests::{GroupWrites, Requests};
-use flin_resp::Value;
-use flin_storage::ids::PartitionId;
+use std::mem;
+use std::sync::Arc;
 
-use super::Pipeline;
-use super::batches::BATCH_BYTES_MAX;
-use super::execute::Execution;
-use super::pending::{BlindWrites, FinishedReply, PendingReply, ReplySource};
+use bytes::{Bytes, BytesMut};
+use flin_data::operation::{Read, Reply};
+use flin_data::slot::slot_of;
+use flin_groups::routing::requests::Route;
+use flin_groups::routing::router::Router;
+use flin_resp::commands::Command;
+use flin_resp::{Protocol, Value};
+use futures::future::try_join_all;
+
+use super::{Ending, PendingReply, Pipeline};
 use crate::client_memory::MemoryReservation;
 use crate::context::Context;
 use crate::keyspace::Keyspace;
+use crate::part::{Answer, Part};
 use crate::transaction::submission::{Origin, Submission};
-use crate::transaction::{self, Outcome};
-use crate::{Client, errors};
+use crate::usage::Lookups;
+use crate::{Client, Mode, errors};
 
-/// More keys are written by a job, which leaves the executor when its time slice is over.
-const BLIND_KEYS_MAX: usize = 1_024;
+/// A reply that can be sent.
+pub struct FinishedReply {
+    /// The position that its request was appended with.
+    pub command: Option<usize>,
+    /// The reply; null if another node has encoded it.
+    pub value: Value,
+    /// The versions of keys that the connection watches from now on.
+    pub watched: Vec<(Bytes, u64)>,
+    protocol: Protocol,
+    encoded: Option<Bytes>,
+}
 
 impl Pipeline {
-    /// If its transactions are only blind writes, makes them one batch of their Raft group, and replaces them by their
-    /// results. Returns false if nothing was done.
-    async fn write_blindly(&mut self, cluster: &impl Requests) -> bool {
-        let (mut writes, mut keys) = (Vec::new(), 0);
-        for reply in &mut self.replies {
-            match &mut reply.source {
-                ReplySource::Atomic(request, Some(blind)) => {
-                    writes.append(&mut blind.writes);
-                    keys += request.keys.len();
-                }
-                ReplySource::Atomic(_, None) => return false,
-                _ => {}
-            }
-        }
-        let group = |(partition, _): &(PartitionId, Write)| self.topology.group_of(*partition);
-        if keys > BLIND_KEYS_MAX
-            || writes.iter().any(|write| group(write) != group(&writes[0]))
-            || writes.iter().map(|(_, write)| write.size_bytes()).sum::<usize>() > BATCH_BYTES_MAX
-        {
-            return false;
-        }
-        let writes = GroupWrites { writes, is_atomic: true };
-        let Some(result) = cluster.write_group(writes).await else { return false };
-
-        let mut result = result.map(Vec::into_iter);
-        for PendingReply { source, .. } in &mut self.replies {
-            let ReplySource::Atomic(_, blind) = source else { continue };
-            let Some(BlindWrites { command, count, merge, .. }) = blind.take() else { continue };
-            *source = ReplySource::Ready(match &mut result {
-                Ok(replies) => merge(replies.take(count).collect(), command),
-                Err(error) => errors::failed(error, true, None, self.mode, &self.topology),
-            });
-        }
-        let committed = if result.is_ok() { self.transactions } else { 0 };
-        self.services.metrics.runs.inc_by(self.transactions as u64);
-        self.services.metrics.count(
-            committed,
-            self.transactions - committed,
-            result.as_ref().err(),
-        );
-        true
-    }
-
-    /// Replaces the transactions among the replies by their results.
-    async fn run_transactions(
-        &mut self,
-        cluster: &impl Requests,
-        reservation: &MemoryReservation,
-        client: &dyn Client,
-    ) {
-        let (mut requests, mut sources) = (Vec::new(), Vec::new());
-        for PendingReply { source, .. } in &mut self.replies {
-            match std::mem::replace(source, ReplySource::Ready(Value::Null)) {
-                ReplySource::Atomic(request, _) => {
-                    requests.push(request);
-                    sources.push(source);
-                }
-                other => *source = other,
-            }
-        }
-        let submission =
-            Submission::new(self.services.clone(), Origin::Client(client.caller()), self.mode);
-        // Boxed, since most pipelines have no transaction.
-        let Outcome { forwarded, mut replies, error } =
-            Box::pin(transaction::run_all(cluster, &self.topology, submission, requests)).await;
-        if let Some(error) = error {
-            let reply = errors::failed(&error, true, None, self.mode, &self.topology);
-            replies.resize(sources.len() - forwarded.len(), reply);
-        }
-        let bytes =
-            forwarded.iter().map(Bytes::len).chain(replies.iter().map(Value::approximate_bytes));
-        reservation.resize(reservation.bytes() + bytes.sum::<usize>() as u64);
-        let results = forwarded
-            .into_iter()
-            .map(ReplySource::Encoded)
-            .chain(replies.into_iter().map(ReplySource::Ready));
-        sources.into_iter().zip(results).for_each(|(source, result)| *source = result);
-    }
-
     /// Executes everything and returns the replies in the order of the requests. `reservation` grows with them.
-    pub async fn run<R: Requests>(
+    pub async fn run(
         mut self,
-        requests: &R,
         reservation: &MemoryReservation,
         client: &dyn Client,
-    ) -> impl Iterator<Item = FinishedReply> + use<R> {
-        let batches = std::mem::take(&mut self.batches);
-        let mut results = Execution { requests, reservation }.run(batches).await;
-        if self.transactions > 0 && !self.write_blindly(requests).await {
-            self.run_transactions(requests, reservation, client).await;
+    ) -> impl Iterator<Item = FinishedReply> + use<> {
+        if !self.requests.is_empty() {
+            let origin = Origin::Client(client.caller());
+            let submission = Arc::new(Submission::new(self.services.clone(), origin, self.mode));
+            let part = Part::new(submission, self.topology.clone(), mem::take(&mut self.requests));
+            for finished in part.run_all(reservation).await {
+                self.replies[finished.place].answer = finished.answer;
+            }
         }
-        let Pipeline { mode, topology, mut replies, services, mut lookups, .. } = self;
-        if let Some(last) = replies.last_mut()
-            && matches!(last.source, ReplySource::Procedure { .. } | ReplySource::Future(_))
-        {
-            let value = match std::mem::replace(&mut last.source, ReplySource::Ready(Value::Null)) {
-                ReplySource::Procedure { command, stale_reads, procedure } => {
-                    let partitions =
-                        topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
-                    let (keyspace, topology, services) =
-                        (Keyspace::new(requests, partitions), &topology, &services);
-                    let value = procedure
-                        .run(Context {
-                            command,
-                            keyspace,
-                            client,
-                            mode,
-                            stale_reads,
-                            topology,
-                            services,
-                        })
-                        .await;
-                    lookups.count(command, &value);
-                    value
-                }
-                ReplySource::Future(reply) => reply.await,
-                _ => unreachable!("it was one of these above"),
-            };
+
+        let (last, mut watched) = (self.len().saturating_sub(1), Vec::new());
+        if let Some(ending) = self.ending.take() {
+            // Boxed, so that the usual pipeline does not pay for its size.
+            let value = Box::pin(self.run_ending(*ending, client, &mut watched)).await;
             // Its effects are there, so the reply is sent whatever the memory.
             reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
-            last.source = ReplySource::Ready(value);
+            self.replies[last].answer = Answer::Value(value);
         }
-        replies.into_iter().map(move |PendingReply { command, protocol, source }| {
-            let mut watched = Vec::new();
-            let encoded =
-                if let ReplySource::Encoded(bytes) = &source { Some(bytes.clone()) } else { None };
-            let value = source.finish(&mut results, &mut watched, &mut lookups, mode, &topology);
-            services.usage.add(std::mem::take(&mut lookups));
-            FinishedReply { command, protocol, value, encoded, watched }
+
+        self.replies.into_iter().enumerate().map(move |(place, reply)| {
+            let PendingReply { command, protocol, answer } = reply;
+            let (value, encoded) = match answer {
+                Answer::Value(value) => (value, None),
+                Answer::Encoded(encoded) => (Value::Null, Some(encoded)),
+            };
+            let watched = if place == last { mem::take(&mut watched) } else { Vec::new() };
+            FinishedReply { command, value, watched, protocol, encoded }
         })
+    }
+
+    async fn run_ending(
+        &mut self,
+        ending: Ending,
+        client: &dyn Client,
+        watched: &mut Vec<(Bytes, u64)>,
+    ) -> Value {
+        let (mode, topology, services) = (self.mode, &self.topology, &self.services);
+        let partitions = topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
+        let context = |command, stale_reads| {
+            let keyspace = Keyspace::new(&services.router, partitions);
+            Context { command, keyspace, client, mode, stale_reads, topology, services }
+        };
+
+        match ending {
+            Ending::Future(reply) => reply.await,
+            Ending::Watch { command, keys } => watch(context(command, false), keys, watched).await,
+            Ending::Procedure { command, stale_reads, procedure } => {
+                let value = procedure.run(context(command, stale_reads)).await;
+                count_lookups(services, command, &value);
+                value
+            }
+        }
+    }
+}
+
+fn count_lookups(services: &crate::Services, command: &Command, reply: &Value) {
+    let mut lookups = Lookups::default();
+    lookups.count(command, reply);
+    services.usage.add(lookups);
+}
+
+/// `WATCH key [key ...]`, which adds the versions of the keys to `watched`.
+async fn watch(
+    context: Context<'_, Router>,
+    keys: Vec<Bytes>,
+    watched: &mut Vec<(Bytes, u64)>,
+) -> Value {
+    let Context { command, mode, topology, keyspace, .. } = context;
+    let route = if mode == Mode::Redirect { Route::LOCAL } else { Route::LEADER };
+    let keyspace = Keyspace { route, ..keyspace };
+    let marks = keys.iter().map(|key| keyspace.read(key, Read::Mark { key: key.clone() }));
+    let marks = match try_join_all(marks).await {
+        Ok(marks) => marks,
+        Err(error) => {
+            return errors::operation(&error, command, Some(slot_of(&keys[0])), mode, topology);
+        }
+    };
+
+    for (key, mark) in keys.into_iter().zip(marks) {
+        let Reply::Int(version) = mark else { return errors::constant("ERR a key has no version") };
+        watched.push((key, version.cast_unsigned()));
+    }
+    Value::OK
+}
+
+impl FinishedReply {
+    /// Its text, if it is an error.
+    #[inline]
+    pub fn error(&self) -> Option<&[u8]> {
+        match (&self.encoded, &self.value) {
+            (Some(bytes), _) => bytes.strip_prefix(b"-"),
+            (None, Value::Error(text)) => Some(text.as_bytes()),
+            (None, _) => None,
+        }
+    }
+
+    /// Appends it to `out`, in the protocol of its request.
+    pub fn encode(&self, out: &mut BytesMut) {
+        match &self.encoded {
+            Some(bytes) => out.extend_from_slice(bytes),
+            None => self.value.encode(self.protocol, out),
+        }
     }
 }

@@ -1,11 +1,13 @@
-//! Any command as a part of a transaction, for EXEC and for scripts.
+//! Runs any command on keys: alone, in EXEC, or in a script.
 
 use bytes::Bytes;
+use flin_data::operation::{QueueWrite, Read, Reply, WaitFor, Write};
 use flin_resp::Value;
-use flin_resp::commands::Command;
+use flin_resp::commands::{Command, Flag, Scope};
 
 use super::{Plan, Procedure, in_database, plan, scripting};
 use crate::errors;
+use crate::operation::Operation;
 use crate::transaction::atomic::{Atomic, Stop};
 
 impl Atomic<'_, '_> {
@@ -17,8 +19,6 @@ impl Atomic<'_, '_> {
         arguments: &[Bytes],
     ) -> Result<Value, Stop> {
         let arguments = in_database(command, arguments, self.database);
-        let now_s = (self.submission.received_us / 1_000_000) as u32;
-        command.keys(&arguments).for_each(|key| self.services.usage.touch(command, key, now_s));
         match plan(command, &arguments, self.transaction.partitions(), self.database) {
             Ok(plan) => self
                 .with_events(command, |atomic| atomic.follow(command, &arguments[1..], plan))
@@ -34,6 +34,20 @@ impl Atomic<'_, '_> {
         plan: Plan,
     ) -> Result<Value, Stop> {
         let impossible = || errors::not_in_transaction(command);
+        // Operations that depend on each other can be undone, and run elsewhere if they take long.
+        let is_transaction = match &plan {
+            Plan::Atomic(_) | Plan::Script | Plan::Procedure(Procedure::Database(_)) => true,
+            Plan::ByPartition(operations, _) => {
+                operations.len() > 1
+                    && command.scope == Scope::Partition
+                    && command.has(Flag::Write)
+            }
+            _ => false,
+        };
+        if is_transaction {
+            self.begin_slice()?;
+        }
+
         match plan {
             Plan::One(operation, format) => Ok(format(self.execute(operation)?, command)),
             Plan::ByPartition(operations, merge) => {
@@ -44,11 +58,27 @@ impl Atomic<'_, '_> {
             Plan::Script => scripting::run(self, command, rest),
             Plan::Procedure(Procedure::Queue(queue)) => {
                 let (operation, format) = queue.single().map_err(|_| impossible())?;
+                if self.would_lease_nothing(&operation)? {
+                    return Ok(format(Reply::Array(Vec::new()), command));
+                }
                 Ok(format(self.execute(operation)?, command))
             }
             Plan::Procedure(Procedure::Blocking(blocking)) => blocking.run_atomic(self, command),
             Plan::Procedure(Procedure::Database(command)) => command.run_atomic(self),
             Plan::Watch(_) | Plan::Procedure(_) => Ok(impossible()),
+        }
+    }
+
+    /// Whether `operation` leases from a queue without a message. Idle workers thus log nothing.
+    fn would_lease_nothing(&mut self, operation: &Operation) -> Result<bool, Stop> {
+        match operation {
+            Operation::Write(Write::Queue { key, write: QueueWrite::Lease { .. } })
+                if !self.is_transaction =>
+            {
+                let look = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
+                Ok(matches!(self.transaction.read(look)?, Reply::Nil | Reply::Int(1..)))
+            }
+            _ => Ok(false),
         }
     }
 }

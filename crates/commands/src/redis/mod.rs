@@ -23,7 +23,6 @@ mod hyperloglog;
 mod lcs;
 mod list_move;
 mod lists;
-pub(crate) mod multi_read;
 mod pops;
 pub mod pubsub;
 mod queues;
@@ -31,8 +30,10 @@ mod scan;
 pub(crate) mod scripting;
 mod set_algebra;
 mod sets;
+pub(crate) mod single;
 mod sort;
 mod sorted_sets;
+pub(crate) mod split;
 mod steps;
 mod stream_arguments;
 mod stream_info;
@@ -83,7 +84,7 @@ pub(crate) enum Plan {
 /// A command whose steps depend on each other.
 pub(crate) enum Procedure {
     Database(databases::DatabaseCommand),
-    MultiRead(multi_read::MultiRead),
+    Split(split::SplitCommand),
     Blocking(BlockingCommand),
     Queue(queues::QueueCommand),
     Topic(topics::TopicCommand),
@@ -93,7 +94,7 @@ impl Procedure {
     pub(crate) async fn run<R: Requests>(self, context: Context<'_, R>) -> Value {
         match self {
             Procedure::Database(command) => command.run(&context).await,
-            Procedure::MultiRead(reads) => reads.run(&context).await,
+            Procedure::Split(command) => command.run(&context).await,
             Procedure::Blocking(command) => command.run(&context).await,
             Procedure::Queue(command) => command.run(context).await,
             Procedure::Topic(command) => command.run(context).await,
@@ -105,7 +106,7 @@ impl Procedure {
             Procedure::Database(command) => command.check(),
             Procedure::Blocking(command) => command.check(),
             // Their operations are checked by the keyspace.
-            Procedure::Queue(_) | Procedure::Topic(_) | Procedure::MultiRead(_) => Ok(()),
+            Procedure::Queue(_) | Procedure::Topic(_) | Procedure::Split(_) => Ok(()),
         }
     }
 }

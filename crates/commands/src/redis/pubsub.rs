@@ -39,10 +39,10 @@ pub fn check_name(kind: SubscriptionKind, name: &[u8]) -> Result<(), Value> {
     Ok(())
 }
 
-/// It runs on the node of the client, so that the messages of one connection stay in order.
+/// The messages of a group thus leave in the order of its log.
 fn publish_after_commit(publication: Publication) -> Plan {
     atomic(move |atomic| {
-        atomic.require_clients_node()?;
+        atomic.submission.note_publication();
         let (messages, publication) = (atomic.services.messages.clone(), publication.clone());
         let count = messages.subscribers(&publication);
         atomic.after_commit(move || messages.publish(publication));

@@ -1,4 +1,4 @@
-//! What a command works with in a transaction.
+//! What a command works with while it runs.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(crate) type Body = Box<dyn Fn(&mut Atomic<'_, '_>) -> Result<Value, Stop> + 
 /// The most bytes of lines for monitors that wait for the commit of one request.
 const MONITORED_BYTES_MAX: usize = 256 << 10;
 
-pub(super) type Effect = Box<dyn FnOnce() + Send>;
+pub(crate) type Effect = Box<dyn FnOnce() + Send + Sync>;
 
 /// What a [`Body`] works with.
 pub(crate) struct Atomic<'a, 't> {
@@ -36,6 +36,9 @@ pub(crate) struct Atomic<'a, 't> {
     pub(crate) renames_events: bool,
     /// Those of the commands of the client and its scripts.
     pub(crate) lookups: Lookups,
+    /// Whether the time slice has begun, and whether it may.
+    pub(crate) is_transaction: bool,
+    may_begin_slice: &'a dyn Fn() -> bool,
     effects: Vec<Effect>,
     monitored_bytes: usize,
 }
@@ -84,10 +87,11 @@ impl Stop {
 }
 
 impl<'a, 't> Atomic<'a, 't> {
-    pub(super) fn new(
+    pub(crate) fn new(
         transaction: &'a mut Transaction<'t>,
         scheduling: Scheduling,
         submission: &'a Submission,
+        may_begin_slice: &'a dyn Fn() -> bool,
     ) -> Self {
         Atomic {
             transaction,
@@ -97,24 +101,36 @@ impl<'a, 't> Atomic<'a, 't> {
             scheduling,
             renames_events: false,
             lookups: Lookups::default(),
+            is_transaction: false,
+            may_begin_slice,
             effects: Vec::new(),
             monitored_bytes: 0,
         }
     }
 
     /// Executes a command of the client.
-    pub(super) fn run(&mut self, call: &Call) -> Result<Value, Stop> {
+    pub(crate) fn run(&mut self, call: &Call) -> Result<Value, Stop> {
         self.database = call.database;
         self.call(call.command, &call.arguments)
             .inspect(|reply| self.lookups.count(call.command, reply))
     }
 
-    pub(super) fn into_effects(mut self) -> Vec<Effect> {
-        if self.lookups != Lookups::default() {
-            let (services, lookups) = (self.services.clone(), self.lookups);
-            self.after_commit(move || services.usage.add(lookups));
+    /// Notes that the request is more than independent operations. From now on it has a time slice.
+    pub(crate) fn begin_slice(&mut self) -> Result<(), Stop> {
+        if std::mem::replace(&mut self.is_transaction, true) {
+            return Ok(());
         }
-        self.effects
+        if !(self.may_begin_slice)() {
+            return Err(Abort::Declined.into());
+        }
+        self.services.metrics.runs.inc();
+        self.transaction.begin_slice();
+        Ok(())
+    }
+
+    /// What follows the commit of this run, its lookups, and whether it has become a transaction.
+    pub(crate) fn finish(self) -> (Vec<Effect>, Lookups, bool) {
+        (self.effects, self.lookups, self.is_transaction)
     }
 
     /// Stops a transaction that another node has forwarded: what follows needs the node of the client.
@@ -152,7 +168,8 @@ impl<'a, 't> Atomic<'a, 't> {
             }
             // The client's node has the logs of refusals and of administration.
             Origin::Peer { user, .. }
-                if user.check(request).is_err() || innermost.has(Flag::Admin) =>
+                if user.as_ref().is_none_or(|user| user.check(request).is_err())
+                    || innermost.has(Flag::Admin) =>
             {
                 Err(Stop::HandBack)
             }
@@ -209,7 +226,7 @@ impl<'a, 't> Atomic<'a, 't> {
     }
 
     /// Calls `effect` if this run commits, before the client has its reply.
-    pub(crate) fn after_commit(&mut self, effect: impl FnOnce() + Send + 'static) {
+    pub(crate) fn after_commit(&mut self, effect: impl FnOnce() + Send + Sync + 'static) {
         self.effects.push(Box::new(effect));
     }
 }

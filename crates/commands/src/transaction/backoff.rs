@@ -1,4 +1,4 @@
-//! Remembers which kinds of transactions a way of running them has refused. Each attempt wastes time, so they back off exponentially.
+//! Remembers which kinds of transactions the executors have declined. Each attempt wastes time, so they back off exponentially.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -23,14 +23,14 @@ impl Default for Backoff {
 
 impl Backoff {
     /// Whether the next request of `kind` makes no attempt.
-    pub(super) fn skips(&self, kind: u64) -> bool {
+    pub(crate) fn skips(&self, kind: u64) -> bool {
         let mut backoff = self.of(kind);
         let skips = backoff.skips;
         backoff.skips = skips.saturating_sub(1);
         skips > 0
     }
 
-    pub(super) fn record(&self, kind: u64, is_refused: bool) {
+    pub(crate) fn record(&self, kind: u64, is_refused: bool) {
         let mut backoff = self.of(kind);
         *backoff = match is_refused {
             true => OfKind {

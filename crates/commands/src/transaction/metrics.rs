@@ -9,7 +9,7 @@ use prometheus_client::registry::Registry;
 pub struct TransactionMetrics {
     pub(crate) runs: Counter,
     pub(crate) spanning: Counter,
-    committed: Counter,
+    pub(crate) committed: Counter,
     aborted: Counter,
     unknown: Counter,
 }
@@ -37,13 +37,12 @@ impl TransactionMetrics {
         (self.committed.get() + self.aborted.get() + self.unknown.get(), self.spanning.get())
     }
 
-    /// Counts transactions that have `committed`, and so many `others` that have ended in `error`.
-    pub(crate) fn count(&self, committed: usize, others: usize, error: Option<&RequestError>) {
-        self.committed.inc_by(committed as u64);
+    /// Counts a transaction that has ended in `error`. One that is redirected has not ended.
+    pub(crate) fn count_failure(&self, error: &RequestError) {
         match error {
-            None => {}
-            Some(RequestError::Unknown(_)) => _ = self.unknown.inc_by(others as u64),
-            Some(_) => _ = self.aborted.inc_by(others as u64),
+            RequestError::NotLeader { .. } => {}
+            RequestError::Unknown(_) => _ = self.unknown.inc(),
+            _ => _ = self.aborted.inc(),
         }
     }
 }

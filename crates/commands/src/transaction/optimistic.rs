@@ -169,7 +169,7 @@ impl Transactions {
     }
 
     /// See [`Coordinator::is_contended`].
-    pub(super) fn is_contended(&self) -> bool {
+    pub(crate) fn is_contended(&self) -> bool {
         self.coordinator.is_contended()
     }
 
@@ -191,7 +191,7 @@ impl Transactions {
     }
 
     /// The same, and calls `notify` after the commit, even if the caller has stopped waiting.
-    pub(super) async fn run_and_notify<T: Send + 'static>(
+    pub(crate) async fn run_and_notify<T: Send + 'static>(
         &self,
         keys: Vec<Bytes>,
         body: impl FnMut(&mut Transaction<'_>, Scheduling) -> Result<T, Interrupt> + Send + 'static,

@@ -1,85 +1,107 @@
-//! The transactions of one pipeline as a whole: whose they are, and whether another node has forwarded them.
+//! The requests of one pipeline as a whole: whose they are, and whether another node has forwarded them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use bytes::BytesMut;
 use flin_acl::User;
+use flin_data::operation::REPLY_BYTES_MAX;
 use flin_data::transaction::Abort;
-use flin_resp::Value;
+use flin_resp::{Protocol, Value};
 
 use super::optimistic::Interrupt;
-use crate::client_memory::MemoryReservation;
 use crate::{Caller, Mode, Services};
 
-/// The most bytes of replies to the transactions that were forwarded together.
-const FORWARDED_REPLY_BYTES_MAX: u64 = 1 << 20;
+/// A forwarded request has run within this time, or is undone. Its sender waits longer, which leaves
+/// time for the commit before the client is told of an unknown outcome.
+const FORWARDED_TIME_US: u64 = 8_000_000;
 
-/// A forwarded transaction begins within this time or never. Its sender waits longer, so a client that is told of an unknown outcome
-/// is not overtaken by its own request.
-const FORWARDED_START_US: u64 = 7_000_000;
-
-/// What the transactions of one pipeline share.
+/// What the requests of one pipeline share.
 pub(crate) struct Submission {
     pub(crate) services: Arc<Services>,
     pub(crate) origin: Origin,
     pub(crate) mode: Mode,
     /// When they had all arrived, by the monotonic clock.
     pub(crate) received_us: u64,
+    /// Whether messages may be on their way to other nodes.
+    has_published: AtomicBool,
 }
 
-/// Whose transactions they are.
+/// Whose requests they are.
 pub(crate) enum Origin {
     /// Those of a client of this node; `None` if it has not logged in.
     Client(Option<Arc<dyn Caller>>),
     /// Another node has forwarded them.
     Peer {
-        /// The rights of its client.
-        user: User,
-        /// The memory of the replies.
-        replies: MemoryReservation,
-        /// Whether those that have not committed yet have to run on that node.
+        /// The rights of its client, if they were sent.
+        user: Option<Box<User>>,
+        /// Whether this node's cache may have scripts that a client of that node has flushed.
+        has_flushed_scripts: bool,
+        /// Whether the next request has to run on that node.
         are_handed_back: AtomicBool,
     },
 }
 
 impl Submission {
     pub(crate) fn new(services: Arc<Services>, origin: Origin, mode: Mode) -> Self {
-        Submission { received_us: services.clock.monotonic_us(), services, origin, mode }
+        let received_us = services.clock.monotonic_us();
+        Submission { services, origin, mode, received_us, has_published: false.into() }
     }
 
     /// The rights of the client.
     pub(crate) fn user(&self) -> Option<&User> {
         match &self.origin {
             Origin::Client(caller) => caller.as_deref().map(Caller::user),
-            Origin::Peer { user, .. } => Some(user),
+            Origin::Peer { user, .. } => user.as_deref(),
         }
     }
 
-    pub(super) fn is_forwarded(&self) -> bool {
+    pub(crate) fn is_forwarded(&self) -> bool {
         matches!(self.origin, Origin::Peer { .. })
     }
 
-    pub(super) fn is_overdue(&self) -> bool {
-        self.is_forwarded()
-            && self.services.clock.monotonic_us() > self.received_us + FORWARDED_START_US
+    pub(crate) fn has_flushed_scripts(&self) -> bool {
+        matches!(self.origin, Origin::Peer { has_flushed_scripts: true, .. })
     }
 
-    pub(super) fn is_handed_back(&self) -> bool {
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_forwarded()
+            && self.services.clock.monotonic_us() > self.received_us + FORWARDED_TIME_US
+    }
+
+    pub(crate) fn is_handed_back(&self) -> bool {
         matches!(&self.origin, Origin::Peer { are_handed_back, .. } if are_handed_back.load(Relaxed))
     }
 
-    /// Gives up forwarded transactions. Returns what undoes the one that runs.
-    pub(super) fn hand_back(&self) -> Interrupt {
+    /// Gives up forwarded requests. Returns what undoes the one that runs.
+    pub(crate) fn hand_back(&self) -> Interrupt {
         if let Origin::Peer { are_handed_back, .. } = &self.origin {
             are_handed_back.store(true, Relaxed);
         }
         Abort::Declined.into()
     }
 
-    /// Whether `reply` can be sent to the node that has forwarded its request. That has to be certain before the commit.
-    pub(super) fn has_room_for(&self, reply: &Value) -> bool {
-        let Origin::Peer { replies, .. } = &self.origin else { return true };
-        let bytes = replies.bytes() + reply.approximate_bytes() as u64;
-        bytes <= FORWARDED_REPLY_BYTES_MAX && replies.try_resize(bytes).is_ok()
+    /// Whether `reply` fits into a message to the node that has forwarded its request. That has to
+    /// be certain before the commit.
+    pub(crate) fn can_return(&self, reply: &Value, protocol: Protocol) -> bool {
+        if !self.is_forwarded() || reply.approximate_bytes() <= REPLY_BYTES_MAX / 4 {
+            return true;
+        }
+        let mut encoded = BytesMut::new();
+        reply.encode(protocol, &mut encoded);
+        encoded.len() <= REPLY_BYTES_MAX + (1 << 20)
+    }
+
+    /// Notes that a request publishes after its commit.
+    pub(crate) fn note_publication(&self) {
+        self.has_published.store(true, Relaxed);
+    }
+
+    /// Returns once the other nodes have what was published. The client's next message may leave
+    /// from any node, and must not overtake it.
+    pub(crate) async fn deliver_messages(&self) {
+        if self.has_published.load(Relaxed) {
+            self.services.messages.delivered().await;
+        }
     }
 }

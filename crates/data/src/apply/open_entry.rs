@@ -1,5 +1,7 @@
 //! The log entry that a leader fills while it executes requests. It gets a section for each partition that they write.
 
+use std::mem;
+
 use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
@@ -21,9 +23,6 @@ const STEPS_MAX: usize = 2_000;
 /// It is also full with so many bytes of writes, or of rows. A request is never split.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const ROW_BYTES_MAX: usize = 4 << 20;
-/// Writes of several partitions do not go on in an entry that has grown so far.
-const MULTI_PARTITION_STEPS_MAX: usize = 8 * STEPS_MAX;
-const MULTI_PARTITION_ROW_BYTES_MAX: usize = 4 * ROW_BYTES_MAX;
 
 /// The record of a partition before an entry; `None` unless the entry's group serves it.
 pub type PartitionStates<'a> = &'a dyn Fn(PartitionId) -> Option<&'a PartitionState>;
@@ -35,6 +34,8 @@ pub struct OpenEntry<'a> {
     stamp: Timestamp,
     sections: PartitionMap<OpenSection<'a>>,
     event_log: EventLog,
+    /// Those of the last transaction, whose memory the next one uses.
+    pub(crate) savepoints: Savepoints,
     write_bytes: usize,
     row_bytes: usize,
     /// Whether it takes no further request, for example because it was replayed, which costs as much as all its writes.
@@ -86,6 +87,7 @@ impl<'a> OpenEntry<'a> {
             stamp,
             sections: PartitionMap::default(),
             event_log: EventLog::default(),
+            savepoints: Savepoints::default(),
             write_bytes: 0,
             row_bytes: 0,
             is_closed: false,
@@ -105,6 +107,15 @@ impl<'a> OpenEntry<'a> {
             || self.is_closed
     }
 
+    /// Whether the next request belongs into another entry even if its client has others in this
+    /// one, and has to wait for their commit then.
+    pub fn is_exhausted(&self) -> bool {
+        self.reader.steps() >= 8 * STEPS_MAX
+            || self.write_bytes >= 2 * WRITE_BYTES_MAX
+            || self.row_bytes >= 4 * ROW_BYTES_MAX
+            || self.is_closed
+    }
+
     /// Whether not even the running request may go on.
     pub(crate) fn is_overfull(&self) -> bool {
         self.reader.is_exceeded() || self.row_bytes > RUN_BYTES_MAX
@@ -116,7 +127,7 @@ impl<'a> OpenEntry<'a> {
     }
 
     /// Whether a transaction has locked one of `keys`.
-    pub(crate) fn has_locked_key(&self, partition: PartitionId, keys: &[Bytes]) -> bool {
+    pub fn has_locked_key(&self, partition: PartitionId, keys: &[Bytes]) -> bool {
         self.state(partition).is_some_and(|PartitionState { transactions, .. }| {
             transactions.has_locks()
                 && keys.iter().any(|key| transactions.is_locked(key))
@@ -139,41 +150,13 @@ impl<'a> OpenEntry<'a> {
         self.section(partition).0.require();
     }
 
-    /// Executes and logs `writes`, and returns one reply for each. They are one transaction if `is_atomic`.
-    ///
-    /// Returns `None`, and the entry is as before, if a write of a transaction is refused, or if writes of several partitions take
-    /// too much memory or time. Each partition has limits of its own, and all together would be more than a replica can hold.
+    /// Executes and logs `writes`, and returns one reply for each.
     ///
     /// # Errors
     /// Those of the engine; the entry is then of no use.
-    pub fn write_all(
-        &mut self,
-        writes: Vec<(PartitionId, Write)>,
-        is_atomic: bool,
-    ) -> Result<Option<Vec<Reply>>> {
-        let is_multi_partition = writes.iter().any(|(partition, _)| *partition != writes[0].0);
-        let (mut savepoints, mut replies) =
-            (Savepoints::default(), Vec::with_capacity(writes.len()));
-        for (partition, write) in writes {
-            if is_multi_partition
-                && (self.row_bytes > MULTI_PARTITION_ROW_BYTES_MAX
-                    || self.reader.steps() > MULTI_PARTITION_STEPS_MAX)
-            {
-                return self.undo(savepoints).map(|()| None);
-            }
-            if is_multi_partition || is_atomic {
-                self.add_savepoint(&mut savepoints, partition);
-            }
-            self.reader.count(1);
-            match self.write(partition, write)? {
-                Reply::Refused(_) if is_atomic => return self.undo(savepoints).map(|()| None),
-                reply => replies.push(reply),
-            }
-        }
-        if is_atomic {
-            self.link(savepoints);
-        }
-        Ok(Some(replies))
+    pub fn write_all(&mut self, partition: PartitionId, writes: Vec<Write>) -> Result<Vec<Reply>> {
+        self.reader.count(writes.len());
+        writes.into_iter().map(|write| self.write(partition, write)).collect()
     }
 
     pub(crate) fn write(&mut self, partition: PartitionId, write: Write) -> Result<Reply> {
@@ -202,22 +185,22 @@ impl<'a> OpenEntry<'a> {
         }
     }
 
-    /// Notes that the writes of a request are one transaction.
-    pub(crate) fn link(&mut self, Savepoints(savepoints): Savepoints) {
-        if savepoints.len() > 1 {
-            savepoints
-                .into_iter()
-                .for_each(|(partition, _)| self.section(partition).0.is_linked = true);
+    /// Notes that the writes since the savepoints are one transaction.
+    pub(crate) fn link(&mut self) {
+        if self.savepoints.0.len() > 1 {
+            for (partition, _) in mem::take(&mut self.savepoints.0) {
+                self.section(partition).0.is_linked = true;
+            }
         }
+        self.savepoints.0.clear();
     }
 
-    /// Undoes the writes and the events of a request.
-    pub(crate) fn undo(&mut self, Savepoints(savepoints): Savepoints) -> Result<()> {
+    /// Undoes the writes since the savepoints, and their events.
+    pub(crate) fn undo(&mut self) -> Result<()> {
         self.event_log.events.clear();
-        self.is_closed |= !savepoints.is_empty();
-        savepoints
-            .into_iter()
-            .try_for_each(|(partition, before)| self.section(partition).0.undo(before))
+        self.is_closed |= !self.savepoints.0.is_empty();
+        let mut savepoints = mem::take(&mut self.savepoints.0).into_iter();
+        savepoints.try_for_each(|(partition, before)| self.section(partition).0.undo(before))
     }
 
     /// Closes the entry, which the leader of `group` proposes at `index`; `None` if there is nothing to log.

@@ -1,6 +1,6 @@
 //! A transaction that a leader runs in its open entry. Its operations are function calls on the rows of the group's partitions.
 
-use std::{mem, slice};
+use std::mem;
 
 use bytes::Bytes;
 use flin_storage::engine::{self, EngineError};
@@ -9,22 +9,37 @@ use flin_storage::ids::{PartitionId, Timestamp};
 use crate::apply::meter::STEP_BYTES;
 use crate::apply::{OpenEntry, Savepoints};
 use crate::key_map::KeyMap;
+use crate::limits::COMMAND_BYTES_MAX;
 use crate::operation::{Read, Write};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::slot::partition_of_key;
 use crate::transaction::remote::{Abort, Source};
-use crate::transaction::scope::{Call, Scope, Transaction};
+use crate::transaction::scope::{Call, OPERATION_STEPS, SLICE_STEPS, Scope, Transaction};
 
-/// The time slice of a transaction in [steps](crate::apply::MeteredReader): a few milliseconds, in which all others wait.
-const STEPS_MAX: usize = 8_000;
-/// The steps of an operation beside its rows, with those of the command that it comes from.
-const OPERATION_STEPS: usize = 4;
+/// Decides whether the operations of a transaction may run in an entry now.
+pub trait Admission {
+    /// Precedes each read of `keys`, and each `write`.
+    fn admit_keys(&mut self, keys: &[Bytes], write: Option<&Write>) -> Result<(), Abort>;
+
+    /// Precedes each write, which will remove so many rows. `is_sliced` says whether the
+    /// [time slice](Transaction::begin_slice) has begun, and then they are not counted.
+    fn admit_write(
+        &mut self,
+        partition: PartitionId,
+        write: &Write,
+        removed_rows: u64,
+        is_sliced: bool,
+    ) -> Result<(), Abort>;
+}
 
 struct InEntry<'e, 'a> {
     entry: &'e mut OpenEntry<'a>,
+    admission: &'e mut dyn Admission,
     partitions: u16,
     now: Timestamp,
+    is_sliced: bool,
+    read_bytes: usize,
     used: KeyMap<PartitionId>,
     savepoints: Savepoints,
     /// The engine has failed.
@@ -32,57 +47,75 @@ struct InEntry<'e, 'a> {
 }
 
 impl OpenEntry<'_> {
-    /// Runs `body`, which names `keys`, as a transaction at the time of `partition`; if that aborts, the entry is as before.
-    /// The cluster has so many `partitions`, and `source` serves its reads of other groups.
+    /// Runs `body` as a transaction at the time of `partition`; if that aborts, the entry is as
+    /// before. The cluster has so many `partitions`, and `source` serves the reads of other groups.
     ///
     /// # Errors
     /// Those of the engine; the entry is then of no use.
     pub fn run(
         &mut self,
         partitions: u16,
-        (partition, keys): (PartitionId, &[Bytes]),
+        partition: PartitionId,
         source: &dyn Source,
+        admission: &mut dyn Admission,
         body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
     ) -> engine::Result<Result<(), Abort>> {
-        let is_locked = |key: &Bytes| {
-            self.has_locked_key(partition_of_key(key, partitions), slice::from_ref(key))
+        let mut scope = InEntry {
+            now: self.now(partition),
+            savepoints: mem::take(&mut self.savepoints),
+            entry: self,
+            admission,
+            partitions,
+            is_sliced: false,
+            read_bytes: 0,
+            used: KeyMap::default(),
+            failure: None,
         };
-        if keys.iter().any(is_locked) {
-            return Ok(Err(Abort::Locked));
-        }
-        self.reader.limit(STEPS_MAX);
-        let (now, used, savepoints) =
-            (self.now(partition), KeyMap::default(), Savepoints::default());
-        let mut scope = InEntry { entry: self, partitions, now, used, savepoints, failure: None };
         let result = body(&mut Transaction::new(&mut scope, source));
+
         let InEntry { savepoints, failure, .. } = scope;
+        self.savepoints = savepoints;
         self.reader.limit(usize::MAX);
         failure.map_or(Ok(()), Err)?;
         match result {
-            Ok(()) => self.link(savepoints),
-            Err(_) => self.undo(savepoints)?,
+            Ok(()) => self.link(),
+            Err(_) => self.undo()?,
         }
         Ok(result)
     }
 }
 
 impl InEntry<'_, '_> {
-    /// Admits an operation of so many `bytes` on `keys`, and returns their partition.
-    fn admit(&mut self, keys: &[Bytes], bytes: usize) -> Result<PartitionId, Abort> {
-        self.entry.reader.count(OPERATION_STEPS + keys.len() + bytes / STEP_BYTES);
+    /// Admits a read of `keys` or a `write`, and returns their partition.
+    fn admit(&mut self, keys: &[Bytes], write: Option<&Write>) -> Result<PartitionId, Abort> {
+        let steps = match self.is_sliced {
+            true => OPERATION_STEPS + write.map_or(0, Write::size_bytes) / STEP_BYTES,
+            false => 0,
+        };
+        self.entry.reader.count(steps + keys.len());
+
         let partition = partition_of_key(&keys[0], self.partitions);
         if self.entry.is_overfull() || !self.entry.has(partition) {
             return Err(Abort::Declined);
         }
-        if self.entry.has_locked_key(partition, keys) { Err(Abort::Locked) } else { Ok(partition) }
+        if self.entry.has_locked_key(partition, keys) {
+            return Err(Abort::Locked);
+        }
+        self.admission.admit_keys(keys, write)?;
+        Ok(partition)
     }
 
     fn note_used(&mut self, partition: PartitionId, keys: &[Bytes]) {
         for key in keys {
-            if !self.used.contains_key(key) {
+            if self.is_sliced && !self.used.contains_key(key) {
                 self.used.insert(key.clone(), partition);
             }
         }
+    }
+
+    fn fail(&mut self, error: EngineError) -> Abort {
+        self.failure = Some(error);
+        Abort::Unavailable
     }
 
     fn checked(&mut self, result: engine::Result<Reply>) -> Result<Reply, Abort> {
@@ -91,17 +124,20 @@ impl InEntry<'_, '_> {
             // The limit is that of the whole entry, and others have used it up.
             Ok(Reply::Refused(Refusal::BatchTooLarge)) => Err(Abort::Declined),
             Ok(reply) => Ok(reply),
-            Err(error) => {
-                self.failure = Some(error);
-                Err(Abort::Unavailable)
-            }
+            Err(error) => Err(self.fail(error)),
         }
     }
 
     fn read_here(&mut self, read: &Read) -> Result<(PartitionId, Reply), Abort> {
-        let partition = self.admit(read.keys(), 0)?;
+        let partition = self.admit(read.keys(), None)?;
+        if self.read_bytes > COMMAND_BYTES_MAX {
+            return Ok((partition, Refusal::ReplyTooLarge.into()));
+        }
+
         let result = self.entry.read(partition, read);
-        Ok((partition, self.checked(result)?))
+        let reply = self.checked(result)?;
+        self.read_bytes += reply.value_bytes();
+        Ok((partition, reply))
     }
 }
 
@@ -115,7 +151,12 @@ impl Scope for InEntry<'_, '_> {
     }
 
     fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort> {
-        let partition = self.admit(keys, write.size_bytes())?;
+        let partition = self.admit(keys, Some(&write))?;
+        let removed_rows = match self.is_sliced {
+            true => 0,
+            false => self.entry.removed_rows(partition, &write).map_err(|it| self.fail(it))?,
+        };
+        self.admission.admit_write(partition, &write, removed_rows, self.is_sliced)?;
         self.note_used(partition, keys);
         self.entry.add_savepoint(&mut self.savepoints, partition);
 
@@ -150,6 +191,11 @@ impl Scope for InEntry<'_, '_> {
             (true, true) => Ok(self.read_here(&read)?.1),
             (true, false) => Err(Abort::Declined),
         }
+    }
+
+    fn begin_slice(&mut self) {
+        self.is_sliced = true;
+        self.entry.reader.limit(SLICE_STEPS);
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), Abort> {

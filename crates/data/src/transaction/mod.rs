@@ -15,6 +15,7 @@ pub(crate) mod fetch;
 mod flush;
 mod in_entry;
 pub(crate) mod intents;
+mod on_snapshot;
 pub(crate) mod operation;
 mod paged_copy;
 pub(crate) mod read;
@@ -26,6 +27,8 @@ mod workspace;
 
 pub use change::KeyChange;
 pub use fetch::{Fetch, Rows};
+pub use in_entry::Admission;
+pub use on_snapshot::run_on_snapshot;
 pub use operation::{Page, Prepare, PrepareFlush, Status, TransactionRead, TransactionWrite, Vote};
 pub use paged_copy::PagedCopy;
 pub use read::is_locked;

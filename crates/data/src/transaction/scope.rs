@@ -1,4 +1,5 @@
-//! What the body of a transaction works with, wherever it runs: in a leader's entry, or in a workspace.
+//! What the body of a transaction works with, wherever it runs: in a leader's entry, on a
+//! snapshot, or in a workspace.
 
 use bytes::Bytes;
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -9,6 +10,11 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::slot::partition_of_key;
 use crate::transaction::remote::{Abort, Source};
+
+/// The time slice in [steps](crate::apply::MeteredReader): a few milliseconds, in which others wait.
+pub(super) const SLICE_STEPS: usize = 8_000;
+/// The steps of an operation beside its rows, with those of the command that it comes from.
+pub(super) const OPERATION_STEPS: usize = 4;
 
 /// Executes operations on any keys. Each sees those before it.
 pub struct Transaction<'a> {
@@ -30,6 +36,7 @@ pub(super) trait Scope {
         read: Read,
         call: Call<'_>,
     ) -> Result<Reply, Abort>;
+    fn begin_slice(&mut self) {}
     fn spend(&mut self, _steps: usize) -> Result<(), Abort> {
         Ok(())
     }
@@ -90,7 +97,8 @@ impl<'a> Transaction<'a> {
 
     /// Executes a read, which is refused unless it names keys of one partition.
     pub fn read(&mut self, read: Read) -> Result<Reply, Abort> {
-        let keys = if read.names_its_keys() { read.keys() } else { &[] };
+        let names_keys = read.names_its_keys() || matches!(read, Read::Await { ms: 0, .. });
+        let keys = if names_keys { read.keys() } else { &[] };
         if let Err(refusal) = self.check_keys(keys).and_then(|()| read.check()) {
             return Ok(refusal.into());
         }
@@ -104,12 +112,18 @@ impl<'a> Transaction<'a> {
         scope.read_committed(partition, read, call)
     }
 
+    /// Begins the time slice. From now on the transaction is [declined](Abort::Declined) if it
+    /// keeps others waiting for long. A command of one operation needs none: it could not run anywhere else.
+    pub fn begin_slice(&mut self) {
+        self.scope.begin_slice();
+    }
+
     /// Counts computing that is no operation against the time slice, in steps of about half a microsecond.
     pub fn spend(&mut self, steps: usize) -> Result<(), Abort> {
         self.scope.spend(steps)
     }
 
-    /// Whether `key` was read or written so far.
+    /// Whether `key` was read or written since the time slice began.
     pub fn has_used(&self, key: &[u8]) -> bool {
         self.scope.has_used(key)
     }
@@ -164,6 +178,7 @@ impl<'a> Transaction<'a> {
     fn check_keys(&self, keys: &[Bytes]) -> Result<(), Refusal> {
         let partition = |key: &Bytes| partition_of_key(key, self.partitions());
         match keys {
+            [_] => Ok(()),
             [first, others @ ..] if others.iter().all(|key| partition(key) == partition(first)) => {
                 Ok(())
             }

@@ -6,7 +6,7 @@ use flin_data::command::Command;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::handover::{HandoverStep, Outcome};
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
-use flin_data::transaction::{Abort, Fetch, Rows, Source};
+use flin_data::transaction::{Abort, Admission, Fetch, Rows, Source};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{
     FeatureLevel, GroupId, HandoverId, LogIndex, PARTITIONS_MAX, PartitionId, ReplicaId, Timestamp,
@@ -57,8 +57,7 @@ fn lead(leader: &mut Partition, stamp: Timestamp, fill: impl FnOnce(&mut OpenEnt
 
 fn lead_command(leader: &mut Partition, command: Command) -> Bytes {
     lead(leader, command.stamp, |entry| {
-        let writes = command.writes.into_iter().map(|write| (PARTITION, write)).collect();
-        entry.write_all(writes, false).expect("the store does not fail");
+        entry.write_all(PARTITION, command.writes).expect("the store does not fail");
     })
 }
 
@@ -246,11 +245,30 @@ impl Source for NoOtherPartition {
     }
 }
 
+struct AdmitAll;
+
+impl Admission for AdmitAll {
+    fn admit_keys(&mut self, _: &[Bytes], _: Option<&Write>) -> std::result::Result<(), Abort> {
+        Ok(())
+    }
+
+    fn admit_write(
+        &mut self,
+        _: PartitionId,
+        _: &Write,
+        _: u64,
+        _: bool,
+    ) -> std::result::Result<(), Abort> {
+        Ok(())
+    }
+}
+
 #[test]
 fn digest_has_nothing_of_an_undone_transaction() {
     let entry = lead(&mut Partition::default(), Timestamp(1), |entry| {
-        entry.write_all(vec![(PARTITION, increment("kept"))], false).unwrap();
-        let undone = entry.run(1, (PARTITION, &[]), &NoOtherPartition, |transaction| {
+        entry.write_all(PARTITION, vec![increment("kept")]).unwrap();
+        let undone = entry.run(1, PARTITION, &NoOtherPartition, &mut AdmitAll, |transaction| {
+            transaction.begin_slice();
             assert_eq!(transaction.write(increment("kept")), Ok(Reply::Int(-2)));
             assert_eq!(transaction.write(increment("undone")), Ok(Reply::Int(-1)));
             Err(Abort::Declined)

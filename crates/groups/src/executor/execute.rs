@@ -4,15 +4,19 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::slice;
 use std::sync::OnceLock;
 
 use flin_data::apply::{ExecutedEntry, MeteredReader, OpenEntry};
+use flin_data::event::KeyEvent;
 use flin_data::operation::{PREPARE_BYTES_MAX, Write};
+use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Transaction};
 use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 
-use super::job::{JobContext, JobOutcome, OtherPartitions, SubmittedJob};
+use super::admission::{JobAdmission, Stop, too_large};
+use super::job::{JobOutcome, OtherPartitions, SubmittedJob};
 use super::leader::{ExecutedRequest, Expiring, HeldReply, Leader, WaitingRequest};
 use super::prefetch::Prefetch;
 use super::progress::{Proposal, TransactionStep};
@@ -21,15 +25,12 @@ use super::task::{Permit, Request};
 use super::uncommitted::UncommittedEntry;
 use super::{Executor, StateMachine};
 use crate::error::Fatal;
+use crate::job::{self, Job, JobProgress};
 use crate::mailbox::Input;
 use crate::read::partitions::is_leased;
 use crate::routing::completion::ReplySender;
-use crate::routing::in_flight::LARGE_BYTES;
-use crate::routing::requests::{GroupWrites, RequestError};
-
-/// A removed row takes about 512 bytes until the engine has it, and the budget of large writes is a thirty-second of the memory. So
-/// a request that removes a row for so many bytes of that budget takes all memory.
-const BUDGET_BYTES_PER_REMOVED_ROW: u64 = 512 / 32;
+use crate::routing::in_flight::{InFlightGuard, LARGE_BYTES};
+use crate::routing::requests::RequestError;
 
 /// The largest request, with room for the smaller ones before it. A larger entry would fit into no message between nodes.
 const ENTRY_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
@@ -211,7 +212,11 @@ impl Execution<'_> {
                         return Ok(false);
                     }
                 }
-                Request::Jobs { jobs, context } => self.run_jobs(jobs, context, since_ms)?,
+                Request::Job(submitted) => {
+                    if !self.run_job(submitted, since_ms)? {
+                        return Ok(false);
+                    }
+                }
             }
         }
         Ok(!self.waiting.is_empty() || !self.expiring.partitions.is_empty())
@@ -225,8 +230,7 @@ impl Execution<'_> {
             if self.entry.has(partition) {
                 let write = Write::ExpireDue { limit: EXPIRED_PER_COMMAND };
                 let now_ms = self.executor.clock.monotonic_ms();
-                let writes = GroupWrites::of(partition, vec![write]);
-                self.run_writes(partition, writes, ReplySender::ignored(), now_ms)?;
+                self.run_writes(partition, vec![write], ReplySender::ignored(), now_ms)?;
             }
         }
         self.expiring.has_filled_entry = self.entry.is_full();
@@ -237,39 +241,34 @@ impl Execution<'_> {
     fn run_writes(
         &mut self,
         partition: PartitionId,
-        writes: GroupWrites,
+        writes: Vec<Write>,
         answer: ReplySender,
         since_ms: u64,
     ) -> Result<bool, Fatal> {
-        if !writes.writes.iter().all(|(partition, write)| self.entry.admits(*partition, write)) {
-            // Only the writes of the partition with the lock have to wait.
-            match writes.writes.iter().all(|(other, _)| *other == partition) {
-                true => self.park(Request::Writes { partition, writes, answer }, since_ms),
-                false => decline(answer),
-            }
+        if !writes.iter().all(|write| self.entry.admits(partition, write)) {
+            self.park(Request::Writes { partition, writes, answer }, since_ms);
             return Ok(true);
         }
-        if let Err(error) = self.check_removals(&writes)?.and_then(|()| self.check_space(&writes)) {
+
+        let rows = writes.iter().map(|write| self.entry.removed_rows(partition, write));
+        let checked = self.executor.check_removals(rows.sum::<Result<u64, _>>()?);
+        if let Err(error) = checked.and_then(|()| self.executor.check_space(self.group, &writes)) {
             drop(answer.send(Err(error)));
             return Ok(true);
         }
-        let bytes = writes.iter().map(Write::size_bytes).sum();
-        let may_reserve = bytes < LARGE_BYTES || !self.is_out_of_room.get();
-        let Some(bytes) =
-            may_reserve.then(|| self.executor.uncommitted_writes.reserve(bytes)).flatten()
-        else {
-            self.is_out_of_room.set(true);
+        let Some(memory) = self.reserve(writes.iter().map(Write::size_bytes).sum()) else {
             let request = Request::Writes { partition, writes, answer };
             self.waiting.push_front(WaitingRequest { request, since_ms });
             return Ok(false);
         };
+
         let step = TransactionStep::of(&writes);
-        let GroupWrites { writes, is_atomic } = writes;
-        writes.iter().for_each(|(partition, _)| self.count_write(*partition));
-        match self.entry.write_all(writes, is_atomic)? {
-            Some(replies) => self.hold(HeldReply::Writes { answer, replies, _bytes: bytes }),
-            None => decline(answer),
-        }
+        let traffic = &self.executor.worker.partitions.of(partition).traffic;
+        writes.iter().for_each(|_| traffic.count_write());
+        let replies = self.entry.write_all(partition, writes)?;
+        let events = mem::take(&mut self.entry.event_log().events);
+        self.hold(HeldReply::Writes { answer, replies }, events, memory);
+
         if step != TransactionStep::None {
             self.step = step;
             // This step of a transaction may have released locks, so the parked requests try again.
@@ -278,71 +277,111 @@ impl Execution<'_> {
         Ok(true)
     }
 
-    /// Runs the jobs of one client, until one of them cannot run now or the entry is full.
-    fn run_jobs(
-        &mut self,
-        mut jobs: VecDeque<SubmittedJob>,
-        context: JobContext,
-        since_ms: u64,
-    ) -> Result<(), Fatal> {
-        while let Some(submitted) = jobs.front() {
-            if self.entry.is_full() {
-                let request = Request::Jobs { jobs, context };
-                self.waiting.push_front(WaitingRequest { request, since_ms });
-                break;
-            }
-            let partitions = &self.executor.worker.partitions;
-            let others = OtherPartitions { context: &context, partitions, needed: OnceLock::new() };
-            // A panic must not stop the executor. The job runs again on a thread of its own, where only that job fails.
-            let run = |transaction: &mut Transaction<'_>| {
-                catch_unwind(AssertUnwindSafe(|| submitted.job.run(transaction)))
-                    .unwrap_or(Err(Abort::Declined))
-            };
-            let named = (context.partition, submitted.job.keys());
-            let result = self.entry.run(context.partitions, named, &others, run)?;
-            let needed = others.needed.into_inner();
-            match result {
-                Ok(()) => {
-                    self.hold_job(jobs.pop_front().expect("it has just run"), context.partition)
+    /// Runs the first requests of a job. Its sender submits the others again after their commit, so
+    /// that no request overtakes another. Returns false as [`Execution::run_writes`] does.
+    fn run_job(&mut self, submitted: SubmittedJob, since_ms: u64) -> Result<bool, Fatal> {
+        let mut job = job::lock(&submitted.job);
+        let Some(memory) = self.reserve(job.request_bytes()) else {
+            drop(job);
+            self.waiting.push_front(WaitingRequest { request: Request::Job(submitted), since_ms });
+            return Ok(false);
+        };
+        let ran = self.run_requests(&mut *job, &submitted)?;
+        if let Some(ran) = ran.as_ref().filter(|_| is_active(Bug::NotifyBeforeCommit)) {
+            job.committed(ran.outcome.progress.done);
+        }
+        drop(job);
+
+        match ran {
+            None => self.park(Request::Job(submitted), since_ms),
+            Some(ran) if ran.outcome.progress.done == 0 => submitted.end(Ok(ran.outcome)),
+            Some(RanRequests { outcome, events, reply_bytes }) => {
+                // A job that only read needs proof that no other leader has written. Without a
+                // lease, the commit of an entry is that proof.
+                if !self.entry.is_required()
+                    && !is_leased(&self.machine.lease, self.executor.clock.boot_us())
+                {
+                    self.entry.require(submitted.partition);
                 }
-                Err(Abort::Restart) => {}
-                Err(Abort::Locked) => {
-                    self.park(Request::Jobs { jobs, context }, since_ms);
+                self.hold(HeldReply::Job { submitted, outcome, reply_bytes }, events, memory);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Runs requests until one cannot run now. Returns `None` if the first one has met a lock.
+    fn run_requests(
+        &mut self,
+        job: &mut dyn Job,
+        submitted: &SubmittedJob,
+    ) -> Result<Option<RanRequests>, Fatal> {
+        if self.names_locked_key(job, submitted.partitions) {
+            return Ok(None);
+        }
+
+        let (fetched, partitions) = (&submitted.fetched[..], &*self.executor.worker.partitions);
+        let others = OtherPartitions { fetched, partitions, needed: OnceLock::new() };
+        let mut admission = JobAdmission::new(self.executor, self.group);
+        let (mut done, mut is_declined, mut reply_bytes, mut events) = (0, false, 0, Vec::new());
+        while done < job.count()
+            && self.entry.has(job.partition(done))
+            && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < job::REPLY_BYTES_MAX))
+        {
+            // A panic must not stop the executor. The request runs again on a thread of its own,
+            // where only that request fails.
+            let partition = job.partition(done);
+            let run = |transaction: &mut Transaction<'_>| {
+                let ran = catch_unwind(AssertUnwindSafe(|| job.run(done, transaction)));
+                ran.unwrap_or(Err(Abort::Declined)).map(|bytes| reply_bytes += bytes)
+            };
+            let result =
+                self.entry.run(submitted.partitions, partition, &others, &mut admission, run)?;
+
+            let traffic = &partitions.of(partition).traffic;
+            match result.map_err(|abort| (abort, admission.discard())) {
+                Ok(()) if admission.accept() => traffic.count_write(),
+                Ok(()) => traffic.add_reads(1),
+                Err((_, Some(Stop::Refused(error)))) => job.refuse(done, error),
+                Err((Abort::Restart, None)) => continue,
+                Err((Abort::Locked, None)) if done == 0 => return Ok(None),
+                Err((Abort::Locked, None) | (_, Some(Stop::Yield))) => break,
+                Err((_, None)) => {
+                    is_declined = others.needed.get().is_none();
                     break;
                 }
-                Err(_) => {
-                    let mut needed =
-                        needed.map(|(partition, read)| JobOutcome::Needs(partition, read));
-                    jobs.drain(..)
-                        .for_each(|job| job.end(needed.take().unwrap_or(JobOutcome::Declined)));
-                }
             }
+            events.append(&mut self.entry.event_log().events);
+            done += 1;
         }
-        Ok(())
+
+        let (needed, awaited) =
+            (others.needed.into_inner().map(Box::new), admission.into_awaited());
+        let outcome = JobOutcome { progress: JobProgress { done, is_declined }, needed, awaited };
+        Ok(Some(RanRequests { outcome, events, reply_bytes }))
     }
 
-    fn hold_job(&mut self, submitted: SubmittedJob, partition: PartitionId) {
-        // A job that only read needs proof that no other leader has written. Without a lease, the commit of an entry is that proof.
-        if !self.entry.is_required()
-            && !is_leased(&self.machine.lease, self.executor.clock.boot_us())
-        {
-            self.entry.require(partition);
-        }
-        if is_active(Bug::NotifyBeforeCommit) {
-            submitted.job.committed();
-        }
-        self.count_write(partition);
-        self.hold(HeldReply::Job(submitted));
+    /// Whether the first request of `job` would have to be undone for a lock. A parked job is tried
+    /// after each step of any transaction, and undoing costs more than this look.
+    fn names_locked_key(&self, job: &dyn Job, partitions: u16) -> bool {
+        let mut is_locked = false;
+        job.each_key(0, &mut |key| {
+            let partition = partition_of_key(key, partitions);
+            is_locked |= self.entry.has_locked_key(partition, slice::from_ref(key));
+        });
+        is_locked
     }
 
-    fn count_write(&self, partition: PartitionId) {
-        self.executor.worker.partitions.of(partition).traffic.count_write();
+    /// The memory for requests of so many `bytes`. Large ones get it in the order of their arrival.
+    fn reserve(&self, bytes: usize) -> Option<InFlightGuard> {
+        let may_reserve = bytes < LARGE_BYTES || !self.is_out_of_room.get();
+        let memory = may_reserve.then(|| self.executor.uncommitted_writes.reserve(bytes)).flatten();
+        self.is_out_of_room.set(self.is_out_of_room.get() || memory.is_none());
+        memory
     }
 
-    fn hold(&mut self, reply: HeldReply) {
+    fn hold(&mut self, reply: HeldReply, events: Vec<KeyEvent>, memory: InFlightGuard) {
         self.executor.metrics.proposals.inc();
-        let events = mem::take(&mut self.entry.event_log().events);
-        self.executed.push(ExecutedRequest { events, reply });
+        self.executed.push(ExecutedRequest { events, reply, _memory: memory });
     }
 
     fn park(&mut self, request: Request, since_ms: u64) {
@@ -350,57 +389,21 @@ impl Execution<'_> {
             self.parked.push(WaitingRequest { request, since_ms });
         }
     }
+}
 
-    /// Refuses writes that would take all memory, on every replica and again after each restart. The outer error is the engine's.
-    fn check_removals(&mut self, writes: &GroupWrites) -> Result<Result<(), RequestError>, Fatal> {
-        let mut rows = 0;
-        for (partition, write) in &writes.writes {
-            rows += self.entry.removed_rows(*partition, write)?;
-        }
-        let Executor { uncommitted_writes, worker, .. } = self.executor;
-        let budget_bytes = uncommitted_writes.bytes_max() * worker.executors.queues().len() as u64;
-        let rows_max = budget_bytes / BUDGET_BYTES_PER_REMOVED_ROW;
-        if rows <= rows_max {
-            return Ok(Ok(()));
-        }
-        Ok(Err(RequestError::Refused(format!(
-            "the request would remove {rows} rows at once, and the memory of the node allows {rows_max}: remove fewer at a time"
-        ))))
-    }
-
-    /// Refuses writes that add data while the disk of a member is nearly full. One that waits for a snapshot does not count: it gets
-    /// no entries, and refuses a snapshot that does not fit.
-    fn check_space(&self, writes: &GroupWrites) -> Result<(), RequestError> {
-        let Executor { cluster_view, clock, .. } = self.executor;
-        if !cluster_view.space_is_short() || !writes.iter().any(Write::grows) {
-            return Ok(());
-        }
-        let nodes = self.machine.state.configuration.nodes.values().copied();
-        let nodes = nodes.filter(|node| !cluster_view.awaits_snapshot(self.group, *node));
-        cluster_view.short_of_space(nodes, clock.monotonic_ms()).map_or(Ok(()), |node| {
-            Err(RequestError::NoSpace(format!(
-                "the disk of node {} is nearly full; delete keys, or give the nodes larger disks",
-                cluster_view.name_of(node)
-            )))
-        })
-    }
+/// What the requests of a job have done in an entry.
+struct RanRequests {
+    outcome: JobOutcome,
+    events: Vec<KeyEvent>,
+    reply_bytes: usize,
 }
 
 /// Ends the requests of an entry that is too large to be proposed. The last one has made it so.
 fn refuse_too_large(mut executed: Vec<ExecutedRequest>) {
     if let Some(last) = executed.pop() {
-        let mib = PREPARE_BYTES_MAX >> 20;
-        last.fail(&RequestError::Refused(format!(
-            "the request writes more than {mib} MiB at once: use smaller ones"
-        )));
+        last.fail(&too_large());
     }
     let error =
         RequestError::TryLater("another request in the same log entry was too large".into());
     executed.into_iter().for_each(|request| request.fail(&error));
-}
-
-/// Ends writes of several partitions that cannot run together. As after a change of leader, nothing is done and their sender finds
-/// another way.
-fn decline(answer: ReplySender) {
-    drop(answer.send(Err(RequestError::NotLeader { leader: None })));
 }

@@ -12,6 +12,7 @@ use crate::executor::event_sink::EventSink;
 use crate::executor::job::{JobOutcome, SubmittedJob};
 use crate::executor::task::{Permit, Request};
 use crate::executor::uncommitted::Uncommitted;
+use crate::job;
 use crate::raft::pending::Pending;
 use crate::routing::completion::ReplySender;
 use crate::routing::in_flight::InFlightGuard;
@@ -53,16 +54,13 @@ pub(super) struct WaitingRequest {
 pub(super) struct ExecutedRequest {
     pub(super) events: Vec<KeyEvent>,
     pub(super) reply: HeldReply,
+    /// Counts large writes until their commit.
+    pub(super) _memory: InFlightGuard,
 }
 
 pub(super) enum HeldReply {
-    /// `_bytes` counts large writes until now.
-    Writes {
-        answer: ReplySender,
-        replies: Vec<Reply>,
-        _bytes: InFlightGuard,
-    },
-    Job(SubmittedJob),
+    Writes { answer: ReplySender, replies: Vec<Reply> },
+    Job { submitted: SubmittedJob, outcome: JobOutcome, reply_bytes: usize },
 }
 
 impl Leader {
@@ -115,7 +113,7 @@ impl ExecutedRequest {
     pub(super) fn size_bytes(&self) -> usize {
         match &self.reply {
             HeldReply::Writes { replies, .. } => replies.iter().map(Reply::value_bytes).sum(),
-            HeldReply::Job(submitted) => submitted.job.size_bytes(),
+            HeldReply::Job { reply_bytes, .. } => *reply_bytes,
         }
     }
 
@@ -126,12 +124,12 @@ impl ExecutedRequest {
         }
         // The client may be gone: its write took effect all the same.
         match self.reply {
-            HeldReply::Writes { answer, replies, .. } => drop(answer.send(Ok(replies))),
-            HeldReply::Job(submitted) => {
+            HeldReply::Writes { answer, replies } => drop(answer.send(Ok(replies))),
+            HeldReply::Job { submitted, outcome, .. } => {
                 if !is_active(Bug::NotifyBeforeCommit) {
-                    submitted.job.committed();
+                    job::lock(&submitted.job).committed(outcome.progress.done);
                 }
-                submitted.end(JobOutcome::Committed);
+                submitted.end(Ok(outcome));
             }
         }
     }
@@ -139,7 +137,7 @@ impl ExecutedRequest {
     pub(super) fn fail(self, error: &RequestError) {
         match self.reply {
             HeldReply::Writes { answer, .. } => drop(answer.send(Err(error.clone()))),
-            HeldReply::Job(submitted) => submitted.end(JobOutcome::Failed(error.clone())),
+            HeldReply::Job { submitted, .. } => submitted.end(Err(error.clone())),
         }
     }
 }

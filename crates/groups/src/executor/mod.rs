@@ -32,12 +32,19 @@
 //! 3. A `GET n` reads the engine and returns 5. That is linearizable, because neither write has been acknowledged.
 //! 4. Entry 8 is committed. The executor moves its rows into the engine, and sends the reply `6`. Entry 9 follows.
 //!
+//! # Jobs
+//!
+//! The requests of one client's pipeline arrive together, as a [`Job`](crate::Job). The executor runs them in their order, each as
+//! a transaction that it can undo, and [checks](admission) each operation first. It stops before a request that cannot run in this
+//! entry, and replies with the number that are done. The sender submits the rest again, so no request overtakes another. Only a
+//! job whose first request meets a lock is parked here. gRPC and the steps of transactions send plain writes of one partition.
+//!
 //! # Permits
 //!
 //! The rows of entry 9 are correct only if entry 8 precedes it in the log. So the Raft worker gives the executor a
 //! [`Permit`](task::Permit) to make the entries after a certain index. The worker revokes the permit when the leadership ends, or
 //! when it needs the next index for another entry. The executor then drops its uncommitted rows. A request whose entry was not yet
-//! proposed has had no effect, and the router sends it again. The reply of a proposed entry waits until the log has decided its index.
+//! proposed has had no effect, and its sender tries again. The reply of a proposed entry waits until the log has decided its index.
 //!
 //! # Invariants
 //!
@@ -47,9 +54,10 @@
 //!   one. If a crash could separate the two, an `INCR` would count twice or never.
 //! - **A client gets its reply after that batch is written**, so it can read its write at once.
 //!
-//! The executor does not run transactions that write to several groups or take long. It undoes them, and they run as
-//! [optimistic transactions](crate::transaction). ADR-0051 has the alternatives.
+//! The executor does not run requests that use keys of several groups or outlast their time slice. It undoes them, and their sender
+//! runs them as [optimistic transactions](crate::transaction). ADR-0051 and ADR-0059 have the alternatives.
 
+mod admission;
 pub(crate) mod apply;
 mod by_partition;
 pub(crate) mod change_feed;

@@ -10,6 +10,7 @@ use flin_storage::engine::Engine;
 use flin_storage::ids::PartitionId;
 
 use super::task::Request;
+use crate::job;
 
 /// The records of more keys would not stay in the processor's cache until they are used.
 const KEYS_MAX: usize = 512;
@@ -34,13 +35,18 @@ impl Prefetch {
 
     pub(super) fn add_request(&mut self, request: &Request) {
         match request {
-            Request::Writes { writes, .. } => writes
-                .writes
-                .iter()
-                .for_each(|(partition, write)| self.add_write(*partition, write)),
-            Request::Jobs { jobs, context } => {
-                for key in jobs.iter().flat_map(|submitted| submitted.job.keys()) {
-                    self.add(partition_of_key(key, context.partitions), key);
+            Request::Writes { partition, writes, .. } => {
+                writes.iter().for_each(|write| self.add_write(*partition, write));
+            }
+            Request::Job(submitted) => {
+                let job = job::lock(&submitted.job);
+                for position in 0..job.count().min(KEYS_MAX) {
+                    let partition = job.partition(position);
+                    let mut is_first = true;
+                    job.each_key(position, &mut |key| match mem::take(&mut is_first) {
+                        true => self.add(partition, key),
+                        false => self.add(partition_of_key(key, submitted.partitions), key),
+                    });
                 }
             }
         }

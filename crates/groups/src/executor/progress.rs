@@ -13,7 +13,6 @@ use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::membership::Configuration;
 
 use crate::raft::flow_control::ApplyBacklog;
-use crate::routing::requests::GroupWrites;
 
 /// The progress of every group that applied something since the worker last took it.
 pub(crate) struct ExecutorProgress {
@@ -46,7 +45,7 @@ pub(crate) enum TransactionStep {
 }
 
 impl TransactionStep {
-    pub(crate) fn of(writes: &GroupWrites) -> Self {
+    pub(crate) fn of(writes: &[Write]) -> Self {
         let last = writes.iter().rev().find_map(|write| match write {
             Write::Transaction { write, .. } => Some(write),
             _ => None,

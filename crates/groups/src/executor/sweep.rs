@@ -15,7 +15,6 @@ use crate::executor::Executor;
 use crate::executor::estimate::estimate_bytes;
 use crate::executor::task::Request;
 use crate::routing::completion::ReplySender;
-use crate::routing::requests::GroupWrites;
 
 /// The most keys that one command removes.
 pub(super) const EXPIRED_PER_COMMAND: u32 = 1_000;
@@ -80,7 +79,7 @@ impl Executor {
 
     /// Submits writes without waiting for their outcome. If they are lost, a later sweep repeats them.
     pub(crate) fn propose(&self, partition: PartitionId, writes: Vec<Write>) {
-        let (writes, answer) = (GroupWrites::of(partition, writes), ReplySender::ignored());
+        let answer = ReplySender::ignored();
         self.worker.execute([Request::Writes { partition, writes, answer }]);
     }
 }

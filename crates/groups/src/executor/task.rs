@@ -1,20 +1,19 @@
 //! What an executor is told: tasks by the raft worker, and requests by clients.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
 use flin_data::keys::GroupState;
-use flin_data::operation::Read;
+use flin_data::operation::{Read, Write};
 use flin_storage::ids::{GroupId, LogIndex, PartitionId, Term};
 use flin_storage::log::Entry;
 use tokio::sync::oneshot;
 
-use crate::executor::job::{JobContext, JobOutcome, SubmittedJob};
+use crate::executor::job::SubmittedJob;
 use crate::installer::Replacement;
 use crate::read::lease::Lease;
 use crate::routing::completion::ReplySender;
-use crate::routing::requests::{GroupWrites, RequestError};
+use crate::routing::requests::RequestError;
 
 /// Who waits for a change of the meta state.
 pub(crate) type ChangeSender = oneshot::Sender<Result<(), RequestError>>;
@@ -78,18 +77,19 @@ pub(crate) struct Permit {
 
 /// A request to the leader of a partition.
 pub(crate) enum Request {
-    /// Writes that go into one entry of the group that has `partition`.
-    Writes { partition: PartitionId, writes: GroupWrites, answer: ReplySender },
-    /// The transactions of one client, which run in their order.
-    Jobs { jobs: VecDeque<SubmittedJob>, context: JobContext },
+    /// Writes that go into one entry.
+    Writes { partition: PartitionId, writes: Vec<Write>, answer: ReplySender },
+    /// The requests of one client, which run in their order.
+    Job(SubmittedJob),
 }
 
 impl Request {
     /// The partition of its first key.
     pub(crate) fn partition(&self) -> PartitionId {
         match self {
-            Request::Writes { partition, .. }
-            | Request::Jobs { context: JobContext { partition, .. }, .. } => *partition,
+            Request::Writes { partition, .. } | Request::Job(SubmittedJob { partition, .. }) => {
+                *partition
+            }
         }
     }
 
@@ -97,9 +97,7 @@ impl Request {
     pub(crate) fn fail(self, error: &RequestError) {
         match self {
             Request::Writes { answer, .. } => drop(answer.send(Err(error.clone()))),
-            Request::Jobs { jobs, .. } => {
-                jobs.into_iter().for_each(|job| job.end(JobOutcome::Failed(error.clone())));
-            }
+            Request::Job(submitted) => submitted.end(Err(error.clone())),
         }
     }
 
@@ -107,7 +105,7 @@ impl Request {
     pub(crate) fn is_abandoned(&self) -> bool {
         match self {
             Request::Writes { answer, .. } => answer.is_closed(),
-            Request::Jobs { jobs, .. } => jobs.front().is_none_or(|job| job.answer.is_closed()),
+            Request::Job(submitted) => submitted.answer.is_closed(),
         }
     }
 }

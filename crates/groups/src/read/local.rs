@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply, VALUE_BYTES_MAX};
-use flin_data::read::{ReadOutcome, read_all, read_partition};
+use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::is_locked;
 use flin_storage::engine::{Engine, EngineError, Reader, Result as EngineResult, Visit};
 use flin_storage::ids::{LogIndex, PartitionId};
@@ -23,9 +23,7 @@ use crate::routing::in_flight::InFlightBytes;
 use crate::routing::requests::RequestError;
 
 /// Reads of more keys are left to the executor, since they would block the connection's thread for long.
-const KEYS_MAX: usize = 256;
-/// A small record can give a larger reply than this, such as repeated random members. That has to count as unsent.
-const UNTRACKED_BYTES_MAX: usize = 16 << 10;
+pub(super) const KEYS_MAX: usize = 256;
 
 /// What reads on any thread need.
 pub(crate) struct LocalReader {
@@ -85,25 +83,6 @@ impl LocalReader {
         drop(permit);
         Some(answer)
     }
-
-    /// Answers a read of one key if the engine has its record in memory. Never blocks.
-    pub(crate) fn read_from_memory(
-        &self,
-        partition: PartitionId,
-        state: &PartitionState,
-        read: &Read,
-    ) -> Option<Reply> {
-        if count_keys(std::slice::from_ref(read)) != Some(1) {
-            return None;
-        }
-        let engine = MemoryReader(&*self.engine);
-        match read_partition(&engine, partition, state, self.clock.now(), read) {
-            Ok(ReadOutcome::Reply(reply)) => {
-                (reply.value_bytes() <= UNTRACKED_BYTES_MAX).then_some(reply)
-            }
-            Ok(ReadOutcome::ExpireFirst) | Err(_) => None,
-        }
-    }
 }
 
 /// The permits for reads that wait for a disk. A value may have the greatest size allowed, and is in memory
@@ -115,7 +94,7 @@ pub(crate) fn disk_read_permits(answer_bytes_max: u64) -> Semaphore {
 }
 
 /// Reads single records, and only those that the engine has in memory.
-struct MemoryReader<'a>(&'a dyn Engine);
+pub(super) struct MemoryReader<'a>(pub(super) &'a dyn Engine);
 
 impl Reader for MemoryReader<'_> {
     fn get(&self, key: &[u8]) -> EngineResult<Option<Bytes>> {
@@ -131,7 +110,7 @@ impl Reader for MemoryReader<'_> {
     }
 }
 
-fn not_in_memory() -> EngineError {
+pub(super) fn not_in_memory() -> EngineError {
     EngineError::new("read from memory", "the record is not there")
 }
 

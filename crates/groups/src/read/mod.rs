@@ -2,6 +2,7 @@
 
 pub(crate) mod follower;
 pub(crate) mod freshness;
+pub(crate) mod jobs;
 pub(crate) mod lease;
 pub(crate) mod local;
 pub(crate) mod partitions;

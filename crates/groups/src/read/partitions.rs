@@ -76,6 +76,16 @@ impl LocalPartition {
         }
     }
 
+    /// How far the engine is; `None` while that changes.
+    pub(super) fn current_position(&self) -> Option<Position> {
+        *self.position()
+    }
+
+    /// Numbers that change whenever running reads become invalid.
+    fn changes(&self, lease: &Lease) -> (u64, u64) {
+        (lease.revocations(), self.invalidations.load(Ordering::Acquire))
+    }
+
     fn position(&self) -> MutexGuard<'_, Option<Position>> {
         self.position.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -139,24 +149,12 @@ impl Partitions {
             .inspect(|_| self.of(partition).traffic.count_reads(reads))
     }
 
-    /// Answers a read of one key if this node has the lease of its group, and the record in memory. Never blocks.
-    pub(crate) fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
-        self.read_while(partition, is_leased, |reader, state| {
-            reader.read_from_memory(partition, state?, read)
-        })
-        .inspect(|_| self.of(partition).traffic.count_reads(std::slice::from_ref(read)))
-    }
-
     /// As [`Partitions::read`], but from a follower that is not too stale.
     pub(crate) fn read_replica(
         &self,
         partition: PartitionId,
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
-        let is_fresh = |lease: &Lease, now_us| {
-            lease.freshness.mark_used();
-            lease.freshness.is_fresh(now_us)
-        };
         self.read_while(partition, is_fresh, |reader, state| reader.read(partition, state, reads))
     }
 
@@ -165,21 +163,25 @@ impl Partitions {
         self.reader.get().is_some_and(|reader| !reader.evicts) && self.group_of(partition).is_some()
     }
 
-    /// The position of each partition in the question, or nil unless this node has the lease of its group.
+    /// The position of each partition in the question, or nil unless this node has the lease of its
+    /// group. All are of one moment, so that the reads of a pipeline keep their order.
     pub(crate) fn answer_positions(&self, question: &PositionsQuestion) -> Vec<Reply> {
         let position = |partition: u32, reads: u32| {
             let partition = PartitionId(u16::try_from(partition).ok()?);
             self.read_while(partition, is_leased, |_, _| {
                 self.of(partition).traffic.add_reads(reads.into());
-                *self.of(partition).position()
+                self.of(partition).current_position()
             })
         };
-        let asked = question.partitions.iter().zip(&question.reads);
-        asked
-            .map(|(partition, reads)| {
-                position(*partition, *reads).map_or(Reply::Nil, Position::into_reply)
-            })
-            .collect()
+        let asked = || question.partitions.iter().zip(&question.reads);
+        let first = Vec::from_iter(asked().map(|(partition, reads)| position(*partition, *reads)));
+
+        // What has not changed between two looks was so when the first one ended.
+        let unchanged = |((partition, _), first): ((&u32, _), Option<Position>)| {
+            let is_unchanged = question.partitions.len() == 1 || position(*partition, 0) == first;
+            first.filter(|_| is_unchanged).map_or(Reply::Nil, Position::into_reply)
+        };
+        asked().zip(first).map(unchanged).collect()
     }
 
     /// As [`Partitions::read`], but from any replica that is at `position` meanwhile.
@@ -190,7 +192,8 @@ impl Partitions {
         reads: &[Read],
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         let is_there = || {
-            *self.of(partition).position() == Some(position) || is_active(Bug::ReadAtAnyPosition)
+            self.of(partition).current_position() == Some(position)
+                || is_active(Bug::ReadAtAnyPosition)
         };
         self.read_while(
             partition,
@@ -210,21 +213,65 @@ impl Partitions {
         is_allowed: impl Fn(&Lease, u64) -> bool,
         read: impl FnOnce(&LocalReader, Option<&PartitionState>) -> Option<T>,
     ) -> Option<T> {
-        let (local, reader) = (self.partitions.get(usize::from(partition.0))?, self.reader.get()?);
+        let reader = self.reader.get()?;
+        let open = self.open(partition, |_, lease| is_allowed(lease, reader.clock.boot_us()))?;
+        read(reader, open.state().as_ref()).filter(|_| open.is_valid() && !self.differs())
+    }
+
+    /// Begins to read from a partition, if its group and lease are `allowed` to.
+    pub(super) fn open(
+        &self,
+        partition: PartitionId,
+        is_allowed: impl FnOnce(GroupId, &Lease) -> bool,
+    ) -> Option<OpenPartition<'_>> {
+        let local = self.partitions.get(usize::from(partition.0))?;
         let replica = local.replica();
-        let (_, lease) = replica.as_ref()?;
-        let changes = || (lease.revocations(), local.invalidations.load(Ordering::Acquire));
-        let before = changes();
-        if !is_allowed(lease, reader.clock.boot_us()) {
+        let (group, lease) = replica.as_ref()?;
+        let changes = local.changes(lease);
+        if !is_allowed(*group, lease) {
             return None;
         }
+
         let last_time = Timestamp(local.last_time.load(Ordering::Acquire));
-        // Without locks, reads of keys use nothing else of the partition's state.
-        let state = PartitionState { last_time, ..PartitionState::blank() };
-        let found = read(reader, Some(&state).filter(|_| !local.has_locks.load(Ordering::Acquire)));
-        fence(Ordering::Acquire);
-        found.filter(|_| changes() == before && !self.differs())
+        let has_locks = local.has_locks.load(Ordering::Acquire);
+        Some(OpenPartition { partition, local, replica, changes, last_time, has_locks })
     }
+
+    /// What reads use, once the groups are open.
+    pub(super) fn reader(&self) -> Option<&LocalReader> {
+        self.reader.get()
+    }
+}
+
+/// A partition while it is read. Its replica is not released meanwhile.
+pub(super) struct OpenPartition<'a> {
+    pub(super) partition: PartitionId,
+    local: &'a LocalPartition,
+    replica: RwLockReadGuard<'a, Option<(GroupId, Arc<Lease>)>>,
+    changes: (u64, u64),
+    last_time: Timestamp,
+    pub(super) has_locks: bool,
+}
+
+impl OpenPartition<'_> {
+    /// What reads of keys use of the partition's record; `None` while it has locks, which only the
+    /// whole record tells.
+    pub(super) fn state(&self) -> Option<PartitionState> {
+        let last_time = self.last_time;
+        (!self.has_locks).then(|| PartitionState { last_time, ..PartitionState::blank() })
+    }
+
+    /// Whether what was read since it was opened may be returned.
+    pub(super) fn is_valid(&self) -> bool {
+        fence(Ordering::Acquire);
+        self.replica.as_ref().is_some_and(|(_, lease)| self.local.changes(lease) == self.changes)
+    }
+}
+
+/// Whether a follower is recent enough for stale reads. Asking keeps it so.
+pub(super) fn is_fresh(lease: &Lease, now_us: u64) -> bool {
+    lease.freshness.mark_used();
+    lease.freshness.is_fresh(now_us)
 }
 
 /// Asking counts as a read, so the lease is renewed.

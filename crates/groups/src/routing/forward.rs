@@ -5,7 +5,7 @@ use flin_data::operation::{Read, Reply, Write};
 use flin_proto::peer::PositionsQuestion;
 use flin_proto::peer::forward_request::Request as Body;
 use flin_proto::peer::forward_result::Result as Outcome;
-use flin_storage::ids::{GroupId, NodeId, PartitionId};
+use flin_storage::ids::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
 use crate::mailbox::Groups;
@@ -31,7 +31,9 @@ pub enum Run {
     Reads(Bytes),
     /// A change of the meta state.
     Change(Bytes),
-    /// Commands that run as transactions.
+    /// The requests of one client for one group.
+    Part(Bytes),
+    /// The same for a leader of 0.3.0, which takes only transactions.
     Transactions(Bytes),
     /// How far partitions are, for reads on a follower.
     Positions(PositionsQuestion),
@@ -44,6 +46,7 @@ impl Run {
             Run::Writes(bytes)
             | Run::Reads(bytes)
             | Run::Change(bytes)
+            | Run::Part(bytes)
             | Run::Transactions(bytes) => bytes.len(),
             Run::Positions(question) => 2 * size_of_val(&question.partitions[..]),
         }
@@ -55,6 +58,7 @@ impl Run {
             Run::Writes(bytes) => Body::Write(bytes),
             Run::Reads(bytes) => Body::Read(bytes),
             Run::Change(bytes) => Body::Change(bytes),
+            Run::Part(bytes) => Body::Part(bytes),
             Run::Transactions(bytes) => Body::Transactions(bytes),
             Run::Positions(question) => Body::Positions(question),
         }
@@ -77,12 +81,12 @@ pub trait Forward: Send + Sync + 'static {
 }
 
 /// Does what another node has forwarded, if the group is led here; tells honestly how that ended. Commands are not known in this
-/// crate, so the caller has to `run_transactions`.
+/// crate, so the caller has to `run_part`.
 pub async fn serve<F: Future<Output = BatchResult>>(
     groups: &Groups,
     group: u32,
     body: Option<Body>,
-    run_transactions: impl FnOnce(PartitionId, Bytes) -> F,
+    run_part: impl FnOnce(Bytes) -> F,
 ) -> Outcome {
     let malformed = |what: String| Outcome::Refused(format!("malformed forwarded request: {what}"));
     let group = u16::try_from(group).ok().map(GroupId);
@@ -95,8 +99,13 @@ pub async fn serve<F: Future<Output = BatchResult>>(
             Ok(reads) => outcome(groups.read(partition, reads).await),
             Err(error) => malformed(error.to_string()),
         },
-        (Some(partition), Some(Body::Transactions(bytes))) => {
-            outcome(run_transactions(partition, bytes).await)
+        (_, Some(Body::Part(bytes))) => outcome(run_part(bytes).await),
+        // A node of 0.3.0 runs all that has no reply itself, and would not understand the mark for that.
+        (_, Some(Body::Transactions(bytes))) => {
+            outcome(run_part(bytes).await.map(|mut replies| {
+                replies.pop_if(|last| *last == Reply::Nil);
+                replies
+            }))
         }
         (_, Some(Body::Positions(question))) => {
             outcome(Ok(groups.partitions.answer_positions(&question)))

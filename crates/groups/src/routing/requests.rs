@@ -3,10 +3,8 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::slot::partition_of_key;
-use flin_data::transaction::{Abort, Transaction};
 use flin_meta::ClusterState;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
@@ -63,12 +61,6 @@ impl Topology {
     /// The partition of `key`, once the cluster is known.
     pub fn partition_of(&self, key: &[u8]) -> Option<PartitionId> {
         Some(partition_of_key(key, self.cluster.as_ref()?.partitions))
-    }
-
-    /// Whether `keys` lie in more than one group.
-    pub fn spans_groups<'a>(&self, keys: impl IntoIterator<Item = &'a Bytes>) -> bool {
-        let mut groups = keys.into_iter().map(|key| self.group_of(self.partition_of(key)?));
-        groups.next().is_some_and(|first| groups.any(|group| group != first))
     }
 
     /// Whether this node leads `partition`.
@@ -142,64 +134,13 @@ pub struct Batch {
     pub route: Route,
 }
 
-/// Writes to any partitions of one Raft group. They go into one log entry, in their order.
-#[derive(Clone, Debug, Default)]
-pub struct GroupWrites {
-    /// Each with the partition that has its keys.
-    pub writes: Vec<(PartitionId, Write)>,
-    /// Whether they are one transaction: readers and backups see all or none, and none is made if one is refused.
-    pub is_atomic: bool,
-}
-
-impl GroupWrites {
-    /// The writes of one partition.
-    pub(crate) fn of(partition: PartitionId, writes: Vec<Write>) -> Self {
-        let writes = writes.into_iter().map(|write| (partition, write)).collect();
-        GroupWrites { writes, is_atomic: false }
-    }
-
-    /// The writes without their partitions.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Write> {
-        self.writes.iter().map(|(_, write)| write)
-    }
-}
-
 /// One reply for each operation of a batch, or why there are none.
 ///
 /// After a batch of writes [`RequestError::Unknown`] says that they may still take effect; every other error says that
 /// nothing was done.
 pub type BatchResult = Result<Vec<Reply>, RequestError>;
 
-/// A transaction that an executor may run. All other requests of its groups wait meanwhile, so it must not block.
-pub trait Job: Send + Sync {
-    /// The keys that it names.
-    fn keys(&self) -> &[Bytes];
-
-    /// Runs it. That may happen several times, so it must have no effect outside of `transaction`.
-    ///
-    /// # Errors
-    /// Those of `transaction`; [`Abort::Restart`] to be undone and run again, [`Abort::Declined`] if it takes too long.
-    fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort>;
-
-    /// Its last run is committed. The jobs of a partition hear of that in their order.
-    fn committed(&self) {}
-
-    /// About the memory of its arguments and of the reply of its last run.
-    fn size_bytes(&self) -> usize {
-        0
-    }
-}
-
-/// What has become of some [jobs](Job).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct JobsResult {
-    /// So many of the first ones are committed.
-    pub committed: usize,
-    /// How all others have ended. Without an error they are not done, and have to run in another way.
-    pub error: Option<RequestError>,
-}
-
-/// A cluster that executes requests: [`crate::routing::router::Router`] in production, memory in tests.
+/// A cluster that executes operations. That is a [`crate::routing::router::Router`]; the simulation adds faults to it.
 pub trait Requests: Clone + Send + Sync + 'static {
     /// Executes operations on one partition. Reads are linearizable unless `route` allows stale ones.
     fn run(
@@ -214,39 +155,6 @@ pub trait Requests: Clone + Send + Sync + 'static {
     fn run_all(&self, batches: Vec<Batch>) -> impl Future<Output = Vec<BatchResult>> + Send {
         let run = |batch: Batch| self.run(batch.partition, batch.operations, batch.route);
         join_all(batches.into_iter().map(run))
-    }
-
-    /// Executes writes as one request, if this node leads their group. `None` says that nothing was done, also because one of them
-    /// meets a lock or a blocked client: the caller then sends them partition by partition, or as a transaction.
-    fn write_group(
-        &self,
-        _writes: GroupWrites,
-    ) -> impl Future<Output = Option<BatchResult>> + Send {
-        async { None }
-    }
-
-    /// Runs transactions in their order in the executor of `partition`, as far as this node leads it and they stay within its group.
-    fn run_jobs(
-        &self,
-        _partition: PartitionId,
-        _jobs: &[Arc<dyn Job>],
-    ) -> impl Future<Output = JobsResult> + Send {
-        async { JobsResult::default() }
-    }
-
-    /// Sends encoded transactions to the leader of `partition`, and returns its replies; none if that is this node.
-    fn forward_transactions(
-        &self,
-        _partition: PartitionId,
-        _transactions: Bytes,
-    ) -> impl Future<Output = BatchResult> + Send {
-        async { Ok(Vec::new()) }
-    }
-
-    /// Executes a read of one key without waiting for anything, if this node leads its partition and has the record in
-    /// memory; `None` says nothing about the key. The caller checks whether clients are served ([`Topology::serving`]).
-    fn read_now(&self, _partition: PartitionId, _read: &Read) -> Option<Reply> {
-        None
     }
 
     /// Executes a read on this node's follower of the partition, if that can answer without asking the leader. It may wait for a disk.

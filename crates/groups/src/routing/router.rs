@@ -7,12 +7,12 @@
 mod batches;
 mod follower_reads;
 mod jobs;
+mod search;
 
 use std::slice;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::transaction::TransactionTable;
 use flin_meta::Change;
@@ -22,27 +22,19 @@ use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use tokio::sync::oneshot;
 
 use self::follower_reads::FollowerReads;
+pub use self::search::LeaderSearch;
 use crate::clock::{Clock, within};
 use crate::mailbox::Groups;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::forward::{Forward, Forwarded, Lost, Run};
 use crate::routing::requests::{
-    Batch, BatchResult, GroupWrites, Job, JobsResult, Operations, RequestError, Requests, Route,
-    Topology,
+    Batch, BatchResult, Operations, RequestError, Requests, Route, Topology,
 };
 
-/// How long a request looks for a leader that takes it.
-const SEARCH_TIME: Duration = Duration::from_secs(5);
-/// How long a request that is not forwarded waits while no leader is known, so that its client can be redirected to the next leader.
-/// A transfer of the leadership takes milliseconds. The time starts again whenever this node is found to lead, as in a split or merge.
-const TRANSFER_TIME: Duration = Duration::from_millis(500);
 /// How long a request may take once a leader has taken it.
 const OUTCOME_TIME: Duration = Duration::from_secs(10);
 /// How long a read waits for a follower to learn how far the leader is; then the read is forwarded.
 const REPLICA_TIME: Duration = Duration::from_millis(500);
-/// The pause before a leader is looked for again, doubled each time up to the maximum.
-const PAUSE_MIN: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The way from a protocol to the leader of a partition. Cheap to clone.
 #[derive(Clone)]
@@ -54,10 +46,11 @@ pub struct Router {
     follower_reads: Arc<Mutex<FollowerReads>>,
 }
 
-/// One attempt's end.
-enum Attempt {
-    Done(Result<Vec<Reply>, RequestError>),
-    /// Surely not done; the leader as the one asked knows it.
+/// How an attempt to reach a leader has ended.
+pub enum Attempt<T = Vec<Reply>> {
+    /// With the result of the request.
+    Done(Result<T, RequestError>),
+    /// Surely not done, for this reason. The leader may be another node.
     Retry(String),
 }
 
@@ -126,24 +119,6 @@ impl Execute for Change {
     }
 }
 
-/// Encoded transactions.
-impl Forwardable for Bytes {
-    fn is_idempotent(&self) -> bool {
-        false
-    }
-
-    fn encode(&self) -> Run {
-        Run::Transactions(self.clone())
-    }
-}
-
-/// If this node turns out to lead, the sender of the transactions runs them.
-impl Execute for Bytes {
-    async fn execute(self, _: &Groups, _: Destination) -> BatchResult {
-        Ok(Vec::new())
-    }
-}
-
 impl Requests for Router {
     async fn run(
         &self,
@@ -172,27 +147,6 @@ impl Requests for Router {
 
     async fn run_all(&self, batches: Vec<Batch>) -> Vec<BatchResult> {
         self.run_batches(batches).await
-    }
-
-    async fn write_group(&self, writes: GroupWrites) -> Option<BatchResult> {
-        self.write_in_executor(writes).await
-    }
-
-    async fn run_jobs(&self, partition: PartitionId, jobs: &[Arc<dyn Job>]) -> JobsResult {
-        self.run_in_executor(partition, jobs).await
-    }
-
-    async fn forward_transactions(
-        &self,
-        partition: PartitionId,
-        transactions: Bytes,
-    ) -> BatchResult {
-        self.check_serving()?;
-        self.execute(Destination::Partition(partition), transactions, Route::LEADER).await
-    }
-
-    fn read_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
-        self.groups.read_now(partition, read)
     }
 
     fn read_stale_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
@@ -282,10 +236,9 @@ impl Router {
 
     /// Brings a request to the leader of its group, and looks for another one while it was surely not executed.
     async fn execute(&self, to: Destination, request: impl Execute, route: Route) -> BatchResult {
-        let begun_us = self.clock.monotonic_us();
-        let (mut pause, mut deadline) = (PAUSE_MIN, TRANSFER_TIME);
+        let mut search = LeaderSearch::new(self, route.forward);
         loop {
-            let changed = self.cluster_view.topology_changed();
+            let topology = self.cluster_view.topology();
             let leader = self.leader_of(to);
             let attempt = match leader {
                 Some(leader) if leader == self.cluster_view.node() => {
@@ -297,27 +250,11 @@ impl Router {
                 Some(leader) => self.forward(leader, to, &request).await,
                 None => Attempt::Retry("no leader is known".into()),
             };
-            let reason = match attempt {
+            match attempt {
                 Attempt::Done(result) => return result,
-                Attempt::Retry(reason) => reason,
-            };
-            let searched =
-                Duration::from_micros(self.clock.monotonic_us().saturating_sub(begun_us));
-            if leader.is_some() {
-                deadline = (searched + TRANSFER_TIME).min(SEARCH_TIME);
-            }
-            if !route.forward && searched + pause > deadline {
-                return Err(RequestError::NotLeader { leader: None });
-            }
-            if searched + pause > SEARCH_TIME {
-                return Err(RequestError::TryLater(format!(
-                    "{} could not be reached within {} s: {reason}",
-                    name(to),
-                    SEARCH_TIME.as_secs()
-                )));
-            }
-            if within(&*self.clock, pause, changed).await.is_none() {
-                pause = (pause * 2).min(PAUSE_MAX);
+                Attempt::Retry(reason) => {
+                    search.pause_for(to, &topology, leader.is_some(), &reason).await?
+                }
             }
         }
     }
@@ -400,7 +337,7 @@ impl Router {
         })
     }
 
-    fn settle(&self, result: BatchResult) -> Attempt {
+    fn settle<T>(&self, result: Result<T, RequestError>) -> Attempt<T> {
         match result {
             Err(RequestError::NotLeader { leader }) => Attempt::Retry(match leader {
                 Some(node) => {
@@ -414,13 +351,6 @@ impl Router {
 }
 
 const TOO_LATE: &str = "no majority confirmed it within 10 s";
-
-fn name(to: Destination) -> String {
-    match to {
-        Destination::Partition(partition) => format!("partition {partition}"),
-        Destination::Meta => "the meta group".into(),
-    }
-}
 
 /// What becomes of an attempt that may have been executed.
 fn broken(request: &impl Forwardable, reason: &str) -> Attempt {

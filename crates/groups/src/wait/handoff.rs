@@ -152,7 +152,12 @@ impl Groups {
     }
 
     /// Waits for the turns from `pushes`. Earlier ones do not count: the writer may be a waiter that moves a value in its turn.
-    async fn hand_off(&self, partition: PartitionId, keys: &BTreeSet<Bytes>, pushes: Range<u64>) {
+    pub(crate) async fn hand_off(
+        &self,
+        partition: PartitionId,
+        keys: &BTreeSet<Bytes>,
+        pushes: Range<u64>,
+    ) {
         let (queues, Some(clock)) = (&self.key_notifier.queues, self.partitions.clock()) else {
             return;
         };

@@ -1,44 +1,15 @@
 //! A leader executes first, and replies after the commit.
 
-use std::sync::{Arc, Mutex};
-
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
-use flin_data::transaction::{Abort, Transaction};
-use flin_groups::Job;
-use flin_groups::routing::requests::{JobsResult, RequestError, Requests};
+use flin_groups::routing::requests::RequestError;
 use flin_groups::routing::router::Router;
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::PartitionId;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 
 use crate::test_cluster::{TICK, TestCluster};
+use crate::test_job::{Request, SubmittedJob, declined_after, done};
 use crate::test_node::poll;
 use crate::{GROUP, PARTITION};
-
-/// A job that does some writes, and keeps their replies.
-struct Script {
-    writes: Vec<Write>,
-    replies: Mutex<Vec<Reply>>,
-}
-
-impl Job for Script {
-    fn keys(&self) -> &[Bytes] {
-        &[]
-    }
-
-    fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort> {
-        let replies = self.writes.iter().map(|write| transaction.write(write.clone()));
-        *self.replies.lock().expect("no test panics with it") =
-            replies.collect::<Result<_, _>>()?;
-        Ok(())
-    }
-
-    fn size_bytes(&self) -> usize {
-        self.replies.lock().expect("no test panics with it").iter().map(Reply::value_bytes).sum()
-    }
-}
 
 fn increment() -> Write {
     Write::Increment { key: "n".into(), by: 1 }
@@ -63,12 +34,9 @@ fn start() -> (TestCluster, usize, Router) {
     (cluster, leader, router)
 }
 
-fn submit(router: &Router, writes: Vec<Write>) -> (Arc<Script>, BoxFuture<'static, JobsResult>) {
-    let script = Arc::new(Script { writes, replies: Mutex::default() });
-    let (router, jobs) = (router.clone(), [script.clone() as Arc<dyn Job>]);
-    let mut result = async move { router.run_jobs(PartitionId(0), &jobs).await }.boxed();
-    assert_eq!((&mut result).now_or_never(), None);
-    (script, result)
+/// Submits a job of one script.
+fn submit(router: &Router, operations: Vec<Write>) -> SubmittedJob {
+    SubmittedJob::new(router, vec![Request::script(operations)])
 }
 
 #[test]
@@ -78,15 +46,15 @@ fn script_runs_on_uncommitted_writes_and_replies_after_their_commit() {
     assert_eq!(cluster.wait(groups.read(PARTITION, vec![get()])), Ok(value("1")));
     let mut written = cluster.nodes[leader].write(increment());
     cluster.nodes[leader].turn();
-    let (script, mut result) = submit(&router, vec![Write::Ask(get())]);
+    let mut script = submit(&router, vec![Write::Ask(get())]);
     cluster.nodes[leader].turn();
 
-    assert_eq!(*script.replies.lock().unwrap(), value("2"));
-    assert_eq!((poll(&mut written), (&mut result).now_or_never()), (None, None));
+    assert_eq!(script.results(), [Some(Ok(value("2")))]);
+    assert_eq!((poll(&mut written), poll(&mut script.progress)), (None, None));
     assert_eq!(cluster.nodes[leader].read_now("n"), Some(value("1")));
 
     let last = cluster.nodes[leader].log.last_index(GROUP);
-    assert_eq!(cluster.wait(result), JobsResult { committed: 1, error: None });
+    assert_eq!(cluster.wait(script.progress), done(1));
     assert_eq!(poll(&mut written), Some(Ok(Reply::Int(2))));
     assert_eq!(cluster.nodes[leader].log.last_index(GROUP), last, "it needs no entry");
 }
@@ -98,12 +66,12 @@ fn leader_executes_nothing_more_while_large_replies_wait_for_a_commit() {
     assert_eq!(cluster.wait(written), Ok(Reply::Ok));
     let _uncommitted = cluster.nodes[leader].write(increment());
     let read = || submit(&router, vec![Write::Ask(Read::Get { key: "large".into() })]);
-    let (scripts, results): (Vec<_>, Vec<_>) = (0..20).map(|_| read()).unzip();
+    let scripts = Vec::from_iter((0..20).map(|_| read()));
     (0..40).for_each(|_| cluster.nodes[leader].turn());
 
-    assert_eq!(scripts.iter().filter(|script| script.size_bytes() > 0).count(), 8);
-    for result in results {
-        assert_eq!(cluster.wait(result), JobsResult { committed: 1, error: None });
+    assert_eq!(scripts.iter().filter(|script| script.results()[0].is_some()).count(), 8);
+    for script in scripts {
+        assert_eq!(cluster.wait(script.progress), done(1));
     }
 }
 
@@ -111,10 +79,10 @@ fn leader_executes_nothing_more_while_large_replies_wait_for_a_commit() {
 fn script_that_takes_too_long_is_undone_and_its_neighbours_are_not() {
     let (mut cluster, leader, router) = start();
     let before = cluster.nodes[leader].write(increment());
-    let (_, result) = submit(&router, vec![increment(); 10_000]);
+    let script = submit(&router, vec![increment(); 10_000]);
     let after = cluster.nodes[leader].write(increment());
 
-    assert_eq!(cluster.wait(result), JobsResult { committed: 0, error: None });
+    assert_eq!(cluster.wait(script.progress), declined_after(0));
     assert_eq!((cluster.wait(before), cluster.wait(after)), (Ok(Reply::Int(2)), Ok(Reply::Int(3))));
     (0..5).for_each(|_| cluster.run_tick());
     assert_eq!(cluster.read((leader + 1) % 3, "n"), value("3").pop());
@@ -122,20 +90,10 @@ fn script_that_takes_too_long_is_undone_and_its_neighbours_are_not() {
 
 #[test]
 fn computing_without_rows_counts_against_the_time_slice() {
-    struct Computing(usize);
-    impl Job for Computing {
-        fn keys(&self) -> &[Bytes] {
-            &[]
-        }
-
-        fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort> {
-            transaction.spend(self.0)
-        }
-    }
     let (mut cluster, _, router) = start();
-    let jobs = [5_000, 5_000, 10_000].map(|steps| Arc::new(Computing(steps)) as Arc<dyn Job>);
-    let result = async move { router.run_jobs(PartitionId(0), &jobs).await }.boxed();
-    assert_eq!(cluster.wait(result), JobsResult { committed: 2, error: None });
+    let computing = |steps| Request { steps, ..Request::script(vec![Write::Ask(get())]) };
+    let job = SubmittedJob::new(&router, [5_000, 5_000, 10_000].map(computing).into());
+    assert_eq!(cluster.wait(job.progress), declined_after(2));
 }
 
 #[test]
@@ -165,15 +123,15 @@ fn script_that_only_reads_does_not_reply_on_a_leader_whose_lease_has_ended() {
     let groups = cluster.nodes[leader].groups.clone();
     assert_eq!(cluster.wait(groups.read(PARTITION, vec![get()])), Ok(value("1")));
     cluster.isolated = Some(leader);
-    let (_, mut under_lease) = submit(&router, vec![Write::Ask(get())]);
+    let mut under_lease = submit(&router, vec![Write::Ask(get())]);
     cluster.nodes[leader].execute();
-    assert_eq!((&mut under_lease).now_or_never(), Some(JobsResult { committed: 1, error: None }));
+    assert_eq!(poll(&mut under_lease.progress), Some(done(1)));
 
     cluster.nodes[leader].advance_clock(10 * TICK);
-    let (script, mut result) = submit(&router, vec![Write::Ask(get())]);
+    let mut script = submit(&router, vec![Write::Ask(get())]);
     cluster.nodes[leader].execute();
-    assert_eq!(*script.replies.lock().unwrap(), value("1"), "it has run");
-    assert_eq!((&mut result).now_or_never(), None);
+    assert_eq!(script.results(), [Some(Ok(value("1")))], "it has run");
+    assert_eq!(poll(&mut script.progress), None);
 }
 
 #[test]

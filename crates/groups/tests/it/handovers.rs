@@ -28,7 +28,7 @@ use crate::{GROUP, PARTITION};
 
 /// The second partition, and the group that it begins in.
 pub const OTHER: PartitionId = PartitionId(1);
-const OTHER_GROUP: GroupId = GroupId(2);
+pub const OTHER_GROUP: GroupId = GroupId(2);
 /// Longer than a node keeps the log of a dissolved group.
 const RETIRED_TICKS: usize = 1_300;
 
@@ -104,7 +104,7 @@ impl Regrouping {
             .expect("there are three")
     }
 
-    fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) {
+    pub fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) {
         for _ in 0..3 * TICKS_MAX {
             if is_done(self) {
                 return;

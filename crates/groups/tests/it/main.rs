@@ -6,8 +6,8 @@ mod eviction;
 mod executor;
 mod follower_batches;
 mod follower_reads;
-mod group_writes;
 mod handovers;
+mod jobs;
 mod large_removals;
 mod log_entries;
 mod processes;
@@ -15,6 +15,7 @@ mod rounds;
 mod routing;
 mod snapshots;
 mod test_cluster;
+mod test_job;
 mod test_node;
 
 use std::collections::BTreeMap;

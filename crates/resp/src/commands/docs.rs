@@ -46,8 +46,9 @@ replicas in `CLUSTER SLOTS` and `CLUSTER SHARDS` of port 6384.
 
 ## Commands on all nodes
 
-Port 6380 is one server: `CLIENT LIST`, `KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE`, `PUBSUB`, and the reply of `PUBLISH` cover all
-nodes. On port 6384 `CLIENT` and `PUBSUB` cover one node, as in Redis Cluster. Inside `MULTI` both run after the commit.
+Port 6380 is one server: `CLIENT LIST`, `KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE`, `SCRIPT KILL`, `FUNCTION KILL` and `STATS`, `PUBSUB`,
+and the reply of `PUBLISH` cover all nodes. On port 6384 all but `PUBLISH` cover one node, as in Redis Cluster. Inside `MULTI`,
+`CLIENT`, `PUBSUB` and the two `KILL` run after the commit.
 
 A node that does not answer is waited for once, for half a second.
 

@@ -60,6 +60,12 @@ fn execute<R>(port: &Port<R>, request: &PortRequest) -> Result<PortReply, Value>
             reply.number = client::kill(port, 0, &["addr".into(), address.clone()])?
         }
         ("kill", filter @ [_, ..]) => reply.number = client::kill(port, request.client_id, filter)?,
+        ("kill-function", []) => reply.number = port.services.kill_scripts(true).into(),
+        ("kill-script", []) => reply.number = port.services.kill_scripts(false).into(),
+        ("slow-function", []) => {
+            let (time, words) = port.services.slow_function().unwrap_or_default();
+            (reply.number, reply.words) = (time.as_millis() as u64, words);
+        }
         ("list", filter) => reply.text = client::list(port, filter)?,
         ("pause", [ms, mode @ ..]) => client::pause(pause, ms, mode)?,
         ("unblock", [id, reason @ ..]) => reply.number = client::unblock(port, id, reason)?.into(),
@@ -92,6 +98,20 @@ fn merge(request: &PortRequest, replies: Vec<PortReply>, missing: &[String]) -> 
             let missing = missing.iter().map(|name| format!("{MISSING_LINE}{name}\n"));
             let text: String = replies.into_iter().map(|reply| reply.text).chain(missing).collect();
             Value::Verbatim(text.into())
+        }
+        ("kill-function" | "kill-script", _) if numbers().any(|count| count > 0) => Value::OK,
+        ("kill-function" | "kill-script", _) => {
+            errors::constant("NOTBUSY No scripts in execution right now.")
+        }
+        ("slow-function", _) => {
+            let oldest = replies.into_iter().max_by_key(|reply| reply.number).unwrap_or_default();
+            let duration_ms = Value::Integer(oldest.number.cast_signed());
+            Value::Array(
+                [duration_ms]
+                    .into_iter()
+                    .chain(oldest.words.into_iter().map(Value::Bulk))
+                    .collect(),
+            )
         }
         _ if !missing.is_empty() => Value::error(format!(
             "ERR no answer from node {}; the other nodes have executed the command",

@@ -60,10 +60,7 @@ pub(in crate::resp) fn reply<R>(
         "flin.hotkeys" => user(session)
             .and_then(|user| diagnostics::hot_keys(&port.options, user, rest))
             .unwrap_or_else(|error| error),
-        "function" | "script" => match subcommand(command, rest) {
-            Ok(Command { name: "kill", .. }) => port.services.kill_script(command),
-            other => return other.err(),
-        },
+        "function" | "script" => return subcommand(command, rest).err(),
         "hello" => session.hello(rest, &port.options),
         "info" => server::info(port, topology, rest),
         "lastsave" => server::last_save(&port.options),
@@ -124,6 +121,9 @@ pub(in crate::resp) fn reply_later<R: Requests>(
             command,
             config::event_letters(&rest[1..])?,
         ),
+        "function" | "script" if rest[0].eq_ignore_ascii_case(b"kill") => {
+            Ok(all_nodes::reply(port.clone(), 0, &[format!("kill-{}", command.name).into()]))
+        }
         "pubsub" => login().and_then(|login| pubsub::query(&port.options, login, command, rest)),
         _ => return None,
     })
@@ -139,7 +139,7 @@ pub(in crate::resp) fn reply_in_transaction<R: Requests>(
     let ready = |reply| -> LaterReply { Box::pin(std::future::ready(reply)) };
     Some(match command.name {
         "info" => ready(server::info(port, &port.requests.topology(), rest)),
-        "object" => all_nodes::reply(port.clone(), 0, rest),
+        "function" | "object" => all_nodes::reply(port.clone(), 0, rest),
         "pubsub" => subcommand(command, rest)
             .and_then(|_| pubsub::query(&port.options, login.clone(), command, rest))
             .unwrap_or_else(ready),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_commands::client_memory::MemoryReservation;
 use flin_commands::errors::{self, NOAUTH};
-use flin_commands::pipeline::{Pipeline, Request};
+use flin_commands::pipeline::Pipeline;
 use flin_commands::transaction::{Call, Exec, Step};
 use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
@@ -40,6 +40,9 @@ impl<R: Requests> Connection<'_, R> {
             }
             self.may_block = true;
             self.session.info.blocking.send_replace(Blocking::Waiting);
+        }
+        if !is_queued && command.is_some_and(|it| pipeline.would_overtake(it)) {
+            return Flow::Alone;
         }
         // What came before runs with the rights of the user that sent it.
         if !pipeline.is_empty()
@@ -106,7 +109,7 @@ impl<R: Requests> Connection<'_, R> {
         if command.name == "exec" {
             match self.session.take_transaction() {
                 Err(error) => pipeline.push_reply(position, protocol, error),
-                Ok(queued) => self.execute(pipeline, position, command, queued),
+                Ok(queued) => self.execute(pipeline, position, queued),
             }
             self.session.update_labels();
             return Flow::Go;
@@ -132,15 +135,9 @@ impl<R: Requests> Connection<'_, R> {
                 Some(Err(error)) => pipeline.push_reply(position, protocol, error),
                 None => {
                     let stale_reads = self.note_request(command, arguments);
-                    let request = Request {
-                        command,
-                        arguments,
-                        database: self.session.database,
-                        stale_reads,
-                    };
-                    if !pipeline.push_request(&self.port.requests, position, protocol, request) {
-                        return Flow::Alone;
-                    }
+                    let (database, arguments) = (self.session.database, arguments.to_vec());
+                    let call = Call { command, database, arguments };
+                    pipeline.push_call(position, protocol, call, stale_reads);
                 }
             },
         }
@@ -152,7 +149,6 @@ impl<R: Requests> Connection<'_, R> {
         &mut self,
         pipeline: &mut Pipeline,
         position: Option<usize>,
-        exec: &'static Command,
         queued: QueuedRequests,
     ) {
         let QueuedRequests { requests, watched } = queued;
@@ -177,7 +173,7 @@ impl<R: Requests> Connection<'_, R> {
                 None => Step::Call(Call { command, database: session.database, arguments }),
             });
         }
-        pipeline.push_exec(position, exec, self.session.protocol, Exec { steps, watched });
+        pipeline.push_exec(position, self.session.protocol, Exec { steps, watched });
     }
 
     /// Runs the commands on all nodes if their transaction has committed, and puts their replies into that of EXEC.

@@ -30,11 +30,10 @@ impl<R: Requests> Connection<'_, R> {
     /// Does what has to precede a pipeline.
     pub(super) async fn begin_pipeline(&mut self, pipeline: &mut Pipeline) {
         if let Some(tracking) = &mut self.session.tracking {
-            let (writes, transactions) =
-                (pipeline.written_keys(), pipeline.transaction_keys().cloned().collect());
+            let (writes, transactions) = pipeline.written_keys();
             Box::pin(tracking.begin_pipeline(writes, transactions)).await;
         }
-        pipeline.yield_to_waiters(&self.port.requests, &mut self.transaction_keys).await;
+        pipeline.yield_to_waiters(&mut self.transaction_keys).await;
     }
 
     /// Follows the replies of a pipeline.

@@ -2,12 +2,14 @@
 
 use flin_proto::admin::Member;
 use flin_resp::Value;
+use futures::future::join_all;
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, RedisResult};
 
-use super::cluster::{Cluster, TIMEOUT};
+use super::cluster::Cluster;
+use super::pubsub::{connect, wait_for_reply};
 use super::settled;
-use crate::resp::wire::Wire;
+use crate::resp::wire::{Wire, shown};
 
 const INCREMENT: &str = "return redis.call('INCR', KEYS[1])";
 
@@ -43,6 +45,21 @@ impl Nodes {
         self.ask(&["EVAL", script, "1", "k"]).await
     }
 
+    /// The node that is neither the leader nor the follower of the test.
+    fn third(&self) -> usize {
+        (self.leader + 2) % 3
+    }
+
+    /// A subscriber of `news` on `node`, of which the leader knows.
+    async fn subscribe(&self, node: usize) -> Wire {
+        let mut subscriber = connect(&self.cluster, node).await;
+        subscriber.ask("SUBSCRIBE news").await;
+        // Nodes that have just started may not be connected yet.
+        let mut wire = connect(&self.cluster, self.leader).await;
+        wait_for_reply(&mut wire, "PUBSUB NUMSUB news", r#"["news" :1]"#).await;
+        subscriber
+    }
+
     /// How many transactions have committed on the leader and on the follower.
     async fn committed(&self) -> [f64; 2] {
         let count = |node| self.cluster.metric(node, "flin_transactions_committed_total");
@@ -71,7 +88,8 @@ async fn leader_runs_the_scripts_and_transactions_of_a_pipeline_in_order() {
         let replies: Option<(u64, String)> = exec.query_async(&mut nodes.redis).await.unwrap();
         assert_eq!(replies, expected);
     }
-    assert_eq!(nodes.committed().await, [12.0, 0.0]);
+    // The second EXEC has ended at its watched key, before it became a transaction.
+    assert_eq!(nodes.committed().await, [11.0, 0.0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,18 +105,42 @@ async fn reply_has_the_protocol_of_the_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn script_that_needs_the_node_of_its_client_takes_effect_once() {
+async fn script_that_publishes_or_has_a_large_reply_runs_on_the_leader() {
     let nodes = Nodes::start().await;
-    let address = format!("redis://{}/", nodes.cluster.resp_address(nodes.follower));
-    let mut subscriber = redis::Client::open(address).unwrap().get_async_pubsub().await.unwrap();
-    subscriber.subscribe("news").await.unwrap();
+    let _subscriber = nodes.subscribe(nodes.follower).await;
     let publish = "return {redis.call('INCR', KEYS[1]), redis.call('PUBLISH', 'news', 'hello')}";
     assert_eq!(nodes.eval::<(u64, u64)>(publish).await.unwrap(), (1, 1));
 
     let large = "return {redis.call('INCR', KEYS[1]), string.rep('x', 2^21)}";
     let (count, text): (u64, String) = nodes.eval(large).await.unwrap();
     assert_eq!((count, text.len()), (2, 2 << 20));
+    assert_eq!(nodes.committed().await, [2.0, 0.0]);
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_of_scripts_from_two_nodes_arrive_in_the_order_of_their_counts() {
+    const EACH: usize = 50;
+    let nodes = Nodes::start().await;
+    let mut subscriber = nodes.subscribe(nodes.third()).await;
+    let script = "redis.call('PUBLISH', 'news', redis.call('INCR', KEYS[1]))";
+    let (cluster, request) = (&nodes.cluster, &format!(r#"EVAL "{script}" 1 k"#));
+    let publish = |node: usize| async move {
+        let mut wire = connect(cluster, node).await;
+        for _ in 0..EACH {
+            assert_eq!(wire.ask(request).await, "nil");
+        }
+    };
+    join_all([nodes.leader, nodes.follower, nodes.leader, nodes.follower].map(publish)).await;
+
+    for count in 1..=4 * EACH {
+        let message = shown(&subscriber.reply().await.expect("a message"));
+        assert_eq!(message, format!(r#"["message" "news" "{count}"]"#));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn script_that_needs_the_node_of_its_client_takes_effect_once() {
+    let nodes = Nodes::start().await;
     let user = ["ACL", "SETUSER", "app", "on", ">secret", "~k", "+@all"];
     nodes.ask::<()>(&user).await.unwrap();
     nodes.ask::<()>(&["AUTH", "app", "secret"]).await.unwrap();
@@ -109,24 +151,20 @@ async fn script_that_needs_the_node_of_its_client_takes_effect_once() {
     let log = redis::cmd("ACL").arg("LOG").query_async(&mut administrator).await;
     assert_eq!(log.map(|refusals: Vec<redis::Value>| refusals.len()), Ok(1));
 
-    assert_eq!(nodes.eval::<u64>(INCREMENT).await.unwrap(), 4);
-    assert_eq!(nodes.committed().await, [1.0, 3.0]);
+    assert_eq!(nodes.eval::<u64>(INCREMENT).await.unwrap(), 2);
+    assert_eq!(nodes.committed().await, [1.0, 1.0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_script_is_killed_through_the_node_of_its_client() {
+async fn slow_script_on_the_leader_is_killed_through_any_node() {
     let nodes = Nodes::start().await;
-    let kill = async {
-        let (mut other, began) =
-            (nodes.cluster.redis(nodes.follower).await, std::time::Instant::now());
-        while redis::cmd("SCRIPT").arg("KILL").exec_async(&mut other).await.is_err() {
-            assert!(began.elapsed() < TIMEOUT, "no script is found");
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    };
-    let endless = nodes.eval::<()>("redis.call('INCR', KEYS[1]) while true do end");
-    let error = tokio::join!(endless, kill).0.unwrap_err().to_string();
-    assert!(error.contains("killed by user"), "{error}");
+    for node in [nodes.third(), nodes.follower, nodes.leader] {
+        let mut other = connect(&nodes.cluster, node).await;
+        let kill = wait_for_reply(&mut other, "SCRIPT KILL", "OK");
+        let endless = nodes.eval::<()>("redis.call('INCR', KEYS[1]) while true do end");
+        let error = tokio::join!(endless, kill).0.unwrap_err().to_string();
+        assert!(error.contains("killed by user"), "through node {node}: {error}");
+    }
     assert_eq!(nodes.ask::<Option<u64>>(&["GET", "k"]).await.unwrap(), None);
 }
 

@@ -9,6 +9,7 @@ use flin_storage::ids::PartitionId;
 
 use super::cluster::Cluster;
 use super::place::Place;
+use super::pubsub::{connect, wait_for_reply};
 use super::scale::settled;
 use super::version::{Release, Version};
 use crate::resp::wire::{Wire, encode, shown};
@@ -88,6 +89,29 @@ const TRANSACTION: [&str; 8] = [
     "EXEC",
 ];
 
+/// Plain commands, a transaction, scripts, queue commands, and a push for a blocked client.
+const PIPELINE: &str = r#"
+    SET K:s 1 => OK
+    INCR K:s => :2
+    GET K:s => "2"
+    SET K:s 1 FROB => -ERR syntax error
+    MSET K:a 1 K:b 2 => OK
+    MULTI => OK
+    INCR K:s => QUEUED
+    PING => QUEUED
+    MGET K:a K:s => QUEUED
+    EXEC => [:3 PONG ["1" "3"]]
+    EVAL "return redis.call('INCR', KEYS[1])" 1 K:s => :4
+    EVAL "return redis.call('INCR', KEYS[1])" 1 K:s => :5
+    DEL K:a K:b => :2
+    GET K:s => "5"
+    Q.PUSH K:q first => :*
+    Q.PUSH K:q second => :*
+    Q.TAKE K:q COUNT 1 VISIBLE 600000 => [[:*
+    Q.LEN K:q => ["ready" :1 "leased" :1 "delayed" :0 "dead" :0]
+    RPUSH K:jobs job => :1
+"#;
+
 /// A reply without its numbers: ids and times differ from run to run.
 fn form(reply: &str) -> String {
     let mut form = String::new();
@@ -138,6 +162,13 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
     }
 }
 
+/// A hash tag in `partition` for the keys that are used through `node`.
+fn tag_of(partition: u16, node: usize) -> String {
+    let mut tags = (0..).map(|number| format!("{{{node}{number:03}}}"));
+    tags.find(|tag| partition_of_key(tag.as_bytes(), PARTITIONS) == PartitionId(partition))
+        .expect("every partition has keys")
+}
+
 /// All requests with their replies from a partition through a node.
 async fn replies(
     cluster: &Cluster,
@@ -145,10 +176,7 @@ async fn replies(
     partition: u16,
     node: usize,
 ) -> Vec<(String, String)> {
-    let mut tags = (0..).map(|number| format!("{{{node}{number:03}}}"));
-    let tag = tags
-        .find(|tag| partition_of_key(tag.as_bytes(), PARTITIONS) == PartitionId(partition))
-        .expect("every partition has keys");
+    let tag = tag_of(partition, node);
     let words = |request: &str| -> Vec<Bytes> {
         let request = request.replace("K:", &format!("{tag}:"));
         request.split(' ').map(|it| it.to_owned().into()).collect()
@@ -182,8 +210,8 @@ async fn reply_of_every_command_is_the_same_through_every_node() {
     assert_replies_are_the_same_through_every_node(&cluster).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
+/// Node 0 runs this version, and the others the last release. Each partition is a group.
+async fn cluster_of_two_versions() -> Cluster {
     let released = Version::Released(Release::last());
     let places = (0..NODES).map(|_| Place::default()).collect();
     let mut cluster = Cluster::start_version(released, places, PARTITIONS, &[]).await;
@@ -196,5 +224,46 @@ async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
     // Each version leads partitions, so requests are forwarded in both directions.
     let leads = |member: &Member| member.leaders > 0;
     cluster.ask(0, |answer| settled(answer, NODES) && answer.members.iter().all(leads)).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
+    let cluster = cluster_of_two_versions().await;
     assert_replies_are_the_same_through_every_node(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_of_two_versions_run_the_pipelines_of_each_other_and_compute_the_same() {
+    let cluster = cluster_of_two_versions().await;
+    for partition in 0..PARTITIONS {
+        for node in 0..NODES {
+            let tag = tag_of(partition, node);
+            let mut blocked = connect(&cluster, (node + 1) % NODES).await;
+            assert_eq!(blocked.ask(&format!("PING\r\nBLPOP {tag}:jobs 0")).await, "PONG");
+            let mut wire = connect(&cluster, node).await;
+            wire.check_pipeline(&PIPELINE.replace("K:", &format!("{tag}:"))).await;
+            let popped = shown(&blocked.reply().await.expect("a reply"));
+            assert_eq!(popped, format!(r#"["{tag}:jobs" "job"]"#));
+        }
+        wait_until_all_have_applied(&cluster, partition).await;
+    }
+
+    for node in 0..NODES {
+        let mismatches = cluster.metric(node, "flin_raft_digest_mismatches_total").await;
+        assert_eq!(mismatches, 0.0, "node {node}");
+    }
+}
+
+/// Returns once every replica of `partition` has applied all that was written so far.
+async fn wait_until_all_have_applied(cluster: &Cluster, partition: u16) {
+    let key = format!("{}:last", tag_of(partition, 0));
+    assert_eq!(connect(cluster, 0).await.ask(&format!("SET {key} 1")).await, "OK");
+    for node in 0..NODES {
+        // The cluster port forwards nothing, so the value is that of the node's own replica.
+        let address = cluster.cluster_resp_address(node).parse().expect("an address");
+        let mut wire = Wire::connect(address).await;
+        assert_eq!(wire.ask("READONLY").await, "OK");
+        wait_for_reply(&mut wire, &format!("GET {key}"), r#""1""#).await;
+    }
 }

@@ -68,6 +68,24 @@ async fn errors_tell_what_happened_to_a_write() {
 }
 
 #[tokio::test]
+async fn after_a_lost_reply_writes_have_an_unknown_outcome_and_the_reads_behind_them_are_answered()
+{
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    let mut wire = Wire::connect(port.address).await;
+    assert_eq!(wire.ask("SET b 7").await, "OK");
+    // The reads go again as a part that begins with `b`, whose reply arrives.
+    cluster.network.lose_replies([partition("a")]);
+    let script = r#"
+        INCR a => -UNKNOWNOUTCOME *
+        GET c => -TRYAGAIN *
+        INCR c => -UNKNOWNOUTCOME *
+        GET b => "7"
+        MGET a c => ["1" "1"]
+    "#;
+    wire.check_pipeline(script).await;
+}
+
+#[tokio::test]
 async fn a_command_of_several_partitions_fails_if_one_of_them_does() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     let mut wire = Wire::connect(port.address).await;
@@ -157,6 +175,9 @@ async fn a_browser_is_not_talked_to() {
 #[tokio::test]
 async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
     let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    // Without a lease, the leader would commit an empty entry to prove that it leads.
+    cluster.wait_for_lease(1, "a").await;
+    let before = cluster.applied_indexes().await;
     let mut wire = Wire::connect(port.address).await;
     let key = "k".repeat(70_000);
     for request in ["GET k", "SET k v", "DEL a k", "MGET a k", "MSET a 1 k 2", "EXPIRE k 1"] {
@@ -166,7 +187,7 @@ async fn keys_and_values_beyond_their_limits_are_refused_without_a_proposal() {
         let reply = shown(&wire.reply().await.unwrap());
         assert_eq!(reply, "-ERR key exceeds maximum allowed size (65536 bytes)", "{request}");
     }
-    assert_eq!(cluster.network.forwarded_requests(), 0);
+    assert_eq!(cluster.applied_indexes().await, before);
 }
 
 #[tokio::test]

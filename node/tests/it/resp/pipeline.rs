@@ -2,9 +2,7 @@ use std::sync::Arc;
 
 use flin_commands::Mode;
 use flin_commands::client_memory::ClientMemory;
-use flin_data::operation::Read;
 use flin_groups::routing::cluster_view::DiskSpace;
-use flin_groups::routing::requests::Requests;
 
 use super::ports::{follower, open, proxy, proxy_with};
 use super::wire::{Wire, shown};
@@ -15,7 +13,7 @@ const A: &str = "a";
 const B: &str = "b";
 
 #[tokio::test]
-async fn replies_keep_the_order_of_requests_when_partitions_do_not() {
+async fn replies_keep_the_order_of_requests_when_groups_do_not() {
     let (cluster, port) = follower(Layout::MANY_GROUPS).await;
     assert_ne!(partition(A), partition(B));
     cluster.network.hold_requests([partition(A)]);
@@ -42,15 +40,13 @@ async fn a_read_sees_the_writes_before_it_and_none_after_it() {
 }
 
 #[tokio::test]
-async fn record_at_hand_is_read_at_once_unless_something_of_its_partition_comes_first() {
+async fn leader_with_a_lease_reads_at_once_unless_a_write_comes_first() {
     let cluster = TestCluster::start(Layout::ONE_GROUP).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
     let mut wire = Wire::connect(port.address).await;
     assert_eq!(wire.ask("SET a 1").await, "OK");
     assert_eq!(wire.ask("SET b 2").await, "OK");
-    // The leader renews its lease only after somebody has tried to read.
-    let (router, read) = (&cluster.node(1).router, Read::Get { key: A.into() });
-    wait_until(async || router.read_now(partition(A), &read).is_some()).await;
+    cluster.wait_for_lease(1, A).await;
 
     // The leader hears no follower now, so it can answer only from what it has at hand.
     cluster.network.hold_messages_to(1);
@@ -63,17 +59,72 @@ async fn record_at_hand_is_read_at_once_unless_something_of_its_partition_comes_
 }
 
 #[tokio::test]
-async fn what_makes_room_goes_by_itself_where_space_is_short() {
-    let (cluster, port) = proxy().await;
-    let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("SET a 0").await, "OK");
+async fn worker_that_gets_a_name_finds_what_the_pipeline_has_stored_before() {
+    let (cluster, second) = follower(Layout::ONE_GROUP).await;
+    let first = open(&cluster, 1, Mode::Proxy).await;
+    assert_ne!(partition(A), partition(B));
+    for (producing, working) in [(&first, &second), (&second, &first)] {
+        let mut producer = Wire::connect(producing.address).await;
+        let mut worker = Wire::connect(working.address).await;
+        // Writes and reads of `a` take turns, so a push that did not wait for them would be early.
+        let script = r#"
+            SET a 1 => OK
+            GET a => "1"
+            INCR a => :2
+            STRLEN a => :1
+            SET a stored => OK
+            RPUSH b a => :1
+        "#;
+        for _ in 0..10 {
+            worker.send("BLPOP b 0\r\nGETDEL a\r\n").await;
+            producer.check_pipeline(script).await;
+            assert_eq!(shown(&worker.reply().await.unwrap()), r#"["b" "a"]"#);
+            assert_eq!(shown(&worker.reply().await.unwrap()), r#""stored""#);
+        }
+    }
+}
+
+#[tokio::test]
+async fn pipeline_through_a_follower_is_one_forwarded_request() {
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    let script = r#"
+        SET a 1 => OK
+        GET a => "1"
+        INCR b => :1
+        PING => PONG
+        MSET a 2 c 3 => OK
+        MULTI => OK
+        INCR b => QUEUED
+        GET c => QUEUED
+        EXEC => [:2 "3"]
+        DEL a b => :2
+        GET b => nil
+    "#;
+    Wire::connect(port.address).await.check_pipeline(script).await;
+    assert_eq!(cluster.network.forwarded_requests(), 1);
+}
+
+#[tokio::test]
+async fn full_disk_refuses_only_the_growing_commands_of_a_pipeline() {
+    let (cluster, second) = follower(Layout::ONE_GROUP).await;
+    let first = open(&cluster, 1, Mode::Proxy).await;
+    assert_eq!(Wire::connect(first.address).await.ask("MSET a 0 b 0").await, "OK");
     let disk = DiskSpace { total: 1 << 30, free: 1 << 10, is_short: true };
     cluster.node(1).cluster_view.set_own_disk(disk);
-    wire.send("SET a 1\r\nINCR a\r\nDEL a\r\nEXPIRE a 1\r\n").await;
-    let full = "-OOM command not allowed: the disk of node node-1 is nearly full; delete keys, or give \
-                the nodes larger disks";
-    for expected in [full, full, ":1", ":0"] {
-        assert_eq!(shown(&wire.reply().await.unwrap()), expected);
+
+    let full = "-OOM command not allowed: the disk of node node-1 is nearly full; delete keys, or \
+                give the nodes larger disks";
+    for (port, key) in [(&first, A), (&second, B)] {
+        let script = format!(
+            r#"
+            SET {key} 1 => {full}
+            INCR {key} => {full}
+            GET {key} => "0"
+            DEL {key} => :1
+            EXPIRE {key} 1 => :0
+            "#
+        );
+        Wire::connect(port.address).await.check_pipeline(&script).await;
     }
 }
 

@@ -1,16 +1,13 @@
 //! Scripts and functions, where a cluster differs from one Redis.
 
 use flin_commands::Mode;
-use flin_data::operation::{Read, Reply};
-use flin_data::transaction::TransactionRead;
-use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_script::Digest;
 
 use super::ports::{Port, follower, open, proxy};
 use super::wire::{Wire, converse};
 use crate::processes::cluster::TIMEOUT;
-use crate::test_cluster::{Layout, TestCluster, all_partitions, partition};
+use crate::test_cluster::{Layout, all_partitions, partition};
 
 const NOSCRIPT: &str = "-NOSCRIPT No matching script. Please use EVAL.";
 
@@ -58,16 +55,6 @@ async fn every_node_sees_changes_of_libraries_at_once() {
     assert_eq!(other.ask("FCALL f 0").await, "-ERR Function not found");
 }
 
-/// The index of each partition, which grows with every entry that writes to it.
-async fn applied_indexes(cluster: &TestCluster) -> Vec<Reply> {
-    let mut indexes = Vec::new();
-    for partition in all_partitions() {
-        let reads = vec![Read::Transaction(TransactionRead::Applied)];
-        indexes.extend(cluster.node(1).router.read(partition, reads).await.unwrap());
-    }
-    indexes
-}
-
 #[tokio::test]
 async fn a_call_with_one_key_writes_to_one_partition() {
     const SCRIPT: &str = "return redis.call('incr', KEYS[1])";
@@ -76,13 +63,28 @@ async fn a_call_with_one_key_writes_to_one_partition() {
     wire.ask(&format!(r#"SCRIPT LOAD "{SCRIPT}""#)).await;
     cluster.node(1).services.transactions().idle().await;
     for key in ["a", "b", "c"] {
-        let before = applied_indexes(&cluster).await;
+        let before = cluster.applied_indexes().await;
         assert_eq!(wire.ask(&format!(r#"EVAL "{SCRIPT}" 1 {key}"#)).await, ":1");
-        let after = applied_indexes(&cluster).await;
+        let after = cluster.applied_indexes().await;
         let written =
             all_partitions().filter(|it| before[usize::from(it.0)] != after[usize::from(it.0)]);
         assert_eq!(written.collect::<Vec<_>>(), [partition(key)]);
     }
+}
+
+#[tokio::test]
+async fn script_that_derives_thousands_of_keys_finishes_on_the_leader_in_its_turn() {
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    let script = r#"
+        SET job:1 10 => OK
+        EVAL "for n = 1, 3000 do redis.call('INCR', KEYS[1] .. n) end return 1" 1 job: => :1
+        INCR job:3000 => :2
+        GET job:1 => "11"
+    "#;
+    Wire::connect(port.address).await.check_pipeline(script).await;
+    // A leader replies early once a part has taken long. The follower has fetched no keys.
+    let forwarded = cluster.network.forwarded_requests();
+    assert!(forwarded < 10, "{forwarded}");
 }
 
 #[tokio::test]

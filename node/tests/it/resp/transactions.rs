@@ -1,7 +1,8 @@
 //! MULTI, EXEC, DISCARD and WATCH.
 
-use super::ports::proxy;
+use super::ports::{follower, proxy};
 use super::wire::{Wire, converse, encode, shown};
+use crate::test_cluster::Layout;
 
 #[tokio::test]
 async fn requests_are_gathered_and_done_together() {
@@ -141,6 +142,32 @@ async fn a_whole_transaction_may_come_at_once() {
         r#""3""#,
     ];
     assert_eq!(replies, expected);
+}
+
+#[tokio::test]
+async fn transaction_with_commands_of_the_connection_runs_on_the_leader() {
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    for (protocol, hash) in [(2, r#"["f" "v"]"#), (3, r#"{"f": "v"}"#)] {
+        let mut wire = Wire::connect(port.address).await;
+        wire.ask(&format!("HELLO {protocol}")).await;
+        let before = cluster.network.forwarded_requests();
+        let script = format!(
+            r#"
+            MULTI => OK
+            PING => QUEUED
+            HSET a{protocol} f v => QUEUED
+            SELECT 1 => QUEUED
+            GET a{protocol} => QUEUED
+            SELECT 0 => QUEUED
+            HGETALL a{protocol} => QUEUED
+            ECHO last => QUEUED
+            EXEC => [PONG :1 OK nil OK {hash} "last"]
+            "#
+        );
+        wire.check_pipeline(&script).await;
+        // A transaction on the follower would fetch its keys, and then commit.
+        assert_eq!(cluster.network.forwarded_requests() - before, 1);
+    }
 }
 
 #[tokio::test]

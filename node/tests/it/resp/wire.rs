@@ -64,6 +64,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         shown(&self.reply().await.expect("a reply"))
     }
 
+    /// Sends the requests of `script` at once, and checks their replies. Its lines are those of
+    /// [`converse`], and a reply that ends in `*` is only the beginning.
+    pub async fn check_pipeline(&mut self, script: &str) {
+        let lines = script.lines().map(str::trim).filter(|line| !line.is_empty());
+        let lines = lines.map(|line| line.split_once(" => ").expect("a line has an arrow"));
+        let (requests, replies): (Vec<_>, Vec<_>) = lines.unzip();
+        self.send(requests.join("\r\n") + "\r\n").await;
+
+        for (request, expected) in requests.into_iter().zip(replies) {
+            let reply = shown(&self.reply().await.expect("a reply"));
+            match expected.strip_suffix('*') {
+                Some(beginning) => assert!(reply.starts_with(beginning), "{request}: {reply}"),
+                None => assert_eq!(reply, expected, "{request}"),
+            }
+        }
+    }
+
     /// Sends bytes, says that nothing follows, and returns all that comes back.
     pub async fn answer_to(mut self, bytes: &[u8]) -> Vec<u8> {
         self.send(bytes).await;

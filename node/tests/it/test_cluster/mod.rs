@@ -13,12 +13,15 @@ mod node;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use flin_data::operation::Read;
+use flin_data::operation::{Read, Reply};
 use flin_data::slot::partition_of_key;
+use flin_data::transaction::TransactionRead;
 use flin_groups::routing::cluster_view::ClusterView;
+use flin_groups::routing::requests::Requests as _;
 use flin_groups::{Input, Mailbox};
 use flin_meta::{Change, ClusterState};
 use flin_storage::ids::{NodeId, PartitionId, Term};
+use futures::FutureExt as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -101,6 +104,27 @@ impl TestCluster {
     pub fn forget_leader(&self, node: u64, partition: PartitionId) {
         let (group, view) = (self.state().group_of(partition), &self.node(node).cluster_view);
         view.update_leader(group, Term(view.leadership(group).term.0 + 1), None);
+    }
+
+    /// Returns once `node` has the lease for `key`, so that it answers reads without waiting.
+    pub async fn wait_for_lease(&self, node: u64, key: &'static str) {
+        // A leader renews its lease only after somebody has tried to read.
+        let router = &self.node(node).router;
+        wait_until(async || {
+            let read = router.read(partition(key), vec![Read::Get { key: key.into() }]);
+            matches!(read.now_or_never(), Some(Ok(_)))
+        })
+        .await;
+    }
+
+    /// The index of each partition, which grows with every entry that writes to it.
+    pub async fn applied_indexes(&self) -> Vec<Reply> {
+        let mut indexes = Vec::new();
+        for partition in all_partitions() {
+            let reads = vec![Read::Transaction(TransactionRead::Applied)];
+            indexes.extend(self.node(1).router.read(partition, reads).await.unwrap());
+        }
+        indexes
     }
 
     fn state(&self) -> ClusterState {

@@ -5,28 +5,27 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use flin_commands::Services;
-use flin_commands::transaction::serve_forwarded;
+use flin_commands::part::serve_part;
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
-use flin_groups::routing::forward::{self, Forward, Forwarded, Run};
-use flin_groups::routing::router::Router;
+use flin_groups::routing::forward::{self, Forward, Forwarded, Lost, Run};
 use flin_groups::snapshot::Transfer;
 use flin_groups::{Groups, Input, Outbox};
 pub use flin_proto::peer::forward_result::Result as Answer;
 use flin_replica::Message;
-use flin_storage::ids::{GroupId, NodeId, PartitionId};
+use flin_storage::ids::{NodeId, PartitionId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::clock::TestClock;
 use super::wait_until;
 
-/// Connects all nodes. It loses nothing.
+/// Connects all nodes. It loses nothing unless a test asks for that.
 pub struct Network {
     /// The runtime of the test, which serves forwarded requests.
     runtime: Handle,
     mailboxes: BTreeMap<NodeId, Groups>,
-    servers: Mutex<BTreeMap<NodeId, (Router, Arc<Services>)>>,
+    servers: Mutex<BTreeMap<NodeId, Arc<Services>>>,
     /// The nodes that get no Raft messages now, each with those that wait.
     held_messages: Mutex<BTreeMap<NodeId, Vec<Message>>>,
     faults: watch::Sender<BTreeMap<PartitionId, Fault>>,
@@ -34,11 +33,13 @@ pub struct Network {
     held_requests: AtomicUsize,
 }
 
-/// What happens to the requests that are forwarded to the leader of a partition.
+/// What happens to the requests that are forwarded to the leader of a partition. A part has the
+/// fault of the partition of its first key.
 #[derive(Clone)]
 enum Fault {
     Hold,
     Fail(Answer),
+    LoseReply,
 }
 
 impl Network {
@@ -55,8 +56,8 @@ impl Network {
     }
 
     /// Lets `node` serve forwarded requests.
-    pub(super) fn attach(&self, node: NodeId, router: Router, services: Arc<Services>) {
-        self.servers.lock().unwrap().insert(node, (router, services));
+    pub(super) fn attach(&self, node: NodeId, services: Arc<Services>) {
+        self.servers.lock().unwrap().insert(node, services);
     }
 
     /// The routers hold the network, so neither would be freed without this.
@@ -72,6 +73,11 @@ impl Network {
     /// Until [`Network::heal`], forwarded requests of `partitions` wait.
     pub fn hold_requests(&self, partitions: impl IntoIterator<Item = PartitionId>) {
         self.add_fault(partitions, Fault::Hold);
+    }
+
+    /// Until [`Network::heal`], forwarded requests of `partitions` run, and their replies are lost.
+    pub fn lose_replies(&self, partitions: impl IntoIterator<Item = PartitionId>) {
+        self.add_fault(partitions, Fault::LoseReply);
     }
 
     /// Until [`Network::heal`], Raft messages to `node` wait.
@@ -117,9 +123,11 @@ impl Network {
 impl Forward for Network {
     fn forward(&self, node: NodeId, request: Forwarded) -> Result<(), Forwarded> {
         let server = self.servers.lock().unwrap().get(&node).cloned();
-        let Some((router, services)) = server else { return Err(request) };
+        let Some(services) = server else { return Err(request) };
         self.forwarded_requests.fetch_add(1, Ordering::SeqCst);
-        let held_by = match self.fault_of(&request) {
+        let fault = self.fault_of(&request);
+        let is_reply_lost = matches!(fault, Some(Fault::LoseReply));
+        let held_by = match fault {
             Some(Fault::Fail(answer)) => {
                 let _ = request.answer.send(Ok(answer));
                 return Ok(());
@@ -128,7 +136,7 @@ impl Forward for Network {
                 self.held_requests.fetch_add(1, Ordering::SeqCst);
                 Some(self.faults.subscribe())
             }
-            None => None,
+            Some(Fault::LoseReply) | None => None,
         };
 
         let (groups, Forwarded { group, run, answer }) = (self.mailboxes[&node].clone(), request);
@@ -137,23 +145,12 @@ impl Forward for Network {
             if let Some(mut faults) = held_by {
                 let _ = faults.wait_for(|faults| faults.is_empty()).await;
             }
-            let outcome = serve(&groups, &router, &services, group, run).await;
-            let _ = answer.send(Ok(outcome));
+            let run_part = |message| Box::pin(serve_part(&services, message));
+            let outcome = forward::serve(&groups, group.0.into(), Some(run.body()), run_part).await;
+            let _ = answer.send(if is_reply_lost { Err(Lost::Sent) } else { Ok(outcome) });
         });
         Ok(())
     }
-}
-
-async fn serve(
-    groups: &Groups,
-    router: &Router,
-    services: &Arc<Services>,
-    group: GroupId,
-    run: Run,
-) -> Answer {
-    let run_transactions =
-        |partition, message| Box::pin(serve_forwarded(router, services, partition, message));
-    forward::serve(groups, u32::from(group.0), Some(run.body()), run_transactions).await
 }
 
 /// The way of a node's Raft messages into the network.

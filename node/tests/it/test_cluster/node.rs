@@ -65,13 +65,14 @@ impl TestNode {
             Router::new(groups.clone(), cluster_view.clone(), network.clone(), clock.clone());
         let memory = ClientMemory::new(256 << 20);
         let services = Services::new(flin_commands::Dependencies {
+            router: router.clone(),
             clock: clock.clone(),
             messages: broker.clone(),
             memory: memory.clone(),
             metrics: TransactionMetrics::default(),
             transactions: Transactions::start(router.clone(), clock.clone()),
         });
-        network.attach(cluster_view.node(), router.clone(), services.clone());
+        network.attach(cluster_view.node(), services.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(resolve_abandoned(router.clone(), clock, CancellationToken::new()));
         TestNode {

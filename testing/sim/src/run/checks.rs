@@ -14,6 +14,7 @@ impl Run<'_> {
         let history = self.key_history.operations();
         self.check_linearizability(&history);
         self.check_serializability();
+        self.check_order();
         self.count_deliveries();
         let anomalies = [
             self.key_history.unexpected_replies(),
@@ -76,6 +77,13 @@ impl Run<'_> {
         self.simulator.invariants.counts.flushes = self.flush_history.flushes();
         self.simulator.invariants.counts.renames = self.rename_history.renames();
         if let Some(anomaly) = self.flush_history.anomaly().or(self.rename_history.anomaly()) {
+            self.report_violation(anomaly);
+        }
+    }
+
+    fn check_order(&mut self) {
+        self.simulator.invariants.counts.ordered_pipelines = self.order_history.checked_pipelines();
+        if let Some(anomaly) = self.order_history.anomaly() {
             self.report_violation(anomaly);
         }
     }

@@ -7,6 +7,7 @@ use crate::workload::coordinators::Coordinators;
 use crate::workload::field_expiry::FieldClient;
 use crate::workload::flushes::FlushClient;
 use crate::workload::keys::KeyClient;
+use crate::workload::order::OrderClient;
 use crate::workload::queue::QueueWorker;
 use crate::workload::renames::RenameClient;
 use crate::workload::sorted_set::SortedSetClient;
@@ -74,6 +75,10 @@ impl Run<'_> {
         let coordinators =
             Coordinators::new(self.coordinators.clone(), self.plan.stalls_coordinators);
         RenameClient { client: self.client(), history: self.rename_history.clone(), coordinators }
+    }
+
+    pub(super) fn order_client(&mut self) -> OrderClient {
+        OrderClient { client: self.client(), history: self.order_history.clone() }
     }
 
     pub(super) fn key_client(&mut self, number: u32, pause_us: u64) -> KeyClient {

@@ -24,6 +24,7 @@ use crate::workload::coordinators::CoordinatorActivity;
 use crate::workload::field_expiry::FieldHistory;
 use crate::workload::flushes::FlushHistory;
 use crate::workload::keys::{FIRST_REPLICA_READER, KeyHistory, Keyspace};
+use crate::workload::order::OrderHistory;
 use crate::workload::queue::QueueHistory;
 use crate::workload::renames::RenameHistory;
 use crate::workload::sorted_set::SortedSetHistory;
@@ -102,6 +103,7 @@ struct Run<'a> {
     transaction_history: TransactionHistory,
     flush_history: FlushHistory,
     rename_history: RenameHistory,
+    order_history: OrderHistory,
     coordinators: CoordinatorActivity,
     activity: Activity,
     initial_elections: u64,
@@ -151,6 +153,7 @@ impl<'a> Run<'a> {
             transaction_history: TransactionHistory::default(),
             flush_history: FlushHistory::default(),
             rename_history: RenameHistory::default(),
+            order_history: OrderHistory::default(),
             coordinators: CoordinatorActivity::default(),
             activity: Activity::default(),
             initial_elections: 0,
@@ -254,6 +257,7 @@ impl<'a> Run<'a> {
         if self.has_renames() {
             spawner.spawn(Owner::External, self.rename_client().run());
         }
+        spawner.spawn(Owner::External, self.order_client().run());
         self.simulator.schedule_faults(&self.plan.faults);
         self.simulator.control_plane.set_regroups(self.plan.regroups);
         let (history, operations) = (self.key_history.clone(), self.plan.operations);
@@ -303,6 +307,7 @@ impl<'a> Run<'a> {
             run.key_client(u32::from(run.plan.clients), 0).read_all()
         });
         self.run_to_end("read all lists", |run| run.transaction_client().read_all());
+        self.run_to_end("race pipelines", |run| run.order_client().run_once());
         if self.has_flushes() {
             self.run_to_end("read the flushed databases", |run| run.flush_client().read_all());
         }

@@ -2,20 +2,15 @@
 //!
 //! As for a Redis client, a task on the node that it is connected to handles the request, and ends with that node.
 
-use std::sync::{Arc, Mutex};
-
-use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
-use flin_data::transaction::{Abort, Transaction};
-use flin_groups::Job;
 use flin_groups::routing::requests::{Batch, Operations, RequestError, Requests, Route};
 use flin_groups::routing::router::Router;
 use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;
 
+use super::read_job::ReadJob;
 use crate::endpoints::Endpoint;
 use crate::ids::MachineId;
-use crate::outgoing::ONE_THREAD;
 use crate::prng::Prng;
 use crate::runtime::{Owner, Spawner, Time};
 
@@ -30,49 +25,45 @@ pub(crate) enum Request {
     Read(Read),
 }
 
+/// The way of a request on its node.
+#[derive(Clone, Copy)]
+struct Way {
+    /// Whether its operation may be forwarded to the leader.
+    route: Route,
+    /// Whether a read is first tried as a job, as that of a Redis client is.
+    as_job: bool,
+    /// Whether a leader gives that job to its executor.
+    as_script: bool,
+}
+
+impl Way {
+    fn random(prng: &mut Prng) -> Self {
+        let route = if prng.percent(20) { Route::LOCAL } else { Route::LEADER };
+        Way { route, as_job: prng.percent(75), as_script: prng.percent(60) }
+    }
+}
+
 impl Request {
-    /// Sends the request through the router of a node, to the leader of the partition or, if `locally`, only to the node
-    /// itself. A read `as_script` is first offered to the executor of that node.
+    /// Sends the request through the router of a node.
     async fn send(
         self,
         router: &Router,
         partition: PartitionId,
-        locally: bool,
-        as_script: bool,
+        way: Way,
     ) -> Result<Vec<Reply>, RequestError> {
         if let Request::Read(read) = &self
-            && as_script
-            && read.names_its_keys()
+            && way.as_job
+            && let Some(job) = ReadJob::new(partition, read)
+            && let Some(reply) = job.read(router, way.as_script).await
         {
-            let job = Arc::new(ReadJob { read: read.clone(), reply: Mutex::new(Reply::Nil) });
-            if router.run_jobs(partition, &[job.clone() as _]).await.committed == 1 {
-                return Ok(vec![job.reply.lock().expect(ONE_THREAD).clone()]);
-            }
+            return Ok(vec![reply]);
         }
+
         let operations = match self {
             Request::Write(write) => Operations::Writes(vec![write]),
             Request::Read(read) => Operations::Reads(vec![read]),
         };
-        let route = if locally { Route::LOCAL } else { Route::LEADER };
-        // As a pipeline does it.
-        router.run_all(vec![Batch { partition, operations, route }]).await.remove(0)
-    }
-}
-
-/// A read of any data type as a transaction in an executor.
-struct ReadJob {
-    read: Read,
-    reply: Mutex<Reply>,
-}
-
-impl Job for ReadJob {
-    fn keys(&self) -> &[Bytes] {
-        self.read.keys()
-    }
-
-    fn run(&self, transaction: &mut Transaction<'_>) -> Result<(), Abort> {
-        *self.reply.lock().expect(ONE_THREAD) = transaction.read(self.read.clone())?;
-        Ok(())
+        router.run_all(vec![Batch { partition, operations, route: way.route }]).await.remove(0)
     }
 }
 
@@ -94,9 +85,9 @@ impl Connection<'_> {
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         self.time.sleep(1 + prng.below(LATENCY_US)).await;
         let (reply, result) = oneshot::channel();
-        let (locally, as_script, endpoint) = (prng.percent(20), prng.percent(50), self.endpoint);
+        let (way, endpoint) = (Way::random(prng), self.endpoint);
         self.spawner.spawn(Owner::Process(self.machine_id), async move {
-            let _ = reply.send(request.send(&endpoint.router, partition, locally, as_script).await);
+            let _ = reply.send(request.send(&endpoint.router, partition, way).await);
         });
         let result = tokio::select! {
             biased;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use flin_acl::User;
 use flin_commands::client_memory::ClientMemory;
-use flin_commands::pipeline::{Pipeline, Request};
+use flin_commands::pipeline::Pipeline;
 use flin_commands::transaction::{Call, Exec, Step};
 use flin_commands::{Caller, Client, Mode};
 use flin_data::database::Database;
-use flin_groups::routing::requests::{RequestError, Requests};
+use flin_groups::routing::requests::RequestError;
 use flin_resp::commands::{self, Command};
 use flin_resp::{Protocol, ReplyDecoder, Value};
 use futures::future::BoxFuture;
@@ -31,17 +31,20 @@ pub(super) async fn run(
     endpoint: &Endpoint,
     requests: Vec<RedisRequest>,
 ) -> Vec<Result<Value, RequestError>> {
-    let Endpoint { router, services, .. } = endpoint;
     let user = User::default().with(&["~*", "&*", "+@all"]).expect("the rules are valid");
     let (client, memory) = (DefaultUser(user), ClientMemory::new(u64::MAX).reservation());
-    let (mut requests, mut out) = (requests.iter().peekable(), BytesMut::new());
+
+    let (mut requests, mut out) = (requests.into_iter().peekable(), BytesMut::new());
     while requests.peek().is_some() {
-        let mut pipeline = Pipeline::new(Mode::Proxy, router.topology(), services.clone());
+        let mut pipeline = Pipeline::new(Mode::Proxy, endpoint.services.clone());
         while !pipeline.is_closed()
-            && requests.next_if(|request| request.push(&mut pipeline, router)).is_some()
-        {}
-        pipeline.run(router, &memory, &client).await.for_each(|reply| reply.encode(&mut out));
+            && let Some(request) = requests.next()
+        {
+            request.push(&mut pipeline);
+        }
+        pipeline.run(&memory, &client).await.for_each(|reply| reply.encode(&mut out));
     }
+
     let next = || ReplyDecoder::default().decode(&mut out).expect("a node sends valid replies");
     std::iter::from_fn(next).map(outcome).collect()
 }
@@ -57,30 +60,22 @@ fn outcome(reply: Value) -> Result<Value, RequestError> {
 }
 
 impl RedisRequest {
-    /// Returns false if it has to wait for the next pipeline.
-    fn push(&self, pipeline: &mut Pipeline, cluster: &impl Requests) -> bool {
-        let database = Database::DEFAULT;
+    fn push(self, pipeline: &mut Pipeline) {
         match self {
             RedisRequest::Command(arguments) => {
-                let command = find(&arguments[0]);
-                let request = Request { command, arguments, database, stale_reads: false };
-                pipeline.push_request(cluster, None, Protocol::Resp2, request)
+                pipeline.push_call(None, Protocol::Resp2, call(arguments), false);
             }
             RedisRequest::Multi(queued) => {
-                let step = |arguments: &Vec<Bytes>| {
-                    let (command, arguments) = (find(&arguments[0]), arguments.clone());
-                    Step::Call(Call { command, database, arguments })
-                };
-                let exec = Exec { steps: queued.iter().map(step).collect(), watched: Vec::new() };
-                pipeline.push_exec(None, find(b"exec"), Protocol::Resp2, exec);
-                true
+                let steps = queued.into_iter().map(call).map(Step::Call).collect();
+                pipeline.push_exec(None, Protocol::Resp2, Exec { steps, watched: Vec::new() });
             }
         }
     }
 }
 
-fn find(name: &[u8]) -> &'static Command {
-    commands::find(name).expect("workloads send known commands")
+fn call(arguments: Vec<Bytes>) -> Call {
+    let command = commands::find(&arguments[0]).expect("workloads send known commands");
+    Call { command, database: Database::DEFAULT, arguments }
 }
 
 impl Client for DefaultUser {

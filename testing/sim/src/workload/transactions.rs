@@ -6,6 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -32,6 +33,8 @@ const RACING_READS: usize = 8;
 const RACING_PAUSE_US: u64 = 2_000;
 /// Above the keys of all bursts.
 const FIRST_RACING_KEY: u32 = 1 << 20;
+/// Keys above those, which nobody writes.
+const UNWRITTEN_KEYS: Range<u32> = (1 << 30)..(1 << 30) + 16;
 
 /// Its arguments: a message to publish or nothing, then keys, each with a value to append or with nothing to read it.
 const SCRIPT: &str = "
@@ -109,6 +112,10 @@ impl TransactionClient {
     /// single writes in different partitions `MGET` may see only the later one.
     async fn race_reads_with_a_write(&mut self, first_key: u32) {
         let keys = first_key..first_key + BURST_KEYS;
+        // Within one group `MGET` reads one snapshot. Only over several groups does it read
+        // partition by partition, and could see half of an entry.
+        let far_key = self.key_of_another_group(first_key).filter(|_| self.client.prng.percent(85));
+
         for round in 0..RACING_READS {
             if round == 1 {
                 self.last_value += u64::from(BURST_KEYS);
@@ -122,11 +129,23 @@ impl TransactionClient {
                     appends,
                 );
             }
-            let reads = Vec::from_iter(keys.clone().map(|key| Operation::Read(key, Vec::new())));
+            let read_keys = keys.clone().chain(far_key);
+            let reads = Vec::from_iter(read_keys.map(|key| Operation::Read(key, Vec::new())));
             let words = [Bytes::from("mget")].into_iter().chain(reads.iter().map(key_of));
             self.send_alone(RedisRequest::Command(words.collect()), reads);
             self.client.pause(RACING_PAUSE_US).await;
         }
+    }
+
+    /// An unwritten key that some node takes to be in another group than `key`.
+    fn key_of_another_group(&mut self, key: u32) -> Option<u32> {
+        let topology = self.client.random_node()?.1.cluster_view.topology();
+        let group_of = |key| {
+            let name = key_of(&Operation::Read(key, Vec::new()));
+            topology.group_of(topology.partition_of(&name)?)
+        };
+        let mut unwritten = UNWRITTEN_KEYS;
+        unwritten.find(|other| group_of(*other) != group_of(key))
     }
 
     /// Sends `request`, which does `operations`, through a random node.
@@ -177,7 +196,7 @@ impl TransactionClient {
         });
     }
 
-    /// Sends a pipeline of `APPEND` and `GET`. A node that leads their partitions makes one batch of the writes.
+    /// Sends a pipeline of `APPEND` and `GET`.
     fn send_plain_pipeline(&mut self, first_key: u32) {
         let Some((machine_id, endpoint)) = self.client.random_node() else { return };
         let operations = [(); 3].map(|()| self.random_operation(first_key, 70));
@@ -343,7 +362,7 @@ fn reply_of(value: Value) -> Reply {
     }
 }
 
-/// A transaction publishes its message once if it commits, on the node of its client.
+/// A transaction publishes its message once if it commits, on the node where it has run.
 fn check_message(count: usize, outcome: Outcome) {
     let expected = match outcome {
         Outcome::Acknowledged => 1..=1,

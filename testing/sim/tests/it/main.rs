@@ -109,6 +109,19 @@ fn scripts_stay_serializable_under_faults_on_whichever_node_they_arrive() {
 }
 
 #[test]
+fn pipelines_keep_their_order_within_a_group_under_faults() {
+    let checked = |seed| {
+        // With more partitions than nodes, some partitions share a group.
+        let plan = Plan { mixes_versions: false, partitions: 8, ..Plan::from_seed(seed, SMALL) };
+        let outcome = run(&Plan { workers: 0, ..plan }, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {seed}");
+        outcome.counts.ordered_pipelines
+    };
+    let pipelines: u64 = (1..=10).map(checked).sum();
+    assert!(pipelines > 100, "{pipelines}");
+}
+
+#[test]
 fn flushes_leave_transactions_whole_under_faults() {
     let flushes = |seed| {
         let plan = Plan { mixes_versions: false, flushes: true, ..Plan::from_seed(seed, SMALL) };

@@ -11,7 +11,6 @@ use flin_script::{Function, Library};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::catalog::{self, Catalog};
-use super::running::Running;
 use super::{Request, host, is_flush_mode};
 use crate::errors::{self, constant};
 use crate::redis::arguments::integer;
@@ -35,14 +34,17 @@ pub(super) fn call(atomic: &mut Atomic<'_, '_>, request: &Request<'_>) -> Result
 
 /// The subcommands of `FUNCTION` that use stored libraries.
 pub(super) fn manage(atomic: &mut Atomic<'_, '_>, request: &Request<'_>) -> Result<Value, Stop> {
-    let running = &atomic.services.scripting.running;
     match request.subcommand() {
         ("load", [options @ .., source]) => load(atomic, options, source),
         ("delete", [name]) => delete(atomic, &String::from_utf8_lossy(name)),
         ("flush", options) if is_flush_mode(options) => catalog::flush(atomic).map(|()| Value::OK),
         ("flush", [_]) => Ok(constant("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
         ("list", options) => Ok(list(&*catalog::read(atomic)?, options)?),
-        ("stats", []) => Ok(stats(&*catalog::read(atomic)?, running, atomic.submission.user())),
+        ("stats", []) => {
+            // A slow function runs on the leader of its keys, which may be any node.
+            let running = atomic.ask_node(request.command, &["slow-function".into()])?;
+            Ok(stats(&*catalog::read(atomic)?, running, atomic.submission.user()))
+        }
         ("dump", []) => Ok(dump(&*catalog::read(atomic)?)),
         ("restore", [payload]) => restore(atomic, payload, b"append"),
         ("restore", [payload, policy]) => restore(atomic, payload, &policy.to_ascii_lowercase()),
@@ -126,17 +128,23 @@ fn describe_function(function: &Function) -> Value {
     ])
 }
 
-/// The arguments of a running function may be any keys, values and messages, of any user.
-fn stats(catalog: &Catalog, running: &Running, user: Option<&User>) -> Value {
+/// `running` has the milliseconds of the oldest slow function, and then its request. The arguments
+/// may be any keys, values and messages, of any user.
+fn stats(catalog: &Catalog, running: Value, user: Option<&User>) -> Value {
     let sees_arguments = user.is_some_and(|it| it.reads_all_under(b"") && it.sees_all_channels());
-    let oldest = running.slow(true).first().map_or(Value::Null, |run| {
-        let words = if sees_arguments { &run.request[..] } else { &run.request[..2] };
-        map([
-            ("name", Value::Bulk(run.request[1].clone())),
-            ("command", Value::Array(words.iter().cloned().map(Value::Bulk).collect())),
-            ("duration_ms", Value::Integer(run.began.elapsed().as_millis() as i64)),
-        ])
-    });
+    let oldest = match running {
+        Value::Array(mut words) if words.len() > 2 => {
+            let duration_ms = words.remove(0);
+            words.truncate(if sees_arguments { usize::MAX } else { 2 });
+            map([
+                ("name", words[1].clone()),
+                ("command", Value::Array(words)),
+                ("duration_ms", duration_ms),
+            ])
+        }
+        _ => Value::Null,
+    };
+
     let functions = catalog.libraries().map(|library| library.functions.len() as i64).sum();
     let counts = map([
         ("libraries_count", Value::Integer(catalog.libraries().len() as i64)),

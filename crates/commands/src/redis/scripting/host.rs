@@ -148,10 +148,15 @@ impl TransactionHost<'_, '_, '_> {
             ("info" | "pubsub", rest) => self.atomic.ask_node(command, rest),
             _ if !is_allowed(command, innermost) => Ok(NOT_ALLOWED),
             _ if self.is_read_only && innermost.has(Flag::Write) => Ok(READ_ONLY),
-            _ => self
-                .atomic
-                .call(command, request)
-                .inspect(|reply| self.atomic.lookups.count(command, reply)),
+            _ => {
+                let Atomic { services, submission, database, .. } = *self.atomic;
+                let now_s = (submission.received_us / 1_000_000) as u32;
+                for key in command.keys(request) {
+                    services.usage.touch(command, &database.key(key), now_s);
+                }
+                let reply = self.atomic.call(command, request);
+                reply.inspect(|reply| self.atomic.lookups.count(command, reply))
+            }
         }
     }
 

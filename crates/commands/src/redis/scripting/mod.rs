@@ -9,6 +9,7 @@ mod scripts;
 mod system_key;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use flin_groups::clock::Clock;
@@ -33,11 +34,14 @@ impl Scripting {
         self.scripts.was_just_flushed(clock)
     }
 
-    pub(crate) fn kill(&self, container: &Command) -> Value {
-        match self.running.kill(container.name == "function") {
-            true => Value::OK,
-            false => errors::constant("NOTBUSY No scripts in execution right now."),
-        }
+    /// Stops the slow `functions`, or else scripts, and returns whether there were any.
+    pub(crate) fn kill(&self, functions: bool) -> bool {
+        self.running.kill(functions)
+    }
+
+    /// For how long the oldest slow function has run, and its request.
+    pub(crate) fn slow_function(&self) -> Option<(Duration, Vec<Bytes>)> {
+        self.running.slow(true).first().map(|run| (run.began.elapsed(), run.request.clone()))
     }
 }
 

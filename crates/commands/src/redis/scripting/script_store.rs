@@ -39,7 +39,8 @@ pub(super) enum Retention {
 /// The stored script with `digest`.
 pub(super) fn find(atomic: &mut Atomic<'_, '_>, digest: Digest) -> Result<Option<Script>, Stop> {
     let (scripting, now_ms) = (&atomic.services.scripting, atomic.services.clock.monotonic_ms());
-    let cache = (!SOURCES.is_used(atomic)).then_some(&scripting.scripts);
+    let is_cache_valid = !SOURCES.is_used(atomic) && !atomic.submission.has_flushed_scripts();
+    let cache = is_cache_valid.then_some(&scripting.scripts);
     if let Some(script) = cache.and_then(|cache| cache.get(digest, now_ms)) {
         return Ok(Some(script));
     }

@@ -1,37 +1,13 @@
 //! Hands the operations of several partitions over together, where this node leads them.
 
-use std::slice;
-
-use flin_data::operation::Write;
-use flin_storage::ids::PartitionId;
 use futures::future::{join, join_all};
 
 use super::{OUTCOME_TIME, Router, TOO_LATE, lost};
 use crate::clock::within;
 use crate::mailbox::stopped;
-use crate::routing::requests::{
-    Batch, BatchResult, GroupWrites, Operations, RequestError, Requests,
-};
+use crate::routing::requests::{Batch, BatchResult, Operations, RequestError, Requests};
 
 impl Router {
-    pub(super) async fn write_in_executor(&self, writes: GroupWrites) -> Option<BatchResult> {
-        let (topology, &(partition, _)) = (self.cluster_view.topology(), writes.writes.first()?);
-        let is_plain = |(partition, write): &(PartitionId, Write)| {
-            !self.groups.needs_handoff(*partition, slice::from_ref(write))
-        };
-        // Where space is short, the writes that free some must not be refused with the others.
-        let may_run = topology.serving.is_ok()
-            && !topology.space_is_short
-            && topology.leads(partition)
-            && writes.writes.iter().all(is_plain);
-        let work = may_run.then(|| self.groups.write_group(partition, writes))?;
-        match within(&*self.clock, OUTCOME_TIME, work).await {
-            Some(Err(RequestError::NotLeader { .. })) => None,
-            Some(result) => Some(result),
-            None => Some(Err(lost(false, TOO_LATE))),
-        }
-    }
-
     pub(super) async fn run_batches(&self, batches: Vec<Batch>) -> Vec<BatchResult> {
         let topology = self.cluster_view.topology();
         let (here, elsewhere): (Vec<_>, Vec<_>) =

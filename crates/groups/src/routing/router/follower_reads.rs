@@ -68,36 +68,57 @@ impl Router {
     ) -> Option<BatchResult> {
         let topology = self.cluster_view.topology();
         let leader = topology.leader_of(partition).filter(|leader| *leader != topology.node)?;
-        let is_worth_asking = are_few_keys(reads)
-            && self.groups.partitions.may_have_position(partition)
-            && self.shared().partitions.entry(partition).or_default().forwards_until_ms
-                <= self.clock.monotonic_ms();
-        if !is_worth_asking {
+        if !are_few_keys(reads) {
             return None;
         }
-        let position = self.position_at(leader, partition).await;
-        let result = position.and_then(|it| self.groups.partitions.read_at(partition, it, reads));
+        let position = self.positions_at(leader, &[partition].into()).await?.remove(&partition);
 
-        let mut shared = self.shared();
-        let history = shared.partitions.entry(partition).or_default();
+        let result = position.and_then(|it| self.groups.partitions.read_at(partition, it, reads));
         match result {
-            Some(_) => {
-                history.unreported_reads =
-                    history.unreported_reads.saturating_add(reads.len() as u32)
-            }
-            None => history.forwards_until_ms = self.clock.monotonic_ms() + FORWARD_MS,
+            Some(_) => self.note_follower_reads(reads.iter().map(|_| partition)),
+            None => self.forward_for_a_while(partition),
         }
         result
     }
 
-    /// The position that `partition` has on its leader at some moment during this call.
-    async fn position_at(&self, leader: NodeId, partition: PartitionId) -> Option<Position> {
+    /// Counts a read in each of `partitions` for the next question.
+    pub(super) fn note_follower_reads(&self, partitions: impl Iterator<Item = PartitionId>) {
+        let mut shared = self.shared();
+        for partition in partitions {
+            let history = shared.partitions.entry(partition).or_default();
+            history.unreported_reads = history.unreported_reads.saturating_add(1);
+        }
+    }
+
+    pub(super) fn forward_for_a_while(&self, partition: PartitionId) {
+        let until_ms = self.clock.monotonic_ms() + FORWARD_MS;
+        self.shared().partitions.entry(partition).or_default().forwards_until_ms = until_ms;
+    }
+
+    /// The positions that `wanted` partitions have on their leader at one moment during this call,
+    /// as far as it tells them; `None` if that is not worth a question.
+    pub(super) async fn positions_at(
+        &self,
+        leader: NodeId,
+        wanted: &BTreeSet<PartitionId>,
+    ) -> Option<BTreeMap<PartitionId, Position>> {
         let (asked_before, last) = {
-            let mut shared = self.shared();
+            let (mut shared, now_ms) = (self.shared(), self.clock.monotonic_ms());
+            let is_worth_asking = |partition: &PartitionId| {
+                self.groups.partitions.may_have_position(*partition)
+                    && shared
+                        .partitions
+                        .get(partition)
+                        .is_none_or(|it| it.forwards_until_ms <= now_ms)
+            };
+            if !wanted.iter().all(is_worth_asking) {
+                return None;
+            }
             let questions = shared.leaders.entry(leader).or_default();
-            questions.wanted.insert(partition);
+            questions.wanted.extend(wanted);
             (questions.asked, questions.last.clone())
         };
+
         let mut last = last.lock().await;
         // A question that was under way already may have been answered before a write that this read has to see.
         if last.number <= asked_before.saturating_sub(is_active(Bug::ShareEarlierQuestion).into()) {
@@ -105,7 +126,8 @@ impl Router {
             yield_now().await;
             *last = self.ask(leader).await;
         }
-        last.positions.get(&partition).copied()
+        let known = |partition: &PartitionId| Some((*partition, *last.positions.get(partition)?));
+        Some(wanted.iter().filter_map(known).collect())
     }
 
     /// Asks the next question. If that fails, the answer has no positions.

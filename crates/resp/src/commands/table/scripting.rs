@@ -22,7 +22,7 @@ const FUNCTION: &[Command] = &[
     command("dump", 2, &[], Scripting).says("", "Returns all libraries as a payload for FUNCTION RESTORE."),
     command("flush", -2, &[Write], Scripting).says("[ASYNC|SYNC]", "Removes all libraries."),
     command("help", 2, &[Loading], Scripting).says("", "Returns the subcommands."),
-    command("kill", 2, &[], Scripting).says("", "Stops the slow functions of this node and port."),
+    command("kill", 2, &[], Scripting).says("", "Stops the slow functions of all nodes."),
     command("list", -2, &[], Scripting).says("[LIBRARYNAME pattern] [WITHCODE]", "Describes libraries and their functions."),
     command("load", -3, &[Write, DenyOom], Scripting).says("[REPLACE] code", "Stores a library and returns its name."),
     command("restore", -3, &[Write, DenyOom], Scripting).says("payload [FLUSH|APPEND|REPLACE]", "Stores the libraries of a dump."),
@@ -34,6 +34,6 @@ const SCRIPT: &[Command] = &[
     command("exists", -3, &[], Scripting).says("sha1 [sha1 ...]", "Returns whether scripts are stored."),
     command("flush", -2, &[], Scripting).says("[ASYNC|SYNC]", "Removes all scripts."),
     command("help", 2, &[Loading], Scripting).says("", "Returns the subcommands."),
-    command("kill", 2, &[], Scripting).says("", "Stops the slow scripts of this node and port."),
+    command("kill", 2, &[], Scripting).says("", "Stops the slow scripts of all nodes."),
     command("load", 3, &[], Scripting).says("script", "Stores a script and returns its SHA-1."),
 ];

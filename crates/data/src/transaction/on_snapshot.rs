@@ -1,0 +1,127 @@
+//! A transaction that only reads, on the rows of one moment.
+
+use bytes::Bytes;
+use flin_storage::engine::{self, EngineError, Reader};
+use flin_storage::ids::{PartitionId, Timestamp};
+
+use crate::apply::MeteredReader;
+use crate::apply::meter::STEP_BYTES;
+use crate::limits::COMMAND_BYTES_MAX;
+use crate::operation::{Read, Write};
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use crate::slot::partition_of_key;
+use crate::transaction::fetch::{Fetch, Rows};
+use crate::transaction::remote::{Abort, Source};
+use crate::transaction::scope::{Call, OPERATION_STEPS, SLICE_STEPS, Scope, Transaction};
+
+/// Executes a read of a partition on the given rows; `None` if only an executor can answer it.
+type ReadRows<'a> =
+    dyn FnMut(&dyn Reader, PartitionId, &Read) -> engine::Result<Option<Reply>> + 'a;
+
+struct OnSnapshot<'a, 'r> {
+    reader: MeteredReader<'a>,
+    read: &'a mut ReadRows<'r>,
+    partitions: u16,
+    now: Timestamp,
+    read_bytes: usize,
+    failure: Option<EngineError>,
+}
+
+/// Runs `body` at the time `now`, in a cluster of so many `partitions`. `read` executes its reads
+/// on the rows of `snapshot`. A write is [declined](Abort::Declined).
+///
+/// # Errors
+/// Those of `read`.
+pub fn run_on_snapshot(
+    snapshot: &dyn Reader,
+    partitions: u16,
+    now: Timestamp,
+    read: &mut ReadRows<'_>,
+    body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
+) -> engine::Result<Result<(), Abort>> {
+    let reader = MeteredReader::new(snapshot);
+    let mut scope = OnSnapshot { reader, read, partitions, now, read_bytes: 0, failure: None };
+    let result = body(&mut Transaction::new(&mut scope, &NoSource));
+    scope.failure.map_or(Ok(result), Err)
+}
+
+impl Scope for OnSnapshot<'_, '_> {
+    fn partitions(&self) -> u16 {
+        self.partitions
+    }
+
+    fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    fn write(&mut self, _: &[Bytes], _: Write, _: Call<'_>) -> Result<Reply, Abort> {
+        Err(Abort::Declined)
+    }
+
+    fn read(&mut self, read: Read, _: Call<'_>) -> Result<Reply, Abort> {
+        if self.read_bytes > COMMAND_BYTES_MAX {
+            return Ok(Refusal::ReplyTooLarge.into());
+        }
+
+        let partition = partition_of_key(&read.keys()[0], self.partitions);
+        let result = (self.read)(&self.reader, partition, &read);
+        self.spend(OPERATION_STEPS)?;
+
+        match result {
+            Ok(Some(reply)) => {
+                let bytes = reply.value_bytes();
+                self.read_bytes += bytes;
+                self.spend(bytes / STEP_BYTES).map(|()| reply)
+            }
+            Ok(None) => Err(Abort::Unavailable),
+            Err(error) => {
+                self.failure = Some(error);
+                Err(Abort::Unavailable)
+            }
+        }
+    }
+
+    fn read_committed(&mut self, _: PartitionId, _: Read, _: Call<'_>) -> Result<Reply, Abort> {
+        Err(Abort::Unavailable)
+    }
+
+    fn begin_slice(&mut self) {
+        self.reader.limit(SLICE_STEPS);
+    }
+
+    fn spend(&mut self, steps: usize) -> Result<(), Abort> {
+        self.reader.count(steps);
+        if self.reader.is_exceeded() { Err(Abort::Declined) } else { Ok(()) }
+    }
+
+    fn has_used(&self, _: &[u8]) -> bool {
+        false
+    }
+
+    fn used_keys(&self, _: PartitionId) -> Vec<Bytes> {
+        Vec::new()
+    }
+
+    fn expect(&mut self, _: Vec<Bytes>) {}
+
+    fn has_expiring_fields(&mut self, _: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
+        Err(Abort::Declined)
+    }
+
+    fn copy(&mut self, _: &Bytes, _: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
+        Err(Abort::Declined)
+    }
+}
+
+struct NoSource;
+
+impl Source for NoSource {
+    fn fetch(&self, _: &Bytes, _: Fetch) -> Result<Rows, Abort> {
+        Err(Abort::Unavailable)
+    }
+
+    fn read(&self, _: PartitionId, _: Read) -> Result<Reply, Abort> {
+        Err(Abort::Unavailable)
+    }
+}
