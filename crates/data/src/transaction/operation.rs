@@ -64,8 +64,8 @@ pub struct Prepare {
     pub participants: Vec<PartitionId>,
     /// The least applied index at which it read this partition.
     pub read_index: LogIndex,
-    /// Each key that it read or changes, with the [mark](crate::operation::Read::Mark) that it found. An absent key that is
-    /// not watched has 0, and only has to be absent.
+    /// Each key that it read or changes, with the [mark](crate::operation::Read::Mark) that it found. An absent key has 0,
+    /// and only has to be absent, unless it is watched or the transaction has given ids.
     pub marks: Vec<(Bytes, u64)>,
     /// What it changes.
     pub changes: Vec<KeyChange>,

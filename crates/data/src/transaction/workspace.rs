@@ -123,7 +123,9 @@ impl Workspace {
         let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
         let prepare = |(partition, Share { read_set, buffered, watched, ids_given, grows })| {
             let mark = |key: &Bytes| {
-                let absent = watched.get(key).map_or(0, |mark| NEVER_REMOVED.max(*mark));
+                // A queue that came and went meanwhile may have given the same ids.
+                let gave_ids = read_set.absent_marks.get(key).filter(|_| ids_given > 0);
+                let absent = watched.get(key).or(gave_ids).map_or(0, |it| NEVER_REMOVED.max(*it));
                 (key.clone(), read_set.records[key].as_ref().map_or(absent, Record::mark))
             };
             let prepare = Prepare {

@@ -1,6 +1,6 @@
 //! From feature level 3 on, WATCH sees every write of its key.
 
-use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
+use flin_data::operation::{Condition, Expiry, Message, QueueWrite, Read, Reply, Write};
 use flin_data::transaction::{Status, TransactionWrite, Workspace};
 use flin_storage::ids::{FeatureLevel, Timestamp};
 
@@ -105,6 +105,32 @@ fn key_that_came_and_went_in_a_transaction_fails_only_prepares_that_watch_it() {
 
         assert_eq!(partition.read(NOW, &reads[0]) == expected[0], status == Status::Committed);
         assert_eq!(step(&mut partition, nonce, TransactionWrite::Prepare(prepare.into())), status);
+    }
+}
+
+#[test]
+fn push_in_a_transaction_is_aborted_if_its_queue_came_and_went_with_the_same_ids() {
+    let queue = |write| Write::Queue { key: "k".into(), write };
+    let push = || {
+        let messages = vec![Message::default()];
+        queue(QueueWrite::Push {
+            messages,
+            priority: 0,
+            delay_ms: 0,
+            ttl_ms: None,
+            to_shard: false,
+        })
+    };
+    for (has_come, status) in [(false, Status::Prepared), (true, Status::Aborted)] {
+        let mut partition = Partition::of_format_3();
+        step(&mut partition, 0, COMMIT);
+        let (ids, prepare) = run(&partition, vec![push()]);
+
+        if has_come {
+            assert_eq!(partition.write(NOW, push()), ids[0]);
+            partition.write(NOW, queue(QueueWrite::Delete));
+        }
+        assert_eq!(step(&mut partition, 1, prepare), status);
     }
 }
 
