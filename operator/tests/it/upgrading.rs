@@ -184,11 +184,6 @@ async fn version_that_cannot_read_the_data_touches_no_pod() {
     let message = test.condition("Progressing").message;
     assert!(message.contains("Set spec.image to version 0.2.0 or newer"), "{message}");
     assert_eq!(test.api.events(), ["VersionTooOld"]);
-
-    // Nodes that do not respond for a moment keep their image, too.
-    *test.nodes.report.lock().expect("not poisoned") = None;
-    test.passes(2).await;
-    assert_eq!(image_of_the_template(&test), NEW);
     test.respond();
     test.change_report(|report| report.formed = true);
     set_image(&test, NEW);
@@ -246,6 +241,12 @@ async fn refused_image_is_taken_once_0_3_0_is_finalized() {
     test.passes(2).await;
     assert_eq!(image_of_the_template(&test), INTERMEDIATE);
     assert_eq!(test.condition_summary("Progressing"), "False VersionTooNew");
+
+    // Nodes that do not respond for a moment keep their image, too.
+    let report = test.nodes.report.lock().expect("not poisoned").take();
+    test.passes(2).await;
+    assert_eq!(image_of_the_template(&test), INTERMEDIATE);
+    *test.nodes.report.lock().expect("not poisoned") = report;
 
     test.change_spec(|spec| spec["upgrade"] = json!({"finalizeVersion": "0.3.0"}));
     test.passes(2).await;

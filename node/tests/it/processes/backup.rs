@@ -246,7 +246,7 @@ async fn nodes_of_the_last_release_are_backed_up_and_restored() {
     say::<()>(&redis, "SET a 1").await;
     let repository = encrypted(folder.path());
     let created = block_in_place(|| repository.create(&remote, None)).unwrap();
-    assert_eq!(created.backup.users.is_none(), version.is_before("0.3.0"));
+    assert!(created.backup.users.is_some());
     say::<()>(&redis, "FLUSHALL").await;
     restore(&repository, Until::Backup, &remote);
     assert_eq!(say::<String>(&redis, "GET a").await, "1");

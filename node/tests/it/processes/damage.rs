@@ -169,7 +169,7 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     }
     let is_repaired = until_repaired_or_scrubbed(&cluster, DAMAGED).await;
     let is_new = |answer: &Answer| answer.members.iter().any(|member| member.node_id > 3);
-    cluster.ask(INTACT, |answer| is_whole(answer) && is_new(answer) == is_repaired).await;
+    cluster.ask_within(HEALING_TIME, INTACT, |answer| is_whole(answer) && is_new(answer) == is_repaired).await;
 
     // The other two have everything by now.
     cluster.kill(INTACT);
@@ -179,17 +179,20 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     is_repaired
 }
 
+/// So many trials run at a time.
+const WIDTH: usize = 6;
+
 /// Runs trials side by side, since they mostly wait. Returns those after which the node did not repair itself.
 async fn run_trials(trials: Vec<(Kind, Damage, [usize; 3])>) -> Vec<(Kind, Damage)> {
     let run = |(number, (kind, how, order))| async move {
         // Clusters that all form at once would starve each other.
-        sleep(Duration::from_secs(if number < 12 { 2 * number } else { 0 })).await;
+        sleep(Duration::from_secs(if number < WIDTH as u64 { 2 * number } else { 0 })).await;
         let outcome = tokio::spawn(survives(kind, how, order)).await;
         let is_repaired = outcome.unwrap_or_else(|_| panic!("{kind:?} {how:?} {order:?} failed"));
         println!("{kind:?} {how:?} {order:?}: repaired: {is_repaired}");
         (!is_repaired).then_some((kind, how))
     };
-    let outcomes = stream::iter((0_u64..).zip(trials)).map(run).buffer_unordered(12);
+    let outcomes = stream::iter((0_u64..).zip(trials)).map(run).buffer_unordered(WIDTH);
     outcomes.collect::<Vec<_>>().await.into_iter().flatten().collect()
 }
 
@@ -246,7 +249,7 @@ async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_r
     assert!(cluster.log(leader).contains("read the state"), "{}", cluster.log(leader));
 
     let are_new = |answer: &Answer| answer.members.iter().filter(|it| it.node_id > 3).count() == 2;
-    cluster.ask(intact, |answer| is_whole(answer) && are_new(answer)).await;
+    cluster.ask_within(HEALING_TIME, intact, |answer| is_whole(answer) && are_new(answer)).await;
     cluster.kill(intact);
     assert_all(&cluster, leader, "old").await;
 }
@@ -268,7 +271,7 @@ async fn node_whose_log_is_marked_as_lost_does_not_vote_and_joins_as_a_new_node(
 
     cluster.launch(BEHIND);
     let is_new = |answer: &Answer| answer.members.iter().any(|member| member.node_id > 3);
-    cluster.ask(INTACT, |answer| is_whole(answer) && is_new(answer)).await;
+    cluster.ask_within(HEALING_TIME, INTACT, |answer| is_whole(answer) && is_new(answer)).await;
     assert_eq!(cluster.member(INTACT, DAMAGED).await.node_id, 4);
 
     // The repaired node is part of every majority now.

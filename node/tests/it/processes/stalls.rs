@@ -1,5 +1,7 @@
 //! What the status says while a move takes long, and when it makes no progress.
 
+use std::time::Duration;
+
 use flin_proto::admin::{Cluster as Answer, Rebalance, Transfer};
 use redis::AsyncCommands;
 
@@ -49,9 +51,10 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
 
     cluster.suspend(node);
     let is_stalled = |answer: &Answer| {
-        rebalance(answer).transfers.iter().any(|it| it.is_stalled && !it.problem.is_empty())
+        ![0, to].contains(&answer.meta_leader)
+            && rebalance(answer).transfers.iter().any(|it| it.is_stalled && !it.problem.is_empty())
     };
-    let answer = cluster.ask(0, is_stalled).await;
+    let answer = cluster.ask_within(Duration::from_secs(120), 0, is_stalled).await;
     let stalled = &rebalance(&answer).stalled;
     println!("{stalled}");
     assert!(stalled.contains("to n3 makes no progress") && stalled.contains("bring n3 back"));

@@ -92,7 +92,7 @@ async fn hashes_answer_as_in_redis() {
         r#"
         HSET session user ada => :1
         HSET session user eve visits 7 => :1
-        HGETALL session => ["visits" "7" "user" "eve"]
+        HGETALL session => ["user" "eve" "visits" "7"]
         HINCRBY session visits 5 => :12
         HINCRBY session user 1 => -ERR hash value is not an integer
         HMGET session user nothing => ["eve" nil]

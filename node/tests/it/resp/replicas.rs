@@ -7,6 +7,7 @@ use flin_commands::Mode;
 use flin_data::operation::Read;
 use flin_data::slot::slot_of;
 use flin_groups::STALENESS_MAX;
+use flin_groups::routing::requests::Requests as _;
 use redis::AsyncCommands;
 
 use super::ports::{Port, cluster_ports, open};
@@ -29,8 +30,11 @@ async fn follower_of_a(mode: Mode) -> (Arc<TestCluster>, [Port; 2], Wire) {
 /// A first read gives up if the follower takes long to learn how stale it is, so the tests do not make that one.
 async fn wait_until_fresh(cluster: &TestCluster) {
     let (router, reads) = (&cluster.node(2).router, [Read::Get { key: "a".into() }]);
-    wait_until(async || matches!(router.read_replica(partition("a"), &reads).await, Some(Ok(_))))
-        .await;
+    wait_until(async || {
+        router.read_replica(partition("a"), &reads).await;
+        router.read_stale_now(partition("a"), &reads[0]).is_some()
+    })
+    .await;
 }
 
 #[tokio::test]
