@@ -169,7 +169,11 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     }
     let is_repaired = until_repaired_or_scrubbed(&cluster, DAMAGED).await;
     let is_new = |answer: &Answer| answer.members.iter().any(|member| member.node_id > 3);
-    cluster.ask_within(HEALING_TIME, INTACT, |answer| is_whole(answer) && is_new(answer) == is_repaired).await;
+    cluster
+        .ask_within(HEALING_TIME, INTACT, |answer| {
+            is_whole(answer) && is_new(answer) == is_repaired
+        })
+        .await;
 
     // The other two have everything by now.
     cluster.kill(INTACT);

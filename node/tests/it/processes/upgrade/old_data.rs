@@ -151,7 +151,7 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
         let is_led = |answer: &Answer| answer.formed && answer.meta_led && answer.leaderless == 0;
         wait_for_cluster("every group has a leader", is_led).await;
         let reply = ask("SET early 1").await;
-        assert!(reply.starts_with("-TRYAGAIN"), "{reply}");
+        assert!(reply.starts_with("-LOADING"), "{reply}");
         assert!(!is_ready(0).await);
         assert_eq!(format_of(&nodes.data), format);
 
