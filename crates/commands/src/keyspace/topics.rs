@@ -261,14 +261,18 @@ impl<R: Requests> Topics<'_, R> {
         entries: Vec<Entry>,
         producer: Option<Producer>,
     ) -> Result<Vec<Published>, OperationError> {
-        /// Distributes entries without a key round robin.
-        static TURN: AtomicU64 = AtomicU64::new(0);
+        /// Entries without a key go round robin. With one counter for all topics, a client that
+        /// alternates between two topics would reach only every other shard of each.
+        static TURNS: [AtomicU64; 1_024] = [const { AtomicU64::new(0) }; 1_024];
 
         let count = streams.len() as u64;
         // A retry has to reach the shard that remembers the producer's sequence number.
         let turn = match &producer {
             Some(producer) => producer.sequence,
-            None => TURN.fetch_add(1, Ordering::Relaxed),
+            None => {
+                let topic = xxh3_64(streams.first().map_or(&[][..], |first| first)) as usize;
+                TURNS[topic % TURNS.len()].fetch_add(1, Ordering::Relaxed)
+            }
         };
         let mut parts: BTreeMap<usize, ShardEntries> = BTreeMap::new();
         for (at, Entry { key, fields }) in entries.into_iter().enumerate() {

@@ -20,16 +20,28 @@ async fn entries_of_one_key_are_in_one_shard_and_are_added_once() {
     wire.ask("T.PUBLISH orders ada ONCE 7").await;
     let entries = r#"[["1700000000000-0" ["total" "70"]] ["1700000000000-1" ["ONCE" "7"]]]"#;
     assert_eq!(wire.ask(&format!("XRANGE {stream} - +")).await, entries);
-    for _ in 0..4 {
-        wire.ask("T.PUBLISH orders \"\" total 1").await;
-    }
-    for shard in 0..4 {
-        let length = wire.ask(&format!("XLEN orders[{shard}]")).await;
-        let expected = if stream == format!("orders[{shard}]") { ":3" } else { ":1" };
-        assert_eq!(length, expected, "without a key they take turns");
-    }
     assert_eq!(wire.ask("T.DELETE orders").await, ":1");
     assert_eq!(wire.ask("DBSIZE").await, ":0");
+}
+
+#[tokio::test]
+async fn entries_without_a_key_take_turns_within_each_topic() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    // The turns are those of the process, so no other test uses these names.
+    let topics = ["clicks-in-turn", "views-in-turn"];
+    for topic in topics {
+        assert_eq!(wire.ask(&format!("T.CREATE {topic} 4")).await, ":1");
+    }
+
+    for topic in topics.repeat(4) {
+        wire.ask(&format!("T.PUBLISH {topic} \"\" total 1")).await;
+    }
+    for topic in topics {
+        for shard in 0..4 {
+            assert_eq!(wire.ask(&format!("XLEN {topic}[{shard}]")).await, ":1", "{topic} {shard}");
+        }
+    }
 }
 
 #[tokio::test]
