@@ -36,7 +36,7 @@ pub trait Job: Send {
     fn refuse(&mut self, position: usize, error: RequestError);
 
     /// The last runs of so many first requests are committed. The jobs of a group hear of that in
-    /// the order of its log, also if nobody waits for them any more.
+    /// the order of its log, also if their senders have stopped waiting.
     fn committed(&mut self, _count: usize) {}
 
     /// About the bytes of the arguments of all requests.

@@ -76,7 +76,7 @@ impl Admission for JobAdmission<'_> {
             return Ok(());
         }
 
-        // Another push overtakes nobody.
+        // Another push takes nothing away from the blocked clients.
         let mut filled = Vec::new();
         if let Some(write) = write {
             write.each_filled(&mut |key, _| filled.push(key.clone()));

@@ -100,7 +100,7 @@ impl TestCluster {
         self.wait_for_leaders().await;
     }
 
-    /// From now on `node` knows no leader of `partition`: it has heard of a later term, and of nobody who has won it.
+    /// From now on `node` knows no leader of `partition`: it has heard of a later term, but not of its leader.
     pub fn forget_leader(&self, node: u64, partition: PartitionId) {
         let (group, view) = (self.state().group_of(partition), &self.node(node).cluster_view);
         view.update_leader(group, Term(view.leadership(group).term.0 + 1), None);
@@ -108,7 +108,7 @@ impl TestCluster {
 
     /// Returns once `node` has the lease for `key`, so that it answers reads without waiting.
     pub async fn wait_for_lease(&self, node: u64, key: &'static str) {
-        // A leader renews its lease only after somebody has tried to read.
+        // A leader renews its lease only after a read has asked for it.
         let router = &self.node(node).router;
         wait_until(async || {
             let read = router.read(partition(key), vec![Read::Get { key: key.into() }]);

@@ -33,7 +33,7 @@ const RACING_READS: usize = 8;
 const RACING_PAUSE_US: u64 = 2_000;
 /// Above the keys of all bursts.
 const FIRST_RACING_KEY: u32 = 1 << 20;
-/// Keys above those, which nobody writes.
+/// Keys above those, which no client writes.
 const UNWRITTEN_KEYS: Range<u32> = (1 << 30)..(1 << 30) + 16;
 
 /// Its arguments: a message to publish or nothing, then keys, each with a value to append or with nothing to read it.

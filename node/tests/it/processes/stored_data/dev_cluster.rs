@@ -20,7 +20,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 const FIRST_PORT: &str = "7380";
 /// Where the first node serves gRPC.
 const GRPC_URL: &str = "http://127.0.0.1:7381";
-/// Whoever runs nodes on these ports holds it.
+/// A test holds it while it runs nodes on these ports.
 pub static PORTS: Mutex<()> = Mutex::const_new(());
 
 /// A running cluster. Its nodes end with it.
