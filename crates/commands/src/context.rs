@@ -9,9 +9,9 @@ use crate::keyspace::Keyspace;
 use crate::{Client, Mode, Services};
 
 /// The surroundings of a running command.
-pub(crate) struct Context<'a, R> {
+pub(crate) struct Context<'a> {
     pub(crate) command: &'static Command,
-    pub(crate) keyspace: Keyspace<'a, R>,
+    pub(crate) keyspace: Keyspace<'a>,
     pub(crate) client: &'a dyn Client,
     /// Whether other nodes may be used ([`Mode::Proxy`]) or the client is redirected to them.
     pub(crate) mode: Mode,

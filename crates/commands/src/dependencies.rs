@@ -45,7 +45,7 @@ pub trait Messages: Send + Sync {
     fn wants_events(&self) -> bool;
 
     /// Publishes the keyspace events of the writes that `command` was made of.
-    fn publish_events(&self, command: &'static Command, events: Vec<KeyEvent>);
+    fn publish_events(&self, command: &'static str, events: Vec<KeyEvent>);
 
     /// The line for a `request` that a script makes; `None` if no monitor is to see it.
     fn monitor_line(

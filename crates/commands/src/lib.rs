@@ -22,7 +22,6 @@ pub mod part;
 pub mod pipeline;
 pub mod redis;
 mod reply;
-mod single_key;
 pub mod transaction;
 mod usage;
 
@@ -36,7 +35,6 @@ use flin_resp::Value;
 
 pub use client::{Caller, Client, Mode};
 pub use dependencies::{Dependencies, Messages};
-pub use single_key::SingleKeyRequest;
 pub use usage::Lookups;
 
 use crate::client_memory::ClientMemory;
@@ -80,6 +78,16 @@ impl Services {
             shard_counts: ShardCounts::default(),
             commit_counts: CommitCounts::default(),
         })
+    }
+
+    /// The way to the Raft groups.
+    pub fn router(&self) -> &Router {
+        &self.router
+    }
+
+    /// The clock of the node.
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        &self.clock
     }
 
     /// The runner of optimistic transactions.

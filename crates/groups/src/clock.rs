@@ -61,7 +61,8 @@ pub async fn within<T>(
     tokio::select! {
         biased;
         done = work => Some(done),
-        () = clock.sleep(limit) => None,
+        // The timer is set only if the work has to wait.
+        () = async { clock.sleep(limit).await } => None,
     }
 }
 

@@ -9,8 +9,8 @@ use flin_storage::ids::PartitionId;
 
 use crate::routing::requests::RequestError;
 
-/// A job pauses once its replies have so many bytes.
-pub(crate) const REPLY_BYTES_MAX: usize = 1 << 20;
+/// A step of a job takes no further request once it has so many bytes of arguments, or of replies.
+pub const STEP_BYTES_MAX: usize = 1 << 20;
 
 /// Requests that run in their order, each as a transaction. Each names at least one key. Others
 /// wait meanwhile, so no method may block.
@@ -18,11 +18,14 @@ pub trait Job: Send {
     /// The number of requests.
     fn count(&self) -> usize;
 
+    /// The number of partitions of the cluster.
+    fn partitions(&self) -> u16;
+
     /// The partition of the first key of the request at `position`.
     fn partition(&self, position: usize) -> PartitionId;
 
-    /// Visits the keys that the request names.
-    fn each_key(&self, position: usize, visit: &mut dyn FnMut(&Bytes));
+    /// Visits the keys that the request names, each with its partition.
+    fn each_key(&self, position: usize, visit: &mut dyn FnMut(PartitionId, &Bytes));
 
     /// Runs the request, and returns about the bytes of its reply. That may happen several times,
     /// so it must have no effect outside of `transaction`.

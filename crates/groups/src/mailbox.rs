@@ -1,15 +1,13 @@
 //! What can be said to the raft worker and the executors, and the handle to say it with.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use flin_data::event::{Changes, ChangesRequest};
-use flin_data::operation::{QueueWrite, Read, Refusal, Reply, WaitFor, Write};
+use flin_data::operation::{QueueWrite, Read, Reply, WaitFor, Write};
 use flin_meta::{Change, ClusterState};
 use flin_replica::Message;
 use flin_storage::ids::{GroupId, LogIndex, NodeId, PartitionId};
@@ -23,10 +21,9 @@ use crate::executor::task::Request;
 use crate::handover::local::LocalOwnership;
 use crate::installer::InstallerQueue;
 use crate::read::partitions::Partitions;
-use crate::routing::completion::{Completion, ReplySender, completion, single_completion};
-use crate::routing::requests::{BatchResult, Operations, RequestError};
+use crate::routing::requests::{BatchResult, Operations, ReplySender, RequestError};
 use crate::snapshot::{SnapshotContent, TransferId};
-use crate::wait::key_notifier::KeyNotifier;
+use crate::wait::queue::WaitQueues;
 
 /// Inputs that may wait for the worker; beyond it requests are refused and raft messages dropped.
 pub const INPUTS_MAX: usize = 16_384;
@@ -36,8 +33,6 @@ pub const INPUTS_MAX: usize = 16_384;
 pub enum Input {
     /// Raft messages of one peer, in order.
     Messages(Vec<Message>),
-    /// Reads that were handed over together.
-    Batches(Vec<Input>),
     /// A run of reads of one partition.
     Read { partition: PartitionId, reads: Vec<Read>, answer: ReplySender },
     /// A run of reads that a replica may answer which does not lead; dropped if it cannot.
@@ -88,7 +83,7 @@ impl Mailbox {
                 ownership: Arc::default(),
                 installer: Arc::default(),
                 snapshot_bytes_per_second: Arc::default(),
-                key_notifier: Arc::default(),
+                wait_queues: Arc::default(),
                 change_feeds: Arc::default(),
                 event_sink: Arc::default(),
             },
@@ -108,7 +103,7 @@ pub struct Groups {
     pub(crate) ownership: Arc<LocalOwnership>,
     pub(crate) installer: Arc<InstallerQueue>,
     pub(crate) snapshot_bytes_per_second: Arc<AtomicU64>,
-    pub(crate) key_notifier: Arc<KeyNotifier>,
+    pub(crate) wait_queues: Arc<WaitQueues>,
     pub(crate) change_feeds: Arc<ChangeFeeds>,
     pub(crate) event_sink: Arc<OnceLock<Arc<dyn EventSink>>>,
 }
@@ -134,12 +129,13 @@ impl Groups {
         Mailbox::new(1).groups
     }
 
-    /// Executes writes if this node leads the partition. A lease from a queue without a message is answered as a read, so
-    /// idle workers write nothing to the log.
+    /// Executes writes if this node leads the partition. Nodes of 0.3.0 send the commands of their
+    /// clients this way, so a push waits for blocked clients, and an idle worker logs nothing.
     pub async fn write(&self, partition: PartitionId, writes: Vec<Write>) -> BatchResult {
         if let [Write::Queue { key, write: QueueWrite::Lease { .. } }] = &writes[..] {
-            let look = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
-            if let [Reply::Nil | Reply::Int(1..)] = self.look(partition, vec![look]).await?[..] {
+            let peek = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
+            let found = self.read_as_leader(partition, vec![peek]).await?;
+            if let [Reply::Nil | Reply::Int(1..)] = found[..] {
                 return Ok(vec![Reply::Array(Vec::new())]);
             }
         }
@@ -149,60 +145,24 @@ impl Groups {
         self.run(partition, Operations::Writes(writes)).await
     }
 
-    /// Hands over batches together: writes to the executors, reads to the worker.
-    pub(crate) fn submit(&self, batches: Vec<(PartitionId, Operations)>) -> Completion {
-        let (senders, completion) = completion(batches.len());
-        let mut inputs = Vec::new();
-        let requests =
-            batches.into_iter().zip(senders).filter_map(|((partition, operations), answer)| {
-                match operations {
-                    Operations::Writes(writes) => {
-                        Some(Request::Writes { partition, writes, answer })
-                    }
-                    Operations::Reads(reads) => {
-                        inputs.push(Input::Read { partition, reads, answer });
-                        None
-                    }
-                }
-            });
-        self.execute(requests);
-        if !inputs.is_empty() {
-            // Reads without a result are tried again later.
-            let _ = self.ask(Input::Batches(inputs));
+    /// Hands a request to the executor of the replica that serves its partition.
+    pub(crate) fn execute(&self, request: Request) {
+        match self.partitions.group_of(request.partition()) {
+            Some(group) => self.executors.submit(group, request),
+            None => request.fail(&RequestError::NotLeader { leader: None }),
         }
-        completion
     }
 
-    /// Hands requests to the executors of the replicas that serve their partitions.
-    pub(crate) fn execute(&self, requests: impl IntoIterator<Item = Request>) {
-        self.executors.submit(requests.into_iter().filter_map(|request| {
-            let Some(group) = self.partitions.group_of(request.partition()) else {
-                request.fail(&RequestError::NotLeader { leader: None });
-                return None;
-            };
-            Some((group, request))
-        }));
-    }
-
+    /// Lets the executor run `operations`. Reads first go to the worker, for their read index.
     pub(crate) async fn run(&self, partition: PartitionId, operations: Operations) -> BatchResult {
-        let are_writes = operations.are_writes();
-        let result = self.submit(vec![(partition, operations)]).only().await;
-        result.unwrap_or_else(|| Err(stopped(are_writes)))
-    }
-
-    /// Answers a run of reads, linearizably, if no other node has to be asked: this one has the group's lease. At worst it
-    /// waits for a disk.
-    pub(crate) fn read_at_once(
-        &self,
-        partition: PartitionId,
-        reads: &[Read],
-    ) -> Option<Result<Vec<Reply>, RequestError>> {
-        // The engine alone does not know the changed keys.
-        if matches!(reads, [Read::Changes(_)]) {
-            None
-        } else {
-            self.partitions.read(partition, reads)
+        let (are_writes, (answer, result)) = (operations.are_writes(), oneshot::channel());
+        match operations {
+            Operations::Writes(writes) => {
+                self.execute(Request::Writes { partition, writes, answer })
+            }
+            Operations::Reads(reads) => self.ask(Input::Read { partition, reads, answer })?,
         }
+        result.await.unwrap_or_else(|_| Err(stopped(are_writes)))
     }
 
     /// Answers a run of reads, linearizably, if this node leads the partition: at once where its lease allows that.
@@ -212,10 +172,12 @@ impl Groups {
         reads: Vec<Read>,
     ) -> Result<Vec<Reply>, RequestError> {
         match &reads[..] {
-            [Read::Await { key, what, ms: ms @ 1.. }] => self.wait(partition, key, what, *ms).await,
+            [Read::Await { key, what, ms: ms @ 1.. }] => {
+                self.watch(partition, key, what, *ms).await
+            }
             [Read::Changes(request)] => self.changes(partition, *request).await,
             [Read::Waiter(request)] => self.serve_waiter(partition, request).await,
-            _ => self.look(partition, reads).await,
+            _ => self.read_as_leader(partition, reads).await,
         }
     }
 
@@ -227,7 +189,7 @@ impl Groups {
         let feed = self.change_feeds.request(partition, clock.monotonic_ms());
         // Being a linearizable read, it also proves that no other leader has written more.
         let read_applied = async || {
-            let reply = self.look(partition, vec![Read::Changes(request)]).await?.pop();
+            let reply = self.read_as_leader(partition, vec![Read::Changes(request)]).await?.pop();
             let applied = reply.and_then(Changes::from_reply).map(|changes| changes.applied);
             applied.ok_or_else(|| stopped(false))
         };
@@ -243,70 +205,28 @@ impl Groups {
         Ok(vec![Changes { applied, keys: feed.keys(request.after, applied) }.into_reply()])
     }
 
-    /// Answers once there may be what somebody waits for, or after `ms` milliseconds.
-    async fn wait(
-        &self,
-        partition: PartitionId,
-        key: &Bytes,
-        what: &WaitFor,
-        ms: u32,
-    ) -> Result<Vec<Reply>, RequestError> {
-        let Some(clock) = self.partitions.clock() else {
-            return Err(RequestError::TryLater("the node is starting".into()));
-        };
-        let until_ms = clock.monotonic_ms() + u64::from(ms);
-        let waiter = self.key_notifier.wait_for(partition, key);
-        loop {
-            let mut notified = pin!(waiter.notify.notified());
-            // Counts as a waiter from here on, not only once there turns out to be nothing.
-            notified.as_mut().enable();
-            let look = Read::Await { key: key.clone(), what: what.clone(), ms: 0 };
-            let found = self.look(partition, vec![look]).await?;
-            let pause_ms = match found[..] {
-                [Reply::Nil] => u64::MAX,
-                [Reply::Refused(Refusal::WrongType)] if what.outlasts_other_types() => u64::MAX,
-                [Reply::Int(ms @ 1..)] => ms.unsigned_abs(),
-                _ => return Ok(found),
-            };
-            let left_ms = until_ms.saturating_sub(clock.monotonic_ms());
-            if left_ms == 0 {
-                return Ok(found);
-            }
-            let pause = Duration::from_millis(pause_ms.min(left_ms));
-            if within(&*clock, pause, notified).await.is_none() && pause_ms <= left_ms {
-                // Its time has come, though nobody has moved it yet.
-                return Ok(vec![Reply::Int(0)]);
-            }
-        }
-    }
-
-    pub(crate) async fn look(
+    /// Answers `reads` under the lease, or else by the executor.
+    pub(crate) async fn read_as_leader(
         &self,
         partition: PartitionId,
         reads: Vec<Read>,
-    ) -> Result<Vec<Reply>, RequestError> {
-        if let Some(answer) = self.partitions.read(partition, &reads) {
-            return answer;
+    ) -> BatchResult {
+        match self.partitions.read_under_lease(partition, &reads) {
+            Some(result) => result,
+            None => self.run(partition, Operations::Reads(reads)).await,
         }
-        self.run(partition, Operations::Reads(reads)).await
     }
 
-    /// Answers a run of reads from this node's replica, though another leads, as of at most
-    /// [`crate::STALENESS_MAX`] ago; `None` if it has none that can.
-    pub async fn read_replica(
+    /// Lets the executor answer `reads` although another node leads, once the replica has applied
+    /// what that node has committed; `None` if it cannot.
+    pub(crate) async fn read_on_follower(
         &self,
         partition: PartitionId,
-        reads: &[Read],
-    ) -> Option<Result<Vec<Reply>, RequestError>> {
-        if let Some(answer) = self.partitions.read_replica(partition, reads) {
-            return Some(answer);
-        }
-        let (answer, completion) = single_completion();
-        self.ask(Input::ReadReplica { partition, reads: reads.to_vec(), answer }).ok()?;
-        completion
-            .only()
-            .await
-            .filter(|result| !matches!(result, Err(RequestError::NotLeader { .. })))
+        reads: Vec<Read>,
+    ) -> Option<BatchResult> {
+        let (answer, result) = oneshot::channel();
+        self.ask(Input::ReadReplica { partition, reads, answer }).ok()?;
+        result.await.ok().filter(|result| !matches!(result, Err(RequestError::NotLeader { .. })))
     }
 
     /// Proposes a change of the meta state if this node leads the meta group.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Write};
 use flin_data::slot::PARTITIONS_MAX;
-use flin_groups::routing::requests::{Operations, Requests, Route};
+use flin_groups::routing::requests::{Operations, Requests, Route, read_barrier};
 use flin_groups::routing::router::Router;
 use flin_proto::admin::backup_replica_server::{BackupReplica, BackupReplicaServer};
 use flin_proto::admin::{
@@ -81,7 +81,7 @@ impl LocalReplicas {
         let is_old = block_in_place(|| self.state(partition)).is_ok_and(|it| !it.is_separate());
         let operations = match is_old {
             true => Operations::Writes(vec![Write::ExpireDue { limit: 1 }]),
-            false => Operations::Reads(vec![Read::Type { key: Bytes::new() }]),
+            false => Operations::Reads(vec![read_barrier()]),
         };
         self.router.run(partition, operations, Route::LOCAL).await.map(drop).map_err(unavailable)
     }

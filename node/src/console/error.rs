@@ -39,6 +39,15 @@ impl ApiError {
         ApiError::new(StatusCode::NOT_FOUND, message)
     }
 
+    /// The error reply of a command.
+    pub(super) fn of_reply(reply: &str) -> Self {
+        match reply.split_once(' ') {
+            Some(("TRYAGAIN" | "CLUSTERDOWN" | "OOM", words)) => ApiError::unavailable(words),
+            Some(("UNKNOWNOUTCOME", words)) => ApiError::new(StatusCode::GATEWAY_TIMEOUT, words),
+            _ => ApiError::invalid(reply),
+        }
+    }
+
     /// Nothing was done, and trying again may help.
     pub(super) fn unavailable(message: impl Display) -> Self {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use flin_commands::keyspace::reply::{array, number, numbers, parts, unexpected};
 use flin_commands::keyspace::topics::Topics;
 use flin_data::operation::{EntryId, GROUPS_MAX, Read, Reply, StreamRead, shard_key};
+use flin_groups::routing::requests::Operations;
 
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 
@@ -88,8 +89,7 @@ async fn of_topic(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
 
 /// At most as many as a topic can have.
 async fn of_stream(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
-    let groups =
-        reader.read(key, Read::Stream { key: key.clone(), read: StreamRead::Groups }).await?;
+    let groups = reader.read(Read::Stream { key: key.clone(), read: StreamRead::Groups }).await?;
     let group = |reply| {
         let [Reply::Bytes(name), members, pending, Reply::Bytes(last), _, _] = parts(reply)? else {
             return Err(unexpected());
@@ -104,7 +104,7 @@ async fn of_stream(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
 async fn lags(reader: &Reader, stream: Bytes, positions: Vec<EntryId>) -> ReadResult<Vec<Lag>> {
     let read = |id| Read::Stream { key: stream.clone(), read: StreamRead::Lag { id } };
     let (keyspace, reads) = (reader.keyspace()?, positions.into_iter().map(read).collect());
-    let replies = reader.limited(&stream, keyspace.read_all(&stream, reads)).await?;
+    let replies = reader.limited(&stream, keyspace.run(Operations::Reads(reads))).await?;
     let lag = |reply| {
         let [entries, oldest_ms] = numbers(reply)?;
         Ok(Lag {

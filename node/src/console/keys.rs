@@ -2,13 +2,13 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_commands::SingleKeyRequest;
 use flin_commands::keyspace::reply::{array, number, parts, unexpected};
+use flin_commands::transaction::Call as CommandCall;
 use flin_data::database::Database;
 use flin_data::keys::prefix_end;
 use flin_data::operation::{Browse, DatabaseRead, Kind, Read, Reply};
 use flin_resp::Value as Resp;
-use flin_resp::commands::Flag;
+use flin_resp::commands::{self, Flag, Group};
 use flin_storage::ids::PartitionId;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -169,49 +169,66 @@ pub(super) async fn download(call: &Call, request: CommandRequest) -> ApiResult<
 }
 
 async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
-    let single = authorized(call, request.database, &request.words)?;
-    let (reader, key) = (&call.console.reader, single.key.clone());
+    let (command, key) = authorized(call, request.database, &request.words)?;
+    let reader = &call.console.reader;
     let keyspace = reader.keyspace()?;
+    let read =
+        |command| reader.limited(&key, async { Ok(keyspace.call(command, Vec::new()).await) });
     let changed = || {
         ApiError::new(
             StatusCode::CONFLICT,
             "somebody has changed the value meanwhile, so yours was not saved",
         )
     };
-    let mut mark = None;
+
+    let mut watched = Vec::new();
     if let Some(Expected { words, value }) = &request.expected {
-        let check = authorized(call, request.database, words)?;
-        if check.key != key || check.command.has(Flag::Write) {
+        let (check, checked_key) = authorized(call, request.database, words)?;
+        if checked_key != key || check.command.has(Flag::Write) {
             return Err(ApiError::invalid("what is expected must be a read of the same key"));
         }
-        let version = reader.read(&key, Read::Mark { key: key.clone() }).await?;
-        mark = Some(version.to_integer().map_err(|_| unexpected())?.cast_unsigned());
-        if reader.limited(&key, check.run(&keyspace, None)).await?
-            != Some(Resp::Bulk(value.0.clone()))
-        {
+        let version = reader.read(Read::Mark { key: key.clone() }).await?;
+        watched
+            .push((key.clone(), version.to_integer().map_err(|_| unexpected())?.cast_unsigned()));
+        if read(check).await? != Some(Resp::Bulk(value.0.clone())) {
             return Err(changed());
         }
     }
-    let reply = if single.command.has(Flag::Write) {
-        call.audit(single.command.name, &Database::split(&key).1);
-        single.run(&keyspace, mark).await?
+
+    let reply = if command.command.has(Flag::Write) {
+        call.audit(command.command.name, &Database::split(&key).1);
+        keyspace.call(command, watched).await
     } else {
-        reader.limited(&key, single.run(&keyspace, None)).await?
+        read(command).await?
     };
     match reply.ok_or_else(changed)? {
-        Resp::Error(words) => Err(ApiError::invalid(words)),
+        Resp::Error(words) => Err(ApiError::of_reply(&words)),
         reply => Ok(reply),
     }
 }
 
-/// The request of these words, if the user may send it.
-fn authorized(call: &Call, database: i64, words: &[Text]) -> ApiResult<SingleKeyRequest> {
-    let words: Vec<_> = words.iter().map(|word| word.0.clone()).collect();
-    let single = SingleKeyRequest::new(call.select(database)?, &words).ok_or_else(|| {
+/// The command of these words and its key as it is stored, if the user may send it.
+fn authorized(call: &Call, database: i64, words: &[Text]) -> ApiResult<(CommandCall, Bytes)> {
+    let (database, arguments) = (call.select(database)?, words.iter().map(|word| word.0.clone()));
+    let (command, key) = simple_command(database, arguments.collect()).ok_or_else(|| {
         ApiError::invalid("the console runs only simple commands on one key; use a Redis client")
     })?;
-    call.login.authorize(single.command, &words, RequestContext::TopLevel)?;
-    Ok(single)
+    call.login.authorize(command.command, &command.arguments, RequestContext::TopLevel)?;
+    Ok((command, key))
+}
+
+/// `None` unless the `arguments` are one operation on one key, which never waits.
+fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandCall, Bytes)> {
+    let command = commands::find(arguments.first()?).filter(|command| {
+        // Queues and topics may have several shards.
+        !matches!(command.group, Group::Queue | Group::Topic | Group::Scripting | Group::PubSub)
+            && !command.has(Flag::Blocking)
+            && command.subcommands.is_empty()
+            && command.accepts(arguments.len())
+    })?;
+    let [name] = command.keys(&arguments).collect::<Vec<_>>()[..] else { return None };
+    let (key, call) = (database.key(name), CommandCall { command, database, arguments });
+    call.is_one_operation().then_some((call, key))
 }
 
 /// The elements of an aggregate, pairs one after the other; or the value if it is none.

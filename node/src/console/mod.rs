@@ -33,6 +33,7 @@ use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
+use flin_commands::Services;
 use flin_commands::client_memory::MemoryReservation;
 use flin_proto::admin::catalog_server::CatalogServer;
 use flin_storage::ids::ClusterId;
@@ -70,6 +71,7 @@ pub(crate) type ConsoleSlot = Arc<OnceLock<Arc<Console>>>;
 /// What the console needs of its node.
 pub(crate) struct Dependencies {
     pub(crate) admin: Arc<AdminHandler>,
+    pub(crate) services: Arc<Services>,
     pub(crate) auth: Arc<Auth>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) metrics: Arc<Metrics>,
@@ -95,7 +97,7 @@ pub(crate) struct Console {
 impl Console {
     /// Starts the tasks of the console.
     pub(crate) fn start(node: Dependencies) -> Arc<Console> {
-        let reader = Reader::new(&node.admin);
+        let reader = Reader::new(node.services.clone(), node.admin.cluster_view.clone());
         let console = Arc::new(Console {
             sessions: Sessions::new(node.cluster_id, node.peer_secret.clone()),
             history: Arc::default(),

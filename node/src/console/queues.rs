@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use flin_commands::keyspace::queues::{Queues, key_of};
 use flin_commands::keyspace::reply::{array, number, numbers, parts, unexpected};
-use flin_commands::keyspace::shard_counts::ShardCounts;
 use flin_data::operation::{
     Inspection, Kind, MessagePosition, MessageState, QUEUE_SHARDS_MAX, QueueRead, QueueSetting,
     QueueWrite, Read, Reply, Write,
@@ -80,8 +79,7 @@ pub(super) async fn describe(call: &Call, queue: Target) -> ApiResult {
         sums.iter_mut().zip(lengths).for_each(|(sum, length)| *sum += length);
     }
     let exists = sums != [0; 4]
-        || reader.read(&key, Read::Type { key: key.clone() }).await?
-            == Reply::Type(Some(Kind::Queue));
+        || reader.read(Read::Type { key: key.clone() }).await? == Reply::Type(Some(Kind::Queue));
     let [ready, leased, delayed, dead] = sums;
     let settings = QueueSetting::ALL.map(QueueSetting::as_str).into_iter().zip(settings);
     let may = |command: &str| call.allows(&[command.as_bytes(), &queue.name.0]);
@@ -180,8 +178,8 @@ pub(super) async fn purge(call: &Call, request: PurgeRequest) -> ApiResult {
         return Err(ApiError::invalid("that is not the name of the queue; nothing was removed"));
     }
     call.audit("q.purge", &request.queue.name.0);
-    let (keyspace, shard_counts) = (call.console.reader.keyspace()?, &ShardCounts::default());
-    let removed = Queues { keyspace, shard_counts }.write(&key, QueueWrite::Purge).await?;
+    let keyspace = call.console.reader.keyspace()?;
+    let removed = Queues { keyspace }.write(&key, QueueWrite::Purge).await?;
     Ok(json!({ "removed": number(&removed)? }))
 }
 
@@ -194,7 +192,7 @@ async fn change_dead(
     let key = key_of(&request.queue_key(call, command).await?, request.shard);
     call.audit(command, &request.queue.name.0);
     let keyspace = call.console.reader.keyspace()?;
-    match keyspace.write(&key, Write::Queue { key: key.clone(), write }).await? {
+    match keyspace.write(Write::Queue { key: key.clone(), write }).await? {
         Reply::Int(1) => Ok(json!({})),
         Reply::Int(-1) => {
             Err(ApiError::invalid("its time to live is over, so it cannot run again"))
@@ -311,5 +309,5 @@ async fn inspect(reader: &Reader, queue: &Bytes, shard: u32, inspection: Inspect
 
 async fn read(reader: &Reader, queue: &Bytes, shard: u32, read: QueueRead) -> ReadResult {
     let key = key_of(queue, shard);
-    reader.read(&key, Read::Queue { key: key.clone(), read }).await
+    reader.read(Read::Queue { key: key.clone(), read }).await
 }

@@ -3,20 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use flin_commands::keyspace::reply::unexpected;
-use flin_commands::keyspace::{Keyspace, OperationError, checked};
+use flin_commands::Services;
+use flin_commands::keyspace::{Keyspace, OperationError};
 use flin_data::operation::{Read, Reply};
-use flin_data::slot::partition_of_key;
-use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
-use flin_groups::routing::requests::{RequestError, Requests};
-use flin_groups::routing::router::Router;
+use flin_groups::routing::requests::RequestError;
 use flin_storage::ids::PartitionId;
 use futures::{StreamExt as _, stream};
 use tokio::time::timeout;
 
-use crate::administration::AdminHandler;
 use crate::cluster::has_leader;
 
 /// How long a partition with a leader may take. An election takes less.
@@ -29,39 +24,35 @@ pub(super) type ReadResult<T = Reply> = Result<T, OperationError>;
 /// The way to the partitions. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Reader {
-    router: Router,
+    services: Arc<Services>,
     cluster_view: Arc<ClusterView>,
-    clock: Arc<dyn Clock>,
 }
 
 impl Reader {
-    pub(super) fn new(admin: &AdminHandler) -> Reader {
-        let (cluster_view, clock) = (admin.cluster_view.clone(), admin.clock.clone());
-        Reader { router: admin.router.clone(), cluster_view, clock }
+    pub(super) fn new(services: Arc<Services>, cluster_view: Arc<ClusterView>) -> Reader {
+        Reader { services, cluster_view }
     }
 
     /// Milliseconds since the Unix epoch.
     pub(super) fn now_ms(&self) -> u64 {
-        self.clock.now().0
+        self.services.clock().now().0
     }
 
     /// The keyspace, without the time limit of this reader.
-    pub(super) fn keyspace(&self) -> ReadResult<Keyspace<'_, Router>> {
-        let topology = self.router.topology();
-        topology.serving.clone().map_err(try_later)?;
-        let partitions = topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
-        Ok(Keyspace::new(&self.router, partitions))
+    pub(super) fn keyspace(&self) -> ReadResult<Keyspace<'_>> {
+        self.cluster_view.topology().serving.clone().map_err(try_later)?;
+        Ok(Keyspace::new(&self.services))
     }
 
     /// Reads a key.
-    pub(super) async fn read(&self, key: &Bytes, read: Read) -> ReadResult {
-        self.limited(key, self.keyspace()?.read(key, read)).await
+    pub(super) async fn read(&self, read: Read) -> ReadResult {
+        let key = read.keys()[0].clone();
+        self.limited(&key, self.keyspace()?.read(read)).await
     }
 
     /// Reads a whole partition.
     pub(super) async fn scan(&self, partition: PartitionId, read: Read) -> ReadResult {
-        let reads = async { checked(self.router.read(partition, vec![read]).await, 1, false) };
-        Ok(self.limited_to(partition, reads).await?.pop().ok_or_else(unexpected)?.accepted()?)
+        self.limited_to(partition, self.keyspace()?.read_partition(partition, read)).await
     }
 
     /// Runs reads of `key`, unless its partition has no leader or takes long.
@@ -70,7 +61,7 @@ impl Reader {
         key: &[u8],
         reads: impl Future<Output = ReadResult<T>>,
     ) -> ReadResult<T> {
-        self.limited_to(partition_of_key(key, self.keyspace()?.partitions), reads).await
+        self.limited_to(self.keyspace()?.partition_of(key), reads).await
     }
 
     async fn limited_to<T>(
@@ -79,7 +70,7 @@ impl Reader {
         reads: impl Future<Output = ReadResult<T>>,
     ) -> ReadResult<T> {
         let known = self.cluster_view.partition_leadership(partition);
-        if !has_leader(&known, self.clock.monotonic_ms()) {
+        if !has_leader(&known, self.services.clock().monotonic_ms()) {
             return Err(try_later(format!("partition {partition} has no leader")));
         }
         let late = |_| Err(try_later(format!("partition {partition} does not respond")));

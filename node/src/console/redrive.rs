@@ -9,7 +9,6 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use flin_commands::keyspace::queues::{DeadMessageCursor, Queues};
 use flin_commands::keyspace::reply::parts;
-use flin_commands::keyspace::shard_counts::ShardCounts;
 use flin_data::database::Database;
 use flin_data::operation::{
     ExpireCondition, ExpireTime, MESSAGES_MAX, NAME_BYTES_MAX, Read, Reply, Write,
@@ -158,13 +157,13 @@ impl Runner {
     /// Returns when the job is finished or cancelled. Steps that fail are repeated for as long as the job counts as running: they
     /// change only messages that are dead.
     async fn redrive(&mut self) -> ApiResult<()> {
-        let (shard_counts, mut last_success) = (ShardCounts::default(), Instant::now());
+        let mut last_success = Instant::now();
         let mut cursor = Some(DeadMessageCursor::default());
         while let Some(from) = cursor.filter(|_| self.job.done < self.job.limit) {
             self.call.login.renew()?;
             let key = self.call.key_for("q.redrive", &self.queue)?;
             let (began, done_before) = (Instant::now(), self.job.done);
-            match self.step(&key, &shard_counts, from).await {
+            match self.step(&key, from).await {
                 Ok(next) => (cursor, last_success) = (next, Instant::now()),
                 Err(error) if last_success.elapsed() >= Duration::from_millis(SILENCE_MS) => {
                     return Err(error.into());
@@ -181,7 +180,6 @@ impl Runner {
     async fn step(
         &mut self,
         key: &Bytes,
-        shard_counts: &ShardCounts,
         from: DeadMessageCursor,
     ) -> ReadResult<Option<DeadMessageCursor>> {
         let Job { id, done, rate, limit, .. } = self.job;
@@ -193,7 +191,7 @@ impl Runner {
             return Ok(None);
         }
         let count = rate.div_ceil(STEPS_PER_SECOND).min(limit - done).min(MESSAGES_MAX.into());
-        let queues = Queues { keyspace: self.record.reader.keyspace()?, shard_counts };
+        let queues = Queues { keyspace: self.record.reader.keyspace()? };
         let (redriven, next) = queues.redrive(key, count as u32, self.reason.clone(), from).await?;
         self.job.done += redriven;
         Ok(next)
@@ -208,7 +206,7 @@ impl Record {
 
     /// The stored bytes, and the job in them. One whose node is silent has failed.
     async fn load(&self) -> ReadResult<(Option<Bytes>, Option<Job>)> {
-        let reply = self.reader.read(&self.key, Read::Get { key: self.key.clone() }).await?;
+        let reply = self.reader.read(Read::Get { key: self.key.clone() }).await?;
         let Reply::Bytes(stored) = reply else { return Ok((None, None)) };
         let mut job = serde_json::from_slice::<Job>(&stored).ok();
         if let Some(job) = job.as_mut().filter(|job| job.state == State::Running)
@@ -231,7 +229,7 @@ impl Record {
                 Write::CompareAndSet { key: key.clone(), expected, value },
                 Write::Expire { key, at, condition },
             ];
-            let replies = self.reader.keyspace()?.write(&self.key, Write::Atomic(writes)).await?;
+            let replies = self.reader.keyspace()?.write(Write::Atomic(writes)).await?;
             let [stored, _] = parts(replies)?;
             if stored.accepted()? == Reply::Ok {
                 return Ok(Some(job));

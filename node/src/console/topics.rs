@@ -130,7 +130,7 @@ async fn read_shard(
     let range = |count: u64| {
         let read =
             StreamRead::Range { from, to, count: Some(count as u32), reversed: !oldest_first };
-        reader.read(stream, Read::Stream { key: stream.clone(), read })
+        reader.read(Read::Stream { key: stream.clone(), read })
     };
     let count = (READ_BYTES * summary.entries / summary.bytes.max(1)).clamp(1, count);
     let (entries, count) = match range(count).await {
@@ -188,7 +188,7 @@ async fn streams(reader: &Reader, key: &Bytes) -> ReadResult<(Vec<Bytes>, bool)>
 /// `None` if there is no such stream.
 async fn summary(reader: &Reader, stream: &Bytes) -> ReadResult<Option<Summary>> {
     let read = Read::Stream { key: stream.clone(), read: StreamRead::Summary };
-    Summary::parse(reader.read(stream, read).await?)
+    Summary::parse(reader.read(read).await?)
 }
 
 fn group_json(group: &Group) -> Value {

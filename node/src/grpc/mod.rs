@@ -17,8 +17,8 @@ mod users;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_commands::Services;
 use flin_commands::client_memory::ClientMemory;
-use flin_commands::transaction::Transactions;
 use flin_groups::routing::requests::Requests;
 use flin_proto::admin::admin_server::AdminServer;
 use flin_proto::admin::users_server::UsersServer;
@@ -71,39 +71,29 @@ pub struct GrpcOptions {
     pub memory: Arc<ClientMemory>,
     /// Further services for administrators.
     pub routes: Routes,
-    /// The runner of transactions; the ports of a node share it.
-    pub transactions: Transactions,
 }
 
 /// Serves gRPC on `listener` until `stop`; calls in flight may finish then, for a while.
 ///
 /// # Errors
 /// Those of the transport and of the reflection service's descriptors.
-pub async fn serve<R: Requests, A: Administration>(
+pub async fn serve<A: Administration>(
     listener: impl Into<Listener>,
-    requests: R,
+    services: Arc<Services>,
     administration: Arc<A>,
     health: Arc<dyn Health>,
     options: GrpcOptions,
     stop: CancellationToken,
 ) -> Result<(), GrpcError> {
-    let GrpcOptions {
-        auth,
-        request_bytes_max,
-        connections_max,
-        stall,
-        memory,
-        routes,
-        transactions,
-    } = options;
+    let GrpcOptions { auth, request_bytes_max, connections_max, stall, memory, routes } = options;
     auth.started().await;
-    let keys = KeysServer::new(KeysService::new(requests.clone(), transactions))
+    let keys = KeysServer::new(KeysService::new(services.clone()))
         .max_decoding_message_size(request_bytes_max)
         .max_encoding_message_size(REPLY_BYTES_MAX);
-    let queues = QueuesServer::new(QueuesService::new(requests.clone()))
+    let queues = QueuesServer::new(QueuesService(services.clone()))
         .max_decoding_message_size(request_bytes_max)
         .max_encoding_message_size(REPLY_BYTES_MAX);
-    let streams = StreamsServer::new(StreamsService::new(requests))
+    let streams = StreamsServer::new(StreamsService(services))
         .max_decoding_message_size(request_bytes_max)
         .max_encoding_message_size(REPLY_BYTES_MAX);
     let admin = AdminServer::new(AdminService::new(administration));

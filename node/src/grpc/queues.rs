@@ -1,12 +1,13 @@
 //! Queues over gRPC.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::Services;
 use flin_commands::keyspace::queues::{DeadMessageCursor, receipts_by_shard};
 use flin_commands::keyspace::reply::{number, numbers};
-use flin_commands::keyspace::shard_counts::ShardCounts;
 use flin_data::operation::{Message, QueueRead, QueueSetting, QueueWrite, Receipt, Reply};
 use flin_groups::routing::requests::Requests;
 use flin_proto::keys::messages_response::Message as Told;
@@ -23,21 +24,12 @@ use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve};
 
-/// `flin.v1.Queues` over [`Requests`].
-pub(super) struct QueuesService<R> {
-    requests: R,
-    /// How many shards queues have.
-    shard_counts: ShardCounts,
-}
+/// `flin.v1.Queues`.
+pub(super) struct QueuesService(pub(super) Arc<Services>);
 
-impl<R: Requests> QueuesService<R> {
-    pub(super) fn new(requests: R) -> Self {
-        QueuesService { requests, shard_counts: ShardCounts::default() }
-    }
-
-    fn queues(&self) -> Result<flin_commands::keyspace::queues::Queues<'_, R>, Status> {
-        let keyspace = keyspace(&self.requests)?;
-        Ok(flin_commands::keyspace::queues::Queues { keyspace, shard_counts: &self.shard_counts })
+impl QueuesService {
+    fn queues(&self) -> Result<flin_commands::keyspace::queues::Queues<'_>, Status> {
+        Ok(flin_commands::keyspace::queues::Queues { keyspace: keyspace(&self.0)? })
     }
 
     async fn write(&self, queue: &Bytes, write: QueueWrite) -> Result<Reply, Status> {
@@ -114,7 +106,7 @@ fn settings(given: &QueueSettings) -> Vec<(QueueSetting, u64)> {
 }
 
 #[tonic::async_trait]
-impl<R: Requests> Queues for QueuesService<R> {
+impl Queues for QueuesService {
     async fn push(&self, request: Request<PushRequest>) -> Result<Response<PushResponse>, Status> {
         let PushRequest { queue, messages, priority, delay_ms, ttl_ms } =
             authorized(request, "q.push", |it| &it.queue)?;

@@ -1,9 +1,11 @@
 //! Streams and topics over gRPC.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use flin_batch::Batch;
+use flin_commands::Services;
 use flin_commands::keyspace::reply::{array, number};
 use flin_commands::keyspace::topics::{
     self, Entry, Group, GroupMember, Limits, SESSION_MS, Topics,
@@ -34,18 +36,12 @@ use super::memory_limit::{reservation_of, reserve};
 /// The most entries of one call.
 const ENTRIES_MAX: usize = 10_000;
 
-/// `flin.v1.Streams` over [`Requests`].
-pub(super) struct StreamsService<R> {
-    requests: R,
-}
+/// `flin.v1.Streams`.
+pub(super) struct StreamsService(pub(super) Arc<Services>);
 
-impl<R: Requests> StreamsService<R> {
-    pub(super) fn new(requests: R) -> Self {
-        StreamsService { requests }
-    }
-
-    fn topics(&self) -> Result<Topics<'_, R>, Status> {
-        Ok(Topics { keyspace: keyspace(&self.requests)? })
+impl StreamsService {
+    fn topics(&self) -> Result<Topics<'_>, Status> {
+        Ok(Topics { keyspace: keyspace(&self.0)? })
     }
 
     /// Changes a group, which is all in the partition of its topic.
@@ -171,7 +167,7 @@ fn group(group: Group) -> TopicGroup {
 }
 
 #[tonic::async_trait]
-impl<R: Requests> Streams for StreamsService<R> {
+impl Streams for StreamsService {
     async fn publish(
         &self,
         request: Request<PublishRequest>,
@@ -211,7 +207,7 @@ impl<R: Requests> Streams for StreamsService<R> {
         let needed = ["t.read".into(), "streams".into(), stream.clone(), "0".into()];
         caller.check_request(&needed)?;
         let (id, keyspace) = (id(&after)?, self.topics()?.keyspace);
-        let deadline = Deadline::after(self.requests.clock(), Duration::from_millis(wait_ms));
+        let deadline = Deadline::after(self.0.clock(), Duration::from_millis(wait_ms));
         let found = loop {
             let (source, slice) =
                 ((stream.clone(), WaitFor::Entry { after: id }), deadline.next_slice());
@@ -223,7 +219,7 @@ impl<R: Requests> Streams for StreamsService<R> {
                     false => StreamRead::After { id, count },
                 };
                 let read = Read::Stream { key: stream.clone(), read };
-                let found = fetched(keyspace.read(&stream, read).await?)?;
+                let found = fetched(keyspace.read(read).await?)?;
                 if !found.entries.is_empty() {
                     break found;
                 }

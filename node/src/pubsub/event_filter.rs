@@ -1,14 +1,15 @@
 //! The setting `notify-keyspace-events`. It is stored as a key, so that it holds for the whole cluster and survives restarts.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::Services;
 use flin_commands::keyspace::Keyspace;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply};
-use flin_groups::routing::requests::Requests;
 
 pub(crate) const NAME: &str = "notify-keyspace-events";
 
@@ -64,10 +65,10 @@ impl EventSetting {
     }
 
     /// Keeps the copy up to date; never returns.
-    pub(crate) async fn follow(&self, requests: impl Requests) {
+    pub(crate) async fn follow(&self, services: Arc<Services>) {
         loop {
             let before = self.get();
-            let stored = load(&requests).await;
+            let stored = load(&services).await;
             if let Some(stored) = stored {
                 // A change that has arrived meanwhile may be newer.
                 let _ = self.0.compare_exchange(before.0, stored.0, Relaxed, Relaxed);
@@ -77,14 +78,8 @@ impl EventSetting {
     }
 }
 
-async fn load(requests: &impl Requests) -> Option<EventFilter> {
-    let partitions = requests.topology().cluster.as_ref()?.partitions;
-    let key = EventSetting::key();
-    match Keyspace::new(requests, partitions)
-        .read(&key, Read::Get { key: key.clone() })
-        .await
-        .ok()?
-    {
+async fn load(services: &Arc<Services>) -> Option<EventFilter> {
+    match Keyspace::new(services).read(Read::Get { key: EventSetting::key() }).await.ok()? {
         Reply::Bytes(letters) => EventFilter::parse(&letters),
         _ => Some(EventFilter(0)),
     }

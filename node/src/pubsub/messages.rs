@@ -30,8 +30,8 @@ impl Messages for Broker {
         self.is_enabled()
     }
 
-    fn publish_events(&self, command: &'static Command, events: Vec<KeyEvent>) {
-        self.notify(events::of_command(command.name, events));
+    fn publish_events(&self, command: &'static str, events: Vec<KeyEvent>) {
+        self.notify(events::of_command(command, events));
     }
 
     fn monitor_line(

@@ -1,6 +1,5 @@
 //! The rights of a connection: when a request arrives, and again when they change while it is queued, blocked or subscribed.
 
-use std::mem;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -62,8 +61,7 @@ impl Session {
     }
 
     /// Ends a blocking request. If it has taken nothing and is not allowed any more, its `reply` becomes an error.
-    pub(super) fn finish_blocking(&mut self, reply: &mut Value) {
-        let request = mem::take(&mut self.blocking_request);
+    pub(super) fn finish_blocking(&self, request: &[Bytes], reply: &mut Value) {
         let is_empty = [Value::Null, Value::NullArray, Value::Array(Vec::new())].contains(reply);
         if request.is_empty() || !is_empty {
             return;
@@ -72,8 +70,7 @@ impl Session {
         let Some(mut login) = self.login.clone() else { return };
         let command = String::from_utf8_lossy(&request[0]).to_ascii_lowercase();
         if login.renew().is_ok()
-            && let Err(denied) =
-                login.authorize_action(&command, &request, RequestContext::TopLevel)
+            && let Err(denied) = login.authorize_action(&command, request, RequestContext::TopLevel)
         {
             *reply = denied.into();
         }
@@ -87,7 +84,7 @@ impl From<Denied> for Value {
 }
 
 /// Closes the connections of `port` whose logins end, also those that send nothing.
-pub(super) async fn close_revoked<R>(port: Arc<Port<R>>) {
+pub(super) async fn close_revoked(port: Arc<Port>) {
     let mut changes = pin!(port.options.auth.changes());
     while changes.next().await.is_some() {
         for info in port.connections.cards() {

@@ -24,13 +24,13 @@ use crate::auth::Login;
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The client of a pipeline.
-pub(super) struct ConnectedClient<'a, R> {
-    pub(super) port: &'a Arc<Port<R>>,
+pub(super) struct ConnectedClient<'a> {
+    pub(super) port: &'a Arc<Port>,
     pub(super) stream: &'a TcpStream,
     pub(super) session: &'a Session,
 }
 
-impl<R: Requests> Client for ConnectedClient<'_, R> {
+impl Client for ConnectedClient<'_> {
     fn caller(&self) -> Option<Arc<dyn Caller>> {
         Some(Arc::new(PortCaller { port: self.port.clone(), login: self.session.login.clone()? }))
     }
@@ -59,12 +59,12 @@ pub(super) async fn closed(stream: &TcpStream) {
 }
 
 /// A user at a port.
-struct PortCaller<R> {
-    port: Arc<Port<R>>,
+struct PortCaller {
+    port: Arc<Port>,
     login: Login,
 }
 
-impl<R: Requests> Caller for PortCaller<R> {
+impl Caller for PortCaller {
     fn user(&self) -> &User {
         self.login.user()
     }

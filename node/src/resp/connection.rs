@@ -62,14 +62,14 @@ const PARTING_TIME: Duration = Duration::from_secs(1);
 const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
 
 /// Serves one client until it leaves, breaks the protocol, or `close` is cancelled.
-pub(super) async fn run<R: Requests>(
-    port: Arc<Port<R>>,
+pub(super) async fn run(
+    port: Arc<Port>,
     stream: Socket,
     peer: SocketAddr,
     close: CancellationToken,
 ) {
     let stats = port.options.stats.clone();
-    let id = connection_id(port.requests.topology().node, stats.connection_opened());
+    let id = connection_id(port.services.router().topology().node, stats.connection_opened());
     let local = stream.tcp().local_addr().unwrap_or(port.address);
     let info = Arc::new(ConnectionInfo::new(id, peer, local, close));
     port.connections.insert(info.clone());
@@ -101,8 +101,8 @@ pub(super) async fn run<R: Requests>(
     stats.connection_closed();
 }
 
-struct Connection<'a, R> {
-    port: &'a Arc<Port<R>>,
+struct Connection<'a> {
+    port: &'a Arc<Port>,
     stream: Socket,
     session: Session,
     decoder: RequestDecoder,
@@ -145,7 +145,7 @@ enum Flow {
     Drop,
 }
 
-impl<R: Requests> Connection<'_, R> {
+impl Connection<'_> {
     async fn serve(&mut self) -> io::Result<()> {
         let close = self.session.info.close.clone();
         let shutdown = &self.port.shutdown;
@@ -290,6 +290,7 @@ impl<R: Requests> Connection<'_, R> {
         let may_block = mem::take(&mut self.may_block);
         let is_unblocked =
             may_block && self.session.info.blocking.send_replace(Blocking::No) == Blocking::Failed;
+        let blocking_request = mem::take(&mut self.session.blocking_request);
         let muted = mem::take(&mut self.muted);
         let mut receivers = self.publish().await.into_iter().peekable();
         self.session.stale_reads.note_replies();
@@ -302,24 +303,30 @@ impl<R: Requests> Connection<'_, R> {
         let latency = Latency::new(elapsed);
         let (mut sent, mut has_failed) = (0, false);
         for (place, mut reply) in replies.enumerate() {
-            if let Some((_, count)) = receivers.next_if(|(published, _)| *published == place) {
-                reply.value = flin_resp::Value::Integer(count.cast_signed());
+            let after_exec =
+                if place + 1 == requests { mem::take(&mut self.after_exec) } else { Vec::new() };
+            if let Some(value) = reply.value() {
+                if let Some((_, count)) = receivers.next_if(|(published, _)| *published == place) {
+                    *value = Value::Integer(count.cast_signed());
+                }
+                if may_block && place == 0 {
+                    self.session.finish_blocking(&blocking_request, value);
+                }
+                if is_unblocked && place == 0 && matches!(value, Value::Null | Value::NullArray) {
+                    *value = errors::constant("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+                }
+                if !after_exec.is_empty() {
+                    Box::pin(dispatch::finish_exec(after_exec, value, &reservation)).await;
+                }
             }
-            if may_block && place == 0 {
-                self.session.finish_blocking(&mut reply.value);
-            }
-            if is_unblocked && place == 0 && matches!(reply.value, Value::Null | Value::NullArray) {
-                reply.value = errors::constant("UNBLOCKED client unblocked via CLIENT UNBLOCK");
-            }
-            if !self.after_exec.is_empty() && place + 1 == requests {
-                Box::pin(self.finish_exec(&mut reply.value, &reservation)).await;
-            }
+
             let is_error = reply.error().inspect(|text| stats.replied_error(text)).is_some();
             has_failed |= is_error;
             if let Some(position) = reply.command {
                 stats.called(position, is_error, latency);
             }
-            if muted.binary_search(&place).is_err() || matches!(reply.value, Value::Push(_)) {
+            if muted.binary_search(&place).is_err() || matches!(reply.value(), Some(Value::Push(_)))
+            {
                 reply.encode(&mut self.output);
             }
             self.session.transaction.watch(reply.watched);

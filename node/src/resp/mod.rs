@@ -81,8 +81,7 @@ pub struct RespOptions {
 }
 
 /// What all connections of a port share.
-struct Port<R> {
-    requests: R,
+struct Port {
     options: RespOptions,
     connections: Arc<Connections>,
     address: SocketAddr,
@@ -113,9 +112,8 @@ const REFUSALS_MAX: usize = 64;
 ///
 /// # Errors
 /// Only when the listener itself cannot tell its address.
-pub async fn serve<R: Requests>(
+pub async fn serve(
     listener: impl Into<Listener>,
-    requests: R,
     services: Arc<Services>,
     options: RespOptions,
     shutdown: CancellationToken,
@@ -124,7 +122,6 @@ pub async fn serve<R: Requests>(
     let address = listener.local_addr()?;
     let connections = options.stats.add_port();
     let port = Arc::new(Port {
-        requests,
         options,
         connections,
         address,
@@ -135,7 +132,7 @@ pub async fn serve<R: Requests>(
         rates: Rates::default(),
     });
     let (mut background, tracker, requests) =
-        (JoinSet::new(), port.tracker.clone(), port.requests.clone());
+        (JoinSet::new(), port.tracker.clone(), services.router().clone());
     background.spawn(async move { tracker.run(requests).await });
     background.spawn(access::close_revoked(port.clone()));
     let measured = port.clone();
@@ -151,7 +148,7 @@ pub async fn serve<R: Requests>(
 }
 
 /// Accepts connections until the node stops, and waits until all are closed.
-async fn accept<R: Requests>(listener: Listener, port: Arc<Port<R>>) {
+async fn accept(listener: Listener, port: Arc<Port>) {
     let (mut connections, mut refusals) = (JoinSet::new(), JoinSet::new());
     let mut modes = listener.modes();
     let mut close_plain = port.shutdown.child_token();
@@ -188,11 +185,7 @@ async fn accept<R: Requests>(listener: Listener, port: Arc<Port<R>>) {
 }
 
 /// Serves a client; one without TLS only until `close_plain`.
-async fn serve_client<R: Requests>(
-    port: Arc<Port<R>>,
-    incoming: Incoming,
-    close_plain: CancellationToken,
-) {
+async fn serve_client(port: Arc<Port>, incoming: Incoming, close_plain: CancellationToken) {
     let peer = incoming.address;
     prepare(&incoming.tcp);
     let established = tokio::select! {

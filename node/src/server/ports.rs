@@ -99,6 +99,9 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
     });
     node.tasks.spawn(serve_peers(node, peer, replicas.clone(), services.clone()));
     follow_users(node);
+    let (broker, followed) = (node.peers.broker.clone(), services.clone());
+    let follow_setting = async move { broker.event_setting.follow(followed).await };
+    node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(follow_setting));
 
     let mut servers = JoinSet::new();
     let stop_clients = &node.stop_clients;
@@ -106,13 +109,7 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
         [("RESP", Mode::Proxy, resp), ("cluster RESP", Mode::Redirect, cluster)]
     {
         let options = front_options(node, mode);
-        let serving = resp::serve(
-            listener,
-            node.router.clone(),
-            services.clone(),
-            options,
-            stop_clients.clone(),
-        );
+        let serving = resp::serve(listener, services.clone(), options, stop_clients.clone());
         servers.spawn(run(name, serving));
     }
     let admin_handler = Arc::new(AdminHandler {
@@ -127,13 +124,12 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
         upgrade: node.upgrade.clone(),
         health: node.readiness.clone(),
     });
-    let console = start_console(node, admin_handler.clone());
+    let console = start_console(node, admin_handler.clone(), services.clone());
     console_slot.get_or_init(|| console.clone());
     let routes =
         BackupService::routes(replicas, node.peers.clone(), node.auth.clone(), node.clock.clone());
     let options = GrpcOptions {
         routes: routes.add_service(console.catalog_service()),
-        transactions: services.transactions().clone(),
         auth: node.auth.clone(),
         request_bytes_max: settings.max_request_bytes,
         connections_max: settings.max_connections,
@@ -141,18 +137,18 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
         memory: node.metrics.client_memory.clone(),
     };
     let health = node.readiness.clone();
-    let serving =
-        grpc::serve(rpc, node.router.clone(), admin_handler, health, options, stop_clients.clone());
+    let serving = grpc::serve(rpc, services, admin_handler, health, options, stop_clients.clone());
     servers.spawn(run("gRPC", serving));
     Ok(Ports { servers })
 }
 
 /// It runs also where the web console is off, for `flin top`.
-fn start_console(node: &Node, admin: Arc<AdminHandler>) -> Arc<Console> {
+fn start_console(node: &Node, admin: Arc<AdminHandler>, services: Arc<Services>) -> Arc<Console> {
     let load = metrics::load::measure(node.metrics.resp.clone(), node.cluster_view.clone());
     node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(load));
     Console::start(console::Dependencies {
         admin,
+        services,
         auth: node.auth.clone(),
         peers: node.peers.clone(),
         metrics: node.metrics.clone(),

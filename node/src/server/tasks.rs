@@ -45,9 +45,6 @@ impl Node {
             stop(),
         ));
         self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
-        let (broker, router) = (self.peers.broker.clone(), self.router.clone());
-        let follow_setting = async move { broker.event_setting.follow(router).await };
-        self.tasks.spawn(stop().run_until_cancelled_owned(follow_setting));
         let (readiness, gauge) = (self.readiness.clone(), self.metrics.leaderless.clone());
         let peers = self.peers.clone();
         self.tasks.spawn(leaders::watch(cluster_view(), peers, clock(), readiness, gauge, stop()));

@@ -99,12 +99,18 @@ impl TestServer {
             request_bytes_max: 1 << 20,
             connections_max: 2,
             routes: Default::default(),
-            transactions: cluster.node(node_id).services.transactions().clone(),
             stall,
             memory: memory.clone(),
         };
         let stop = CancellationToken::new();
-        let serving = serve(listener, router, node.clone(), node.clone(), options, stop.clone());
+        let serving = serve(
+            listener,
+            cluster.node(node_id).services.clone(),
+            node.clone(),
+            node.clone(),
+            options,
+            stop.clone(),
+        );
         let task = tokio::spawn(async move { serving.await.unwrap() });
         let endpoint = grpc_endpoint(&address.to_string(), Duration::from_secs(60)).unwrap();
         let endpoint = endpoint.initial_stream_window_size(WINDOW_BYTES);

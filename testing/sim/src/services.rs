@@ -59,7 +59,7 @@ impl Messages for Published {
         false
     }
 
-    fn publish_events(&self, _: &'static Command, _: Vec<KeyEvent>) {}
+    fn publish_events(&self, _: &'static str, _: Vec<KeyEvent>) {}
 
     fn monitor_line(&self, _: Database, _: &Command, _: &[Bytes]) -> Option<Bytes> {
         None

@@ -25,7 +25,7 @@ impl Default for CommitCounts {
     }
 }
 
-impl<R: Requests> Keyspace<'_, R> {
+impl Keyspace<'_> {
     /// The replies to one read in each of some partitions; `None` if transactions kept changing these.
     pub async fn read_atomically(
         &self,
@@ -42,7 +42,7 @@ impl<R: Requests> Keyspace<'_, R> {
                 .iter()
                 .map(|(partition, _)| count(partition).load(Ordering::Acquire))
                 .collect();
-            let results = self.requests.run_all(reads.iter().map(batch).collect()).await;
+            let results = self.services.router.run_all(reads.iter().map(batch).collect()).await;
             let (mut after, mut replies) = (Vec::new(), Vec::new());
             for ((partition, _), result) in reads.iter().zip(results) {
                 let found = checked(result, 2, false)?;

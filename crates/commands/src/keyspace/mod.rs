@@ -4,26 +4,36 @@ pub mod atomic_reads;
 pub(crate) mod queue_settings;
 pub mod queues;
 pub mod reply;
-pub mod shard_counts;
+pub(crate) mod shard_counts;
 pub mod status;
 pub mod topics;
 mod wait;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Refusal, Reply, Write};
 use flin_data::slot::partition_of_key;
-use flin_groups::routing::requests::{Batch, Operations, RequestError, Requests, Route};
+use flin_groups::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
+use flin_resp::{Protocol, Value};
 use flin_storage::ids::PartitionId;
 
 pub use wait::Deadline;
 
+use crate::part::request::{Content, PartRequest};
+use crate::part::typed::TypedRequest;
+use crate::part::{Answer, Part};
+use crate::transaction::submission::{Origin, Submission};
+use crate::transaction::{Call, Exec, Step};
+use crate::{Mode, Services};
+
 /// The keys of a cluster, wherever their partitions are led.
-pub struct Keyspace<'a, R> {
-    /// The cluster.
-    pub requests: &'a R,
+#[derive(Clone, Copy)]
+pub struct Keyspace<'a> {
+    /// Those of this node.
+    pub services: &'a Arc<Services>,
     /// The number of partitions.
     pub partitions: u16,
     /// Which node may execute the operations.
@@ -73,76 +83,145 @@ impl OperationError {
     }
 }
 
-impl<'a, R: Requests> Keyspace<'a, R> {
+impl<'a> Keyspace<'a> {
     /// The keyspace as a linearizable client sees it.
-    pub fn new(requests: &'a R, partitions: u16) -> Self {
-        Keyspace { requests, partitions, route: Route::LEADER, database: None }
+    pub fn new(services: &'a Arc<Services>) -> Self {
+        let partitions = services.router.topology().partitions();
+        Keyspace { services, partitions, route: Route::LEADER, database: None }
+    }
+
+    /// Executes a write of keys.
+    pub async fn write(&self, write: Write) -> Result<Reply, OperationError> {
+        write.check()?;
+        only(self.run(Operations::Writes(vec![write])).await?)
+    }
+
+    /// Executes a read of keys.
+    pub async fn read(&self, read: Read) -> Result<Reply, OperationError> {
+        read.check()?;
+        only(self.run(Operations::Reads(vec![read])).await?)
+    }
+
+    /// Executes `operations` on keys at one moment. Their replies may be refusals.
+    pub async fn run(&self, operations: Operations) -> Result<Vec<Reply>, OperationError> {
+        self.run_each(vec![operations]).await.pop().ok_or_else(reply::unexpected)?
+    }
+
+    /// Executes several of those, independently of each other.
+    pub async fn run_each(&self, all: Vec<Operations>) -> Vec<Result<Vec<Reply>, OperationError>> {
+        let shapes = Vec::from_iter(all.iter().map(|it| (it.count(), it.are_writes())));
+        let results = match self.run_typed(all.into_iter().map(TypedRequest::from).collect()).await
+        {
+            Ok(results) => results,
+            Err(refusal) => return vec![Err(refusal.into()); shapes.len()],
+        };
+        let check = |(result, (count, is_write))| checked(result, count, is_write);
+        results.into_iter().zip(shapes).map(check).collect()
+    }
+
+    /// Applies writes of any partitions: those of one partition together, in their order. Returns
+    /// the replies in the order of the writes, whose limits the caller has checked.
+    pub async fn write_all(&self, writes: Vec<Write>) -> Result<Vec<Reply>, OperationError> {
+        let mut replies = vec![Reply::Nil; writes.len()];
+        let mut by_partition: BTreeMap<PartitionId, (Vec<usize>, Vec<Write>)> = BTreeMap::new();
+        for (position, write) in writes.into_iter().enumerate() {
+            let partition = self.partition_of(&write.keys()[0]);
+            let (positions, writes) = by_partition.entry(partition).or_default();
+            positions.push(position);
+            writes.push(write);
+        }
+
+        let (positions, writes): (Vec<_>, Vec<_>) = by_partition.into_values().unzip();
+        let found =
+            all_writes(self.run_each(writes.into_iter().map(Operations::Writes).collect()).await)?;
+        for (position, reply) in positions.into_iter().flatten().zip(found.into_iter().flatten()) {
+            replies[position] = reply;
+        }
+        Ok(replies)
+    }
+
+    /// Applies `writes` of any partitions as one transaction, if the reads of the `conditions` have
+    /// the expected replies. Otherwise it returns `None`.
+    pub async fn write_if(
+        &self,
+        conditions: Vec<(Read, Reply)>,
+        writes: Vec<Write>,
+    ) -> Result<Option<Vec<Reply>>, OperationError> {
+        let (count, has_conditions) = (writes.len(), !conditions.is_empty());
+        let request = TypedRequest { conditions, operations: Operations::Writes(writes) };
+        let mut result = self.run_typed(vec![request]).await?.remove(0);
+
+        if has_conditions && result.as_mut().is_ok_and(|replies| replies.pop().is_none()) {
+            return Ok(None);
+        }
+        checked(result, count, true).map(Some)
+    }
+
+    /// Runs a command without a connection, and returns its reply in the form of RESP2. `None` if
+    /// one of the `watched` keys has another version.
+    pub async fn call(&self, call: Call, watched: Vec<(Bytes, u64)>) -> Option<Value> {
+        let exec = Content::Exec(Exec { steps: vec![Step::Call(call)], watched });
+        match self.run_part(vec![exec]).await.remove(0).decoded(Protocol::Resp2)? {
+            Value::Array(mut replies) => replies.pop(),
+            error @ Value::Error(_) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// Executes a read that is no request on keys, such as a scan, or one that waits at the leader.
+    pub async fn read_partition(
+        &self,
+        partition: PartitionId,
+        read: Read,
+    ) -> Result<Reply, OperationError> {
+        read.check()?;
+        read.keys().iter().try_for_each(|key| self.check_database(key))?;
+        let reads = Operations::Reads(vec![read]);
+        only(checked(self.services.router.run(partition, reads, self.route).await, 1, false)?)
+    }
+
+    /// The partition that has `key`.
+    pub fn partition_of(&self, key: &[u8]) -> PartitionId {
+        partition_of_key(key, self.partitions)
     }
 
     fn check_database(&self, key: &[u8]) -> Result<(), Refusal> {
         self.database.map_or(Ok(()), |database| database.check(key))
     }
 
-    /// Executes `write` in the partition of `key`.
-    pub async fn write(&self, key: &Bytes, write: Write) -> Result<Reply, OperationError> {
-        write.check()?;
-        only(self.run(key, Operations::Writes(vec![write])).await?)
-    }
-
-    /// Executes `read` in the partition of `key`.
-    pub async fn read(&self, key: &Bytes, read: Read) -> Result<Reply, OperationError> {
-        read.check()?;
-        only(self.run(key, Operations::Reads(vec![read])).await?)
-    }
-
-    /// The replies to several reads of one key, all of one moment.
-    pub async fn read_all(
-        &self,
-        key: &Bytes,
-        reads: Vec<Read>,
-    ) -> Result<Vec<Reply>, OperationError> {
-        self.run(key, Operations::Reads(reads)).await
-    }
-
-    /// Applies writes of any partitions: those of one partition together, in their order. Returns the replies in the order of
-    /// the writes, whose limits the caller has checked.
-    pub async fn write_all(
-        &self,
-        writes: Vec<(PartitionId, Write)>,
-    ) -> Result<Vec<Reply>, OperationError> {
-        let mut parts: BTreeMap<PartitionId, (Vec<usize>, Vec<Write>)> = BTreeMap::new();
-        let count = writes.len();
-        for (position, (partition, write)) in writes.into_iter().enumerate() {
-            write.keys().iter().try_for_each(|key| self.check_database(key))?;
-            let (positions, writes) = parts.entry(partition).or_default();
-            positions.push(position);
-            writes.push(write);
+    async fn run_typed(&self, requests: Vec<TypedRequest>) -> Result<Vec<BatchResult>, Refusal> {
+        let mut checked = Ok(());
+        for request in &requests {
+            request.each_key(&mut |key| checked = checked.and(self.check_database(key)));
         }
-        let (mut positions, mut batches) = (Vec::new(), Vec::new());
-        for (partition, (places, writes)) in parts {
-            positions.push(places);
-            let (operations, route) = (Operations::Writes(writes), self.route);
-            batches.push(Batch { partition, operations, route });
-        }
-        let results = self.requests.run_all(batches).await.into_iter();
-        let results = results
-            .zip(&positions)
-            .map(|(result, places)| checked(result, places.len(), true))
-            .collect();
-        let mut replies: Vec<Option<Reply>> = vec![None; count];
-        for (places, found) in positions.into_iter().zip(all_writes(results)?) {
-            for (place, reply) in places.into_iter().zip(found) {
-                replies[place] = Some(reply);
-            }
-        }
-        replies.into_iter().map(|reply| reply.ok_or_else(reply::unexpected)).collect()
+        checked?;
+
+        let answers = self.run_part(requests.into_iter().map(Content::Typed).collect()).await;
+        let result = |answer| match answer {
+            Answer::Typed(result) => result,
+            Answer::Value(_) | Answer::Encoded(_) => unreachable!("the request is typed"),
+        };
+        Ok(answers.into_iter().map(result).collect())
     }
 
-    async fn run(&self, key: &[u8], operations: Operations) -> Result<Vec<Reply>, OperationError> {
-        self.check_database(key)?;
-        let (count, is_write) = (operations.count(), operations.are_writes());
-        let partition = partition_of_key(key, self.partitions);
-        checked(self.requests.run(partition, operations, self.route).await, count, is_write)
+    /// Returns the answers in the order of the requests.
+    async fn run_part(&self, contents: Vec<Content>) -> Vec<Answer> {
+        let (topology, Route { forward, stale_reads }) =
+            (self.services.router.topology(), self.route);
+        let request = |(place, content)| {
+            PartRequest::new(place, content, Protocol::Resp2, stale_reads, &topology)
+        };
+        let requests = contents.into_iter().enumerate().map(request).collect();
+        let mode = if forward { Mode::Proxy } else { Mode::Redirect };
+        let submission = Submission::new(self.services.clone(), Origin::Client(None), mode);
+
+        // The callers count the replies as the memory of their own clients.
+        let uncounted = self.services.memory.reservation_above(u64::MAX);
+        let part = Part::new(Arc::new(submission), topology, requests);
+        // Boxed, so that the loops over shards do not each carry its size.
+        let mut finished = Box::pin(part.run_all(&uncounted)).await;
+        finished.sort_unstable_by_key(|finished| finished.place);
+        finished.into_iter().map(|finished| finished.answer).collect()
     }
 }
 

@@ -21,7 +21,6 @@ use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::reply::{array, number, parts, unexpected};
-use super::shard_counts::ShardCounts;
 use super::{Deadline, Keyspace, OperationError, all_writes, queue_settings};
 
 /// How long each of several shards is asked to wait at a time. While one client waits at all of them, each may wake this client
@@ -37,11 +36,9 @@ const LAST_GRACE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The queues of a cluster.
-pub struct Queues<'a, R> {
+pub struct Queues<'a> {
     /// Where their shards are keys.
-    pub keyspace: Keyspace<'a, R>,
-    /// How many shards they had lately.
-    pub shard_counts: &'a ShardCounts,
+    pub keyspace: Keyspace<'a>,
 }
 
 /// Where a walk over dead messages continues.
@@ -93,7 +90,7 @@ fn pick_shard(shards: u32) -> u32 {
     (xxh3_64(&turn.to_le_bytes()) % u64::from(shards.max(1))) as u32
 }
 
-impl<R: Requests> Queues<'_, R> {
+impl Queues<'_> {
     async fn write_shard(
         &self,
         queue: &Bytes,
@@ -101,7 +98,7 @@ impl<R: Requests> Queues<'_, R> {
         write: QueueWrite,
     ) -> Result<Reply, OperationError> {
         let key = key_of(queue, shard);
-        self.keyspace.write(&key, Write::Queue { key: key.clone(), write }).await
+        self.keyspace.write(Write::Queue { key: key.clone(), write }).await
     }
 
     async fn read_shard(
@@ -111,15 +108,15 @@ impl<R: Requests> Queues<'_, R> {
         read: QueueRead,
     ) -> Result<Reply, OperationError> {
         let key = key_of(queue, shard);
-        self.keyspace.read(&key, Read::Queue { key: key.clone(), read }).await
+        self.keyspace.read(Read::Queue { key: key.clone(), read }).await
     }
 
     /// How many shards the queue has.
     async fn shards(&self, queue: &Bytes) -> Result<u32, OperationError> {
-        if let Some(shards) = self.shard_counts.shards(queue) {
+        if let Some(shards) = self.keyspace.services.shard_counts.shards(queue) {
             return Ok(shards);
         }
-        let Some(before) = self.shard_counts.stale(queue) else {
+        let Some(before) = self.keyspace.services.shard_counts.stale(queue) else {
             return self.count_shards(queue).await;
         };
         match timeout(LAST_GRACE, self.count_shards(queue)).await {
@@ -127,7 +124,7 @@ impl<R: Requests> Queues<'_, R> {
             Ok(Err(refused @ OperationError::Refused(_))) => Err(refused),
             // The first shard is away, and does not hold up the others.
             Ok(Err(OperationError::Failed { .. })) | Err(_) => {
-                self.shard_counts.note(queue, before);
+                self.keyspace.services.shard_counts.note(queue, before);
                 Ok(before)
             }
         }
@@ -138,7 +135,7 @@ impl<R: Requests> Queues<'_, R> {
         // A leader of an earlier build knows of no shards.
         let shards = settings.get(QueueSetting::Shards as usize).map_or(Ok(1), number)?;
         let shards = u32::try_from(shards).map_err(|_| unexpected())?;
-        self.shard_counts.note(queue, shards);
+        self.keyspace.services.shard_counts.note(queue, shards);
         Ok(shards)
     }
 
@@ -218,7 +215,7 @@ impl<R: Requests> Queues<'_, R> {
             let added = match self.write_shard(queue, shard, push(group.clone(), shard)).await {
                 // The queue was deleted a moment ago, and these messages begin it anew.
                 Err(OperationError::Refused(Refusal::NoShard)) => {
-                    self.shard_counts.forget(queue);
+                    self.keyspace.services.shard_counts.forget(queue);
                     self.write_shard(queue, 0, push(group, 0)).await
                 }
                 added => added,
@@ -251,7 +248,7 @@ impl<R: Requests> Queues<'_, R> {
         wait: Duration,
         gone: impl Future<Output = ()>,
     ) -> Result<Reply, OperationError> {
-        let deadline = Deadline::after(self.keyspace.requests.clock(), wait);
+        let deadline = Deadline::after(&self.keyspace.services.clock, wait);
         let mut gone = pin!(gone);
         let mut shards = self.shards(queue).await?;
         if shards == 1 {
@@ -375,7 +372,7 @@ impl<R: Requests> Queues<'_, R> {
             // The first shard would refuse it, but only after the others are there.
             let life =
                 Read::Ttl { key: queue.clone(), unit: TtlUnit::Milliseconds, absolute: false };
-            if let Reply::Int(0..) = self.keyspace.read(queue, life).await? {
+            if let Reply::Int(0..) = self.keyspace.read(life).await? {
                 return Err(Refusal::SpreadQueue.into());
             }
         }
@@ -387,7 +384,7 @@ impl<R: Requests> Queues<'_, R> {
         all_writes(join_all(others).await)?;
         // The first one goes last: nobody hears of shards that are not there yet.
         let done = self.write_shard(queue, 0, given).await;
-        self.shard_counts.forget(queue);
+        self.keyspace.services.shard_counts.forget(queue);
         if shards > 1 { done.map_err(OperationError::after_a_change) } else { done }
     }
 
@@ -436,7 +433,7 @@ impl<R: Requests> Queues<'_, R> {
         all_writes(join_all((1..shards).map(delete)).await)?;
         // The first one goes last, so that whoever tries again finds what is left.
         let deleted = delete(0).await;
-        self.shard_counts.forget(queue);
+        self.keyspace.services.shard_counts.forget(queue);
         let deleted =
             if shards > 1 { deleted.map_err(OperationError::after_a_change) } else { deleted };
         Ok(deleted? == Reply::Int(1))

@@ -9,7 +9,7 @@ use flin_data::operation::{
     EntryId, Producer, Read, Refusal, Reply, STREAM_LIMITS, Start, StartPosition, StreamRead,
     StreamWrite, TopicGroupWrite, TopicRead, TopicWrite, Write, shard_key,
 };
-use flin_groups::routing::requests::Requests;
+use flin_groups::routing::requests::Operations;
 use futures::future::{join_all, try_join_all};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -23,9 +23,9 @@ pub const SESSION_MS: u64 = 10_000;
 pub type Limits = [Option<u64>; STREAM_LIMITS.len()];
 
 /// The topics of a cluster.
-pub struct Topics<'a, R> {
+pub struct Topics<'a> {
     /// Where their shards are streams.
-    pub keyspace: Keyspace<'a, R>,
+    pub keyspace: Keyspace<'a>,
 }
 
 /// A member of a group, as it joins.
@@ -127,7 +127,7 @@ pub struct ShardAssignment {
     pub lag: u64,
 }
 
-impl<R: Requests> Topics<'_, R> {
+impl Topics<'_> {
     /// Creates a topic with its shards; false if it exists already with as many.
     pub async fn create(
         &self,
@@ -136,7 +136,7 @@ impl<R: Requests> Topics<'_, R> {
         limits: Limits,
     ) -> Result<bool, OperationError> {
         let write = TopicWrite::Create { shards };
-        let created = self.keyspace.write(name, Write::Topic { key: name.clone(), write }).await?;
+        let created = self.keyspace.write(Write::Topic { key: name.clone(), write }).await?;
         // The shards exist from now on, so that publishing never has to create one while the topic is being deleted.
         self.limit(name, limits).await.map_err(OperationError::after_a_change)?;
         Ok(created == Reply::Int(1))
@@ -147,7 +147,7 @@ impl<R: Requests> Topics<'_, R> {
         let (streams, _) = self.streams(name).await?;
         let limit =
             |key: &Bytes| Write::Stream { key: key.clone(), write: StreamWrite::Limit(limits) };
-        all_writes(join_all(streams.iter().map(|key| self.keyspace.write(key, limit(key)))).await)
+        all_writes(join_all(streams.iter().map(|key| self.keyspace.write(limit(key)))).await)
             .map(drop)
     }
 
@@ -156,7 +156,7 @@ impl<R: Requests> Topics<'_, R> {
         let (streams, has_groups) = self.streams(name).await?;
         let summaries = streams.iter().map(|stream| async {
             let (key, read) = (stream.clone(), StreamRead::Summary);
-            self.keyspace.read(stream, Read::Stream { key, read }).await
+            self.keyspace.read(Read::Stream { key, read }).await
         });
         let summaries = try_join_all(summaries).await?;
         if !has_groups && summaries == [Reply::Nil] {
@@ -233,7 +233,7 @@ impl<R: Requests> Topics<'_, R> {
         let [stream] = &streams[..] else { return Err(Refusal::BatchNeedsShard.into()) };
         let write = StreamWrite::AppendBatch { batch, producer, if_present };
         let write = Write::Stream { key: stream.clone(), write };
-        let ids = match self.keyspace.write(stream, write).await? {
+        let ids = match self.keyspace.write(write).await? {
             Reply::Nil => None,
             reply => match parts(reply)? {
                 [Reply::Bytes(first), Reply::Bytes(last)] => Some([first, last]),
@@ -289,7 +289,7 @@ impl<R: Requests> Topics<'_, R> {
                 async move {
                     let write = StreamWrite::Append { entries, producer, if_present };
                     let reply =
-                        self.keyspace.write(&key, Write::Stream { key: key.clone(), write }).await;
+                        self.keyspace.write(Write::Stream { key: key.clone(), write }).await;
                     ((key, positions), reply)
                 }
             }));
@@ -320,11 +320,9 @@ impl<R: Requests> Topics<'_, R> {
         let delete = |key: &Bytes| Write::Delete { keys: vec![key.clone()] };
         // The topic goes last, so that a retry finds the remaining shards.
         let last = if is_topic { Some(name.clone()) } else { streams.pop() };
-        all_writes(
-            join_all(streams.iter().map(|key| self.keyspace.write(key, delete(key)))).await,
-        )?;
+        all_writes(join_all(streams.iter().map(|key| self.keyspace.write(delete(key)))).await)?;
         let Some(last) = last else { return Ok(false) };
-        let deleted = self.keyspace.write(&last, delete(&last)).await;
+        let deleted = self.keyspace.write(delete(&last)).await;
         Ok(deleted.map_err(|failure| if is_topic { failure.after_a_change() } else { failure })?
             == Reply::Int(1))
     }
@@ -367,7 +365,7 @@ impl<R: Requests> Topics<'_, R> {
         write: TopicGroupWrite,
     ) -> Result<Reply, OperationError> {
         let write = TopicWrite::Group { name: group.clone(), write };
-        self.keyspace.write(topic, Write::Topic { key: topic.clone(), write }).await
+        self.keyspace.write(Write::Topic { key: topic.clone(), write }).await
     }
 
     /// The positions in all shards that `since` stands for. Each shard returns its own last id, because clocks differ.
@@ -376,7 +374,7 @@ impl<R: Requests> Topics<'_, R> {
             let (streams, _) = self.streams(topic).await?;
             let ends = streams.iter().map(|stream| async {
                 let (key, read) = (stream.clone(), StreamRead::Last);
-                match self.keyspace.read(stream, Read::Stream { key, read }).await? {
+                match self.keyspace.read(Read::Stream { key, read }).await? {
                     Reply::Bytes(id) => Ok(EntryId::parse(&id, 0)?),
                     _ => Err(unexpected()),
                 }
@@ -394,7 +392,7 @@ impl<R: Requests> Topics<'_, R> {
     ) -> Result<Vec<Group>, OperationError> {
         let (key, is_one) = (topic.clone(), name.is_some());
         let read = name.map_or(TopicRead::Groups, |name| TopicRead::Group { name });
-        let reply = self.keyspace.read(topic, Read::Topic { key, read }).await?;
+        let reply = self.keyspace.read(Read::Topic { key, read }).await?;
         let groups = if is_one { vec![reply] } else { array(reply)? };
         groups.into_iter().map(group).collect()
     }
@@ -414,7 +412,7 @@ impl<R: Requests> Topics<'_, R> {
                 Read::Stream { key: key.clone(), read: StreamRead::Behind { id } }
             });
             let behind = behind.collect();
-            async move { self.keyspace.read_all(&key, behind).await }
+            async move { self.keyspace.run(Operations::Reads(behind)).await }
         });
         let lags = join_all(lags).await;
         for (shard, lags) in lags.into_iter().enumerate() {
@@ -428,7 +426,7 @@ impl<R: Requests> Topics<'_, R> {
     /// The streams that a name stands for, and whether they are the shards of a topic.
     pub async fn streams(&self, name: &Bytes) -> Result<(Vec<Bytes>, bool), OperationError> {
         let read = Read::Topic { key: name.clone(), read: TopicRead::Shards };
-        Ok(match self.keyspace.read(name, read).await? {
+        Ok(match self.keyspace.read(read).await? {
             Reply::Int(count) => {
                 let count = u32::try_from(count).map_err(|_| unexpected())?;
                 ((0..count).map(|shard| shard_key(name, shard)).collect(), true)
@@ -438,8 +436,7 @@ impl<R: Requests> Topics<'_, R> {
     }
 
     async fn exists(&self, key: &Bytes) -> Result<bool, OperationError> {
-        Ok(self.keyspace.read(key, Read::Exists { keys: vec![key.clone()] }).await?
-            == Reply::Int(1))
+        Ok(self.keyspace.read(Read::Exists { keys: vec![key.clone()] }).await? == Reply::Int(1))
     }
 }
 

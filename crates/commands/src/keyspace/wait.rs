@@ -43,7 +43,7 @@ impl Deadline {
     }
 }
 
-impl<R: Requests> Keyspace<'_, R> {
+impl Keyspace<'_> {
     /// Waits until one of `sources` has what is awaited there, and returns its position; `None` if none had within `time`.
     ///
     /// # Errors
@@ -74,7 +74,7 @@ impl<R: Requests> Keyspace<'_, R> {
                 })),
                 None => Read::Await { key: key.clone(), what, ms },
             };
-            (position, self.read(&key, read).await)
+            (position, self.read_partition(self.partition_of(&key), read).await)
         };
         let mut looks: FuturesUnordered<_> = sources.into_iter().enumerate().map(look).collect();
         let mut outcome = Ok(None);

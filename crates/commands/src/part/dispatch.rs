@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use flin_groups::routing::requests::{RequestError, Requests};
+use flin_groups::routing::requests::{RequestError, Requests, Route};
 use flin_groups::routing::router::LeaderSearch;
 use futures::future::join_all;
 
-use super::{Answer, Finished, Part, Setback};
+use super::{Answer, Finished, Part, StepError};
 use crate::client_memory::MemoryReservation;
 use crate::{Mode, errors};
 
@@ -15,16 +15,18 @@ impl Part {
     /// replies, which are returned in any order.
     pub(crate) async fn run_all(mut self, reservation: &MemoryReservation) -> Vec<Finished> {
         while let Some(first) = self.requests.front().map(|request| request.location.group) {
-            let groups = self.requests.iter().map_while(|request| request.location.group);
-            let (count, are_apart) = groups
-                .fold((0, false), |(count, apart), it| (count + 1, apart || Some(it) != first));
+            // A request over several groups waits for all before it, and holds up all after it.
+            let groups = || self.requests.iter().map_while(|request| request.location.group);
+            let count = groups().count().max(1);
 
-            if are_apart {
-                let parts = self.split_front(count).into_parts();
-                let parts = join_all(parts.map(|part| part.run_in_order(reservation)));
-                self.finished.extend(parts.await.into_iter().flatten());
+            if groups().all(|group| Some(group) == first) {
+                self.run_first(count, reservation).await;
             } else {
-                self.advance(reservation).await;
+                let parts = self.split_front(count).into_parts().map(|mut part| async move {
+                    part.run_first(part.requests.len(), reservation).await;
+                    part.finished
+                });
+                self.finished.extend(join_all(parts).await.into_iter().flatten());
             }
         }
         self.finished
@@ -40,11 +42,12 @@ impl Part {
         parts.into_values()
     }
 
-    async fn run_in_order(mut self, reservation: &MemoryReservation) -> Vec<Finished> {
-        while !self.requests.is_empty() {
+    /// Finishes at least the first `count` requests, in their order.
+    async fn run_first(&mut self, count: usize, reservation: &MemoryReservation) {
+        let later = self.requests.len() - count;
+        while self.requests.len() > later {
             self.advance(reservation).await;
         }
-        self.finished
     }
 
     /// Finishes at least one request.
@@ -56,8 +59,8 @@ impl Part {
             let reason = match self.step().await {
                 Ok(()) if self.finished.len() > earlier => break,
                 Ok(()) => "the leader has done nothing".to_owned(),
-                Err(Setback::Retry(reason)) => reason,
-                Err(Setback::Failed { count, error }) => {
+                Err(StepError::Retry(reason)) => reason,
+                Err(StepError::Failed { count, error }) => {
                     self.fail(count, &error);
                     break;
                 }
@@ -78,16 +81,16 @@ impl Part {
             }
         }
 
-        self.submission.deliver_messages().await;
+        self.deliver_messages().await;
         reserve(&mut self.finished[earlier..], reservation);
     }
 
     /// Makes one attempt for the first requests, at the best place for them.
-    async fn step(&mut self) -> Result<(), Setback> {
+    async fn step(&mut self) -> Result<(), StepError> {
         let (services, count) = (self.submission.services.clone(), self.step_len());
         let (location, stale_reads) = (self.requests[0].location, self.requests[0].stale_reads);
         let is_forwarded = self.submission.mode == Mode::Proxy;
-        let failed = |error| Setback::Failed { count, error };
+        let failed = |error| StepError::Failed { count, error };
         self.topology.serving.clone().map_err(|why| failed(RequestError::TryLater(why)))?;
 
         let Some(partition) = location.partition.filter(|_| self.needs_leader(count)) else {
@@ -99,21 +102,15 @@ impl Part {
         }
 
         if location.group.is_some() && self.only_reads(count) {
-            let (router, partitions) = (&services.router, self.partitions());
-            let mut done = 0;
-            if stale_reads {
-                done = router.read_stale(self, count, partitions).await;
-            }
-            if let Some(leader) = leader.filter(|_| done == 0 && is_forwarded) {
-                done = router.read_as_follower(leader, self, count, partitions).await;
-            }
-            if done > 0 {
-                self.finish_first(done);
+            let route = Route { forward: is_forwarded, stale_reads };
+            if self.read_here(count, route).await?.done > 0 {
                 return Ok(());
             }
         }
 
-        let Some(leader) = leader else { return Err(Setback::Retry("no leader is known".into())) };
+        let Some(leader) = leader else {
+            return Err(StepError::Retry("no leader is known".into()));
+        };
         if !is_forwarded {
             return Err(failed(RequestError::NotLeader { leader: Some(leader) }));
         }
@@ -146,7 +143,7 @@ impl Part {
             _ => count,
         };
         for _ in 0..count {
-            self.answer_first(Answer::Value(self.error_reply(&self.requests[0], error)));
+            self.answer_first(self.error_reply(&self.requests[0], error));
         }
     }
 }
@@ -160,7 +157,13 @@ pub(super) fn reserve(finished: &mut [Finished], reservation: &MemoryReservation
             reservation.resize(bytes);
         } else if let Err(exhausted) = reservation.try_resize(bytes) {
             for read in run {
-                (read.answer, read.bytes) = (Answer::Value(errors::exhausted(exhausted)), 0);
+                read.bytes = 0;
+                read.answer = match read.answer {
+                    Answer::Typed(_) => {
+                        Answer::Typed(Err(RequestError::TryLater(exhausted.to_string())))
+                    }
+                    _ => Answer::Value(errors::exhausted(exhausted)),
+                };
             }
         }
     }

@@ -12,18 +12,19 @@ use bytes::{Bytes, BytesMut};
 use flin_acl::User;
 use flin_data::database::Database;
 use flin_data::operation::{PREPARE_BYTES_MAX, Reply};
-use flin_groups::Job;
 use flin_groups::routing::forward::Run;
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests};
+use flin_groups::{Job, STEP_BYTES_MAX};
 use flin_proto::peer;
 use flin_resp::commands::{self, Group};
-use flin_resp::{Limits, Protocol, ReplyDecoder, Value};
+use flin_resp::{Protocol, Value};
 use flin_storage::ids::NodeId;
 use prost::Message as _;
 
 use super::dispatch::reserve;
 use super::request::{Content, PartRequest};
-use super::{Answer, Finished, Part, Setback};
+use super::typed::TypedRequest;
+use super::{Answer, Finished, Part, StepError};
 use crate::client_memory::MemoryReservation;
 use crate::transaction::submission::{Origin, Submission};
 use crate::transaction::{Call, Exec, Step};
@@ -33,9 +34,8 @@ use crate::{Mode, Services};
 /// it writes less.
 const MESSAGE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 
-/// A leader begins no further step once it has so many bytes of replies, or after so long. The next
-/// step may be a slow script, which needs the rest of the time that the sender waits.
-const REPLY_BYTES_GOAL: usize = 1 << 20;
+/// A leader begins no further step after so long. The next step may be a slow script, which needs
+/// the rest of the time that the sender waits.
 const SERVING_US_GOAL: u64 = 500_000;
 
 /// Replies of so many bytes are returned however short memory is.
@@ -50,7 +50,7 @@ impl Part {
     }
 
     /// Lets the `leader` run some of the first `count` requests.
-    pub(super) async fn forward(&mut self, leader: NodeId, count: usize) -> Result<(), Setback> {
+    pub(super) async fn forward(&mut self, leader: NodeId, count: usize) -> Result<(), StepError> {
         let message = self.encode(count);
         if message.encoded_len() > MESSAGE_BYTES_MAX {
             return Box::pin(self.run_optimistically(1)).await;
@@ -72,10 +72,10 @@ impl Part {
         leader: NodeId,
         count: usize,
         run: Run,
-    ) -> Result<(usize, bool), Setback> {
+    ) -> Result<(usize, bool), StepError> {
         let (services, partition) = (self.submission.services.clone(), self.partition(0));
         let attempt = services.router.send_job(leader, partition, run, self.only_reads(count));
-        let mut replies = Setback::of(attempt.await, count)?;
+        let mut replies = StepError::of(attempt.await, count)?;
         let is_handed_back = replies.pop_if(|last| *last == Reply::Nil).is_some();
 
         let done = replies.len();
@@ -87,7 +87,7 @@ impl Part {
             replies.into_iter().zip(&self.requests).map(answer).collect::<Option<Vec<_>>>();
         let Some(answers) = answers.filter(|_| done <= count) else {
             let error = RequestError::Unknown("the reply of the leader is malformed".into());
-            return Err(Setback::Failed { count, error });
+            return Err(StepError::Failed { count, error });
         };
         answers.into_iter().for_each(|answer| self.answer_first(answer));
         Ok((done, is_handed_back))
@@ -100,11 +100,13 @@ impl Part {
             arguments: call.arguments.clone(),
         };
         let encode_request = |request: &PartRequest| {
-            let watched = match &request.content {
-                Content::Call(_) => &[][..],
-                Content::Exec(exec) => &exec.watched[..],
+            let (watched, typed) = match &request.content {
+                Content::Call(_) => (&[][..], None),
+                Content::Exec(exec) => (&exec.watched[..], None),
+                Content::Typed(typed) => (&[][..], Some(typed.encode())),
             };
             peer::PartRequest {
+                typed,
                 is_exec: matches!(request.content, Content::Exec(_)),
                 is_resp3: request.protocol == Protocol::Resp3,
                 calls: request.content.calls().map(encode_call).collect(),
@@ -147,10 +149,10 @@ impl Part {
 
             match self.run_as_leader(self.step_len()).await {
                 Ok(()) => {}
-                Err(Setback::Failed { error: error @ RequestError::Unknown(_), .. }) => {
+                Err(StepError::Failed { error: error @ RequestError::Unknown(_), .. }) => {
                     return Err(error);
                 }
-                Err(Setback::Failed { count, error })
+                Err(StepError::Failed { count, error })
                     if services.router.topology().leads(partition) =>
                 {
                     self.fail(count, &error)
@@ -158,7 +160,7 @@ impl Part {
                 // The cause may lie in this node, which may be stopping.
                 Err(_) => return Err(RequestError::NotLeader { leader: None }),
             }
-            if self.finished.iter().map(|it| it.bytes).sum::<usize>() >= REPLY_BYTES_GOAL
+            if self.finished.iter().map(|it| it.bytes).sum::<usize>() >= STEP_BYTES_MAX
                 || services.clock.monotonic_us() > received_us + SERVING_US_GOAL
             {
                 break;
@@ -178,13 +180,13 @@ pub async fn serve_part(services: &Arc<Services>, message: Bytes) -> BatchResult
     let Some(mut part) = decode(services, message) else { return Ok(vec![Reply::Nil]) };
     let protocols = Vec::from_iter(part.requests.iter().map(|request| request.protocol));
     let served = part.serve().await;
-    let Part { submission, mut finished, .. } = part;
     match served {
-        Err(RequestError::NotLeader { .. }) if !finished.is_empty() => {}
+        Err(RequestError::NotLeader { .. }) if !part.finished.is_empty() => {}
         served => served?,
     }
-    submission.deliver_messages().await;
+    part.deliver_messages().await;
 
+    let Part { submission, mut finished, .. } = part;
     let reservation = services.memory.reservation_above(FREE_REPLY_BYTES);
     reserve(&mut finished, &reservation);
     let mut replies = encode_replies(finished, &protocols, reservation);
@@ -201,8 +203,10 @@ fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
         Some(Call { command, database: Database::new(database.into())?, arguments })
     };
     let decode_request = |(place, request)| {
-        let peer::PartRequest { is_exec, is_resp3, mut calls, watched } = request;
-        let content = if is_exec {
+        let peer::PartRequest { is_exec, is_resp3, mut calls, watched, typed } = request;
+        let content = if let Some(typed) = typed {
+            Content::Typed(TypedRequest::decode(typed)?)
+        } else if is_exec {
             let steps = calls.into_iter().map(|call| decode_call(call).map(Step::Call));
             let watched = watched.into_iter().map(|it| (it.key, it.mark)).collect();
             Content::Exec(Exec { steps: steps.collect::<Option<_>>()?, watched })
@@ -249,15 +253,12 @@ fn encode_replies(
 /// The answer to `request` from the `encoded` reply of a leader. That has not seen the steps of an
 /// `EXEC` that the connection has answered.
 fn complete(request: &PartRequest, encoded: Bytes) -> Option<Answer> {
-    let Some(steps) = known_steps(request) else { return Some(Answer::Encoded(encoded)) };
-    let limits = Limits {
-        request_bytes_max: usize::MAX,
-        bulk_bytes_max: usize::MAX,
-        arguments_max: usize::MAX,
-        inline_bytes_max: usize::MAX,
-    };
-    let decoded = ReplyDecoder::new(limits).decode(&mut encoded[..].into()).ok()??;
-    let Value::Array(replies) = decoded else { return Some(Answer::Encoded(encoded)) };
+    if let Content::Typed(_) = request.content {
+        return Answer::decode_typed(encoded);
+    }
+    let answer = Answer::Encoded(encoded);
+    let Some(steps) = known_steps(request) else { return Some(answer) };
+    let Value::Array(replies) = answer.decoded(request.protocol)? else { return Some(answer) };
 
     let mut replies = replies.into_iter();
     let reply = |step: &Step| match step {

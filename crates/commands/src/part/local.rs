@@ -4,38 +4,29 @@ use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flin_data::transaction::{Abort, Transaction};
-use flin_groups::routing::requests::RequestError;
+use flin_groups::routing::requests::{RequestError, Route};
 use flin_groups::routing::router::Attempt;
-use flin_groups::{Job, SharedJob};
+use flin_groups::{Job, JobProgress, STEP_BYTES_MAX, SharedJob};
 
-use super::{OPTIMISTIC_REQUESTS_MAX, Part, STEP_BYTES_MAX, Setback};
+use super::{OPTIMISTIC_REQUESTS_MAX, Part, StepError};
 use crate::part::request::PartRequest;
 use crate::transaction::optimistic::{Interrupt, Scheduling};
 
 impl Part {
     /// Runs some of the first `count` requests. This node leads the partition of their first key.
-    pub(super) async fn run_as_leader(&mut self, count: usize) -> Result<(), Setback> {
+    pub(super) async fn run_as_leader(&mut self, count: usize) -> Result<(), StepError> {
         if self.requests[0].location.group.is_none() {
             return Box::pin(self.run_optimistically(count)).await;
         }
 
-        let (services, partitions) = (self.submission.services.clone(), self.partitions());
         let reads = self.requests.iter().take(count).take_while(|it| it.only_reads).count();
+        let mut progress = JobProgress::default();
         if reads > 0 {
-            let attempt = services.router.read_as_leader(self, reads, partitions).await;
-            let done = Setback::of(attempt, count)?;
-            if done > 0 || self.submission.is_handed_back() {
-                self.finish_first(done);
-                return Ok(());
-            }
+            progress = self.read_here(reads, Route::LOCAL).await?;
         }
-
-        let job = Arc::new(Mutex::new(self.split_front(count)));
-        let shared: SharedJob = job.clone();
-        let attempt = services.router.execute_job(&shared, partitions).await;
-        self.take_back(&job, matches!(attempt, Attempt::Done(Err(RequestError::Unknown(_)))));
-        let progress = Setback::of(attempt, count)?;
-        self.finish_first(progress.done);
+        if progress == JobProgress::default() && !self.submission.is_handed_back() {
+            progress = self.execute(count).await?;
+        }
 
         if progress.is_declined && !self.submission.is_handed_back() {
             return Box::pin(self.run_declined(count - progress.done)).await;
@@ -43,9 +34,30 @@ impl Part {
         Ok(())
     }
 
+    /// Runs some of the first `count` requests, which only read, on this node's replica.
+    pub(super) async fn read_here(
+        &mut self,
+        count: usize,
+        route: Route,
+    ) -> Result<JobProgress, StepError> {
+        let (services, topology) = (self.submission.services.clone(), self.topology.clone());
+        let attempt = services.router.read_here(&topology, self, count, route).await;
+        StepError::of(attempt, count).inspect(|progress| self.finish_first(progress.done))
+    }
+
+    /// Runs some of the first `count` requests in this node's executor.
+    async fn execute(&mut self, count: usize) -> Result<JobProgress, StepError> {
+        let job = Arc::new(Mutex::new(self.split_front(count)));
+        let shared: SharedJob = job.clone();
+        let attempt = self.submission.services.router.execute_job(&shared).await;
+
+        self.take_back(&job, matches!(attempt, Attempt::Done(Err(RequestError::Unknown(_)))));
+        StepError::of(attempt, count).inspect(|progress| self.finish_first(progress.done))
+    }
+
     /// Runs the first request, which a leader would not, as an optimistic transaction. The next
     /// ones of its kind among the first `count` would fare no better, and share its commit.
-    pub(super) async fn run_declined(&mut self, count: usize) -> Result<(), Setback> {
+    pub(super) async fn run_declined(&mut self, count: usize) -> Result<(), StepError> {
         let kind = self.requests[0].content.kind();
         let next = self.requests.iter().take(count.min(OPTIMISTIC_REQUESTS_MAX));
         let count = next.take_while(|request| request.content.kind() == kind).count();
@@ -53,13 +65,13 @@ impl Part {
     }
 
     /// Runs some of the first `count` requests as one optimistic transaction.
-    pub(super) async fn run_optimistically(&mut self, mut count: usize) -> Result<(), Setback> {
+    pub(super) async fn run_optimistically(&mut self, mut count: usize) -> Result<(), StepError> {
         let done = loop {
             match self.commit_together(count).await {
                 Ok(done) => break done,
                 // They may be too large together.
                 Err(RequestError::Refused(_)) if count > 1 => count /= 2,
-                Err(error) => return Err(Setback::Failed { count, error }),
+                Err(error) => return Err(StepError::Failed { count, error }),
             }
         };
 
@@ -73,7 +85,8 @@ impl Part {
     /// Returns how many of the first `count` requests have committed.
     async fn commit_together(&mut self, count: usize) -> Result<usize, RequestError> {
         let mut keys = Vec::new();
-        (0..count).for_each(|position| self.each_key(position, &mut |key| keys.push(key.clone())));
+        (0..count)
+            .for_each(|position| self.each_key(position, &mut |_, key| keys.push(key.clone())));
         let job = Arc::new(Mutex::new(self.split_front(count)));
 
         let (running, committed) = (job.clone(), job.clone());
@@ -83,7 +96,7 @@ impl Part {
         // Not here afterwards: the node that has forwarded them may leave, which drops this future.
         let notify = move |done: &usize| lock(&committed).committed(*done);
         let services = self.submission.services.clone();
-        let result = services.transactions.run_and_notify(keys, body, notify).await;
+        let result = services.transactions.run(keys, body, notify).await;
 
         self.take_back(&job, matches!(result, Err(RequestError::Unknown(_))));
         result

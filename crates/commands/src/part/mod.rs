@@ -2,7 +2,8 @@
 //!
 //! The requests of a pipeline are divided by Raft group, in their order, into one *part* for each
 //! group. All parts are sent at once. A part goes to the leader of its group as the client's own
-//! arguments, and the leader runs the commands one after the other.
+//! arguments, and the leader runs the commands one after the other. gRPC, the console and the loops
+//! over shards put [typed operations](typed) into parts in the same way.
 //!
 //! ```text
 //!                        this node leads         +--> only reads: a snapshot
@@ -27,32 +28,33 @@
 //! - **A write is sent again only if it was surely not done.** If its outcome is lost, its reply
 //!   says so. The reads behind it are sent again.
 
+mod answer;
 mod dispatch;
 mod forward;
 mod local;
 mod old_leader;
 pub(crate) mod request;
+pub(crate) mod typed;
 
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Transaction};
-use flin_groups::Job;
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_groups::routing::router::Attempt;
-use flin_resp::{Protocol, Value};
+use flin_groups::{Job, STEP_BYTES_MAX};
 use flin_storage::ids::PartitionId;
 
+pub(crate) use self::answer::Answer;
 pub use self::forward::serve_part;
-use self::request::{Location, PartRequest};
+use self::request::{Content, Location, PartRequest};
 use crate::errors;
 use crate::transaction::optimistic::{Interrupt, Scheduling};
 use crate::transaction::submission::Submission;
 
-/// A step takes no further request once it has so many bytes of arguments, or of replies.
-const STEP_BYTES_MAX: usize = 1 << 20;
 /// The most requests in one optimistic transaction: those of other clients wait for them.
 const OPTIMISTIC_REQUESTS_MAX: usize = 256;
 
@@ -64,6 +66,8 @@ pub(crate) struct Part {
     /// Those that are not done.
     requests: VecDeque<PartRequest>,
     finished: Vec<Finished>,
+    /// Whether finished requests have published messages that other nodes may not have yet.
+    has_published: bool,
 }
 
 /// A request that is done.
@@ -76,27 +80,20 @@ pub(crate) struct Finished {
     only_reads: bool,
 }
 
-/// The reply to a request.
-pub(crate) enum Answer {
-    Value(Value),
-    /// In the protocol of its client, from another node.
-    Encoded(Bytes),
-}
-
 /// Why a step has done nothing, or nothing that is known.
-enum Setback {
+enum StepError {
     /// The group may have another leader, for this reason.
     Retry(String),
     /// So many first requests end in the error.
     Failed { count: usize, error: RequestError },
 }
 
-impl Setback {
+impl StepError {
     /// The result of an `attempt` for the first `count` requests.
-    fn of<T>(attempt: Attempt<T>, count: usize) -> Result<T, Setback> {
+    fn of<T>(attempt: Attempt<T>, count: usize) -> Result<T, StepError> {
         match attempt {
-            Attempt::Done(result) => result.map_err(|error| Setback::Failed { count, error }),
-            Attempt::Retry(reason) => Err(Setback::Retry(reason)),
+            Attempt::Done(result) => result.map_err(|error| StepError::Failed { count, error }),
+            Attempt::Retry(reason) => Err(StepError::Retry(reason)),
         }
     }
 }
@@ -108,7 +105,7 @@ impl Part {
         topology: Arc<Topology>,
         requests: VecDeque<PartRequest>,
     ) -> Self {
-        Part { submission, topology, requests, finished: Vec::new() }
+        Part { submission, topology, requests, finished: Vec::new(), has_published: false }
     }
 
     /// Follows a change of the cluster, such as the split of a group.
@@ -119,10 +116,6 @@ impl Part {
                 .for_each(|request| request.location = Location::of(&request.content, &topology));
             self.topology = topology;
         }
-    }
-
-    fn partitions(&self) -> u16 {
-        self.topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions)
     }
 
     /// How many of the first requests the next step may do; at least one.
@@ -153,37 +146,43 @@ impl Part {
 
     /// Takes the replies of the first `count` requests, whose last runs are committed.
     fn finish_first(&mut self, count: usize) {
-        self.finished.extend(self.requests.drain(..count).map(|mut request| {
-            let (reply, bytes) = request.take_reply();
-            Finished::of(&request, Answer::Value(reply), bytes)
-        }));
+        for mut request in self.requests.drain(..count) {
+            let output = request.take_output();
+            self.has_published |= output.has_published;
+            self.finished.push(Finished::of(&request, output.answer, output.bytes));
+        }
+    }
+
+    /// Returns once the other nodes have what was published. The client's next message may leave
+    /// from any node, and must not overtake it.
+    async fn deliver_messages(&mut self) {
+        if mem::take(&mut self.has_published) {
+            self.submission.services.messages.delivered().await;
+        }
     }
 
     /// Ends the first request with `answer`.
     fn answer_first(&mut self, answer: Answer) {
-        let bytes = match &answer {
-            Answer::Value(value) => value.approximate_bytes(),
-            Answer::Encoded(encoded) => encoded.len(),
-        };
+        let bytes = answer.size_bytes();
         self.finished.extend(self.requests.pop_front().map(|it| Finished::of(&it, answer, bytes)));
     }
 
     /// The reply of `request` if it ends in `error`.
-    fn error_reply(&self, request: &PartRequest, error: &RequestError) -> Value {
+    fn error_reply(&self, request: &PartRequest, error: &RequestError) -> Answer {
         if request.may_be_transaction() {
             self.submission.services.metrics.count_failure(error);
         }
-        let (slot, mode) = (request.location.slot, self.submission.mode);
-        errors::failed(error, !request.only_reads, slot, mode, &self.topology)
-    }
-}
 
-impl Answer {
-    /// Appends it to `out`, in the `protocol` of its request.
-    pub(crate) fn encode(&self, protocol: Protocol, out: &mut BytesMut) {
-        match self {
-            Answer::Value(value) => value.encode(protocol, out),
-            Answer::Encoded(encoded) => out.extend_from_slice(encoded),
+        let (slot, mode) = (request.location.slot, self.submission.mode);
+        match request.content {
+            Content::Typed(_) => Answer::Typed(Err(error.clone())),
+            _ => Answer::Value(errors::failed(
+                error,
+                !request.only_reads,
+                slot,
+                mode,
+                &self.topology,
+            )),
         }
     }
 }
@@ -199,12 +198,20 @@ impl Job for Part {
         self.requests.len()
     }
 
+    fn partitions(&self) -> u16 {
+        self.topology.partitions()
+    }
+
     fn partition(&self, position: usize) -> PartitionId {
         self.requests[position].location.partition.expect("a request in a group has a key")
     }
 
-    fn each_key(&self, position: usize, visit: &mut dyn FnMut(&Bytes)) {
-        self.requests[position].content.each_key(visit);
+    fn each_key(&self, position: usize, visit: &mut dyn FnMut(PartitionId, &Bytes)) {
+        let PartRequest { content, location, .. } = &self.requests[position];
+        let only = location.partition.filter(|_| !location.spans_partitions);
+        let partition =
+            |key: &Bytes| only.unwrap_or_else(|| partition_of_key(key, self.partitions()));
+        content.each_key(&mut |key| visit(partition(key), key));
     }
 
     fn run(&mut self, position: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort> {

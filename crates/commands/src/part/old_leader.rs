@@ -6,17 +6,16 @@
 //! their order only within a partition.
 
 use flin_data::operation::{Refusal, Reply};
+use flin_groups::Job as _;
 use flin_groups::routing::forward::Run;
-use flin_groups::routing::requests::{Batch, Operations, Requests, Route};
+use flin_groups::routing::requests::{Batch, Operations, RequestError, Requests, Route};
 use flin_storage::ids::NodeId;
 use prost::Message as _;
 
 use super::request::{Content, PartRequest};
-use super::{Answer, Part, Setback};
-use crate::errors;
-use crate::keyspace::{OperationError, checked};
-use crate::operation::Operation;
+use super::{Answer, Part, StepError};
 use crate::redis::single::SingleOperation;
+use crate::reply::plain;
 use crate::usage::Lookups;
 
 /// Larger transactions stay on the client's node.
@@ -28,102 +27,100 @@ impl Part {
         &mut self,
         leader: NodeId,
         count: usize,
-    ) -> Result<(), Setback> {
-        let partitions = self.partitions();
-        let single = |request: &PartRequest| match &request.content {
-            Content::Call(call) => SingleOperation::of(call, partitions),
-            Content::Exec(_) => None,
-        };
-        let requests = || self.requests.iter().take(count);
-        let transactions = requests().take_while(|request| single(request).is_none()).count();
-        let singles = Vec::from_iter(requests().map_while(|request| single(request)?.ok()));
-
-        if transactions > 0 {
-            return self.send_transactions(leader, transactions).await;
+    ) -> Result<(), StepError> {
+        let mut all = self.requests.iter().take(count).map(|request| self.operations_of(request));
+        if let Some(first) = all.next().flatten() {
+            // Where space is short, the writes that free some must not be refused with the others.
+            let kind = |operations: &Operations| match operations {
+                Operations::Reads(_) => None,
+                Operations::Writes(writes) => {
+                    Some(self.topology.space_is_short && writes.iter().any(|write| write.grows()))
+                }
+            };
+            let first_kind = kind(&first);
+            let others = all.map_while(|it| it.filter(|operations| kind(operations) == first_kind));
+            let operations = [first].into_iter().chain(others).collect();
+            self.send_operations(operations).await;
+            return Ok(());
         }
-        match single(&self.requests[0]) {
-            Some(Err(invalid)) => self.answer_first(Answer::Value(invalid)),
-            _ => self.send_operations(singles).await,
-        }
-        Ok(())
-    }
 
-    async fn send_transactions(&mut self, leader: NodeId, count: usize) -> Result<(), Setback> {
+        let count = 1 + all.take_while(Option::is_none).count();
         let message = self.encode(count);
         let mut done = 0;
-        if message.encoded_len() <= TRANSACTIONS_BYTES_MAX && !message.has_flushed_scripts {
+        if message.encoded_len() <= TRANSACTIONS_BYTES_MAX
+            && !message.has_flushed_scripts
+            && message.requests.iter().all(|request| request.typed.is_none())
+        {
             (done, _) =
                 self.send(leader, count, Run::Transactions(message.encode_to_vec().into())).await?;
         }
         if done < count { self.run_declined(count - done).await } else { Ok(()) }
     }
 
-    /// Executes the first of `singles`, as long as they are all reads, or all writes.
-    async fn send_operations(&mut self, singles: Vec<SingleOperation>) {
-        // Where space is short, the writes that free some must not be refused with the others.
-        let space_is_short = self.topology.space_is_short;
-        let kind = |single: &SingleOperation| match &single.operation {
-            Operation::Read(_) => None,
-            Operation::Write(write) => Some(space_is_short && write.grows()),
-        };
-        let first = kind(&singles[0]);
-        let (mut batches, mut formats) = (Vec::<Batch>::new(), Vec::new());
-        for (single, request) in
-            singles.into_iter().take_while(|it| kind(it) == first).zip(&self.requests)
-        {
-            let partition = request.location.partition.unwrap_or_default();
+    /// `None` if `request` has to run as a transaction.
+    fn operations_of(&self, request: &PartRequest) -> Option<Operations> {
+        match &request.content {
+            _ if request.location.spans_partitions => None,
+            Content::Call(call) => {
+                Some(SingleOperation::of(call, self.partitions())?.ok()?.operation.into())
+            }
+            Content::Typed(typed) if typed.conditions.is_empty() => Some(typed.operations.clone()),
+            Content::Typed(_) | Content::Exec(_) => None,
+        }
+    }
+
+    /// Executes the operations of the first requests, with one batch for each partition.
+    async fn send_operations(&mut self, of_requests: Vec<Operations>) {
+        let (mut batches, mut places) = (Vec::<Batch>::new(), Vec::new());
+        for (position, operations) in of_requests.into_iter().enumerate() {
+            let partition = self.partition(position);
             let known = batches.iter().position(|batch| batch.partition == partition);
-            let batch = match (single.operation, known.map(|at| (at, &mut batches[at].operations)))
-            {
-                (Operation::Write(write), Some((at, Operations::Writes(writes)))) => {
-                    writes.push(write);
-                    at
+            places.push((known.unwrap_or(batches.len()), operations.count()));
+            match (known.map(|at| &mut batches[at].operations), operations) {
+                (Some(Operations::Writes(all)), Operations::Writes(more)) => all.extend(more),
+                (Some(Operations::Reads(all)), Operations::Reads(more)) => all.extend(more),
+                (_, operations) => {
+                    batches.push(Batch { partition, operations, route: Route::LEADER })
                 }
-                (Operation::Read(read), Some((at, Operations::Reads(reads)))) => {
-                    reads.push(read);
-                    at
-                }
-                (operation, _) => {
-                    batches.push(Batch {
-                        partition,
-                        operations: operation.into(),
-                        route: Route::LEADER,
-                    });
-                    batches.len() - 1
-                }
-            };
-            formats.push((batch, single.command, single.format));
+            }
         }
 
         let services = self.submission.services.clone();
-        let counts = Vec::from_iter(batches.iter().map(|batch| batch.operations.count()));
         let results = services.router.run_all(batches).await;
-        let checked = |(result, count)| checked(result, count, first.is_some()).map(Vec::into_iter);
-        let mut results = Vec::from_iter(results.into_iter().zip(counts).map(checked));
+        let mut results = Vec::from_iter(results.into_iter().map(|it| it.map(Vec::into_iter)));
 
         let mut lookups = Lookups::default();
-        for (position, (batch, command, format)) in formats.into_iter().enumerate() {
-            let reply = match &mut results[batch] {
-                Ok(replies) => {
-                    replies.next().unwrap_or(Reply::Nil).accepted().map_err(OperationError::from)
+        for (position, (batch, count)) in places.into_iter().enumerate() {
+            let replies = results[batch].as_mut().map(|all| Vec::from_iter(all.take(count)));
+            let request = &self.requests[0];
+            let answer = match (replies, &request.content) {
+                (Err(error), _) => self.error_reply(request, error),
+                (Ok(replies), _) if replies.len() < count => {
+                    let words = "the reply of the leader is malformed".into();
+                    self.error_reply(request, &RequestError::Unknown(words))
                 }
-                Err(error) => Err(error.clone()),
+                // The reads before it have used up the room of their batch, so it is sent again.
+                (Ok(replies), _)
+                    if position > 0
+                        && request.only_reads
+                        && replies.contains(&Refusal::ReplyTooLarge.into()) =>
+                {
+                    break;
+                }
+                (Ok(mut replies), Content::Call(call)) => {
+                    let value =
+                        match (replies.remove(0), SingleOperation::of(call, self.partitions())) {
+                            (reply @ Reply::Refused(_), _) | (reply, None | Some(Err(_))) => {
+                                plain(reply, call.command)
+                            }
+                            (reply, Some(Ok(single))) => (single.format)(reply),
+                        };
+                    lookups.count(call.command, &value);
+                    Answer::Value(value)
+                }
+                (Ok(replies), _) => Answer::Typed(Ok(replies)),
             };
-            // The reads before it have used up the room of their batch, so it is sent again.
-            if first.is_none()
-                && position > 0
-                && matches!(reply, Err(OperationError::Refused(Refusal::ReplyTooLarge)))
-            {
-                break;
-            }
-
-            let mode = self.submission.mode;
-            let value = reply.map_or_else(
-                |it| errors::operation(&it, command, None, mode, &self.topology),
-                format,
-            );
-            lookups.count(command, &value);
-            self.answer_first(Answer::Value(value));
+            self.answer_first(answer);
         }
         services.usage.add(lookups);
     }

@@ -3,24 +3,25 @@
 use std::cell::Cell;
 use std::{mem, slice};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use flin_data::operation::REPLY_BYTES_MAX;
 use flin_data::slot::{partition_of, slot_of};
 use flin_data::transaction::{Abort, Transaction};
-use flin_groups::routing::requests::Topology;
+use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::commands::{self, Group, Scope};
 use flin_resp::{Protocol, Value};
 use flin_storage::ids::{GroupId, PartitionId};
 
+use super::answer::Answer;
+use super::typed::TypedRequest;
+use crate::Services;
 use crate::transaction::atomic::{Atomic, Effect, Stop};
 use crate::transaction::optimistic::{Interrupt, Scheduling};
 use crate::transaction::submission::Submission;
 use crate::transaction::{Call, Exec};
 use crate::usage::Lookups;
-use crate::{Services, errors};
 
-const OVERDUE: Value = errors::constant(
-    "TRYAGAIN the leader could not finish the request in time; nothing was written",
-);
+const OVERDUE: &str = "the leader could not finish the request in time; nothing was written";
 
 /// A request on keys.
 pub(crate) struct PartRequest {
@@ -43,6 +44,7 @@ pub(crate) struct PartRequest {
 pub(crate) enum Content {
     Call(Call),
     Exec(Exec),
+    Typed(TypedRequest),
 }
 
 /// Where the keys of a request are.
@@ -61,9 +63,11 @@ pub(crate) struct Location {
 }
 
 /// The reply of a run, and what happens if it commits.
-struct Output {
-    reply: Value,
-    reply_bytes: usize,
+pub(super) struct Output {
+    pub(super) answer: Answer,
+    /// About the size of the answer.
+    pub(super) bytes: usize,
+    pub(super) has_published: bool,
     effects: Vec<Effect>,
     lookups: Lookups,
     is_transaction: bool,
@@ -74,6 +78,7 @@ impl Content {
         let (call, exec) = match self {
             Content::Call(call) => (slice::from_ref(call), None),
             Content::Exec(exec) => (&[][..], Some(exec)),
+            Content::Typed(_) => (&[][..], None),
         };
         call.iter().chain(exec.into_iter().flat_map(Exec::calls))
     }
@@ -86,6 +91,7 @@ impl Content {
                 exec.watched.iter().for_each(|(key, _)| visit(key));
                 exec.calls().for_each(|call| call.each_key(visit));
             }
+            Content::Typed(typed) => typed.each_key(visit),
         }
     }
 
@@ -101,8 +107,11 @@ impl Content {
 
 impl Location {
     pub(crate) fn of(content: &Content, topology: &Topology) -> Self {
-        let partitions = topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
-        let bytes = content.calls().map(Call::size_bytes).sum();
+        let partitions = topology.partitions();
+        let bytes = match content {
+            Content::Typed(typed) => typed.size_bytes(),
+            _ => content.calls().map(Call::size_bytes).sum(),
+        };
         let mut location = Location { bytes, ..Location::default() };
 
         content.each_key(&mut |key| {
@@ -131,7 +140,10 @@ impl PartRequest {
         topology: &Topology,
     ) -> Self {
         let location = Location::of(&content, topology);
-        let only_reads = content.calls().all(Call::only_reads);
+        let only_reads = match &content {
+            Content::Typed(typed) => !typed.operations.are_writes(),
+            _ => content.calls().all(Call::only_reads),
+        };
         // A follower may have applied a transaction to only some of its partitions.
         let may_be_torn =
             |call: &Call| call.command.scope == Scope::PartitionEach || call.command.name == "mget";
@@ -187,8 +199,8 @@ impl PartRequest {
     ) -> Result<usize, Interrupt> {
         if let Some(reply) = self.rolled_back.as_deref().cloned() {
             submission.services.metrics.runs.inc();
-            let output = Output { is_transaction: true, ..Output::of(reply) };
-            return Ok(self.output.insert(output).reply_bytes);
+            let output = Output { is_transaction: true, ..Output::of(self.answer_of(reply)) };
+            return Ok(self.output.insert(output).bytes);
         }
 
         // A kind that executors have declined lately makes no attempt there.
@@ -200,6 +212,7 @@ impl PartRequest {
         };
         let mut atomic = Atomic::new(transaction, scheduling, submission, &may_begin_slice);
         let result = self.run_commands(&mut atomic);
+        let has_published = atomic.has_published;
         let (effects, lookups, is_transaction) = atomic.finish();
 
         let is_declined = matches!(
@@ -211,9 +224,17 @@ impl PartRequest {
         }
 
         match result {
-            Ok(reply) if submission.can_return(&reply, self.protocol) => {
-                let output = Output { effects, lookups, is_transaction, ..Output::of(reply) };
-                Ok(self.output.insert(output).reply_bytes)
+            Ok(answer)
+                if !submission.is_forwarded() || fits_into_message(&answer, self.protocol) =>
+            {
+                let output = Output {
+                    effects,
+                    lookups,
+                    is_transaction,
+                    has_published,
+                    ..Output::of(answer)
+                };
+                Ok(self.output.insert(output).bytes)
             }
             Ok(_) | Err(Stop::HandBack) => Err(submission.hand_back()),
             // It would run alone next, for longer than its sender waits. Only scripts have a time limit.
@@ -233,28 +254,37 @@ impl PartRequest {
         }
     }
 
-    fn run_commands(&self, atomic: &mut Atomic<'_, '_>) -> Result<Value, Stop> {
-        let is_exec = matches!(self.content, Content::Exec(_));
-        if atomic.scheduling != Scheduling::Executor || (is_exec && self.location.spans_partitions)
+    fn run_commands(&self, atomic: &mut Atomic<'_, '_>) -> Result<Answer, Stop> {
+        let is_call = matches!(self.content, Content::Call(_));
+        if atomic.scheduling != Scheduling::Executor || (!is_call && self.location.spans_partitions)
         {
             atomic.begin_slice()?;
         }
 
-        let reply = match &self.content {
-            Content::Call(call) => atomic.run(call)?,
-            Content::Exec(exec) => exec.run(atomic).or_else(|stop| {
+        let answer = match &self.content {
+            Content::Call(call) => Answer::Value(atomic.run(call)?),
+            Content::Exec(exec) => Answer::Value(exec.run(atomic).or_else(|stop| {
                 stop.into_reply(commands::find(b"exec").expect("it is in the table"))
-            })?,
+            })?),
+            Content::Typed(typed) => Answer::Typed(Ok(atomic.with_events("", |it| typed.run(it))?)),
         };
         match !self.only_reads && atomic.submission.is_overdue() {
-            true => Err(Stop::Rollback(OVERDUE)),
-            false => Ok(reply),
+            true => Err(Stop::Rollback(Value::error(format!("TRYAGAIN {OVERDUE}")))),
+            false => Ok(answer),
+        }
+    }
+
+    /// Its answer after it was undone with `reply`. Only a deadline undoes a typed request.
+    fn answer_of(&self, reply: Value) -> Answer {
+        match self.content {
+            Content::Typed(_) => Answer::Typed(Err(RequestError::TryLater(OVERDUE.into()))),
+            _ => Answer::Value(reply),
         }
     }
 
     /// Gives it a reply in place of a run.
-    pub(super) fn set_reply(&mut self, reply: Value) {
-        self.output = Some(Output::of(reply));
+    pub(super) fn set_reply(&mut self, answer: Answer) {
+        self.output = Some(Output::of(answer));
     }
 
     /// Carries out the effects of its last run, which is committed.
@@ -267,21 +297,31 @@ impl PartRequest {
         mem::take(&mut output.effects).into_iter().for_each(|effect| effect());
     }
 
-    /// The reply of its last run, and about its bytes.
-    pub(super) fn take_reply(&mut self) -> (Value, usize) {
-        let output = self.output.take().expect("what has committed has run");
-        (output.reply, output.reply_bytes)
+    /// The output of its last run.
+    pub(super) fn take_output(&mut self) -> Output {
+        self.output.take().expect("what has committed has run")
     }
 }
 
 impl Output {
-    fn of(reply: Value) -> Self {
+    fn of(answer: Answer) -> Self {
         Output {
-            reply_bytes: reply.approximate_bytes(),
-            reply,
+            bytes: answer.size_bytes(),
+            answer,
+            has_published: false,
             effects: Vec::new(),
             lookups: Lookups::default(),
             is_transaction: false,
         }
     }
+}
+
+/// Whether `answer` can be returned to another node. That has to be certain before the commit.
+fn fits_into_message(answer: &Answer, protocol: Protocol) -> bool {
+    if answer.size_bytes() <= REPLY_BYTES_MAX / 4 {
+        return true;
+    }
+    let mut encoded = BytesMut::new();
+    answer.encode(protocol, &mut encoded);
+    encoded.len() <= REPLY_BYTES_MAX + (1 << 20)
 }

@@ -22,7 +22,7 @@ const REMEMBERED_KEYS_MAX: usize = 256;
 impl Pipeline {
     /// The keys of its plain writes, once for each write; and the keys that its other requests may change.
     pub fn written_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
-        let partitions = self.topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
+        let partitions = self.topology.partitions();
         let (mut plain, mut others) = (Vec::new(), Vec::new());
         for request in self.requests.iter().filter(|request| !request.only_reads) {
             let singles = request.content.calls().map(|call| SingleOperation::of(call, partitions));
@@ -104,6 +104,7 @@ fn is_awaitable(command: &Command) -> bool {
 pub(super) fn may_push_unawaited(request: &PartRequest) -> bool {
     match &request.content {
         _ if request.only_reads => false,
+        Content::Typed(_) => false,
         Content::Exec(_) => request.location.spans_partitions || request.content.has_script(),
         Content::Call(call) => {
             let Command { group, scope, name, .. } = *call.command;

@@ -7,7 +7,6 @@ use bytes::{Bytes, BytesMut};
 use flin_data::operation::{Read, Reply};
 use flin_data::slot::slot_of;
 use flin_groups::routing::requests::Route;
-use flin_groups::routing::router::Router;
 use flin_resp::commands::Command;
 use flin_resp::{Protocol, Value};
 use futures::future::try_join_all;
@@ -25,12 +24,10 @@ use crate::{Client, Mode, errors};
 pub struct FinishedReply {
     /// The position that its request was appended with.
     pub command: Option<usize>,
-    /// The reply; null if another node has encoded it.
-    pub value: Value,
     /// The versions of keys that the connection watches from now on.
     pub watched: Vec<(Bytes, u64)>,
     protocol: Protocol,
-    encoded: Option<Bytes>,
+    answer: Answer,
 }
 
 impl Pipeline {
@@ -60,12 +57,8 @@ impl Pipeline {
 
         self.replies.into_iter().enumerate().map(move |(place, reply)| {
             let PendingReply { command, protocol, answer } = reply;
-            let (value, encoded) = match answer {
-                Answer::Value(value) => (value, None),
-                Answer::Encoded(encoded) => (Value::Null, Some(encoded)),
-            };
             let watched = if place == last { mem::take(&mut watched) } else { Vec::new() };
-            FinishedReply { command, value, watched, protocol, encoded }
+            FinishedReply { command, watched, protocol, answer }
         })
     }
 
@@ -76,9 +69,8 @@ impl Pipeline {
         watched: &mut Vec<(Bytes, u64)>,
     ) -> Value {
         let (mode, topology, services) = (self.mode, &self.topology, &self.services);
-        let partitions = topology.cluster.as_ref().map_or(1, |cluster| cluster.partitions);
         let context = |command, stale_reads| {
-            let keyspace = Keyspace::new(&services.router, partitions);
+            let keyspace = Keyspace::new(services);
             Context { command, keyspace, client, mode, stale_reads, topology, services }
         };
 
@@ -101,15 +93,11 @@ fn count_lookups(services: &crate::Services, command: &Command, reply: &Value) {
 }
 
 /// `WATCH key [key ...]`, which adds the versions of the keys to `watched`.
-async fn watch(
-    context: Context<'_, Router>,
-    keys: Vec<Bytes>,
-    watched: &mut Vec<(Bytes, u64)>,
-) -> Value {
+async fn watch(context: Context<'_>, keys: Vec<Bytes>, watched: &mut Vec<(Bytes, u64)>) -> Value {
     let Context { command, mode, topology, keyspace, .. } = context;
     let route = if mode == Mode::Redirect { Route::LOCAL } else { Route::LEADER };
     let keyspace = Keyspace { route, ..keyspace };
-    let marks = keys.iter().map(|key| keyspace.read(key, Read::Mark { key: key.clone() }));
+    let marks = keys.iter().map(|key| keyspace.read(Read::Mark { key: key.clone() }));
     let marks = match try_join_all(marks).await {
         Ok(marks) => marks,
         Err(error) => {
@@ -125,21 +113,24 @@ async fn watch(
 }
 
 impl FinishedReply {
+    /// The reply, unless another node has encoded it.
+    #[inline]
+    pub fn value(&mut self) -> Option<&mut Value> {
+        if let Answer::Value(value) = &mut self.answer { Some(value) } else { None }
+    }
+
     /// Its text, if it is an error.
     #[inline]
     pub fn error(&self) -> Option<&[u8]> {
-        match (&self.encoded, &self.value) {
-            (Some(bytes), _) => bytes.strip_prefix(b"-"),
-            (None, Value::Error(text)) => Some(text.as_bytes()),
-            (None, _) => None,
+        match &self.answer {
+            Answer::Encoded(bytes) => bytes.strip_prefix(b"-"),
+            Answer::Value(Value::Error(text)) => Some(text.as_bytes()),
+            _ => None,
         }
     }
 
     /// Appends it to `out`, in the protocol of its request.
     pub fn encode(&self, out: &mut BytesMut) {
-        match &self.encoded {
-            Some(bytes) => out.extend_from_slice(bytes),
-            None => self.value.encode(self.protocol, out),
-        }
+        self.answer.encode(self.protocol, out);
     }
 }

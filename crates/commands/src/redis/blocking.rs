@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{
-    ConsumerGroupWrite, EntryId, Read, Refusal, Reply, StreamRead, StreamWrite, WaitFor, WaiterId,
-    WaiterRequest, WaiterStep, Write,
+    ConsumerGroupWrite, EntryId, ListWrite, Read, Refusal, Reply, SortedSetWrite, StreamRead,
+    StreamWrite, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
 };
 use flin_groups::clock::{Clock, within};
 use flin_groups::routing::requests::{RequestError, Requests, Route};
@@ -22,7 +22,6 @@ use crate::context::Context;
 use crate::errors;
 use crate::keyspace::{Deadline, Keyspace, OperationError};
 use crate::operation::Operation;
-use crate::redis::list_move::ListMove;
 use crate::reply::{Format, value};
 use crate::transaction::atomic::{Atomic, Stop};
 
@@ -73,9 +72,9 @@ pub(crate) enum BlockingReply {
 }
 
 /// A running command.
-struct Run<'a, R> {
-    keyspace: Keyspace<'a, R>,
-    context: &'a Context<'a, R>,
+struct Run<'a> {
+    keyspace: Keyspace<'a>,
+    context: &'a Context<'a>,
     /// Whether it has found nothing at first, and waits.
     is_blocked: bool,
     /// Its place in the wait queues of its keys.
@@ -88,6 +87,16 @@ impl Source {
     /// The key as the client has named it.
     fn name(&self) -> Value {
         Value::Bulk(Database::split(&self.key).1)
+    }
+
+    fn takes_several(&self) -> bool {
+        match &self.operation {
+            Operation::Write(Write::List { write: ListWrite::Pop { count, .. }, .. }) => *count > 1,
+            Operation::Write(Write::SortedSet {
+                write: SortedSetWrite::Pop { count, .. }, ..
+            }) => *count > 1,
+            _ => false,
+        }
     }
 
     fn is_something(&self, reply: &Reply) -> bool {
@@ -126,13 +135,7 @@ impl BlockingCommand {
     ) -> Result<Value, Stop> {
         let mut found = Vec::new();
         for source in &self.sources {
-            let reply = match ListMove::across_partitions(
-                &source.operation,
-                atomic.transaction.partitions(),
-            ) {
-                Some(list_move) => list_move.run(atomic.transaction)?,
-                None => atomic.execute(source.operation.clone())?,
-            };
+            let reply = atomic.execute(source.operation.clone())?;
             if source.is_something(&reply) {
                 if self.reply != BlockingReply::AllWithKeys {
                     return Ok(self.found(source, reply, command));
@@ -161,7 +164,7 @@ impl BlockingCommand {
         if self.reply == BlockingReply::First { Value::Null } else { Value::NullArray }
     }
 
-    pub(crate) async fn run<R: Requests>(mut self, context: &Context<'_, R>) -> Value {
+    pub(crate) async fn run(mut self, context: &Context<'_>) -> Value {
         let route = if context.mode == Mode::Redirect { Route::LOCAL } else { Route::LEADER };
         let mut run = Run {
             keyspace: Keyspace { route, ..context.keyspace },
@@ -179,7 +182,7 @@ impl BlockingCommand {
 /// An error with the key of the operation that failed.
 type KeyError = (Bytes, OperationError);
 
-impl<R: Requests> Run<'_, R> {
+impl Run<'_> {
     async fn run(&mut self, command: &mut BlockingCommand) -> Result<Value, KeyError> {
         let limit = command.timeout.unwrap_or(Duration::MAX);
         let deadline = Deadline::after(&self.context.services.clock, limit);
@@ -209,10 +212,10 @@ impl<R: Requests> Run<'_, R> {
     fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
         static SEQUENCE: AtomicU64 = AtomicU64::new(0);
         let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
-        takes.then(|| WaiterId {
-            since: self.context.services.clock.now(),
-            node: self.context.topology.node,
-            sequence: SEQUENCE.fetch_add(1, Ordering::Relaxed),
+        let (since, node) = (self.clock().now(), self.context.topology.node);
+        let takes_several = sources.iter().any(Source::takes_several);
+        takes.then(|| {
+            WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), takes_several)
         })
     }
 
@@ -223,7 +226,12 @@ impl<R: Requests> Run<'_, R> {
         for Source { key, awaited, .. } in sources {
             let step = WaiterStep::Leave { has_taken: self.served_by.as_ref() == Some(key) };
             let request = WaiterRequest { key: key.clone(), id, what: awaited.clone(), step };
-            requests.push(self.keyspace.read(key, Read::Waiter(Box::new(request))));
+            requests.push(
+                self.keyspace.read_partition(
+                    self.keyspace.partition_of(key),
+                    Read::Waiter(Box::new(request)),
+                ),
+            );
         }
         let _ = within(self.clock(), GRACE, join_all(requests)).await;
     }
@@ -326,19 +334,9 @@ impl<R: Requests> Run<'_, R> {
     }
 
     async fn execute(&self, source: &Source) -> Result<Reply, OperationError> {
-        if let Some(list_move) =
-            ListMove::across_partitions(&source.operation, self.keyspace.partitions)
-        {
-            let transactions = &self.context.services.transactions;
-            let moved = transactions
-                .run(list_move.keys(), move |transaction, _| Ok(list_move.run(transaction)?));
-            let reply =
-                moved.await.map_err(|error| OperationError::Failed { error, is_write: true })?;
-            return Ok(reply.accepted()?);
-        }
         match source.operation.clone() {
-            Operation::Write(write) => self.keyspace.write(&source.key, write).await,
-            Operation::Read(read) => self.keyspace.read(&source.key, read).await,
+            Operation::Write(write) => self.keyspace.write(write).await,
+            Operation::Read(read) => self.keyspace.read(read).await,
         }
     }
 
@@ -351,7 +349,7 @@ impl<R: Requests> Run<'_, R> {
         };
         let ConsumerGroupWrite::ClaimAndDeliver { idle_ms, .. } = *write else { return Ok(None) };
         let read = StreamRead::LongestIdle { group: name.clone() };
-        let ms = match self.keyspace.read(key, Read::Stream { key: key.clone(), read }).await? {
+        let ms = match self.keyspace.read(Read::Stream { key: key.clone(), read }).await? {
             Reply::Int(longest_ms) => idle_ms.saturating_sub(longest_ms.cast_unsigned()),
             _ => idle_ms.max(1),
         };
@@ -362,7 +360,7 @@ impl<R: Requests> Run<'_, R> {
         let (key, what) = (source.key.clone(), source.awaited.clone());
         let wait_ms = match self.time_until_claim(source).await {
             Ok(Some(Duration::ZERO)) => return Ok(true),
-            Ok(_) => self.keyspace.read(&source.key, Read::Await { key, what, ms: 0 }).await,
+            Ok(_) => self.keyspace.read(Read::Await { key, what, ms: 0 }).await,
             Err(error) => Err(error),
         };
         match wait_ms {
@@ -398,7 +396,7 @@ impl<R: Requests> Run<'_, R> {
                 }) = &mut source.operation
             {
                 let read = Read::Stream { key: source.key.clone(), read: StreamRead::Last };
-                let last = self.keyspace.read(&source.key, read).await;
+                let last = self.keyspace.read(read).await;
                 if let Reply::Bytes(last) = last.map_err(|error| (source.key.clone(), error))? {
                     *id = EntryId::parse(&last, 0).unwrap_or_default();
                     *after = *id;

@@ -1,13 +1,11 @@
 //! Runs any command on keys: alone, in EXEC, or in a script.
 
 use bytes::Bytes;
-use flin_data::operation::{QueueWrite, Read, Reply, WaitFor, Write};
 use flin_resp::Value;
 use flin_resp::commands::{Command, Flag, Scope};
 
 use super::{Plan, Procedure, in_database, plan, scripting};
 use crate::errors;
-use crate::operation::Operation;
 use crate::transaction::atomic::{Atomic, Stop};
 
 impl Atomic<'_, '_> {
@@ -21,7 +19,7 @@ impl Atomic<'_, '_> {
         let arguments = in_database(command, arguments, self.database);
         match plan(command, &arguments, self.transaction.partitions(), self.database) {
             Ok(plan) => self
-                .with_events(command, |atomic| atomic.follow(command, &arguments[1..], plan))
+                .with_events(command.name, |atomic| atomic.follow(command, &arguments[1..], plan))
                 .or_else(|stop| stop.into_reply(command)),
             Err(error) => Ok(error),
         }
@@ -58,27 +56,11 @@ impl Atomic<'_, '_> {
             Plan::Script => scripting::run(self, command, rest),
             Plan::Procedure(Procedure::Queue(queue)) => {
                 let (operation, format) = queue.single().map_err(|_| impossible())?;
-                if self.would_lease_nothing(&operation)? {
-                    return Ok(format(Reply::Array(Vec::new()), command));
-                }
                 Ok(format(self.execute(operation)?, command))
             }
             Plan::Procedure(Procedure::Blocking(blocking)) => blocking.run_atomic(self, command),
             Plan::Procedure(Procedure::Database(command)) => command.run_atomic(self),
             Plan::Watch(_) | Plan::Procedure(_) => Ok(impossible()),
-        }
-    }
-
-    /// Whether `operation` leases from a queue without a message. Idle workers thus log nothing.
-    fn would_lease_nothing(&mut self, operation: &Operation) -> Result<bool, Stop> {
-        match operation {
-            Operation::Write(Write::Queue { key, write: QueueWrite::Lease { .. } })
-                if !self.is_transaction =>
-            {
-                let look = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
-                Ok(matches!(self.transaction.read(look)?, Reply::Nil | Reply::Int(1..)))
-            }
-            _ => Ok(false),
         }
     }
 }

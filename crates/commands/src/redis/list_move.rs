@@ -5,8 +5,6 @@ use flin_data::operation::{End, ListRead, ListWrite, Read, Reply, Write};
 use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Transaction};
 
-use crate::operation::Operation;
-
 /// A [`ListWrite::Move`] that no single partition can apply.
 pub(crate) struct ListMove {
     source: Bytes,
@@ -16,10 +14,10 @@ pub(crate) struct ListMove {
 }
 
 impl ListMove {
-    /// `None` unless `operation` moves a value to another partition.
-    pub(crate) fn across_partitions(operation: &Operation, partitions: u16) -> Option<Self> {
-        match operation {
-            Operation::Write(Write::List { key, write: ListWrite::Move { from, to, into } })
+    /// `None` unless `write` moves a value to another partition.
+    pub(crate) fn across_partitions(write: &Write, partitions: u16) -> Option<Self> {
+        match write {
+            Write::List { key, write: ListWrite::Move { from, to, into } }
                 if partition_of_key(key, partitions) != partition_of_key(to, partitions) =>
             {
                 Some(ListMove {
@@ -31,10 +29,6 @@ impl ListMove {
             }
             _ => None,
         }
-    }
-
-    pub(crate) fn keys(&self) -> Vec<Bytes> {
-        vec![self.source.clone(), self.destination.clone()]
     }
 
     /// Has the effect and the reply of [`ListWrite::Move`].

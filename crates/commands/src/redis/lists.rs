@@ -11,7 +11,6 @@ use super::pops::{self, MultiPop};
 use crate::errors::{self, SYNTAX};
 use crate::operation::Operation;
 use crate::redis::blocking::BlockingReply;
-use crate::redis::list_move::ListMove;
 use crate::reply::{Format, array_or_null_array, first, first_or_null_array, plain};
 
 fn read_list(key: &Bytes, read: ListRead) -> Plan {
@@ -22,11 +21,7 @@ fn write_list(key: &Bytes, write: ListWrite, format: Format) -> Plan {
     Plan::One(Operation::Write(Write::List { key: key.clone(), write }), format)
 }
 
-pub(super) fn plan(
-    command: &'static Command,
-    arguments: &[Bytes],
-    partitions: u16,
-) -> Result<Plan, Value> {
+pub(super) fn plan(command: &'static Command, arguments: &[Bytes]) -> Result<Plan, Value> {
     if command.has(Flag::Blocking) {
         return blocking(command, arguments);
     }
@@ -45,16 +40,7 @@ pub(super) fn plan(
             write(ListWrite::Insert { pivot: rest[1].clone(), value: rest[2].clone(), before })
         }
         "llen" => Ok(read_list(key, ListRead::Length)),
-        "lmove" | "rpoplpush" => {
-            let operation =
-                Operation::Write(Write::List { key: key.clone(), write: move_to(rest)? });
-            Ok(match ListMove::across_partitions(&operation, partitions) {
-                Some(list_move) => super::atomic(move |atomic| {
-                    Ok(plain(list_move.run(atomic.transaction)?, command))
-                }),
-                None => Plan::One(operation, plain),
-            })
-        }
+        "lmove" | "rpoplpush" => write(move_to(rest)?),
         "lmpop" => {
             let (keys, write) = multi_pop(arguments)?;
             Ok(pops::first_of(command, keys, WaitFor::Value, at_key(write), plain))

@@ -21,7 +21,7 @@ mod geo;
 mod hashes;
 mod hyperloglog;
 mod lcs;
-mod list_move;
+pub(crate) mod list_move;
 mod lists;
 mod pops;
 pub mod pubsub;
@@ -91,7 +91,7 @@ pub(crate) enum Procedure {
 }
 
 impl Procedure {
-    pub(crate) async fn run<R: Requests>(self, context: Context<'_, R>) -> Value {
+    pub(crate) async fn run(self, context: Context<'_>) -> Value {
         match self {
             Procedure::Database(command) => command.run(&context).await,
             Procedure::Split(command) => command.run(&context).await,
@@ -137,7 +137,7 @@ pub(crate) fn plan(
         Group::HyperLogLog => hyperloglog::plan(command, rest)?,
         Group::Hash => hashes::plan(command, rest)?,
         Group::Geo => geo::plan(command, rest, partitions, database)?,
-        Group::List => lists::plan(command, rest, partitions)?,
+        Group::List => lists::plan(command, rest)?,
         Group::Queue => queues::plan(command, rest)?,
         Group::Scripting => Plan::Script,
         Group::Set => sets::plan(command, rest)?,

@@ -42,7 +42,7 @@ pub fn check_name(kind: SubscriptionKind, name: &[u8]) -> Result<(), Value> {
 /// The messages of a group thus leave in the order of its log.
 fn publish_after_commit(publication: Publication) -> Plan {
     atomic(move |atomic| {
-        atomic.submission.note_publication();
+        atomic.has_published = true;
         let (messages, publication) = (atomic.services.messages.clone(), publication.clone());
         let count = messages.subscribers(&publication);
         atomic.after_commit(move || messages.publish(publication));

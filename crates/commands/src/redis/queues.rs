@@ -83,8 +83,8 @@ impl QueueCommand {
         Ok((Operation::Write(write), self.format))
     }
 
-    pub(super) async fn run<R: Requests>(self, context: Context<'_, R>) -> Value {
-        let Context { command, keyspace, client, mode, stale_reads, topology, services } = context;
+    pub(super) async fn run(self, context: Context<'_>) -> Value {
+        let Context { command, keyspace, client, mode, stale_reads, topology, .. } = context;
         let slot = slot_of(&self.queue);
         let partition = partition_of(slot, keyspace.partitions);
         let leader = topology.leaders.get(usize::from(partition.0)).copied().flatten();
@@ -93,8 +93,7 @@ impl QueueCommand {
             let error = RequestError::NotLeader { leader };
             return errors::failed(&error, true, Some(slot), mode, topology);
         }
-        let (queue, queues) =
-            (&self.queue, Queues { keyspace, shard_counts: &services.shard_counts });
+        let (queue, queues) = (&self.queue, Queues { keyspace });
         let reply = match self.action {
             Action::Write(write) => queues.write(queue, write).await,
             Action::Read(read) => queues.read(queue, read).await,

@@ -2,7 +2,6 @@
 
 use flin_data::operation::Reply;
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
 use super::{Plan, Procedure, in_database, plan};
 use crate::operation::Operation;
@@ -10,7 +9,6 @@ use crate::transaction::Call;
 
 /// The operation of such a command.
 pub(crate) struct SingleOperation {
-    pub(crate) command: &'static Command,
     pub(crate) operation: Operation,
     /// Makes the reply of the command, unless the operation was refused.
     pub(crate) format: Box<dyn FnOnce(Reply) -> Value + Send>,
@@ -41,6 +39,13 @@ impl SingleOperation {
             ),
             Ok(_) => return None,
         };
-        Some(Ok(SingleOperation { command, operation, format }))
+        Some(Ok(SingleOperation { operation, format }))
+    }
+}
+
+impl Call {
+    /// Whether it is one operation, or has invalid arguments.
+    pub fn is_one_operation(&self) -> bool {
+        SingleOperation::of(self, 1).is_some()
     }
 }

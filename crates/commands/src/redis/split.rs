@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply};
-use flin_data::transaction::Transaction;
-use flin_groups::routing::requests::{Batch, Requests, Route};
+use flin_groups::routing::requests::{Operations, Route};
 use flin_resp::Value;
 use flin_resp::commands::{Flag, Scope};
 use flin_storage::ids::PartitionId;
@@ -11,7 +10,7 @@ use flin_storage::ids::PartitionId;
 use super::Merge;
 use crate::context::Context;
 use crate::errors;
-use crate::keyspace::{OperationError, all_writes, checked};
+use crate::keyspace::{Keyspace, OperationError, all_writes};
 use crate::operation::Operation;
 
 /// One operation for each of several partitions.
@@ -29,7 +28,7 @@ impl SplitCommand {
         })
     }
 
-    pub(super) async fn run<R: Requests>(self, context: &Context<'_, R>) -> Value {
+    pub(super) async fn run(self, context: &Context<'_>) -> Value {
         let Context { command, mode, topology, stale_reads, .. } = *context;
         let replies = match command.scope == Scope::Partition && !stale_reads {
             true => read_atomically(self.operations, context).await,
@@ -43,29 +42,23 @@ impl SplitCommand {
 }
 
 /// Executes the operations independently of each other.
-async fn execute_each<R: Requests>(
+async fn execute_each(
     operations: Vec<(PartitionId, Operation)>,
-    context: &Context<'_, R>,
+    context: &Context<'_>,
 ) -> Result<Vec<Reply>, OperationError> {
     let route = if context.stale_reads { Route::NEAREST } else { Route::LEADER };
-    let batch = |(partition, operation): (_, Operation)| Batch {
-        partition,
-        operations: operation.into(),
-        route,
-    };
-    let results =
-        context.keyspace.requests.run_all(operations.into_iter().map(batch).collect()).await;
+    let operations = operations.into_iter().map(|(_, operation)| operation.into());
+    let results = Keyspace { route, ..context.keyspace }.run_each(operations.collect()).await;
 
     let is_write = context.command.has(Flag::Write);
-    let replies =
-        results.into_iter().map(|result| Ok(checked(result, 1, is_write)?.remove(0).accepted()?));
+    let replies = results.into_iter().map(|result| Ok(result?.remove(0).accepted()?));
     if is_write { all_writes(replies.collect()) } else { replies.collect() }
 }
 
 /// Executes reads that see no part of a transaction without the others.
-async fn read_atomically<R: Requests>(
+async fn read_atomically(
     operations: Vec<(PartitionId, Operation)>,
-    context: &Context<'_, R>,
+    context: &Context<'_>,
 ) -> Result<Vec<Reply>, OperationError> {
     let read = |(partition, operation)| match operation {
         Operation::Read(read) => Some((partition, read)),
@@ -77,14 +70,7 @@ async fn read_atomically<R: Requests>(
     if let Some(replies) = keyspace.read_atomically(&services.commit_counts, &reads).await? {
         return Ok(replies);
     }
-    let keys = reads.iter().flat_map(|(_, read)| read.keys()).cloned().collect();
-    let body = move |transaction: &mut Transaction<'_>, _| {
-        reads.iter().map(|(_, read)| Ok(transaction.read(read.clone())?)).collect()
-    };
-    let replies: Vec<Reply> = services
-        .transactions
-        .run(keys, body)
-        .await
-        .map_err(|error| OperationError::Failed { error, is_write: false })?;
+    let reads = reads.into_iter().map(|(_, read)| read).collect();
+    let replies = keyspace.run(Operations::Reads(reads)).await?;
     replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect()
 }

@@ -178,15 +178,15 @@ fn publish(arguments: &[Bytes]) -> Result<Action, Value> {
 }
 
 impl TopicCommand {
-    pub(super) async fn run<R: Requests>(self, context: Context<'_, R>) -> Value {
+    pub(super) async fn run(self, context: Context<'_>) -> Value {
         let Context { command, keyspace, topology, .. } = context;
         let done = self.execute(Topics { keyspace }, command).await;
         done.unwrap_or_else(|error| errors::operation(&error, command, None, Mode::Proxy, topology))
     }
 
-    async fn execute<R: Requests>(
+    async fn execute(
         self,
-        topics: Topics<'_, R>,
+        topics: Topics<'_>,
         command: &'static Command,
     ) -> Result<Value, OperationError> {
         let name = self.topic;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::operation::{QueueWrite, Read, Refusal, Reply, WaitFor, Write};
 use flin_data::transaction::{Abort, Transaction};
 use flin_resp::Value;
 use flin_resp::commands::{Command, Flag};
@@ -13,6 +13,7 @@ use super::call::Call;
 use super::optimistic::{Interrupt, Scheduling};
 use super::submission::{Origin, Submission};
 use crate::operation::Operation;
+use crate::redis::list_move::ListMove;
 use crate::usage::Lookups;
 use crate::{Services, errors};
 
@@ -38,6 +39,8 @@ pub(crate) struct Atomic<'a, 't> {
     pub(crate) lookups: Lookups,
     /// Whether the time slice has begun, and whether it may.
     pub(crate) is_transaction: bool,
+    /// Whether it publishes a message after its commit.
+    pub(crate) has_published: bool,
     may_begin_slice: &'a dyn Fn() -> bool,
     effects: Vec<Effect>,
     monitored_bytes: usize,
@@ -102,6 +105,7 @@ impl<'a, 't> Atomic<'a, 't> {
             renames_events: false,
             lookups: Lookups::default(),
             is_transaction: false,
+            has_published: false,
             may_begin_slice,
             effects: Vec::new(),
             monitored_bytes: 0,
@@ -184,7 +188,27 @@ impl<'a, 't> Atomic<'a, 't> {
 
     /// Executes a write of keys of one partition.
     pub(crate) fn write(&mut self, write: Write) -> Result<Reply, Stop> {
-        Ok(self.transaction.write(write)?.accepted()?)
+        Ok(self.apply(write)?.accepted()?)
+    }
+
+    /// Executes a write, whose reply may be a refusal.
+    pub(crate) fn apply(&mut self, write: Write) -> Result<Reply, Stop> {
+        if let Some(list_move) = ListMove::across_partitions(&write, self.transaction.partitions())
+        {
+            self.begin_slice()?;
+            return Ok(list_move.run(self.transaction)?);
+        }
+
+        // An idle worker logs nothing.
+        if let Write::Queue { key, write: QueueWrite::Lease { .. } } = &write
+            && !self.is_transaction
+        {
+            let peek = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
+            if let Reply::Nil | Reply::Int(1..) = self.transaction.read(peek)? {
+                return Ok(Reply::Array(Vec::new()));
+            }
+        }
+        Ok(self.transaction.write(write)?)
     }
 
     pub(crate) fn execute(&mut self, operation: Operation) -> Result<Reply, Stop> {
@@ -197,7 +221,7 @@ impl<'a, 't> Atomic<'a, 't> {
     /// Runs the `steps` of a command, whose keyspace events are published after the commit.
     pub(crate) fn with_events<T>(
         &mut self,
-        command: &'static Command,
+        command: &'static str,
         steps: impl FnOnce(&mut Self) -> T,
     ) -> T {
         if self.renames_events {

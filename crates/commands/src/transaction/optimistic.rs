@@ -178,20 +178,12 @@ impl Transactions {
         self.tasks.wait().await;
     }
 
-    /// Runs `body` as a transaction that will probably use `keys`. It may run several times, so it must have no other effects.
+    /// Runs `body` as a transaction that will probably use `keys`. It may run several times, so it
+    /// must have no other effects. `notify` follows the commit, even if the caller has stopped waiting.
     ///
     /// # Errors
     /// Those of [`Coordinator::run`].
-    pub async fn run<T: Send + 'static>(
-        &self,
-        keys: Vec<Bytes>,
-        body: impl FnMut(&mut Transaction<'_>, Scheduling) -> Result<T, Interrupt> + Send + 'static,
-    ) -> Result<T, RequestError> {
-        self.run_and_notify(keys, body, |_| {}).await
-    }
-
-    /// The same, and calls `notify` after the commit, even if the caller has stopped waiting.
-    pub(crate) async fn run_and_notify<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         keys: Vec<Bytes>,
         body: impl FnMut(&mut Transaction<'_>, Scheduling) -> Result<T, Interrupt> + Send + 'static,

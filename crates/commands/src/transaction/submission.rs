@@ -3,11 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use bytes::BytesMut;
 use flin_acl::User;
-use flin_data::operation::REPLY_BYTES_MAX;
 use flin_data::transaction::Abort;
-use flin_resp::{Protocol, Value};
 
 use super::optimistic::Interrupt;
 use crate::{Caller, Mode, Services};
@@ -23,8 +20,6 @@ pub(crate) struct Submission {
     pub(crate) mode: Mode,
     /// When they had all arrived, by the monotonic clock.
     pub(crate) received_us: u64,
-    /// Whether messages may be on their way to other nodes.
-    has_published: AtomicBool,
 }
 
 /// Whose requests they are.
@@ -45,7 +40,7 @@ pub(crate) enum Origin {
 impl Submission {
     pub(crate) fn new(services: Arc<Services>, origin: Origin, mode: Mode) -> Self {
         let received_us = services.clock.monotonic_us();
-        Submission { services, origin, mode, received_us, has_published: false.into() }
+        Submission { services, origin, mode, received_us }
     }
 
     /// The rights of the client.
@@ -79,29 +74,5 @@ impl Submission {
             are_handed_back.store(true, Relaxed);
         }
         Abort::Declined.into()
-    }
-
-    /// Whether `reply` fits into a message to the node that has forwarded its request. That has to
-    /// be certain before the commit.
-    pub(crate) fn can_return(&self, reply: &Value, protocol: Protocol) -> bool {
-        if !self.is_forwarded() || reply.approximate_bytes() <= REPLY_BYTES_MAX / 4 {
-            return true;
-        }
-        let mut encoded = BytesMut::new();
-        reply.encode(protocol, &mut encoded);
-        encoded.len() <= REPLY_BYTES_MAX + (1 << 20)
-    }
-
-    /// Notes that a request publishes after its commit.
-    pub(crate) fn note_publication(&self) {
-        self.has_published.store(true, Relaxed);
-    }
-
-    /// Returns once the other nodes have what was published. The client's next message may leave
-    /// from any node, and must not overtake it.
-    pub(crate) async fn deliver_messages(&self) {
-        if self.has_published.load(Relaxed) {
-            self.services.messages.delivered().await;
-        }
     }
 }

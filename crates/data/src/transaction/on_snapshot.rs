@@ -59,12 +59,20 @@ impl Scope for OnSnapshot<'_, '_> {
         Err(Abort::Declined)
     }
 
-    fn read(&mut self, read: Read, _: Call<'_>) -> Result<Reply, Abort> {
+    fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
+        self.read_committed(partition_of_key(&read.keys()[0], self.partitions), read, call)
+    }
+
+    fn read_committed(
+        &mut self,
+        partition: PartitionId,
+        read: Read,
+        _: Call<'_>,
+    ) -> Result<Reply, Abort> {
         if self.read_bytes > COMMAND_BYTES_MAX {
             return Ok(Refusal::ReplyTooLarge.into());
         }
 
-        let partition = partition_of_key(&read.keys()[0], self.partitions);
         let result = (self.read)(&self.reader, partition, &read);
         self.spend(OPERATION_STEPS)?;
 
@@ -80,10 +88,6 @@ impl Scope for OnSnapshot<'_, '_> {
                 Err(Abort::Unavailable)
             }
         }
-    }
-
-    fn read_committed(&mut self, _: PartitionId, _: Read, _: Call<'_>) -> Result<Reply, Abort> {
-        Err(Abort::Unavailable)
     }
 
     fn begin_slice(&mut self) {

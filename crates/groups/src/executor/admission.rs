@@ -101,7 +101,7 @@ impl Admission for JobAdmission<'_> {
             .and_then(|()| self.executor.check_space(self.group, std::slice::from_ref(write)))
             .map_err(|error| self.stop(Stop::Refused(error)))?;
 
-        let queues = &self.executor.worker.key_notifier.queues;
+        let queues = &self.executor.worker.wait_queues;
         if queues.is_used() && !is_sliced {
             write.each_filled(&mut |key, _| {
                 let push = (partition, key.clone());

@@ -28,7 +28,7 @@ use crate::clock::Clock;
 use crate::error::Fatal;
 use crate::mailbox::Input;
 use crate::routing::requests::RequestError;
-use crate::wait::key_notifier::AddedItems;
+use crate::wait::queue::AddedItems;
 
 /// How often an executor logs that a replica differs from its leader, since every later entry may differ too.
 const MISMATCH_LOG_INTERVAL_MS: u64 = 60_000;
@@ -117,7 +117,7 @@ impl Executor {
             self.worker.tell(Input::Progress);
         }
         // Wake blocked clients before replying, because a push returns only after they were served.
-        self.worker.key_notifier.notify_added(added);
+        self.worker.wait_queues.notify_added(added);
         let sink = self.worker.event_sink();
         requests.into_iter().for_each(|request| request.complete(sink));
         changes.into_iter().for_each(|(answer, result)| drop(answer.send(result)));

@@ -6,7 +6,7 @@ use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use super::leader::ExecutedRequest;
 use super::task::ChangeSender;
 use crate::routing::requests::RequestError;
-use crate::wait::key_notifier::AddedItems;
+use crate::wait::queue::AddedItems;
 
 /// The effects of some entries, in the order in which they are carried out.
 #[derive(Default)]

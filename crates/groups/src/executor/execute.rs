@@ -10,10 +10,10 @@ use std::sync::OnceLock;
 use flin_data::apply::{ExecutedEntry, MeteredReader, OpenEntry};
 use flin_data::event::KeyEvent;
 use flin_data::operation::{PREPARE_BYTES_MAX, Write};
-use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Transaction};
 use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
+use tokio::sync::oneshot;
 
 use super::admission::{JobAdmission, Stop, too_large};
 use super::job::{JobOutcome, OtherPartitions, SubmittedJob};
@@ -28,9 +28,8 @@ use crate::error::Fatal;
 use crate::job::{self, Job, JobProgress};
 use crate::mailbox::Input;
 use crate::read::partitions::is_leased;
-use crate::routing::completion::ReplySender;
 use crate::routing::in_flight::{InFlightGuard, LARGE_BYTES};
-use crate::routing::requests::RequestError;
+use crate::routing::requests::{ReplySender, RequestError};
 
 /// The largest request, with room for the smaller ones before it. A larger entry would fit into no message between nodes.
 const ENTRY_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
@@ -230,7 +229,7 @@ impl Execution<'_> {
             if self.entry.has(partition) {
                 let write = Write::ExpireDue { limit: EXPIRED_PER_COMMAND };
                 let now_ms = self.executor.clock.monotonic_ms();
-                self.run_writes(partition, vec![write], ReplySender::ignored(), now_ms)?;
+                self.run_writes(partition, vec![write], oneshot::channel().0, now_ms)?;
             }
         }
         self.expiring.has_filled_entry = self.entry.is_full();
@@ -315,7 +314,7 @@ impl Execution<'_> {
         job: &mut dyn Job,
         submitted: &SubmittedJob,
     ) -> Result<Option<RanRequests>, Fatal> {
-        if self.names_locked_key(job, submitted.partitions) {
+        if self.names_locked_key(job) {
             return Ok(None);
         }
 
@@ -325,17 +324,16 @@ impl Execution<'_> {
         let (mut done, mut is_declined, mut reply_bytes, mut events) = (0, false, 0, Vec::new());
         while done < job.count()
             && self.entry.has(job.partition(done))
-            && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < job::REPLY_BYTES_MAX))
+            && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < job::STEP_BYTES_MAX))
         {
             // A panic must not stop the executor. The request runs again on a thread of its own,
             // where only that request fails.
-            let partition = job.partition(done);
+            let (count, partition) = (job.partitions(), job.partition(done));
             let run = |transaction: &mut Transaction<'_>| {
                 let ran = catch_unwind(AssertUnwindSafe(|| job.run(done, transaction)));
                 ran.unwrap_or(Err(Abort::Declined)).map(|bytes| reply_bytes += bytes)
             };
-            let result =
-                self.entry.run(submitted.partitions, partition, &others, &mut admission, run)?;
+            let result = self.entry.run(count, partition, &others, &mut admission, run)?;
 
             let traffic = &partitions.of(partition).traffic;
             match result.map_err(|abort| (abort, admission.discard())) {
@@ -362,10 +360,9 @@ impl Execution<'_> {
 
     /// Whether the first request of `job` would have to be undone for a lock. A parked job is tried
     /// after each step of any transaction, and undoing costs more than this look.
-    fn names_locked_key(&self, job: &dyn Job, partitions: u16) -> bool {
+    fn names_locked_key(&self, job: &dyn Job) -> bool {
         let mut is_locked = false;
-        job.each_key(0, &mut |key| {
-            let partition = partition_of_key(key, partitions);
+        job.each_key(0, &mut |partition, key| {
             is_locked |= self.entry.has_locked_key(partition, slice::from_ref(key));
         });
         is_locked

@@ -27,7 +27,7 @@ use super::effects::Effects;
 use crate::clock::Clock;
 use crate::error::Fatal;
 use crate::read::partitions::Partitions;
-use crate::wait::key_notifier::AddedItems;
+use crate::wait::queue::AddedItems;
 
 /// A chunk ends with the entry that brings it to this size. The rows of so many short writes usually fit into [`RUN_BYTES_MAX`].
 const CHUNK_BYTES: usize = 2 << 20;

@@ -17,8 +17,6 @@ pub(crate) struct SubmittedJob {
     pub(crate) job: SharedJob,
     /// The partition of its first request.
     pub(crate) partition: PartitionId,
-    /// The number of partitions of the cluster.
-    pub(crate) partitions: u16,
     /// The replies to reads of other groups that its first request has needed.
     pub(crate) fetched: Vec<(PartitionId, Read, Reply)>,
     pub(crate) answer: oneshot::Sender<Result<JobOutcome, RequestError>>,
@@ -59,7 +57,7 @@ impl Source for OtherPartitions<'_> {
             return Ok(reply.clone());
         }
 
-        let under_lease = self.partitions.read(partition, std::slice::from_ref(&read));
+        let under_lease = self.partitions.read_under_lease(partition, std::slice::from_ref(&read));
         under_lease.and_then(|replies| replies.ok()?.pop()).ok_or_else(|| {
             let _ = self.needed.set((partition, read));
             Abort::Unavailable

@@ -14,9 +14,8 @@ use crate::executor::task::{Permit, Request};
 use crate::executor::uncommitted::Uncommitted;
 use crate::job;
 use crate::raft::pending::Pending;
-use crate::routing::completion::ReplySender;
 use crate::routing::in_flight::InFlightGuard;
-use crate::routing::requests::RequestError;
+use crate::routing::requests::{ReplySender, RequestError};
 
 /// How long a request waits to be executed. A transaction whose coordinator has failed loses its locks sooner.
 const WAIT_MS: u64 = 7_000;

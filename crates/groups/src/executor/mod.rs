@@ -37,7 +37,7 @@
 //! The requests of one client's pipeline arrive together, as a [`Job`](crate::Job). The executor runs them in their order, each as
 //! a transaction that it can undo, and [checks](admission) each operation first. It stops before a request that cannot run in this
 //! entry, and replies with the number that are done. The sender submits the rest again, so no request overtakes another. Only a
-//! job whose first request meets a lock is parked here. gRPC and the steps of transactions send plain writes of one partition.
+//! job whose first request meets a lock is parked here. The steps of commits and restores come as plain writes of one partition.
 //!
 //! # Permits
 //!

@@ -5,7 +5,6 @@ use std::mem;
 
 use flin_data::keys::EngineKey;
 use flin_data::operation::Write;
-use flin_data::slot::partition_of_key;
 use flin_storage::engine::Engine;
 use flin_storage::ids::PartitionId;
 
@@ -41,12 +40,7 @@ impl Prefetch {
             Request::Job(submitted) => {
                 let job = job::lock(&submitted.job);
                 for position in 0..job.count().min(KEYS_MAX) {
-                    let partition = job.partition(position);
-                    let mut is_first = true;
-                    job.each_key(position, &mut |key| match mem::take(&mut is_first) {
-                        true => self.add(partition, key),
-                        false => self.add(partition_of_key(key, submitted.partitions), key),
-                    });
+                    job.each_key(position, &mut |partition, key| self.add(partition, key));
                 }
             }
         }

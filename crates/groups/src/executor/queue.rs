@@ -108,17 +108,10 @@ impl Executors {
         }
     }
 
-    /// Adds requests and wakes their executors. One that has no room ends in [`RequestError::TryLater`].
-    pub(crate) fn submit(&self, requests: impl IntoIterator<Item = (GroupId, Request)>) {
-        let mut used = 0_u64;
-        for (group, request) in requests {
-            self.of(group).submit(group, request);
-            used |= 1 << (self.number_of(group) % 64);
-        }
-        let queues = self.queues().iter().enumerate();
-        queues
-            .filter(|(number, _)| used & 1 << (number % 64) != 0)
-            .for_each(|(_, queue)| queue.wake());
+    /// Adds a request and wakes its executor. Without room it ends in [`RequestError::TryLater`].
+    pub(crate) fn submit(&self, group: GroupId, request: Request) {
+        self.of(group).submit(group, request);
+        self.of(group).wake();
     }
 
     /// The worker has ended. The executors run their last tasks, and end too.

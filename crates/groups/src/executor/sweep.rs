@@ -14,7 +14,6 @@ use crate::error::Fatal;
 use crate::executor::Executor;
 use crate::executor::estimate::estimate_bytes;
 use crate::executor::task::Request;
-use crate::routing::completion::ReplySender;
 
 /// The most keys that one command removes.
 pub(super) const EXPIRED_PER_COMMAND: u32 = 1_000;
@@ -79,7 +78,7 @@ impl Executor {
 
     /// Submits writes without waiting for their outcome. If they are lost, a later sweep repeats them.
     pub(crate) fn propose(&self, partition: PartitionId, writes: Vec<Write>) {
-        let answer = ReplySender::ignored();
-        self.worker.execute([Request::Writes { partition, writes, answer }]);
+        let (answer, _) = tokio::sync::oneshot::channel();
+        self.worker.execute(Request::Writes { partition, writes, answer });
     }
 }

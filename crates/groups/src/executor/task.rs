@@ -12,8 +12,7 @@ use tokio::sync::oneshot;
 use crate::executor::job::SubmittedJob;
 use crate::installer::Replacement;
 use crate::read::lease::Lease;
-use crate::routing::completion::ReplySender;
-use crate::routing::requests::RequestError;
+use crate::routing::requests::{ReplySender, RequestError};
 
 /// Who waits for a change of the meta state.
 pub(crate) type ChangeSender = oneshot::Sender<Result<(), RequestError>>;

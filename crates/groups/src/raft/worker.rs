@@ -203,9 +203,6 @@ impl Worker {
             Input::Messages(messages) => {
                 messages.into_iter().try_for_each(|message| self.receive(message))?;
             }
-            Input::Batches(inputs) => {
-                inputs.into_iter().try_for_each(|input| self.handle(input))?
-            }
             Input::Read { partition, reads, answer } => {
                 self.read(Reads { partition, reads, answer })
             }

@@ -13,15 +13,14 @@ use std::slice;
 use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply};
 use flin_data::read::{ReadOutcome, read_partition};
-use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, is_locked, run_on_snapshot};
 use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Reader, Result as EngineResult};
-use flin_storage::ids::{GroupId, LogIndex, PartitionId, Timestamp};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
-use crate::job::{Job, REPLY_BYTES_MAX};
+use crate::job::{Job, JobProgress, STEP_BYTES_MAX};
 use crate::read::local::{KEYS_MAX, LocalReader, MemoryReader, not_in_memory};
-use crate::read::partitions::{OpenPartition, Partitions, is_fresh, is_leased};
+use crate::read::partitions::{OpenPartition, Partitions, Role, is_fresh, is_leased};
 use crate::read::position::Position;
 use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::RequestError;
@@ -35,7 +34,7 @@ pub(crate) enum ReadAccess {
     /// It is at the positions that its leader has told.
     Positions(BTreeMap<PartitionId, Position>),
     /// It has answered another read since the requests came, and has not changed its role.
-    Confirmed { group: GroupId, revocations: u64 },
+    Confirmed(Role),
 }
 
 /// How many requests of a job were answered, and why no more.
@@ -45,22 +44,30 @@ pub(crate) enum ReadsDone {
     NotAllowed,
     /// All, or as many as have room for their replies.
     Paused(usize),
-    /// The next one meets a lock or an expired key, takes too long, has to wait for the disk behind
-    /// too many others, or has lost the access.
+    /// The next one meets a lock or an expired key, has to wait for the disk behind too many
+    /// others, or has lost the access.
     Stopped(usize),
+    /// The next one takes too long.
+    Declined(usize),
 }
 
 /// Why a request was not answered.
 enum Miss {
     NotAllowed,
     NeedsExecutor,
+    Declined,
+}
+
+impl From<Abort> for Miss {
+    fn from(abort: Abort) -> Self {
+        if abort == Abort::Declined { Miss::Declined } else { Miss::NeedsExecutor }
+    }
 }
 
 /// One request while it runs.
 struct Reading<'a, 'p> {
     job: &'a mut dyn Job,
     position: usize,
-    partitions: u16,
     reader: &'p LocalReader,
     /// The partitions of its keys, in ascending order.
     open: &'a [OpenPartition<'p>],
@@ -68,42 +75,30 @@ struct Reading<'a, 'p> {
 }
 
 impl ReadsDone {
-    pub(crate) fn count(self) -> usize {
+    pub(crate) fn progress(self) -> JobProgress {
         match self {
-            ReadsDone::NotAllowed => 0,
-            ReadsDone::Paused(count) | ReadsDone::Stopped(count) => count,
+            ReadsDone::NotAllowed => JobProgress::default(),
+            ReadsDone::Paused(done) | ReadsDone::Stopped(done) => {
+                JobProgress { done, is_declined: false }
+            }
+            ReadsDone::Declined(done) => JobProgress { done, is_declined: true },
         }
     }
 }
 
 impl Partitions {
-    /// The access that a later answer of the replica of `partition` will give.
-    pub(crate) fn confirmed_access(&self, partition: PartitionId) -> Option<ReadAccess> {
-        let mut access = None;
-        self.open(partition, |group, lease| {
-            access = Some(ReadAccess::Confirmed { group, revocations: lease.revocations() });
-            false
-        });
-        access
-    }
-
-    /// Runs some of the first `count` requests of `job`, in a cluster of so many `partitions`.
-    pub(crate) fn read_job(
-        &self,
-        job: &mut dyn Job,
-        count: usize,
-        partitions: u16,
-        access: &ReadAccess,
-    ) -> ReadsDone {
+    /// Runs some of the first `count` requests of `job`.
+    pub(crate) fn read(&self, job: &mut dyn Job, count: usize, access: &ReadAccess) -> ReadsDone {
         let Some(reader) = self.reader() else { return ReadsDone::NotAllowed };
         let (mut done, mut reply_bytes) = (0, 0);
         let end = loop {
-            if done == count || reply_bytes >= REPLY_BYTES_MAX {
+            if done == count || reply_bytes >= STEP_BYTES_MAX {
                 break ReadsDone::Paused(done);
             }
-            match self.read_request(reader, job, done, partitions, access) {
+            match self.read_request(reader, job, done, access) {
                 Ok(bytes) => (done, reply_bytes) = (done + 1, reply_bytes + bytes),
                 Err(Miss::NotAllowed) if done == 0 => break ReadsDone::NotAllowed,
+                Err(Miss::Declined) => break ReadsDone::Declined(done),
                 Err(_) => break ReadsDone::Stopped(done),
             }
         };
@@ -121,13 +116,12 @@ impl Partitions {
         reader: &LocalReader,
         job: &mut dyn Job,
         position: usize,
-        partitions: u16,
         access: &ReadAccess,
     ) -> Result<usize, Miss> {
         // Partitions are opened in ascending order, so that two readers never wait for each other.
         let (mut keys, first, mut others) = (0, job.partition(position), Vec::new());
-        job.each_key(position, &mut |key| {
-            others.extend((keys > 0).then(|| partition_of_key(key, partitions)));
+        job.each_key(position, &mut |partition, _| {
+            others.extend((partition != first).then_some(partition));
             keys += 1;
         });
         let open = |partition| self.open_for(reader, partition, access).ok_or(Miss::NotAllowed);
@@ -144,14 +138,14 @@ impl Partitions {
         };
 
         let now = reader.clock.now();
-        let mut reading = Reading { job, position, partitions, reader, open, now };
+        let mut reading = Reading { job, position, reader, open, now };
         let bytes = reading.in_memory(keys).unwrap_or_else(|| reading.on_disk())?;
 
         let is_valid = |it: &OpenPartition<'_>| it.is_valid() && self.is_at(it.partition, access);
         if !open.iter().all(is_valid) || self.differs() {
             return Err(Miss::NotAllowed);
         }
-        if matches!(access, ReadAccess::Lease | ReadAccess::Confirmed { .. }) {
+        if matches!(access, ReadAccess::Lease | ReadAccess::Confirmed(_)) {
             open.iter().for_each(|it| self.of(it.partition).traffic.add_reads(1));
         }
         Ok(bytes)
@@ -167,9 +161,7 @@ impl Partitions {
             ReadAccess::Lease => is_leased(lease, reader.clock.boot_us()),
             ReadAccess::Fresh => is_fresh(lease, reader.clock.boot_us()),
             ReadAccess::Positions(_) => self.is_at(partition, access),
-            ReadAccess::Confirmed { group, revocations } => {
-                (served_by, lease.revocations()) == (*group, *revocations)
-            }
+            ReadAccess::Confirmed(role) => Role::of(served_by, lease) == *role,
         })
     }
 
@@ -188,10 +180,9 @@ impl Reading<'_, '_> {
     fn in_memory(&mut self, keys: usize) -> Option<Result<usize, Miss>> {
         let engine = &*self.reader.engine;
         if keys == 1
-            && !self.open[0].has_locks
             && let Ok(result) = self.run(&MemoryReader(engine), 1)
         {
-            return Some(result.map_err(|_| Miss::NeedsExecutor));
+            return Some(result.map_err(Miss::from));
         }
 
         // More keys would block the thread for long, like a disk.
@@ -200,33 +191,41 @@ impl Reading<'_, '_> {
         if keys > KEYS_MAX || !engine.with_memory(&mut run).is_ok_and(|is_complete| is_complete) {
             return None;
         }
-        Some(result.map_err(|_| Miss::NeedsExecutor))
+        Some(result.map_err(Miss::from))
     }
 
     /// If the engine fails, the executor stops the node.
     fn on_disk(&mut self) -> Result<usize, Miss> {
-        let (reader, mut result) = (self.reader, None);
+        let (reader, mut result) = (self.reader, Err(Abort::Unavailable));
         let _permit = reader.disk_reads.try_acquire().map_err(|_| Miss::NeedsExecutor)?;
         (reader.blocking)(&mut || {
-            let mut run = |view: &dyn Reader| self.run(view, usize::MAX).map(|it| result = it.ok());
+            let mut run = |view: &dyn Reader| self.run(view, usize::MAX).map(|it| result = it);
             if reader.engine.with_snapshot(&mut run).is_err() {
-                result = None;
+                result = Err(Abort::Unavailable);
             }
         });
-        result.ok_or(Miss::NeedsExecutor)
+        result.map_err(Miss::from)
     }
 
     /// Runs the request on `view`, which is consistent for so many `reads_max`.
     fn run(&mut self, view: &dyn Reader, reads_max: usize) -> EngineResult<Result<usize, Abort>> {
-        let Reading { position, partitions, reader, open, now, .. } = *self;
-        let (mut reads, mut refusal, mut bytes) = (0, None::<RequestError>, 0);
+        let Reading { position, reader, open, now, .. } = *self;
+        let (mut reads, mut refusal, mut bytes, mut stored) = (0, None::<RequestError>, 0, None);
         let mut read = |rows: &dyn Reader, partition: PartitionId, read: &Read| {
-            reads += 1;
+            let Some(open) = open.iter().find(|it| it.partition == partition) else {
+                return Ok(None);
+            };
+            let state = open.state().filter(|_| !needs_record(read));
+            reads += if state.is_some() { 1 } else { 2 };
             if reads > reads_max {
                 return Err(not_in_memory());
             }
-            let reply = match open.iter().find(|it| it.partition == partition) {
-                Some(open) => read_open(rows, open, now, read)?,
+
+            if state.is_none() && stored.as_ref().is_none_or(|(of, _)| *of != partition) {
+                stored = PartitionState::load(rows, partition)?.map(|state| (partition, state));
+            }
+            let reply = match state.as_ref().or(stored.as_ref().map(|(_, state)| state)) {
+                Some(state) => read_unlocked(rows, partition, state, now, read)?,
                 None => None,
             };
             Ok(match reply {
@@ -237,7 +236,7 @@ impl Reading<'_, '_> {
                 reply => reply,
             })
         };
-        let result = run_on_snapshot(view, partitions, now, &mut read, |transaction| {
+        let result = run_on_snapshot(view, self.job.partitions(), now, &mut read, |transaction| {
             self.job.run(position, transaction).map(|reply_bytes| bytes = reply_bytes)
         })?;
 
@@ -251,20 +250,23 @@ impl Reading<'_, '_> {
     }
 }
 
+/// Whether `read` is about the partition's record.
+fn needs_record(read: &Read) -> bool {
+    matches!(read, Read::Transaction(_) | Read::Changes(_))
+}
+
 /// The reply to a read; `None` if it has to wait for a lock, or a key has to expire first.
-fn read_open(
+fn read_unlocked(
     rows: &dyn Reader,
-    open: &OpenPartition<'_>,
+    partition: PartitionId,
+    state: &PartitionState,
     now: Timestamp,
     read: &Read,
 ) -> EngineResult<Option<Reply>> {
-    let state = match open.state() {
-        Some(state) => Some(state),
-        None => PartitionState::load(rows, open.partition)?
-            .filter(|it| !is_locked(&it.transactions, slice::from_ref(read), LogIndex(u64::MAX))),
-    };
-    let Some(state) = state else { return Ok(None) };
-    Ok(match read_partition(rows, open.partition, &state, now, read)? {
+    if is_locked(&state.transactions, slice::from_ref(read), LogIndex(u64::MAX)) {
+        return Ok(None);
+    }
+    Ok(match read_partition(rows, partition, state, now, read)? {
         ReadOutcome::Reply(reply) => Some(reply),
         ReadOutcome::ExpireFirst => None,
     })

@@ -5,5 +5,6 @@ pub(crate) mod freshness;
 pub(crate) mod jobs;
 pub(crate) mod lease;
 pub(crate) mod local;
+pub(crate) mod operations;
 pub(crate) mod partitions;
 pub(crate) mod position;

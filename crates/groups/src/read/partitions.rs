@@ -4,9 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use flin_data::keys::PartitionState;
-use flin_data::operation::{Read, Reply};
+use flin_data::operation::Reply;
 use flin_data::transaction::TransactionTable;
-use flin_mutant::{Bug, is_active};
 use flin_proto::peer::PositionsQuestion;
 use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId, Timestamp};
 
@@ -15,7 +14,6 @@ use crate::raft::traffic::Traffic;
 use crate::read::lease::Lease;
 use crate::read::local::LocalReader;
 use crate::read::position::Position;
-use crate::routing::requests::RequestError;
 
 /// All partitions that a cluster can have.
 pub(crate) struct Partitions {
@@ -139,23 +137,10 @@ impl Partitions {
         Some(PartitionState::load(&*reader.engine, partition).ok()??.transactions)
     }
 
-    /// Answers reads of keys if this node has the lease of their group. Blocks at most for a disk.
-    pub(crate) fn read(
-        &self,
-        partition: PartitionId,
-        reads: &[Read],
-    ) -> Option<Result<Vec<Reply>, RequestError>> {
-        self.read_while(partition, is_leased, |reader, state| reader.read(partition, state, reads))
-            .inspect(|_| self.of(partition).traffic.count_reads(reads))
-    }
-
-    /// As [`Partitions::read`], but from a follower that is not too stale.
-    pub(crate) fn read_replica(
-        &self,
-        partition: PartitionId,
-        reads: &[Read],
-    ) -> Option<Result<Vec<Reply>, RequestError>> {
-        self.read_while(partition, is_fresh, |reader, state| reader.read(partition, state, reads))
+    /// The role that the replica of `partition` has now.
+    pub(crate) fn role(&self, partition: PartitionId) -> Option<Role> {
+        let replica = self.partitions.get(usize::from(partition.0))?.replica();
+        replica.as_ref().map(|(group, lease)| Role::of(*group, lease))
     }
 
     /// Whether this node has a replica of `partition` that may answer reads in its leader's place.
@@ -168,10 +153,10 @@ impl Partitions {
     pub(crate) fn answer_positions(&self, question: &PositionsQuestion) -> Vec<Reply> {
         let position = |partition: u32, reads: u32| {
             let partition = PartitionId(u16::try_from(partition).ok()?);
-            self.read_while(partition, is_leased, |_, _| {
-                self.of(partition).traffic.add_reads(reads.into());
-                self.of(partition).current_position()
-            })
+            let now_us = || self.reader.get().map_or(u64::MAX, |reader| reader.clock.boot_us());
+            let open = self.open(partition, |_, lease| is_leased(lease, now_us()))?;
+            open.local.traffic.add_reads(reads.into());
+            open.local.current_position().filter(|_| open.is_valid() && !self.differs())
         };
         let asked = || question.partitions.iter().zip(&question.reads);
         let first = Vec::from_iter(asked().map(|(partition, reads)| position(*partition, *reads)));
@@ -182,40 +167,6 @@ impl Partitions {
             first.filter(|_| is_unchanged).map_or(Reply::Nil, Position::into_reply)
         };
         asked().zip(first).map(unchanged).collect()
-    }
-
-    /// As [`Partitions::read`], but from any replica that is at `position` meanwhile.
-    pub(crate) fn read_at(
-        &self,
-        partition: PartitionId,
-        position: Position,
-        reads: &[Read],
-    ) -> Option<Result<Vec<Reply>, RequestError>> {
-        let is_there = || {
-            self.of(partition).current_position() == Some(position)
-                || is_active(Bug::ReadAtAnyPosition)
-        };
-        self.read_while(
-            partition,
-            |_, _| is_there(),
-            |reader, state| {
-                let result = reader.read(partition, state, reads).filter(|_| is_there())?;
-                reader.follower_reads.inc_by(reads.len() as u64);
-                Some(result)
-            },
-        )
-    }
-
-    /// Reads from a partition if `is_allowed` now, and discards the result if that was revoked while reading.
-    fn read_while<T>(
-        &self,
-        partition: PartitionId,
-        is_allowed: impl Fn(&Lease, u64) -> bool,
-        read: impl FnOnce(&LocalReader, Option<&PartitionState>) -> Option<T>,
-    ) -> Option<T> {
-        let reader = self.reader.get()?;
-        let open = self.open(partition, |_, lease| is_allowed(lease, reader.clock.boot_us()))?;
-        read(reader, open.state().as_ref()).filter(|_| open.is_valid() && !self.differs())
     }
 
     /// Begins to read from a partition, if its group and lease are `allowed` to.
@@ -243,6 +194,19 @@ impl Partitions {
     }
 }
 
+/// Changes whenever a replica begins or ceases to lead.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Role {
+    group: GroupId,
+    revocations: u64,
+}
+
+impl Role {
+    pub(super) fn of(group: GroupId, lease: &Lease) -> Self {
+        Role { group, revocations: lease.revocations() }
+    }
+}
+
 /// A partition while it is read. Its replica is not released meanwhile.
 pub(super) struct OpenPartition<'a> {
     pub(super) partition: PartitionId,
@@ -250,7 +214,7 @@ pub(super) struct OpenPartition<'a> {
     replica: RwLockReadGuard<'a, Option<(GroupId, Arc<Lease>)>>,
     changes: (u64, u64),
     last_time: Timestamp,
-    pub(super) has_locks: bool,
+    has_locks: bool,
 }
 
 impl OpenPartition<'_> {

@@ -1,6 +1,7 @@
 //! Requests that one node takes in for a partition that another leads.
 
 use bytes::Bytes;
+use flin_data::Malformed;
 use flin_data::operation::{Read, Reply, Write};
 use flin_proto::peer::PositionsQuestion;
 use flin_proto::peer::forward_request::Request as Body;
@@ -135,7 +136,8 @@ fn encoded(replies: Vec<Reply>) -> Bytes {
     Bytes::from_owner(Encoded(bytes, replies))
 }
 
-fn outcome(result: Result<Vec<Reply>, RequestError>) -> Outcome {
+/// A result as it crosses the wire.
+pub fn outcome(result: BatchResult) -> Outcome {
     match result {
         Ok(replies) => Outcome::Reply(encoded(replies)),
         Err(RequestError::NotLeader { leader }) => {
@@ -146,4 +148,20 @@ fn outcome(result: Result<Vec<Reply>, RequestError>) -> Outcome {
         Err(RequestError::Unknown(words)) => Outcome::Unknown(words),
         Err(RequestError::Refused(words)) => Outcome::Refused(words),
     }
+}
+
+/// The inverse of [`outcome`].
+///
+/// # Errors
+/// If the replies cannot be decoded.
+pub fn result_of(outcome: Outcome) -> Result<BatchResult, Malformed> {
+    Ok(match outcome {
+        Outcome::Reply(bytes) => Ok(Reply::decode_all(bytes)?),
+        Outcome::NotLeader(0) => Err(RequestError::NotLeader { leader: None }),
+        Outcome::NotLeader(node) => Err(RequestError::NotLeader { leader: Some(NodeId(node)) }),
+        Outcome::TryLater(words) => Err(RequestError::TryLater(words)),
+        Outcome::NoSpace(words) => Err(RequestError::NoSpace(words)),
+        Outcome::Unknown(words) => Err(RequestError::Unknown(words)),
+        Outcome::Refused(words) => Err(RequestError::Refused(words)),
+    })
 }

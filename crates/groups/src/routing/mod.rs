@@ -3,7 +3,6 @@
 //! Start at [`router`]. It finds the leaders in the [`cluster_view`].
 
 pub mod cluster_view;
-pub mod completion;
 pub mod defects;
 pub mod forward;
 pub mod in_flight;

@@ -1,4 +1,4 @@
-//! What the protocols of a node (RESP, gRPC) ask of the cluster behind it.
+//! What a node asks of the partitions of its cluster, and how that can fail.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -9,8 +9,7 @@ use flin_meta::ClusterState;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use futures::future::join_all;
-
-use crate::clock::Clock;
+use tokio::sync::oneshot;
 
 /// Why a request was not answered with a reply, split by what the caller can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,6 +57,11 @@ impl Topology {
         self.groups.get(usize::from(partition.0)).copied()
     }
 
+    /// The number of partitions; 1 until the cluster is known.
+    pub fn partitions(&self) -> u16 {
+        self.cluster.as_ref().map_or(1, |cluster| cluster.partitions)
+    }
+
     /// The partition of `key`, once the cluster is known.
     pub fn partition_of(&self, key: &[u8]) -> Option<PartitionId> {
         Some(partition_of_key(key, self.cluster.as_ref()?.partitions))
@@ -103,6 +107,11 @@ impl Operations {
     }
 }
 
+/// A read whose reply means nothing. It returns once the replica has all that was committed before.
+pub fn read_barrier() -> Read {
+    Read::Type { key: bytes::Bytes::new() }
+}
+
 /// Which node may execute operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
@@ -140,7 +149,12 @@ pub struct Batch {
 /// nothing was done.
 pub type BatchResult = Result<Vec<Reply>, RequestError>;
 
-/// A cluster that executes operations. That is a [`crate::routing::router::Router`]; the simulation adds faults to it.
+/// Where the result of a batch goes.
+pub type ReplySender = oneshot::Sender<BatchResult>;
+
+/// Executes operations of whole partitions, such as scans and the steps of commits. That is a
+/// [`Router`](crate::routing::router::Router); the simulation adds faults to it. Requests on keys
+/// are [jobs](crate::Job) instead.
 pub trait Requests: Clone + Send + Sync + 'static {
     /// Executes operations on one partition. Reads are linearizable unless `route` allows stale ones.
     fn run(
@@ -150,23 +164,14 @@ pub trait Requests: Clone + Send + Sync + 'static {
         route: Route,
     ) -> impl Future<Output = BatchResult> + Send;
 
-    /// Executes batches of different partitions at the same time, and returns their results in the same order. None of their
-    /// reads may wait ([`Read::Await`]).
+    /// Executes batches of different partitions at the same time, and returns their results in the same order.
     fn run_all(&self, batches: Vec<Batch>) -> impl Future<Output = Vec<BatchResult>> + Send {
         let run = |batch: Batch| self.run(batch.partition, batch.operations, batch.route);
         join_all(batches.into_iter().map(run))
     }
 
-    /// Executes a read on this node's follower of the partition, if that can answer without asking the leader. It may wait for a disk.
-    fn read_stale_now(&self, _partition: PartitionId, _read: &Read) -> Option<Reply> {
-        None
-    }
-
     /// What this node knows of the cluster; cheap.
     fn topology(&self) -> Arc<Topology>;
-
-    /// The clock of this node.
-    fn clock(&self) -> &Arc<dyn Clock>;
 
     /// Applies `writes` at the partition's leader.
     fn write(

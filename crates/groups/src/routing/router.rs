@@ -4,12 +4,11 @@
 //! connection was not there. Reads are retried whatever happened. A write that may have been proposed and
 //! whose outcome is lost ends in [`RequestError::Unknown`], once, and is never sent again.
 
-mod batches;
 mod follower_reads;
 mod jobs;
+mod reads;
 mod search;
 
-use std::slice;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,7 +16,6 @@ use flin_data::operation::{Read, Reply, Write};
 use flin_data::transaction::TransactionTable;
 use flin_meta::Change;
 use flin_mutant::{Bug, is_active};
-use flin_proto::peer::forward_result::Result as Outcome;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use tokio::sync::oneshot;
 
@@ -26,10 +24,8 @@ pub use self::search::LeaderSearch;
 use crate::clock::{Clock, within};
 use crate::mailbox::Groups;
 use crate::routing::cluster_view::ClusterView;
-use crate::routing::forward::{Forward, Forwarded, Lost, Run};
-use crate::routing::requests::{
-    Batch, BatchResult, Operations, RequestError, Requests, Route, Topology,
-};
+use crate::routing::forward::{self, Forward, Forwarded, Lost, Run};
+use crate::routing::requests::{BatchResult, Operations, RequestError, Requests, Route, Topology};
 
 /// How long a request may take once a leader has taken it.
 const OUTCOME_TIME: Duration = Duration::from_secs(10);
@@ -127,40 +123,16 @@ impl Requests for Router {
         route: Route,
     ) -> BatchResult {
         self.check_serving()?;
-        if let Operations::Reads(reads) = &operations {
-            if route.stale_reads
-                && let Some(result) = self.read_replica(partition, reads).await
-            {
-                return result;
-            }
-            if let Some(result) = self.groups.read_at_once(partition, reads) {
-                return result;
-            }
-            if route.forward
-                && let Some(result) = self.read_follower(partition, reads).await
-            {
-                return result;
-            }
+        if let Operations::Reads(reads) = &operations
+            && let Some(result) = self.read_operations(partition, reads, route).await
+        {
+            return result;
         }
         self.execute(Destination::Partition(partition), operations, route).await
     }
 
-    async fn run_all(&self, batches: Vec<Batch>) -> Vec<BatchResult> {
-        self.run_batches(batches).await
-    }
-
-    fn read_stale_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
-        let reads = slice::from_ref(read);
-        self.follows(partition)
-            .then(|| self.groups.partitions.read_replica(partition, reads)?.ok()?.pop())?
-    }
-
     fn topology(&self) -> Arc<Topology> {
         self.cluster_view.topology()
-    }
-
-    fn clock(&self) -> &Arc<dyn Clock> {
-        &self.clock
     }
 }
 
@@ -183,21 +155,6 @@ impl Router {
         self.execute(Destination::Meta, change, Route::LEADER).await.map(|_| ())
     }
 
-    /// Executes `reads` on this node's replica although another node leads; `None` if the leader has to be asked, because
-    /// this node leads itself, has no replica, or one that may be too old, or because a key has expired that only the leader
-    /// removes.
-    pub async fn read_replica(
-        &self,
-        partition: PartitionId,
-        reads: &[Read],
-    ) -> Option<BatchResult> {
-        if !self.follows(partition) {
-            return None;
-        }
-        let work = self.groups.read_replica(partition, reads);
-        within(&*self.clock, REPLICA_TIME, work).await?
-    }
-
     /// The transactions of the partitions that this node leads, as far as it has applied them.
     pub(crate) fn transactions(&self) -> Vec<(PartitionId, TransactionTable)> {
         let topology = self.cluster_view.topology();
@@ -213,18 +170,6 @@ impl Router {
 
     fn check_serving(&self) -> Result<(), RequestError> {
         self.cluster_view.topology().serving.clone().map_err(RequestError::TryLater)
-    }
-
-    /// Whether clients are served, and this node has a replica of a partition that another one leads, if any does.
-    fn follows(&self, partition: PartitionId) -> bool {
-        let (topology, node) = (self.cluster_view.topology(), self.cluster_view.node());
-        let leader = topology.leader_of(partition);
-        let placed = topology.cluster.as_ref().is_some_and(|cluster| {
-            let replicas =
-                topology.group_of(partition).map_or(&[][..], |group| cluster.replicas_of(group));
-            replicas.iter().any(|placed| placed.node == node)
-        });
-        topology.serving.is_ok() && leader != Some(node) && placed
     }
 
     fn leader_of(&self, destination: Destination) -> Option<NodeId> {
@@ -324,17 +269,9 @@ impl Router {
             }
             None => return broken(request, TOO_LATE),
         };
-        self.settle(match outcome {
-            Outcome::Reply(bytes) => Reply::decode_all(bytes).map_err(|error| {
-                lost(request.is_idempotent(), &format!("the reply is malformed: {error}"))
-            }),
-            Outcome::NotLeader(0) => Err(RequestError::NotLeader { leader: None }),
-            Outcome::NotLeader(node) => Err(RequestError::NotLeader { leader: Some(NodeId(node)) }),
-            Outcome::TryLater(words) => Err(RequestError::TryLater(words)),
-            Outcome::NoSpace(words) => Err(RequestError::NoSpace(words)),
-            Outcome::Unknown(words) => Err(RequestError::Unknown(words)),
-            Outcome::Refused(words) => Err(RequestError::Refused(words)),
-        })
+        self.settle(forward::result_of(outcome).unwrap_or_else(|error| {
+            Err(lost(request.is_idempotent(), &format!("the reply is malformed: {error}")))
+        }))
     }
 
     fn settle<T>(&self, result: Result<T, RequestError>) -> Attempt<T> {

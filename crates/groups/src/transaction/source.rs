@@ -10,7 +10,7 @@ use flin_storage::ids::PartitionId;
 use futures::FutureExt as _;
 
 use super::participants::Participants;
-use crate::routing::requests::{RequestError, Requests};
+use crate::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
 
 /// The replicas that one attempt reads.
 pub(super) struct Replicas<'a, R> {
@@ -26,11 +26,13 @@ impl<R: Requests> Replicas<'_, R> {
     pub async fn rows(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort> {
         let partition = partition_of_key(key, self.partitions);
         let read = Read::Transaction(TransactionRead::Rows { key: key.clone(), fetch });
-        if let Some(index) = self.participants.recent_index(partition)
-            && let Some(reply) = self.participants.requests.read_stale_now(partition, &read)
-            && let Some(rows) = Rows::from_reply(reply).filter(|rows| rows.applied >= index)
-        {
-            return Ok(rows);
+        if let Some(index) = self.participants.recent_index(partition) {
+            let reads = Operations::Reads(vec![read.clone()]);
+            let replies = self.participants.requests.run(partition, reads, Route::NEAREST).await;
+            let rows = self.noted(replies)?.pop().and_then(Rows::from_reply);
+            if let Some(rows) = rows.filter(|rows| rows.applied >= index) {
+                return Ok(rows);
+            }
         }
         Rows::from_reply(self.read_leader(partition, read).await?).ok_or(Abort::Unavailable)
     }
@@ -51,7 +53,12 @@ impl<R: Requests> Replicas<'_, R> {
         partition: PartitionId,
         reads: Vec<Read>,
     ) -> Result<Vec<Reply>, Abort> {
-        self.participants.requests.read(partition, reads).await.map_err(|error| {
+        self.noted(self.participants.requests.read(partition, reads).await)
+    }
+
+    /// Remembers why a read has failed.
+    fn noted(&self, result: BatchResult) -> Result<Vec<Reply>, Abort> {
+        result.map_err(|error| {
             let _ = self.error.set(error);
             Abort::Unavailable
         })

@@ -5,100 +5,31 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_data::operation::{Read, Refusal, Reply, WaiterRequest, WaiterStep, Write};
+use flin_data::operation::{Refusal, Write};
 use flin_storage::ids::PartitionId;
 
 use crate::clock::within;
 use crate::mailbox::Groups;
 use crate::routing::requests::{BatchResult, Operations, RequestError};
+use crate::wait::queue::TURN_MS;
 
-/// How long the node of a waiter has to use a turn, or to ask again.
-const TURN_MS: u64 = 500;
 /// How often a batch is cut. Each cut costs two rounds of replication.
 const CUTS_MAX: usize = 4;
 
 impl Groups {
-    /// Executes the request of a blocked client.
-    pub(crate) async fn serve_waiter(
-        &self,
-        partition: PartitionId,
-        request: &WaiterRequest,
-    ) -> BatchResult {
-        let leave = |has_taken| {
-            self.key_notifier
-                .queues
-                .with(partition, &request.key, |queue| queue.leave(request.id, has_taken));
-        };
-        match request.step {
-            WaiterStep::Wait { ms } => {
-                self.wait_for_turn(partition, request, ms).await.inspect_err(|_| leave(false))
-            }
-            WaiterStep::Yield => {
-                // A read of the executor follows the transactions that have pushed, and the turns that they have given.
-                let (queues, key) = (&self.key_notifier.queues, request.key.clone());
-                if queues.has_waiters(partition, &key) {
-                    self.run(partition, Operations::Reads(vec![Read::Type { key: key.clone() }]))
-                        .await?;
-                    self.hand_off(partition, &BTreeSet::from([key]), 0..queues.next_push()).await;
-                }
-                Ok(vec![Reply::Ok])
-            }
-            WaiterStep::Leave { has_taken } => {
-                leave(has_taken);
-                Ok(vec![Reply::Ok])
-            }
-        }
-    }
-
-    async fn wait_for_turn(
-        &self,
-        partition: PartitionId,
-        request: &WaiterRequest,
-        ms: u32,
-    ) -> BatchResult {
-        let Some(clock) = self.partitions.clock() else {
-            return Err(RequestError::TryLater("the node is starting".into()));
-        };
-        let (queues, WaiterRequest { key, id, what, .. }) = (&self.key_notifier.queues, request);
-        queues.sweep(clock.monotonic_ms());
-        let until_ms = clock.monotonic_ms() + u64::from(ms);
-        let wake = queues.with(partition, key, |queue| queue.join(*id, what, until_ms + TURN_MS));
-        while let Some(last_push) =
-            queues.with(partition, key, |queue| queue.contains(*id).then_some(queue.last_push))
-        {
-            let look = Read::Await { key: key.clone(), what: what.clone(), ms: 0 };
-            let found = self.look(partition, vec![look]).await?;
-            match found[..] {
-                [Reply::Nil] => {}
-                [Reply::Refused(Refusal::WrongType)] if what.outlasts_other_types() => {}
-                _ => {
-                    queues.with(partition, key, |queue| queue.accept(*id));
-                    return Ok(found);
-                }
-            }
-            let is_idle = queues.with(partition, key, |queue| queue.decline(*id, last_push));
-            let left = Duration::from_millis(until_ms.saturating_sub(clock.monotonic_ms()));
-            if left.is_zero() || (is_idle && within(&*clock, left, wake.notified()).await.is_none())
-            {
-                break;
-            }
-        }
-        Ok(vec![Reply::Nil])
-    }
-
     /// Whether one of `writes` pushes to a key that has waiters.
     pub(crate) fn needs_handoff(&self, partition: PartitionId, writes: &[Write]) -> bool {
-        self.key_notifier.queues.is_used()
+        self.wait_queues.is_used()
             && writes.iter().any(|write| !self.awaited_keys(partition, write).is_empty())
     }
 
-    /// Applies writes in parts, and lets waiters take what each part has pushed.
+    /// Applies the batch of a node of 0.3.0 in parts, and lets waiters take what each part has pushed.
     pub(crate) async fn write_with_handoff(
         &self,
         partition: PartitionId,
         writes: &[Write],
     ) -> BatchResult {
-        let (queues, mut replies) = (&self.key_notifier.queues, Vec::new());
+        let (queues, mut replies) = (&self.wait_queues, Vec::new());
         for cuts in 0..=CUTS_MAX {
             let (part, keys) =
                 self.first_part(partition, &writes[replies.len()..], cuts < CUTS_MAX);
@@ -144,7 +75,7 @@ impl Groups {
     fn awaited_keys(&self, partition: PartitionId, write: &Write) -> Vec<Bytes> {
         let mut keys = Vec::new();
         write.each_filled(&mut |key, _| {
-            if self.key_notifier.queues.has_waiters(partition, key) {
+            if self.wait_queues.has_waiters(partition, key) {
                 keys.push(key.clone());
             }
         });
@@ -158,7 +89,7 @@ impl Groups {
         keys: &BTreeSet<Bytes>,
         pushes: Range<u64>,
     ) {
-        let (queues, Some(clock)) = (&self.key_notifier.queues, self.partitions.clock()) else {
+        let (queues, Some(clock)) = (&self.wait_queues, self.partitions.clock()) else {
             return;
         };
         queues.sweep(clock.monotonic_ms());
@@ -172,7 +103,7 @@ impl Groups {
     }
 
     async fn turns_ended(&self, partition: PartitionId, key: &Bytes, pushes: &Range<u64>) {
-        let queues = &self.key_notifier.queues;
+        let queues = &self.wait_queues;
         let turn_ended = queues.with(partition, key, |queue| queue.turn_ended.clone());
         loop {
             let notified = turn_ended.notified();

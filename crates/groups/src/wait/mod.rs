@@ -1,5 +1,5 @@
 //! Blocked clients, such as those in `BLPOP`: their order, and how they are woken.
 
-pub(crate) mod handoff;
-pub(crate) mod key_notifier;
+mod handoff;
 pub(crate) mod queue;
+mod waiter;

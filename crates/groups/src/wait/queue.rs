@@ -1,4 +1,7 @@
-//! The clients that wait to take something from a key, in their order, and whose turn it is (ADR-0038).
+//! The clients that wait at a key, in their order, and whose turn it is (ADR-0038).
+//!
+//! A push waits for the turns that it gives, except for those of *watchers*: the readers of a
+//! stream, and the workers of a queue.
 //!
 //! A turn reserves nothing: its waiter takes with an ordinary write. So all of this may be lost at any time.
 
@@ -9,9 +12,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use flin_data::operation::{WaitFor, WaiterId};
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{NodeId, PartitionId, Timestamp};
 use tokio::sync::Notify;
 
+/// How long the node of a waiter has to use a turn, or to ask again.
+pub(super) const TURN_MS: u64 = 500;
 /// How often the waiters of failed nodes are looked for.
 const SWEEP_INTERVAL_MS: u64 = 1_000;
 
@@ -22,7 +27,17 @@ pub(crate) struct WaitQueues {
     /// Whether there is any queue, so that writes need not take the lock otherwise.
     is_used: AtomicBool,
     next_push: AtomicU64,
+    next_watcher: AtomicU64,
     next_sweep_ms: AtomicU64,
+}
+
+/// Items that a write has added to a key.
+#[derive(Debug)]
+pub(crate) struct AddedItems {
+    pub(crate) partition: PartitionId,
+    pub(crate) key: Bytes,
+    /// The most clients that may find something; `usize::MAX` if that is not known.
+    pub(crate) count: usize,
 }
 
 /// The waiters of one key.
@@ -38,6 +53,7 @@ pub(crate) struct WaitQueue {
 #[derive(Debug)]
 struct Waiter {
     what: WaitFor,
+    is_watcher: bool,
     /// When it is removed, unless its node asks again.
     expires_ms: u64,
     turn: Option<Turn>,
@@ -64,8 +80,17 @@ impl WaitQueues {
         self.is_used.load(Ordering::Relaxed)
     }
 
+    /// Whether a push to `key` has to wait for clients.
     pub(crate) fn has_waiters(&self, partition: PartitionId, key: &Bytes) -> bool {
-        self.lock().contains_key(&(partition, key.clone()))
+        let queues = self.lock();
+        let queue = queues.get(&(partition, key.clone()));
+        queue.is_some_and(|queue| queue.waiters.values().any(|waiter| !waiter.is_watcher))
+    }
+
+    /// The id of the next watcher. It follows all other waiters.
+    pub(super) fn new_watcher(&self) -> WaiterId {
+        let number = self.next_watcher.fetch_add(1, Ordering::Relaxed);
+        WaiterId::new(Timestamp(u64::MAX), NodeId(0), number, false)
     }
 
     /// Pushes are numbered as they are applied; this is the number of the next one.
@@ -92,12 +117,22 @@ impl WaitQueues {
         output
     }
 
-    /// Gives turns for `count` new items; `usize::MAX` if their number is not known.
-    pub(crate) fn pushed(&self, partition: PartitionId, key: &Bytes, count: usize) {
-        if self.is_used()
-            && let Some(queue) = self.lock().get_mut(&(partition, key.clone()))
-        {
-            queue.pushed(self.next_push.fetch_add(1, Ordering::SeqCst), count);
+    /// Gives turns for new items, which are in the engine already.
+    pub(crate) fn notify_added(&self, added: Vec<AddedItems>) {
+        if added.is_empty() {
+            return;
+        }
+        // Pairs with the fence in `with`.
+        fence(Ordering::SeqCst);
+        if !self.is_used() {
+            return;
+        }
+
+        let mut queues = self.lock();
+        for AddedItems { partition, key, count } in added {
+            if let Some(queue) = queues.get_mut(&(partition, key)) {
+                queue.pushed(self.next_push.fetch_add(1, Ordering::SeqCst), count);
+            }
         }
     }
 
@@ -118,13 +153,20 @@ impl WaitQueues {
 
 impl WaitQueue {
     /// Adds a waiter or keeps it for longer. The result is notified when it gets a turn or is removed.
-    pub(crate) fn join(&mut self, id: WaiterId, what: &WaitFor, expires_ms: u64) -> Arc<Notify> {
-        let new = || Waiter { what: what.clone(), expires_ms, turn: None, wake: Arc::default() };
-        let waiter = self.waiters.entry(id).or_insert_with(new);
-        waiter.expires_ms = expires_ms;
+    pub(crate) fn join(
+        &mut self,
+        id: WaiterId,
+        what: &WaitFor,
+        is_watcher: bool,
+        expires_ms: u64,
+    ) -> Arc<Notify> {
         // An earlier request of the same waiter may still be here, and must not get its notification.
-        waiter.wake = Arc::default();
-        waiter.wake.clone()
+        let wake = Arc::<Notify>::default();
+        let turn = self.waiters.get(&id).and_then(|waiter| waiter.turn);
+        let waiter =
+            Waiter { what: what.clone(), is_watcher, expires_ms, turn, wake: wake.clone() };
+        self.waiters.insert(id, waiter);
+        wake
     }
 
     pub(crate) fn contains(&self, id: WaiterId) -> bool {
@@ -134,10 +176,13 @@ impl WaitQueue {
     fn pushed(&mut self, push: u64, count: usize) {
         self.last_push = Some(push);
         let turn = Turn { push, is_for_one: count != usize::MAX, is_accepted: false };
+
         // Only those that wait for the same thing compete: each consumer group gets every entry.
         let mut awaited = Vec::new();
-        for waiter in self.waiters.values() {
-            if !awaited.contains(&waiter.what) {
+        for waiter in self.waiters.values_mut() {
+            if waiter.is_watcher && !turn.is_for_one {
+                waiter.begin(Turn { is_for_one: true, ..turn });
+            } else if !awaited.contains(&waiter.what) {
                 awaited.push(waiter.what.clone());
             }
         }
@@ -146,11 +191,26 @@ impl WaitQueue {
         }
     }
 
-    fn give(&mut self, turn: Turn, what: &WaitFor, count: usize) {
-        let idle = self.waiters.values_mut().filter(|it| it.turn.is_none() && it.what == *what);
-        for waiter in idle.take(count) {
-            waiter.turn = Some(Turn { is_accepted: false, ..turn });
-            waiter.wake.notify_one();
+    /// Gives `turn` to the first `count` idle waiters for `what`.
+    ///
+    /// A waiter that takes several items could take those of the waiters before it. So it has its
+    /// turn alone. The turns that cannot be given yet follow from those that are passed on.
+    fn give(&mut self, turn: Turn, what: &WaitFor, mut count: usize) {
+        let mut before: Option<&mut Waiter> = None;
+        for (id, waiter) in self.waiters.iter_mut().filter(|(_, waiter)| waiter.what == *what) {
+            if count == 0 {
+                return;
+            }
+            if id.takes_several() {
+                let last = before.unwrap_or(waiter);
+                last.begin(turn);
+                last.turn.iter_mut().for_each(|turn| turn.is_for_one = false);
+                return;
+            }
+
+            count -= usize::from(waiter.turn.is_none());
+            waiter.begin(turn);
+            before = Some(waiter);
         }
     }
 
@@ -186,10 +246,11 @@ impl WaitQueue {
         }
     }
 
-    /// The waiters that have a turn from one of `pushes`.
+    /// The waiters that one of `pushes` has to wait for.
     pub(crate) fn in_turn(&self, pushes: &Range<u64>) -> Vec<WaiterId> {
-        let has_turn =
-            |waiter: &Waiter| waiter.turn.is_some_and(|turn| pushes.contains(&turn.push));
+        let has_turn = |waiter: &Waiter| {
+            !waiter.is_watcher && waiter.turn.is_some_and(|turn| pushes.contains(&turn.push))
+        };
         self.waiters.iter().filter(|(_, waiter)| has_turn(waiter)).map(|(id, _)| *id).collect()
     }
 
@@ -208,9 +269,19 @@ impl WaitQueue {
     }
 }
 
+impl Waiter {
+    /// Gives it `turn`, unless it has one.
+    fn begin(&mut self, turn: Turn) {
+        if self.turn.is_none() {
+            self.turn = Some(Turn { is_accepted: false, ..turn });
+            self.wake.notify_one();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use flin_storage::ids::{NodeId, Timestamp};
+    use futures::FutureExt as _;
 
     use super::*;
 
@@ -221,7 +292,7 @@ mod tests {
     fn queue_after_push(count: usize) -> WaitQueue {
         let mut queue = WaitQueue::default();
         for since in [21, 12, 11] {
-            queue.join(id(since), &WaitFor::Value, 100);
+            queue.join(id(since), &WaitFor::Value, false, 100);
         }
         queue.pushed(0, count);
         queue
@@ -230,6 +301,36 @@ mod tests {
     #[test]
     fn longest_waiters_get_the_turns() {
         assert_eq!(queue_after_push(2).in_turn(&(0..1)), [id(11), id(12)]);
+    }
+
+    #[test]
+    fn waiter_that_takes_several_has_its_turn_alone() {
+        let several = WaiterId::new(Timestamp(13), NodeId(1), 0, true);
+        let mut queue = WaitQueue::default();
+        for id in [id(11), id(12), several, id(14)] {
+            queue.join(id, &WaitFor::Value, false, 100);
+        }
+        queue.pushed(0, 5);
+
+        for turns in [&[id(11), id(12)][..], &[id(11)], &[several], &[id(14)]] {
+            assert_eq!(queue.in_turn(&(0..1)), turns);
+            let last = turns[turns.len() - 1];
+            queue.accept(last);
+            queue.leave(last, true);
+        }
+    }
+
+    #[test]
+    fn each_item_wakes_one_watcher_and_no_push_waits_for_it() {
+        for (count, woken) in [(2, [true, true, false]), (usize::MAX, [true; 3])] {
+            let (queues, mut queue) = (WaitQueues::default(), WaitQueue::default());
+            let join = |()| queue.join(queues.new_watcher(), &WaitFor::Message, true, 100);
+            let wakes = [(); 3].map(join);
+            queue.pushed(0, count);
+
+            assert_eq!(wakes.map(|wake| wake.notified().now_or_never().is_some()), woken);
+            assert!(queue.in_turn(&(0..1)).is_empty());
+        }
     }
 
     #[test]
@@ -262,8 +363,9 @@ mod tests {
     #[test]
     fn expired_waiters_leave_nothing_behind() {
         let queues = WaitQueues::default();
-        queues
-            .with(PartitionId(1), &"jobs".into(), |queue| queue.join(id(11), &WaitFor::Value, 100));
+        queues.with(PartitionId(1), &"jobs".into(), |queue| {
+            queue.join(id(11), &WaitFor::Value, false, 100)
+        });
         queues.sweep(0);
         assert!(queues.is_used());
         queues.sweep(SWEEP_INTERVAL_MS);

@@ -8,6 +8,7 @@ use flin_data::transaction::{TransactionId, TransactionRead, TransactionWrite};
 use flin_groups::JobProgress;
 use flin_groups::routing::cluster_view::DiskSpace;
 use flin_groups::routing::requests::{BatchResult, RequestError};
+use flin_groups::routing::requests::{Requests, Route};
 use flin_groups::routing::router::Attempt;
 use flin_storage::ids::{NodeId, PartitionId, Timestamp};
 
@@ -210,11 +211,12 @@ fn reads_without_a_lease_wait_for_a_majority_and_log_nothing() {
     let (router, last) = (leader(&cluster).router(), leader(&cluster).log.last_index(GROUP));
     let mut job = TestJob::new(1, vec![Request::read(get(KEY)), Request::read(get(OTHER_KEY))]);
 
-    let mut reading = Box::pin(router.read_as_leader(&mut job, 2, 1));
+    let topology = router.topology();
+    let mut reading = Box::pin(router.read_here(&topology, &mut job, 2, Route::LOCAL));
     assert!(poll(&mut reading).is_none(), "nobody has read yet, so there is no lease");
     let attempt = cluster.wait(reading);
 
-    assert!(matches!(attempt, Attempt::Done(Ok(2))));
+    assert!(matches!(attempt, Attempt::Done(Ok(progress)) if progress == done(2)));
     assert_eq!(job.results, [value("1"), Reply::Nil].map(replied));
     assert_eq!(leader(&cluster).log.last_index(GROUP), last);
 }

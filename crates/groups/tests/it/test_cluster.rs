@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
 use flin_groups::Input;
+use flin_groups::routing::requests::{Operations, Requests, Route};
 use flin_storage::ids::{GroupId, NodeId};
 
 use crate::test_node::TestNode;
@@ -140,9 +141,9 @@ impl TestCluster {
 
     /// Reads a key from a follower; `None` if it leaves that to the leader.
     pub fn read(&mut self, node: usize, key: &'static str) -> Option<Reply> {
-        let groups = self.nodes[node].groups.clone();
-        let reads = [Read::Get { key: Bytes::from_static(key.as_bytes()) }];
-        let replies = self.wait(groups.read_replica(PARTITION, &reads))?;
-        replies.expect("there is room for the answer").pop()
+        let router = self.nodes[node].router();
+        let reads = Operations::Reads(vec![Read::Get { key: Bytes::from_static(key.as_bytes()) }]);
+        let route = Route { forward: false, stale_reads: true };
+        self.wait(router.run(PARTITION, reads, route)).ok()?.pop()
     }
 }

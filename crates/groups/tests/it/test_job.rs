@@ -61,13 +61,18 @@ impl Job for TestJob {
         self.requests.len()
     }
 
+    fn partitions(&self) -> u16 {
+        self.partitions
+    }
+
     fn partition(&self, position: usize) -> PartitionId {
         partition_of_key(&self.requests[position].operations[0].keys()[0], self.partitions)
     }
 
     /// Like a script that names only the keys of its first operation.
-    fn each_key(&self, position: usize, visit: &mut dyn FnMut(&Bytes)) {
-        self.requests[position].operations[0].keys().iter().for_each(visit);
+    fn each_key(&self, position: usize, visit: &mut dyn FnMut(PartitionId, &Bytes)) {
+        let operation = &self.requests[position].operations[0];
+        operation.each_key(&mut |key| visit(partition_of_key(key, self.partitions), key));
     }
 
     fn run(&mut self, position: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort> {
@@ -106,7 +111,7 @@ impl SubmittedJob {
         let router = router.clone();
 
         let execute = async move {
-            match router.execute_job(&shared, partitions).await {
+            match router.execute_job(&shared).await {
                 Attempt::Done(result) => result.expect("the leader has a majority"),
                 Attempt::Retry(reason) => panic!("the job has found no leader: {reason}"),
             }

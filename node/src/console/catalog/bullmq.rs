@@ -64,7 +64,7 @@ fn key_of(prefix: &[u8], part: &str) -> Bytes {
 pub(super) async fn count(reader: &Reader, prefix: &[u8]) -> ReadResult<Option<[u64; 4]>> {
     for (part, kind) in MARKS {
         let key = key_of(prefix, part);
-        if reader.read(&key, Read::Type { key: key.clone() }).await? != Reply::Type(Some(kind)) {
+        if reader.read(Read::Type { key: key.clone() }).await? != Reply::Type(Some(kind)) {
             return Ok(None);
         }
     }
@@ -72,7 +72,7 @@ pub(super) async fn count(reader: &Reader, prefix: &[u8]) -> ReadResult<Option<[
     let mut counts = [0; 4];
     for (part, holder, place) in STATES {
         let key = key_of(prefix, part);
-        counts[place] += number(&reader.read(&key, holder.count(key.clone())).await?)?;
+        counts[place] += number(&reader.read(holder.count(key.clone())).await?)?;
     }
     Ok(Some(counts))
 }

@@ -112,7 +112,7 @@ impl Inventory {
         queues.sort_by_key(|(_, found)| Reverse(found.counts.iter().sum::<u64>()));
         queues.truncate(RECOUNTED_MAX);
         let reads = queues.iter().map(|(key, _)| {
-            reader.read(key, Read::Queue { key: (*key).clone(), read: QueueRead::Lengths })
+            reader.read(Read::Queue { key: (*key).clone(), read: QueueRead::Lengths })
         });
         let lengths = few_at_a_time(reads.collect()).await;
         for ((_, found), lengths) in queues.into_iter().zip(lengths) {

@@ -1,13 +1,14 @@
-//! Keys over gRPC: every call becomes operations of partitions, wherever they are led.
+//! Keys over gRPC: every call becomes typed operations in a part.
 
 mod batch;
 mod consistency;
 pub(super) mod convert;
 mod scan;
 
-use bytes::Bytes;
+use std::sync::Arc;
+
+use flin_commands::Services;
 use flin_commands::keyspace::Keyspace;
-use flin_commands::transaction::Transactions;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply, Write};
 use flin_groups::routing::requests::Requests;
@@ -31,47 +32,40 @@ const WRITES_MAX: usize = 10_000;
 /// Scans that a node answers at a time; each holds a page of several partitions in memory.
 const SCANS_MAX: usize = 8;
 
-/// `flin.v1.Keys` over [`Requests`].
-pub(super) struct KeysService<R> {
-    requests: R,
-    transactions: Transactions,
+/// `flin.v1.Keys`.
+pub(super) struct KeysService {
+    services: Arc<Services>,
     scans: Semaphore,
 }
 
 /// The keyspace, once clients are served.
-pub(super) fn keyspace<R: Requests>(requests: &R) -> Result<Keyspace<'_, R>, Status> {
-    let topology = requests.topology();
-    topology.serving.clone().map_err(Status::unavailable)?;
-    let cluster = topology.cluster.as_ref();
-    let cluster = cluster.ok_or_else(|| Status::unavailable("the cluster is not known yet"))?;
-    Ok(Keyspace {
-        database: Some(Database::DEFAULT),
-        ..Keyspace::new(requests, cluster.partitions)
-    })
+pub(super) fn keyspace(services: &Arc<Services>) -> Result<Keyspace<'_>, Status> {
+    services.router().topology().serving.clone().map_err(Status::unavailable)?;
+    Ok(Keyspace { database: Some(Database::DEFAULT), ..Keyspace::new(services) })
 }
 
-impl<R: Requests> KeysService<R> {
-    pub(super) fn new(requests: R, transactions: Transactions) -> Self {
-        KeysService { requests, transactions, scans: Semaphore::new(SCANS_MAX) }
+impl KeysService {
+    pub(super) fn new(services: Arc<Services>) -> Self {
+        KeysService { services, scans: Semaphore::new(SCANS_MAX) }
     }
 
-    fn keyspace(&self) -> Result<Keyspace<'_, R>, Status> {
-        keyspace(&self.requests)
+    fn keyspace(&self) -> Result<Keyspace<'_>, Status> {
+        keyspace(&self.services)
     }
 
-    async fn write(&self, key: &Bytes, write: Write) -> Result<Reply, Status> {
-        Ok(self.keyspace()?.write(key, write).await?)
+    async fn write(&self, write: Write) -> Result<Reply, Status> {
+        Ok(self.keyspace()?.write(write).await?)
     }
 }
 
 #[tonic::async_trait]
-impl<R: Requests> Keys for KeysService<R> {
+impl Keys for KeysService {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let reservation = reservation_of(&request);
         let GetRequest { key, consistency } = authorized(request, "get", |it| &it.key)?;
         let consistency = consistency::wanted(consistency)?;
         let keyspace = Keyspace { route: consistency::route(consistency), ..self.keyspace()? };
-        let reply = keyspace.read(&key, Read::GetWithTtl { key: key.clone() }).await?;
+        let reply = keyspace.read(Read::GetWithTtl { key }).await?;
         let found = convert::found(reply)?;
         reserve(reservation.as_deref(), found.encoded_len())?;
         Ok(Response::new(found))
@@ -79,8 +73,7 @@ impl<R: Requests> Keys for KeysService<R> {
 
     async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
         let request = authorized(request, "set", |it| &it.key)?;
-        let key = request.key.clone();
-        let reply = self.write(&key, convert::set(request)?).await?;
+        let reply = self.write(convert::set(request)?).await?;
         Ok(Response::new(SetResponse { applied: convert::applied(&reply)? }))
     }
 
@@ -90,7 +83,8 @@ impl<R: Requests> Keys for KeysService<R> {
     ) -> Result<Response<DeleteResponse>, Status> {
         let mut caller = Caller::of(&request)?;
         request.get_ref().keys.iter().try_for_each(|key| caller.check("del", key))?;
-        let deleted = self.delete_all(request.into_inner().keys).await?;
+        let deletions = batch::deletions(request.into_inner().keys)?;
+        let deleted = batch::deleted(self.keyspace()?.write_all(deletions).await?)?;
         Ok(Response::new(DeleteResponse { deleted }))
     }
 
@@ -99,7 +93,7 @@ impl<R: Requests> Keys for KeysService<R> {
         request: Request<IncrementRequest>,
     ) -> Result<Response<IncrementResponse>, Status> {
         let IncrementRequest { key, by } = authorized(request, "incrby", |it| &it.key)?;
-        let reply = self.write(&key.clone(), Write::Increment { key, by }).await?;
+        let reply = self.write(Write::Increment { key, by }).await?;
         Ok(Response::new(IncrementResponse { value: convert::integer(&reply)? }))
     }
 
@@ -112,8 +106,8 @@ impl<R: Requests> Keys for KeysService<R> {
         let CompareAndSetRequest { key, expected, value } = request.into_inner();
         caller.check("get", &key)?;
         caller.check(if value.is_some() { "set" } else { "del" }, &key)?;
-        let write = Write::CompareAndSet { key: key.clone(), expected, value };
-        let (applied, current) = match self.write(&key, write).await? {
+        let write = Write::CompareAndSet { key, expected, value };
+        let (applied, current) = match self.write(write).await? {
             Reply::Ok => (true, None),
             Reply::Nil => (false, None),
             Reply::Bytes(current) => {
@@ -130,8 +124,9 @@ impl<R: Requests> Keys for KeysService<R> {
         request: Request<BatchRequest>,
     ) -> Result<Response<BatchResponse>, Status> {
         batch::authorize(Caller::of(&request)?, &request.get_ref().writes)?;
-        let results = self.write_all(request.into_inner().writes).await?;
-        Ok(Response::new(BatchResponse { results }))
+        let writes = request.into_inner().writes;
+        let replies = self.keyspace()?.write_all(batch::operations(&writes)?).await?;
+        Ok(Response::new(BatchResponse { results: batch::results(&writes, replies)? }))
     }
 
     async fn transaction(
@@ -141,7 +136,12 @@ impl<R: Requests> Keys for KeysService<R> {
         let mut caller = Caller::of(&request)?;
         request.get_ref().conditions.iter().try_for_each(|it| caller.check("get", &it.key))?;
         batch::authorize(caller, &request.get_ref().writes)?;
-        let results = self.write_atomically(request.into_inner()).await?;
+
+        let TransactionRequest { conditions, writes } = request.into_inner();
+        let (conditions, operations) =
+            (batch::conditions(conditions)?, batch::operations(&writes)?);
+        let replies = self.keyspace()?.write_if(conditions, operations).await?;
+        let results = replies.map(|replies| batch::results(&writes, replies)).transpose()?;
         Ok(Response::new(TransactionResponse {
             applied: results.is_some(),
             results: results.unwrap_or_default(),

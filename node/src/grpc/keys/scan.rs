@@ -8,9 +8,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_commands::keyspace::{Keyspace, checked};
+use flin_commands::keyspace::Keyspace;
 use flin_data::operation::{PairPage, Read, Reply};
-use flin_groups::routing::requests::{Operations, Requests};
 use flin_proto::keys::scan_response::Pair;
 use flin_proto::keys::{Consistency, ScanRequest, ScanResponse};
 use flin_storage::ids::PartitionId;
@@ -59,8 +58,8 @@ impl Range {
 
 /// The first page of the pairs in `range` that `login` may `GET`. Neither its length nor the position of the next page depends on
 /// other keys: a caller who varies the range could work out their names from that.
-pub(super) async fn readable_page<R: Requests>(
-    keyspace: &Keyspace<'_, R>,
+pub(super) async fn readable_page(
+    keyspace: &Keyspace<'_>,
     mut range: Range,
     login: &Login,
 ) -> Result<ScanResponse, Status> {
@@ -85,26 +84,19 @@ pub(super) async fn readable_page<R: Requests>(
 }
 
 /// The first page of `range`.
-async fn page<R: Requests>(
-    keyspace: &Keyspace<'_, R>,
-    range: &Range,
-) -> Result<ScanResponse, Status> {
+async fn page(keyspace: &Keyspace<'_>, range: &Range) -> Result<ScanResponse, Status> {
     let mut page = Page::new(range.limit as usize);
     if range.to.as_ref().is_some_and(|to| *to <= range.from) {
         return Ok(page.into_response());
     }
-    let route = consistency::route(range.consistency);
+    let keyspace = &Keyspace { route: consistency::route(range.consistency), ..*keyspace };
     let all: Vec<PartitionId> = (0..keyspace.partitions).map(PartitionId).collect();
     for few in all.chunks(PARTITIONS_AT_ONCE) {
         let to = page.horizon.clone().or_else(|| range.to.clone());
         let read = range.read(to);
         let mut replies = futures::stream::iter(few.to_vec())
             .map(|partition| (partition, read.clone()))
-            .map(|(partition, read)| async move {
-                let reads = Operations::Reads(vec![read]);
-                let replies = keyspace.requests.run(partition, reads, route).await;
-                Ok::<_, Status>(checked(replies, 1, false)?.remove(0))
-            })
+            .map(|(partition, read)| keyspace.read_partition(partition, read))
             .buffer_unordered(PARTITIONS_AT_ONCE);
         while let Some(reply) = replies.try_next().await? {
             match reply {

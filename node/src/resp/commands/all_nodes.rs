@@ -20,14 +20,14 @@ const MISSING_LINE: &str = "id=0 addr=0.0.0.0:0 laddr=0.0.0.0:0 name= age=0 idle
     multi=-1 cmd=NULL user= lib-name= lib-ver= resp=2 missing-node=";
 
 /// Lets `port` execute the requests of other nodes while it is open.
-pub(in crate::resp) fn serve_peers<R: Requests>(port: &Arc<Port<R>>) {
+pub(in crate::resp) fn serve_peers(port: &Arc<Port>) {
     let weak = Arc::downgrade(port);
     let handler = move |request: &PortRequest| execute(&*weak.upgrade()?, request).ok();
     port.options.broker.port_handler.get_or_init(|| Box::new(handler));
 }
 
 /// The reply to the connection `client_id`. `rest` is the subcommand with the right number of arguments.
-pub(super) fn reply<R: Requests>(port: Arc<Port<R>>, client_id: u64, rest: &[Bytes]) -> LaterReply {
+pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> LaterReply {
     let subcommand = String::from_utf8_lossy(&rest[0]).to_ascii_lowercase();
     let request = PortRequest { subcommand, arguments: rest[1..].to_vec(), client_id };
     Box::pin(async move {
@@ -39,7 +39,9 @@ pub(super) fn reply<R: Requests>(port: Arc<Port<R>>, client_id: u64, rest: &[Byt
         let is_local = port.options.mode == Mode::Redirect && request.subcommand != "idletime";
         if !is_local && !has_found_its_client(&request, &replies) {
             for (node, reply) in port.options.broker.ask_ports(request.clone()).await {
-                missing.extend(reply.is_none().then(|| name_of(&port.requests.topology(), node)));
+                missing.extend(
+                    reply.is_none().then(|| name_of(&port.services.router().topology(), node)),
+                );
                 replies.extend(reply);
             }
         }
@@ -52,7 +54,7 @@ pub(super) fn name_of(topology: &Topology, node: NodeId) -> String {
     member.map_or_else(|| node.to_string(), |member| member.name.clone())
 }
 
-fn execute<R>(port: &Port<R>, request: &PortRequest) -> Result<PortReply, Value> {
+fn execute(port: &Port, request: &PortRequest) -> Result<PortReply, Value> {
     let (mut reply, pause) = (PortReply::default(), &port.options.stats.pause);
     match (request.subcommand.as_str(), &request.arguments[..]) {
         ("idletime", [key]) => reply.number = port.services.idle_seconds(key).into(),

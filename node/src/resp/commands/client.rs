@@ -60,7 +60,7 @@ fn set_info(info: &ConnectionInfo, name: &Bytes, value: &Bytes) -> Value {
 }
 
 /// `[TYPE type | ID client-id ...]`
-pub(super) fn list<R>(port: &Port<R>, filter: &[Bytes]) -> Result<String, Value> {
+pub(super) fn list(port: &Port, filter: &[Bytes]) -> Result<String, Value> {
     let mut chosen = port.connections.cards();
     match filter {
         [] => {}
@@ -76,7 +76,7 @@ pub(super) fn list<R>(port: &Port<R>, filter: &[Bytes]) -> Result<String, Value>
 }
 
 /// `ID client-id | ADDR ip:port | LADDR ip:port | TYPE type | USER username | SKIPME yes|no ...`
-pub(super) fn kill<R>(port: &Port<R>, own_id: u64, filter: &[Bytes]) -> Result<u64, Value> {
+pub(super) fn kill(port: &Port, own_id: u64, filter: &[Bytes]) -> Result<u64, Value> {
     let (pairs, []) = filter.as_chunks::<2>() else { return Err(SYNTAX) };
     let mut skip_me = true;
     let mut chosen: Vec<Arc<ConnectionInfo>> = port.connections.cards();
@@ -147,7 +147,7 @@ fn set_reply_mode(mode: &mut ReplyMode, name: &[u8]) -> Value {
     Value::OK
 }
 
-pub(super) fn unblock<R>(port: &Port<R>, id: &Bytes, reason: &[Bytes]) -> Result<bool, Value> {
+pub(super) fn unblock(port: &Port, id: &Bytes, reason: &[Bytes]) -> Result<bool, Value> {
     let end = match reason {
         [] => Blocking::TimedOut,
         [reason] if reason.eq_ignore_ascii_case(b"timeout") => Blocking::TimedOut,

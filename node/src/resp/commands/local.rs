@@ -20,8 +20,8 @@ use crate::resp::session::Session;
 
 /// The reply to a command that needs no partition; `None` for the others. The number of arguments has been
 /// checked for the command, not for its subcommands.
-pub(in crate::resp) fn reply<R>(
-    port: &Port<R>,
+pub(in crate::resp) fn reply(
+    port: &Port,
     session: &mut Session,
     topology: &Topology,
     command: &'static Command,
@@ -102,8 +102,8 @@ pub(in crate::resp) fn reply<R>(
 }
 
 /// For a command without a [`reply`]: that of one that needs other nodes, or why it is invalid; `None` if it is about keys.
-pub(in crate::resp) fn reply_later<R: Requests>(
-    port: &Arc<Port<R>>,
+pub(in crate::resp) fn reply_later(
+    port: &Arc<Port>,
     session: &Session,
     topology: &Arc<Topology>,
     command: &'static Command,
@@ -130,15 +130,15 @@ pub(in crate::resp) fn reply_later<R: Requests>(
 }
 
 /// The reply to a command that a running transaction leaves to the node. It has no effects, so it can be repeated.
-pub(in crate::resp) fn reply_in_transaction<R: Requests>(
-    port: &Arc<Port<R>>,
+pub(in crate::resp) fn reply_in_transaction(
+    port: &Arc<Port>,
     login: &Login,
     command: &'static Command,
     rest: &[Bytes],
 ) -> Option<LaterReply> {
     let ready = |reply| -> LaterReply { Box::pin(std::future::ready(reply)) };
     Some(match command.name {
-        "info" => ready(server::info(port, &port.requests.topology(), rest)),
+        "info" => ready(server::info(port, &port.services.router().topology(), rest)),
         "function" | "object" => all_nodes::reply(port.clone(), 0, rest),
         "pubsub" => subcommand(command, rest)
             .and_then(|_| pubsub::query(&port.options, login.clone(), command, rest))

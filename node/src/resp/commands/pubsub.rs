@@ -79,19 +79,18 @@ async fn run_query(query: SubscriptionQuery, broker: &Broker, mode: Mode, login:
 }
 
 /// `CONFIG SET notify-keyspace-events letters`
-pub(super) fn set_event_filter<R: Requests>(
-    port: &Port<R>,
+pub(super) fn set_event_filter(
+    port: &Port,
     topology: Arc<Topology>,
     command: &'static Command,
     letters: &[u8],
 ) -> Result<LaterReply, Value> {
     let filter = EventFilter::parse(letters).ok_or(INVALID_FILTER)?;
-    let partitions = topology.cluster.as_ref().ok_or(errors::LOADING)?.partitions;
-    let (requests, broker) = (port.requests.clone(), port.options.broker.clone());
+    topology.cluster.as_ref().ok_or(errors::LOADING)?;
+    let (services, broker) = (port.services.clone(), port.options.broker.clone());
     Ok(Box::pin(async move {
-        let key = EventSetting::key();
-        let write = Write::set(key.clone(), filter.to_string());
-        if let Err(error) = Keyspace::new(&requests, partitions).write(&key, write).await {
+        let write = Write::set(EventSetting::key(), filter.to_string());
+        if let Err(error) = Keyspace::new(&services).write(write).await {
             return errors::operation(&error, command, None, Mode::Proxy, &topology);
         }
         let request = BrokerRequest { event_filter: Some(filter.0), ..BrokerRequest::default() };

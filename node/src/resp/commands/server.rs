@@ -58,7 +58,7 @@ pub(in crate::resp) fn is_wanted(name: &str, sections: &[Bytes]) -> bool {
 }
 
 /// `INFO [section ...]`, without `Keyspace`.
-pub(super) fn info<R>(port: &Port<R>, topology: &Topology, sections: &[Bytes]) -> Value {
+pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Value {
     let options = &port.options;
     let called = || options.stats.commands().filter(|counts| counts.calls > 0);
     let error_stat = |(code, count)| (format!("errorstat_{code}"), format!("count={count}"));
@@ -98,7 +98,7 @@ fn latency_stat(CommandCounts { name, latency, .. }: CommandCounts) -> (String, 
     )
 }
 
-fn server<R>(port: &Port<R>, topology: &Topology) -> Fields {
+fn server(port: &Port, topology: &Topology) -> Fields {
     let uptime_s = port.started.elapsed().as_secs();
     vec![
         ("redis_version", REDIS_VERSION.into()),
@@ -115,7 +115,7 @@ fn server<R>(port: &Port<R>, topology: &Topology) -> Fields {
     ]
 }
 
-fn clients<R>(port: &Port<R>) -> Fields {
+fn clients(port: &Port) -> Fields {
     let clients = port.options.stats.clients();
     let blocked = clients.iter().filter(|info| *info.blocking.borrow() == Blocking::Waiting);
     let subscribed = clients.iter().filter(|info| info.labels().subscriptions != [0; 3]);
@@ -191,7 +191,7 @@ fn cpu() -> Option<Fields> {
     Some(vec![("used_cpu_user", seconds()?), ("used_cpu_sys", seconds()?)])
 }
 
-fn stats<R>(port: &Port<R>) -> Fields {
+fn stats(port: &Port) -> Fields {
     let stats = &port.options.stats;
     let calls: u64 = stats.commands().map(|counts| counts.calls).sum();
     let errors: u64 = stats.error_codes().values().sum();
@@ -243,7 +243,7 @@ fn flin(options: &RespOptions, topology: &Topology) -> Fields {
     fields
 }
 
-fn enabled<R>(port: &Port<R>) -> &'static str {
+fn enabled(port: &Port) -> &'static str {
     match port.options.mode {
         Mode::Proxy => "0",
         Mode::Redirect => "1",

@@ -18,8 +18,8 @@ const PREFIXES_MAX: usize = 256;
 const PREFIX_BYTES_MAX: usize = 256;
 
 /// The reply to `CLIENT name arguments`; `None` for other subcommands.
-pub(super) fn answer<R>(
-    port: &Port<R>,
+pub(super) fn answer(
+    port: &Port,
     session: &mut Session,
     name: &str,
     arguments: &[Bytes],
@@ -34,7 +34,7 @@ pub(super) fn answer<R>(
 }
 
 /// `ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
-fn switch<R>(port: &Port<R>, session: &mut Session, arguments: &[Bytes]) -> Result<(), Value> {
+fn switch(port: &Port, session: &mut Session, arguments: &[Bytes]) -> Result<(), Value> {
     let mut options = parse(&arguments[1..])?;
     let Some(receiver) = port.connections.get(options.redirect.unwrap_or(session.info.id)) else {
         return Err(errors::constant("ERR The client ID you want redirect to does not exist"));
@@ -153,7 +153,7 @@ fn redirect(tracking: Option<&Registration>) -> Value {
     Value::Integer(tracking.map_or(-1, |it| it.options.redirect.unwrap_or(0).cast_signed()))
 }
 
-fn describe<R>(port: &Port<R>, tracking: Option<&Registration>) -> Value {
+fn describe(port: &Port, tracking: Option<&Registration>) -> Value {
     let flags = tracking.map_or(vec!["off"], |tracking| flags(port, tracking));
     let prefixes = tracking.iter().flat_map(|tracking| &tracking.options.prefixes);
     Value::Map(vec![
@@ -163,7 +163,7 @@ fn describe<R>(port: &Port<R>, tracking: Option<&Registration>) -> Value {
     ])
 }
 
-fn flags<R>(port: &Port<R>, tracking: &Registration) -> Vec<&'static str> {
+fn flags(port: &Port, tracking: &Registration) -> Vec<&'static str> {
     let TrackingOptions { mode, redirect, ignores_own_writes, .. } = tracking.options;
     let flags = [
         ("on", true),

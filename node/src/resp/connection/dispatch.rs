@@ -11,10 +11,10 @@ use flin_resp::commands::{self, Command};
 
 use super::{Connection, Flow};
 use crate::resp::clients::Blocking;
-use crate::resp::commands::{local, server};
+use crate::resp::commands::{LaterReply, local, server};
 use crate::resp::transaction::QueuedRequests;
 
-impl<R: Requests> Connection<'_, R> {
+impl Connection<'_> {
     /// Takes one request into the pipeline, or answers it on the spot.
     pub(super) fn take(&mut self, pipeline: &mut Pipeline, arguments: &[Bytes]) -> Flow {
         let name = &arguments[0];
@@ -175,20 +175,23 @@ impl<R: Requests> Connection<'_, R> {
         }
         pipeline.push_exec(position, self.session.protocol, Exec { steps, watched });
     }
+}
 
-    /// Runs the commands on all nodes if their transaction has committed, and puts their replies into that of EXEC.
-    pub(super) async fn finish_exec(&mut self, reply: &mut Value, reservation: &MemoryReservation) {
-        let commands = std::mem::take(&mut self.after_exec);
-        let Value::Array(replies) = reply else { return };
-        for (place, command) in commands {
-            let reply = command.await;
-            let is_listing = matches!(reply, Value::Verbatim(_) | Value::Array(_));
-            replies[place] = match reservation
-                .try_resize(reservation.bytes() + reply.approximate_bytes() as u64)
-            {
+/// Runs the `commands` on all nodes if their transaction has committed, and puts their replies into
+/// that of EXEC.
+pub(super) async fn finish_exec(
+    commands: Vec<(usize, LaterReply)>,
+    reply: &mut Value,
+    reservation: &MemoryReservation,
+) {
+    let Value::Array(replies) = reply else { return };
+    for (place, command) in commands {
+        let reply = command.await;
+        let is_listing = matches!(reply, Value::Verbatim(_) | Value::Array(_));
+        replies[place] =
+            match reservation.try_resize(reservation.bytes() + reply.approximate_bytes() as u64) {
                 Err(error) if is_listing => errors::exhausted(error),
                 _ => reply,
             };
-        }
     }
 }

@@ -31,7 +31,7 @@ pub(super) async fn receive(
     stream.read_buf(input).await
 }
 
-impl<R: Requests> Connection<'_, R> {
+impl Connection<'_> {
     /// If the last read has filled the buffer, adds what else has arrived. A long pipeline of writes would otherwise wait for a
     /// sync after each small buffer.
     pub(super) fn receive_backlog(&mut self) {

@@ -10,7 +10,7 @@ use flin_resp::commands::Command;
 use super::Connection;
 use crate::resp::monitor::{Monitor, renewal, report};
 
-impl<R: Requests> Connection<'_, R> {
+impl Connection<'_> {
     /// Takes MONITOR. Its reply waits until the nodes report their requests.
     pub(super) fn start_monitor(&mut self, pipeline: &mut Pipeline, position: Option<usize>) {
         let session = &mut self.session;

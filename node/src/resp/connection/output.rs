@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Connection, OUTPUT_BYTES};
 
-impl<R: Requests> Connection<'_, R> {
+impl Connection<'_> {
     /// Sends what is encoded. Nearly always the system takes all of it at once.
     pub(super) async fn send(&mut self) -> io::Result<usize> {
         let is_authenticated = self.session.admits(&[]);

@@ -10,7 +10,7 @@ use super::{Connection, pubsub};
 use crate::resp::client::closed;
 use crate::resp::pause::is_write;
 
-impl<R: Requests> Connection<'_, R> {
+impl Connection<'_> {
     /// Whether `request` has to wait. A client can always log in and end the pause.
     #[cold]
     pub(super) fn is_held_back(&self, command: &Command, request: &[Bytes]) -> bool {

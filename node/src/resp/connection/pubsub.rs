@@ -17,7 +17,7 @@ use crate::resp::INPUT_BYTES_MIN;
 use crate::resp::session::Session;
 use crate::resp::subscriber::{Subscriber, restricted_reply};
 
-impl<R: Requests> Connection<'_, R> {
+impl Connection<'_> {
     /// Takes a request that publishes, subscribes, or is affected by either; `None` for all others.
     pub(super) fn take_pubsub(
         &mut self,
@@ -101,7 +101,7 @@ impl<R: Requests> Connection<'_, R> {
     /// Sends the messages that wait for this connection.
     pub(super) async fn send_messages(&mut self) -> io::Result<()> {
         if self.session.is_listening()
-            && !self.session.renew(&self.port.options.auth, &self.port.requests.topology())
+            && !self.session.renew(&self.port.options.auth, &self.port.services.router().topology())
         {
             return Err(io::ErrorKind::PermissionDenied.into());
         }

@@ -8,7 +8,7 @@ use flin_resp::commands::Command;
 
 use super::Connection;
 
-impl<R: Requests> Connection<'_, R> {
+impl Connection<'_> {
     /// Notes a request before it is executed, and returns whether a follower may do that. Not for a client that caches: it
     /// would keep a value whose invalidation has passed already.
     pub(super) fn note_request(&mut self, command: &Command, arguments: &[Bytes]) -> bool {
@@ -39,7 +39,7 @@ impl<R: Requests> Connection<'_, R> {
     /// Follows the replies of a pipeline.
     pub(super) async fn end_pipeline(&mut self, has_failed: bool) {
         if let Some(tracking) = &mut self.session.tracking {
-            Box::pin(tracking.end_pipeline(&self.port.requests, has_failed)).await;
+            Box::pin(tracking.end_pipeline(self.port.services.router(), has_failed)).await;
             self.encode_invalidations();
         }
     }

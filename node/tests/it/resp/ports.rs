@@ -62,8 +62,8 @@ pub async fn open_with(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (stats, shutdown) = (options.stats.clone(), CancellationToken::new());
-    let (router, services) = (node.router.clone(), node.services.clone());
-    let serving = tokio::spawn(serve(listener, router, services, options, shutdown.clone()));
+    let services = node.services.clone();
+    let serving = tokio::spawn(serve(listener, services, options, shutdown.clone()));
     let _stop = shutdown.clone().drop_guard();
     Port { address, stats, shutdown, serving, _stop, _cluster: cluster.clone() }
 }

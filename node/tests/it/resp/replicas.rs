@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_commands::Mode;
+use flin_commands::keyspace::Keyspace;
 use flin_data::operation::Read;
 use flin_data::slot::slot_of;
 use flin_groups::STALENESS_MAX;
-use flin_groups::routing::requests::Requests as _;
+use flin_groups::routing::requests::Route;
 use redis::AsyncCommands;
 
 use super::ports::{Port, cluster_ports, open};
@@ -29,12 +30,9 @@ async fn follower_of_a(mode: Mode) -> (Arc<TestCluster>, [Port; 2], Wire) {
 
 /// A first read gives up if the follower takes long to learn how stale it is, so the tests do not make that one.
 async fn wait_until_fresh(cluster: &TestCluster) {
-    let (router, reads) = (&cluster.node(2).router, [Read::Get { key: "a".into() }]);
-    wait_until(async || {
-        router.read_replica(partition("a"), &reads).await;
-        router.read_stale_now(partition("a"), &reads[0]).is_some()
-    })
-    .await;
+    let route = Route { forward: false, stale_reads: true };
+    let keyspace = Keyspace { route, ..Keyspace::new(&cluster.node(2).services) };
+    wait_until(async || keyspace.read(Read::Get { key: "a".into() }).await.is_ok()).await;
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use flin_data::operation::{Read, Reply, Write};
+use flin_data::operation::{Read, Write};
 use flin_data::transaction::TransactionWrite;
 use flin_groups::routing::requests::{
     Batch, BatchResult, Operations, RequestError, Requests, Route, Topology,
@@ -79,21 +79,18 @@ impl Requests for FaultyRouter {
         operations: Operations,
         route: Route,
     ) -> BatchResult {
+        // A read that a follower on this node may answer is no message to a participant.
+        if route.stale_reads {
+            return self.router.run(partition, operations, route).await;
+        }
+
         let (reply, result) = oneshot::channel();
         let _ = self.messages.send((Batch { partition, operations, route }, reply)).await;
         result.await.unwrap_or_else(|_| Err(RequestError::Unknown("the connection broke".into())))
     }
 
-    fn read_stale_now(&self, partition: PartitionId, read: &Read) -> Option<Reply> {
-        self.router.read_stale_now(partition, read)
-    }
-
     fn topology(&self) -> Arc<Topology> {
         self.router.topology()
-    }
-
-    fn clock(&self) -> &Arc<dyn flin_groups::clock::Clock> {
-        self.router.clock()
     }
 }
 

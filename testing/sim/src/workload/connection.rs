@@ -2,13 +2,13 @@
 //!
 //! As for a Redis client, a task on the node that it is connected to handles the request, and ends with that node.
 
+use flin_commands::keyspace::{Keyspace, OperationError};
 use flin_data::operation::{Read, Reply, Write};
-use flin_groups::routing::requests::{Batch, Operations, RequestError, Requests, Route};
-use flin_groups::routing::router::Router;
+use flin_groups::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
 use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;
 
-use super::read_job::ReadJob;
+use super::read_job::read_in_executor;
 use crate::endpoints::Endpoint;
 use crate::ids::MachineId;
 use crate::prng::Prng;
@@ -30,40 +30,52 @@ pub(crate) enum Request {
 struct Way {
     /// Whether its operation may be forwarded to the leader.
     route: Route,
-    /// Whether a read is first tried as a job, as that of a Redis client is.
-    as_job: bool,
-    /// Whether a leader gives that job to its executor.
+    /// Whether it goes into a part. Otherwise it takes the way of a request from a node of 0.3.0.
+    in_part: bool,
+    /// Whether a leader gives a read to its executor, as it does a script.
     as_script: bool,
 }
 
 impl Way {
     fn random(prng: &mut Prng) -> Self {
         let route = if prng.percent(20) { Route::LOCAL } else { Route::LEADER };
-        Way { route, as_job: prng.percent(75), as_script: prng.percent(60) }
+        Way { route, in_part: prng.percent(75), as_script: prng.percent(45) }
     }
 }
 
 impl Request {
-    /// Sends the request through the router of a node.
-    async fn send(
-        self,
-        router: &Router,
-        partition: PartitionId,
-        way: Way,
-    ) -> Result<Vec<Reply>, RequestError> {
+    /// Sends the request through a node.
+    async fn send(self, endpoint: &Endpoint, partition: PartitionId, way: Way) -> BatchResult {
         if let Request::Read(read) = &self
-            && way.as_job
-            && let Some(job) = ReadJob::new(partition, read)
-            && let Some(reply) = job.read(router, way.as_script).await
+            && way.as_script
+            && let Some(reply) = read_in_executor(&endpoint.router, partition, read).await
         {
             return Ok(vec![reply]);
         }
+        self.send_by(endpoint, partition, way.route, way.in_part).await
+    }
 
-        let operations = match self {
-            Request::Write(write) => Operations::Writes(vec![write]),
-            Request::Read(read) => Operations::Reads(vec![read]),
+    /// Sends it by `route`, `in_part` if it names keys.
+    pub async fn send_by(
+        self,
+        endpoint: &Endpoint,
+        partition: PartitionId,
+        route: Route,
+        in_part: bool,
+    ) -> BatchResult {
+        let (has_keys, operations) = match self {
+            Request::Write(write) => (!write.keys().is_empty(), Operations::Writes(vec![write])),
+            Request::Read(read) => (read.names_its_keys(), Operations::Reads(vec![read])),
         };
-        router.run_all(vec![Batch { partition, operations, route: way.route }]).await.remove(0)
+        if !(in_part && has_keys) {
+            return endpoint.router.run(partition, operations, route).await;
+        }
+
+        let keyspace = Keyspace { route, ..Keyspace::new(&endpoint.services) };
+        keyspace.run(operations).await.map_err(|error| match error {
+            OperationError::Failed { error, .. } => error,
+            OperationError::Refused(refusal) => RequestError::Refused(refusal.to_string()),
+        })
     }
 }
 
@@ -87,7 +99,7 @@ impl Connection<'_> {
         let (reply, result) = oneshot::channel();
         let (way, endpoint) = (Way::random(prng), self.endpoint);
         self.spawner.spawn(Owner::Process(self.machine_id), async move {
-            let _ = reply.send(request.send(&endpoint.router, partition, way).await);
+            let _ = reply.send(request.send(&endpoint, partition, way).await);
         });
         let result = tokio::select! {
             biased;

@@ -12,12 +12,12 @@ use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
 use flin_data::slot::partition_of_key;
 use flin_groups::STALENESS_MAX;
 use flin_groups::routing::requests::RequestError;
+use flin_groups::routing::requests::Route;
 use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;
 
 use super::client::Activity;
 use super::connection::{Connection, Request, TIMEOUT_US};
-use super::read_job::ReadJob;
 use crate::endpoints::Endpoints;
 use crate::prng::Prng;
 use crate::runtime::{Owner, Spawner, Time};
@@ -160,12 +160,11 @@ impl KeyClient {
         let staleness_us = u64::try_from(STALENESS_MAX.as_micros()).unwrap_or(u64::MAX) / 8 * 9;
         let from_us = self.time.now_us().saturating_sub(staleness_us);
         let (reply, result) = oneshot::channel();
-        let job = ReadJob::new(partition, &read).filter(|_| self.prng.percent(50));
+        let in_part = self.prng.percent(50);
         self.spawner.spawn(Owner::Process(machine_id), async move {
-            let _ = reply.send(match job {
-                Some(job) => job.read_stale(&endpoint.router).await.map(|it| Ok(vec![it])),
-                None => endpoint.router.read_replica(partition, &[read]).await,
-            });
+            let route = Route { forward: false, stale_reads: true };
+            let result = Request::Read(read).send_by(&endpoint, partition, route, in_part).await;
+            let _ = reply.send(result.ok().map(Ok));
         });
         let result = tokio::select! {
             biased;

@@ -3,11 +3,9 @@
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{Browse, DatabaseRead, Read, Reply};
-use flin_groups::routing::requests::{Operations, Requests};
 use flin_resp::Value;
 use flin_storage::ids::PartitionId;
 
-use super::partitions::execute;
 use crate::context::Context;
 use crate::errors::constant;
 use crate::keyspace::OperationError;
@@ -36,8 +34,8 @@ impl Cursor {
 }
 
 /// The next cursor, and the keys of one partition from `cursor` on.
-pub(super) async fn page<R: Requests>(
-    context: &Context<'_, R>,
+pub(super) async fn page(
+    context: &Context<'_>,
     database: Database,
     cursor: &Cursor,
 ) -> Result<Value, OperationError> {
@@ -56,8 +54,8 @@ pub(super) async fn page<R: Requests>(
         count: u32::MAX,
         with_values: true,
     };
-    let read = Operations::Reads(vec![Read::Database(DatabaseRead::Browse(Box::new(browse)))]);
-    let [next, rows] = parts(execute(context, PartitionId(partition), read).await?)?;
+    let read = Read::Database(DatabaseRead::Browse(Box::new(browse)));
+    let [next, rows] = parts(context.keyspace.read_partition(PartitionId(partition), read).await?)?;
     let next = match next {
         Reply::Bytes(name) => Cursor { partition, name }.encode(),
         _ if partition + 1 == partitions => Value::text("0"),

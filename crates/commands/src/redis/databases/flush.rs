@@ -12,8 +12,8 @@ use crate::keyspace::OperationError;
 const STEP_KEYS: u32 = 1_000;
 
 /// Empties `database`, or all those of clients, in one transaction.
-pub(super) async fn run<R: Requests>(
-    context: &Context<'_, R>,
+pub(super) async fn run(
+    context: &Context<'_>,
     database: Option<Database>,
 ) -> Result<(), OperationError> {
     let reply = context.services.transactions.flush(database).await;

@@ -73,7 +73,7 @@ impl DatabaseCommand {
         }
     }
 
-    pub(super) async fn run<R: Requests>(&self, context: &Context<'_, R>) -> Value {
+    pub(super) async fn run(&self, context: &Context<'_>) -> Value {
         let result = match self {
             Self::Export(database, cursor) => export::page(context, *database, cursor).await,
             Self::Flush(database) => flush::run(context, *database).await.map(|()| Value::OK),

@@ -7,14 +7,13 @@ use flin_data::database::Database;
 use flin_data::keys::hash_of;
 use flin_data::operation::{DatabaseRead, DatabaseWrite, KeyPage, Kind, Read, Reply, Write};
 use flin_data::read::matches;
-use flin_groups::routing::requests::{Operations, Requests, Route};
 use flin_storage::ids::PartitionId;
 
 use crate::Mode;
 use crate::context::Context;
 use crate::errors;
+use crate::keyspace::OperationError;
 use crate::keyspace::reply::unexpected;
-use crate::keyspace::{OperationError, checked};
 use crate::transaction::atomic::{Atomic, Stop};
 
 /// Which keys are wanted.
@@ -71,18 +70,7 @@ fn count_read(database: Database) -> Read {
     }
 }
 
-/// The reply of a partition's leader to one operation.
-pub(crate) async fn execute<R: Requests>(
-    context: &Context<'_, R>,
-    partition: PartitionId,
-    operation: Operations,
-) -> Result<Reply, OperationError> {
-    let is_write = operation.are_writes();
-    let result = context.keyspace.requests.run(partition, operation, Route::LEADER).await;
-    Ok(checked(result, 1, is_write)?.remove(0).accepted()?)
-}
-
-impl<R: Requests> Partitions for Context<'_, R> {
+impl Partitions for Context<'_> {
     type Error = OperationError;
 
     /// On port 6384 a client asks each node, so only those that this node leads.
@@ -101,7 +89,7 @@ impl<R: Requests> Partitions for Context<'_, R> {
         partition: PartitionId,
         database: Database,
     ) -> Result<i64, OperationError> {
-        let reply = execute(self, partition, Operations::Reads(vec![count_read(database)])).await?;
+        let reply = self.keyspace.read_partition(partition, count_read(database)).await?;
         reply.to_integer().map_err(|_| unexpected())
     }
 
@@ -112,17 +100,14 @@ impl<R: Requests> Partitions for Context<'_, R> {
         position: u64,
         count: u32,
     ) -> Result<KeyPage, OperationError> {
-        match execute(self, partition, Operations::Reads(vec![filter.read(position, count)]))
-            .await?
-        {
+        match self.keyspace.read_partition(partition, filter.read(position, count)).await? {
             Reply::Keys(page) => Ok(page),
             _ => Err(unexpected()),
         }
     }
 
-    async fn remove(&self, partition: PartitionId, keys: Vec<Bytes>) -> Result<(), OperationError> {
-        let write = Write::Database(DatabaseWrite::Remove(keys));
-        execute(self, partition, Operations::Writes(vec![write])).await.map(drop)
+    async fn remove(&self, _: PartitionId, keys: Vec<Bytes>) -> Result<(), OperationError> {
+        self.keyspace.write(Write::Database(DatabaseWrite::Remove(keys))).await.map(drop)
     }
 }
 

@@ -4,20 +4,19 @@ use std::time::Duration;
 
 use flin_data::database::Database;
 use flin_data::operation::{DatabaseRead, Read, Reply};
-use flin_groups::routing::requests::{Operations, Requests};
 use flin_resp::Value;
 use flin_storage::ids::PartitionId;
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::partitions::{Partitions, execute};
+use super::partitions::Partitions;
 use crate::context::Context;
 
 /// Partitions that take longer are left out: clients send INFO when they connect, also during a failover.
 const READ_TIME: Duration = Duration::from_millis(250);
 
 /// The reply of INFO: the `other` sections, then this one.
-pub(super) async fn info<R: Requests>(context: &Context<'_, R>, other: &[u8]) -> Value {
+pub(super) async fn info(context: &Context<'_>, other: &[u8]) -> Value {
     let included = if context.topology.serving.is_ok() { context.included() } else { Vec::new() };
     let mut totals = [[0_i64; 3]; Database::COUNT as usize];
     for numbers in join_all(included.into_iter().map(|partition| numbers(context, partition))).await
@@ -37,9 +36,9 @@ pub(super) async fn info<R: Requests>(context: &Context<'_, R>, other: &[u8]) ->
 }
 
 /// The reply to [`DatabaseRead::Statistics`]; nothing if it does not come in time.
-async fn numbers<R: Requests>(context: &Context<'_, R>, partition: PartitionId) -> Vec<Reply> {
+async fn numbers(context: &Context<'_>, partition: PartitionId) -> Vec<Reply> {
     let read = Read::Database(DatabaseRead::Statistics);
-    match timeout(READ_TIME, execute(context, partition, Operations::Reads(vec![read]))).await {
+    match timeout(READ_TIME, context.keyspace.read_partition(partition, read)).await {
         Ok(Ok(Reply::Array(numbers))) => numbers,
         _ => Vec::new(),
     }

@@ -11,17 +11,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
-use flin_data::operation::Read;
 use flin_mutant::{Bug, is_active};
 use flin_proto::peer::PositionsQuestion;
 use flin_storage::ids::{NodeId, PartitionId};
 
 use super::{Attempt, Destination, Forwardable, REPLICA_TIME, Router};
 use crate::clock::{within, yield_now};
-use crate::read::local::are_few_keys;
+use crate::job::{Job, JobProgress};
+use crate::read::jobs::{ReadAccess, ReadsDone};
 use crate::read::position::Position;
 use crate::routing::forward::Run;
-use crate::routing::requests::BatchResult;
 
 /// For so long the reads of a partition are forwarded without a question after its replica was at another position. A partition
 /// that is written all the time thus costs few questions.
@@ -60,44 +59,38 @@ struct History {
 }
 
 impl Router {
-    /// Executes `reads` on this node's follower if that is exactly as far as the leader; `None` if they have to be forwarded.
-    pub(super) async fn read_follower(
+    /// Runs some of the first `count` requests of `job` on this node's follower, if that is exactly
+    /// as far as the `leader`.
+    pub(super) async fn read_at_positions(
         &self,
-        partition: PartitionId,
-        reads: &[Read],
-    ) -> Option<BatchResult> {
-        let topology = self.cluster_view.topology();
-        let leader = topology.leader_of(partition).filter(|leader| *leader != topology.node)?;
-        if !are_few_keys(reads) {
-            return None;
+        leader: NodeId,
+        job: &mut dyn Job,
+        count: usize,
+    ) -> JobProgress {
+        let mut wanted = BTreeSet::new();
+        for position in 0..count {
+            job.each_key(position, &mut |partition, _| _ = wanted.insert(partition));
         }
-        let position = self.positions_at(leader, &[partition].into()).await?.remove(&partition);
+        let Some(positions) = self.positions_at(leader, &wanted).await else {
+            return JobProgress::default();
+        };
 
-        let result = position.and_then(|it| self.groups.partitions.read_at(partition, it, reads));
-        match result {
-            Some(_) => self.note_follower_reads(reads.iter().map(|_| partition)),
-            None => self.forward_for_a_while(partition),
-        }
-        result
-    }
-
-    /// Counts a read in each of `partitions` for the next question.
-    pub(super) fn note_follower_reads(&self, partitions: impl Iterator<Item = PartitionId>) {
-        let mut shared = self.shared();
-        for partition in partitions {
-            let history = shared.partitions.entry(partition).or_default();
+        let done = self.groups.partitions.read(job, count, &ReadAccess::Positions(positions));
+        let (progress, mut shared) = (done.progress(), self.shared());
+        for position in 0..progress.done {
+            let history = shared.partitions.entry(job.partition(position)).or_default();
             history.unreported_reads = history.unreported_reads.saturating_add(1);
         }
-    }
-
-    pub(super) fn forward_for_a_while(&self, partition: PartitionId) {
-        let until_ms = self.clock.monotonic_ms() + FORWARD_MS;
-        self.shared().partitions.entry(partition).or_default().forwards_until_ms = until_ms;
+        if !matches!(done, ReadsDone::Paused(_)) {
+            let history = shared.partitions.entry(job.partition(progress.done)).or_default();
+            history.forwards_until_ms = self.clock.monotonic_ms() + FORWARD_MS;
+        }
+        progress
     }
 
     /// The positions that `wanted` partitions have on their leader at one moment during this call,
     /// as far as it tells them; `None` if that is not worth a question.
-    pub(super) async fn positions_at(
+    async fn positions_at(
         &self,
         leader: NodeId,
         wanted: &BTreeSet<PartitionId>,

@@ -11,7 +11,7 @@ use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_engine::table::{Table, TableOptions};
 use flin_groups::Input;
-use flin_groups::routing::completion::{ReplySender, completion};
+use flin_groups::routing::requests::ReplySender;
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
 use flin_storage::engine::Engine;
 use flin_storage::ids::NodeId;
@@ -56,10 +56,10 @@ impl Node {
 
     /// The reply to one request.
     fn ask(&mut self, input: impl FnOnce(ReplySender) -> Input) -> Reply {
-        let (mut senders, mut completion) = completion(1);
-        self.node.tell(input(senders.remove(0)));
+        let (sender, mut result) = tokio::sync::oneshot::channel();
+        self.node.tell(input(sender));
         self.node.run_seconds(1);
-        let replies = completion.take_results().remove(0);
+        let replies = result.try_recv();
         let replies = replies.expect("a node without peers needs nobody to answer");
         replies.expect("it leads").remove(0)
     }

@@ -1,0 +1,92 @@
+//! The reads of one partition as a job of one request, so that they are answered like any other.
+
+use bytes::Bytes;
+use flin_data::operation::{RUN_REPLY_BYTES, Read, Refusal};
+use flin_data::transaction::{Abort, Transaction};
+use flin_storage::ids::PartitionId;
+
+use crate::job::{Job, JobProgress};
+use crate::read::jobs::ReadAccess;
+use crate::read::local::KEYS_MAX;
+use crate::read::partitions::Partitions;
+use crate::routing::requests::{BatchResult, RequestError};
+
+/// Reads of a few keys, or of the partition's record, at one moment.
+pub(crate) struct ReadOperations<'a> {
+    partition: PartitionId,
+    reads: &'a [Read],
+    /// The result of the last run.
+    result: Option<BatchResult>,
+}
+
+impl<'a> ReadOperations<'a> {
+    /// `None` if they would keep the thread of a connection for long, such as a scan.
+    pub(crate) fn new(partition: PartitionId, reads: &'a [Read]) -> Option<Self> {
+        let is_short = |read: &Read| {
+            read.names_its_keys()
+                || matches!(
+                    read,
+                    Read::Await { ms: 0, .. } | Read::Transaction(_) | Read::Changes(_)
+                )
+        };
+        let keys: usize = reads.iter().map(|read| read.keys().len()).sum();
+        let job = ReadOperations { partition, reads, result: None };
+        (keys <= KEYS_MAX && reads.iter().all(is_short)).then_some(job)
+    }
+
+    /// The replies, if `progress` says that the last run counts.
+    pub(crate) fn into_result(self, progress: JobProgress) -> Option<BatchResult> {
+        self.result.filter(|_| progress.done == 1)
+    }
+}
+
+impl Job for ReadOperations<'_> {
+    fn count(&self) -> usize {
+        1
+    }
+
+    /// No key is hashed, since each read is told its partition.
+    fn partitions(&self) -> u16 {
+        1
+    }
+
+    fn partition(&self, _: usize) -> PartitionId {
+        self.partition
+    }
+
+    fn each_key(&self, _: usize, visit: &mut dyn FnMut(PartitionId, &Bytes)) {
+        self.reads.iter().flat_map(Read::keys).for_each(|key| visit(self.partition, key));
+    }
+
+    fn run(&mut self, _: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort> {
+        let (mut replies, mut bytes) = (Vec::with_capacity(self.reads.len()), 0);
+        for read in self.reads {
+            let reply = match bytes > RUN_REPLY_BYTES {
+                true => Refusal::ReplyTooLarge.into(),
+                false => transaction.read_committed(self.partition, read.clone())?,
+            };
+            bytes += reply.value_bytes();
+            replies.push(reply);
+        }
+
+        self.result = Some(Ok(replies));
+        Ok(bytes)
+    }
+
+    fn refuse(&mut self, _: usize, error: RequestError) {
+        self.result = Some(Err(error));
+    }
+}
+
+impl Partitions {
+    /// Answers `reads` if this node has the lease of their group. Blocks at most for a disk.
+    pub(crate) fn read_under_lease(
+        &self,
+        partition: PartitionId,
+        reads: &[Read],
+    ) -> Option<BatchResult> {
+        let mut job = ReadOperations::new(partition, reads)?;
+        let progress = self.read(&mut job, 1, &ReadAccess::Lease).progress();
+        job.into_result(progress)
+    }
+}

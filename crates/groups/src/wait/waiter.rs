@@ -1,0 +1,114 @@
+//! A leader holds the request of a blocked client until its key has something.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_data::operation::{Read, Refusal, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep};
+use flin_storage::ids::PartitionId;
+
+use crate::clock::{Clock, within};
+use crate::mailbox::Groups;
+use crate::routing::requests::{BatchResult, Operations, RequestError, read_barrier};
+use crate::wait::queue::{TURN_MS, WaitQueue, WaitQueues};
+
+/// A client's place in the wait queue of a key.
+struct Place<'a> {
+    queues: &'a WaitQueues,
+    partition: PartitionId,
+    key: &'a Bytes,
+    id: WaiterId,
+    /// A watcher has its place for one request, and no push waits for it.
+    is_watcher: bool,
+}
+
+impl Groups {
+    /// Executes the request of a client that takes turns with others.
+    pub(crate) async fn serve_waiter(
+        &self,
+        partition: PartitionId,
+        request: &WaiterRequest,
+    ) -> BatchResult {
+        let (queues, WaiterRequest { key, id, what, step }) = (&*self.wait_queues, request);
+        let place = Place { queues, partition, key, id: *id, is_watcher: false };
+        match *step {
+            WaiterStep::Wait { ms } => {
+                return self.wait(&place, what, ms).await.inspect_err(|_| place.leave(false));
+            }
+            WaiterStep::Leave { has_taken } => place.leave(has_taken),
+            WaiterStep::Yield if queues.has_waiters(partition, key) => {
+                // The executor answers after the transactions that have pushed have given turns.
+                self.run(partition, Operations::Reads(vec![read_barrier()])).await?;
+                let keys = BTreeSet::from([key.clone()]);
+                self.hand_off(partition, &keys, 0..queues.next_push()).await;
+            }
+            WaiterStep::Yield => {}
+        }
+        Ok(vec![Reply::Ok])
+    }
+
+    /// Executes the request of a client that takes no turns, such as one in `XREAD` or `Q.TAKE`.
+    pub(crate) async fn watch(
+        &self,
+        partition: PartitionId,
+        key: &Bytes,
+        what: &WaitFor,
+        ms: u32,
+    ) -> BatchResult {
+        let queues = &*self.wait_queues;
+        let place = Place { queues, partition, key, id: queues.new_watcher(), is_watcher: true };
+        self.wait(&place, what, ms).await
+    }
+
+    /// Replies with 0 once the key has `what`, and with nil after `ms` milliseconds.
+    async fn wait(&self, place: &Place<'_>, what: &WaitFor, ms: u32) -> BatchResult {
+        let clock = self.partitions.clock();
+        let clock: &dyn Clock = clock
+            .as_deref()
+            .ok_or_else(|| RequestError::TryLater("the node is starting".into()))?;
+        place.queues.sweep(clock.monotonic_ms());
+        let (id, until_ms) = (place.id, clock.monotonic_ms() + u64::from(ms));
+        let wake = place.with(|queue| queue.join(id, what, place.is_watcher, until_ms + TURN_MS));
+
+        while let Some(last_push) = place.with(|it| it.contains(id).then_some(it.last_push)) {
+            let peek = Read::Await { key: place.key.clone(), what: what.clone(), ms: 0 };
+            let found = self.read_as_leader(place.partition, vec![peek]).await?;
+            let due_in_ms = match found[..] {
+                [Reply::Nil] => u64::MAX,
+                [Reply::Refused(Refusal::WrongType)] if what.outlasts_other_types() => u64::MAX,
+                [Reply::Int(ms @ 1..)] => ms.unsigned_abs(),
+                _ => {
+                    place.with(|queue| queue.accept(id));
+                    return Ok(found);
+                }
+            };
+
+            let is_idle = place.with(|queue| queue.decline(id, last_push));
+            let left_ms = until_ms.saturating_sub(clock.monotonic_ms());
+            let pause = Duration::from_millis(due_in_ms.min(left_ms));
+            if left_ms == 0 || (is_idle && within(clock, pause, wake.notified()).await.is_none()) {
+                // A message may be due, although no write has marked it ready.
+                return Ok(vec![if due_in_ms <= left_ms { Reply::Int(0) } else { Reply::Nil }]);
+            }
+        }
+        Ok(vec![Reply::Nil])
+    }
+}
+
+impl Place<'_> {
+    fn with<T>(&self, work: impl FnOnce(&mut WaitQueue) -> T) -> T {
+        self.queues.with(self.partition, self.key, work)
+    }
+
+    fn leave(&self, has_taken: bool) {
+        self.with(|queue| queue.leave(self.id, has_taken));
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        if self.is_watcher {
+            self.leave(true);
+        }
+    }
+}
