@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use flin_resp::commands::{self, Command};
+use flin_commands::{Command};
 
 use crate::category::categories_of;
 
@@ -26,7 +26,7 @@ static FAMILIES: LazyLock<Vec<Vec<CommandInfo>>> = LazyLock::new(|| {
         family.extend(command.subcommands.iter().map(|below| describe(below, Some(command))));
         family
     };
-    commands::all().iter().map(family).collect()
+    Command::all().iter().map(family).collect()
 });
 
 /// A command or subcommand.
@@ -59,7 +59,7 @@ impl CommandInfo {
 
 /// The command called `name`, then its subcommands.
 pub(crate) fn family(name: &[u8]) -> Option<&'static [CommandInfo]> {
-    Some(&FAMILIES[commands::position(name)?])
+    Some(&FAMILIES[Command::position(name)?])
 }
 
 /// The one of `subcommands` that is called `name`.

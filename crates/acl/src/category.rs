@@ -1,6 +1,6 @@
 //! The categories of commands, such as `@read`.
 
-use flin_resp::commands::{Command, Flag, Group};
+use flin_commands::{Command, Flag, Group};
 
 /// The names of all categories: those of Redis, then Flin's own.
 #[rustfmt::skip]

@@ -1,7 +1,7 @@
 //! Which keys a request uses, and how.
 
 use bytes::Bytes;
-use flin_resp::commands::{Flag, Group};
+use flin_commands::{Flag, Group};
 
 use crate::catalog::CommandInfo;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_data::operation::SHARDS_MAX;
 use flin_data::read::{matches, matches_all_under};
-use flin_resp::commands::{Flag, Group};
+use flin_commands::{Flag, Group};
 
 use crate::catalog::CommandInfo;
 use crate::command_rules::CommandRules;

@@ -3,137 +3,118 @@
 use bytes::Bytes;
 use flin_data::operation::{Kind, Reply};
 use flin_resp::Value;
-use flin_resp::commands::Command;
-
-use crate::errors;
-
-/// Turns the reply to an operation, which was not refused, into the reply of the command.
-pub(crate) type Format = fn(Reply, &'static Command) -> Value;
-
-/// The reply to an operation as `format` writes it, or the error if it was refused.
-pub(crate) fn value(reply: Reply, format: Format, command: &'static Command) -> Value {
-    match reply {
-        Reply::Refused(refusal) => errors::refused(refusal, command),
-        reply => format(reply, command),
-    }
-}
 
 /// As it is.
-pub(crate) fn plain(reply: Reply, command: &'static Command) -> Value {
+pub(crate) fn plain(reply: Reply) -> Value {
     match reply {
         Reply::Ok => Value::OK,
         Reply::Nil => Value::Null,
         Reply::Int(number) => Value::Integer(number),
         Reply::Bytes(bytes) => Value::Bulk(bytes),
-        Reply::Array(replies) => Value::Array(values(replies, command)),
+        Reply::Array(replies) => Value::Array(values(replies)),
         Reply::Type(kind) => Value::Simple(kind.map_or("none", Kind::as_str).into()),
         Reply::Keys(page) => Value::Array(page.keys.into_iter().map(Value::Bulk).collect()),
         Reply::Pairs(page) => {
             let pair = |(key, value)| [Value::Bulk(key), Value::Bulk(value)];
             Value::Array(page.pairs.into_iter().flat_map(pair).collect())
         }
-        Reply::Refused(refusal) => errors::refused(refusal, command),
+        Reply::Refused(refusal) => Value::error(refusal.error_for("")),
     }
 }
 
 /// 1 if it was done, else 0.
-pub(crate) fn one_or_zero(reply: Reply, _: &'static Command) -> Value {
+pub(crate) fn one_or_zero(reply: Reply) -> Value {
     Value::Integer(i64::from(reply == Reply::Ok))
 }
 
 /// OK if it was done, else null, whatever value prevented it.
-pub(crate) fn ok_or_null(reply: Reply, _: &'static Command) -> Value {
+pub(crate) fn ok_or_null(reply: Reply) -> Value {
     if reply == Reply::Ok { Value::OK } else { Value::Null }
 }
 
 /// OK in place of a number.
-pub(crate) fn ok(reply: Reply, command: &'static Command) -> Value {
+pub(crate) fn ok(reply: Reply) -> Value {
     match reply {
         Reply::Int(_) => Value::OK,
-        reply => plain(reply, command),
+        reply => plain(reply),
     }
 }
 
 /// The first of several; null if there is none.
-pub(crate) fn first(reply: Reply, command: &'static Command) -> Value {
+pub(crate) fn first(reply: Reply) -> Value {
     match reply {
         Reply::Array(replies) => {
-            replies.into_iter().next().map_or(Value::Null, |first| plain(first, command))
+            replies.into_iter().next().map_or(Value::Null, plain)
         }
-        reply => plain(reply, command),
+        reply => plain(reply),
     }
 }
 
-/// The same, but a null array if there is no key.
-pub(crate) fn first_or_null_array(reply: Reply, command: &'static Command) -> Value {
-    if reply == Reply::Nil { Value::NullArray } else { first(reply, command) }
-}
-
 /// An array; a null array if there is no key.
-pub(crate) fn array_or_null_array(reply: Reply, command: &'static Command) -> Value {
-    if reply == Reply::Nil { Value::NullArray } else { plain(reply, command) }
+pub(crate) fn array_or_null_array(reply: Reply) -> Value {
+    if reply == Reply::Nil { Value::NullArray } else { plain(reply) }
 }
 
 /// An array in which a missing array at the end of any level is a null array, as in entries that were deleted.
-pub(crate) fn entries(reply: Reply, command: &'static Command) -> Value {
-    let Reply::Array(mut replies) = reply else { return plain(reply, command) };
+pub(crate) fn entries(reply: Reply) -> Value {
+    let Reply::Array(mut replies) = reply else { return plain(reply) };
     let last = replies.pop().map(|last| match last {
         Reply::Nil => Value::NullArray,
-        last => entries(last, command),
+        last => entries(last),
     });
-    Value::Array(replies.into_iter().map(|reply| entries(reply, command)).chain(last).collect())
+    Value::Array(replies.into_iter().map(entries).chain(last).collect())
 }
 
 /// Elements without an order.
-pub(crate) fn set(reply: Reply, command: &'static Command) -> Value {
+pub(crate) fn set(reply: Reply) -> Value {
     match reply {
-        Reply::Array(replies) => Value::Set(values(replies, command)),
-        reply => plain(reply, command),
+        Reply::Array(replies) => Value::Set(values(replies)),
+        reply => plain(reply),
     }
 }
 
 /// Names and values in turn, as a map.
-pub(crate) fn map(reply: Reply, command: &'static Command) -> Value {
+pub(crate) fn map(reply: Reply) -> Value {
     match reply {
-        Reply::Array(replies) => Value::Map(in_pairs(values(replies, command))),
-        reply => plain(reply, command),
+        Reply::Array(replies) => Value::Map(in_pairs(values(replies))),
+        reply => plain(reply),
     }
 }
 
 /// Names and values in turn, as pairs in their order.
-pub(crate) fn pairs(reply: Reply, command: &'static Command) -> Value {
+pub(crate) fn pairs(reply: Reply) -> Value {
     match reply {
-        Reply::Array(replies) => Value::Pairs(in_pairs(values(replies, command))),
-        reply => plain(reply, command),
+        Reply::Array(replies) => Value::Pairs(in_pairs(values(replies))),
+        reply => plain(reply),
     }
 }
 
 /// The values of fields with these `names`.
-pub(crate) fn fields(reply: Reply, names: &[&'static str], command: &'static Command) -> Value {
+pub(crate) fn fields(reply: Reply, names: &[&'static str]) -> Value {
     match reply {
         Reply::Array(replies) => {
             let names = names.iter().map(|name| Value::text(name));
-            Value::Map(names.zip(values(replies, command)).collect())
+            Value::Map(names.zip(values(replies)).collect())
         }
-        reply => plain(reply, command),
+        reply => plain(reply),
     }
 }
 
 /// Rows, each with the values of fields with these `names`.
-pub(crate) fn table(reply: Reply, names: &[&'static str], command: &'static Command) -> Value {
+pub fn table(reply: Reply, names: &[&'static str]) -> Value {
     match reply {
         Reply::Array(rows) => {
-            Value::Array(rows.into_iter().map(|row| fields(row, names, command)).collect())
+            Value::Array(rows.into_iter().map(|row| fields(row, names)).collect())
         }
-        reply => plain(reply, command),
+        reply => plain(reply),
     }
 }
 
 /// A cursor and the elements that it has passed.
-pub(crate) fn page(reply: Reply, command: &'static Command) -> Value {
+pub(crate) fn page(reply: Reply) -> Value {
     match reply {
         Reply::Keys(page) => scan_page(page.next.unwrap_or(0), page.keys),
-        reply => plain(reply, command),
+        reply => plain(reply),
     }
 }
 
@@ -143,11 +124,17 @@ pub(crate) fn scan_page(cursor: u64, elements: Vec<Bytes>) -> Value {
     Value::Array(vec![Value::bulk(cursor.to_string()), Value::Array(elements)])
 }
 
-fn values(replies: Vec<Reply>, command: &'static Command) -> Vec<Value> {
-    replies.into_iter().map(|reply| plain(reply, command)).collect()
+fn values(replies: Vec<Reply>) -> Vec<Value> {
+    replies.into_iter().map(plain).collect()
 }
 
 fn in_pairs(values: Vec<Value>) -> Vec<(Value, Value)> {
     let mut values = values.into_iter();
     std::iter::from_fn(|| Some((values.next()?, values.next()?))).collect()
+}
+
+/// The reply of `TIME`.
+pub fn time(now: flin_storage::ids::Timestamp) -> Value {
+    let (seconds, microseconds) = (now.0 / 1_000, now.0 % 1_000 * 1_000);
+    Value::Array(vec![Value::bulk(seconds.to_string()), Value::bulk(microseconds.to_string())])
 }

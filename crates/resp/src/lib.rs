@@ -1,10 +1,9 @@
 //! The Redis serialization protocol, RESP2 and RESP3: an incremental decoder of requests, an encoder and
-//! a decoder of replies, and the table of the commands that Flin knows. Pure: bytes in, bytes out.
+//! a decoder of replies. Pure: bytes in, bytes out.
 //!
 //! Requests are decoded without copying: each argument is a slice of the connection's read buffer.
 //! [`Limits`] bounds the memory that a peer can make us use; an error names the limit that was exceeded.
 
-pub mod commands;
 mod double;
 mod inline;
 mod limits;

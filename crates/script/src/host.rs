@@ -11,6 +11,9 @@ pub trait Host {
     /// [`Aborted`] ends the script, which cannot catch that.
     fn call(&mut self, request: &[Bytes]) -> Result<Value, Aborted>;
 
+    /// Whether a command is called `name`, in any case of letters.
+    fn has_command(&self, name: &[u8]) -> bool;
+
     /// Whether the user who runs the script may send `request`.
     fn allows(&self, request: &[Bytes]) -> bool;
 

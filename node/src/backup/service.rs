@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flin_commands::keyspace::OperationError;
+use flin_dispatch::keyspace::OperationError;
 use flin_data::operation::{Reply, Write};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_data::slot::partition_of_key;

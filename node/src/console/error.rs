@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use flin_commands::keyspace::OperationError;
+use flin_dispatch::keyspace::OperationError;
 use flin_data::operation::Refusal;
 use flin_groups::routing::requests::RequestError;
 use serde_json::json;

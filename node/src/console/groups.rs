@@ -1,8 +1,8 @@
 //! The consumer groups of a topic or stream, and how far behind they are.
 
 use bytes::Bytes;
-use flin_commands::keyspace::reply::{array, number, numbers, parts, unexpected};
-use flin_commands::keyspace::topics::Topics;
+use flin_dispatch::keyspace::reply::{array, number, numbers, parts, unexpected};
+use flin_dispatch::keyspace::topics::Topics;
 use flin_data::operation::{EntryId, GROUPS_MAX, Read, Reply, StreamRead, shard_key};
 use flin_groups::routing::requests::Operations;
 

@@ -2,13 +2,13 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_commands::keyspace::reply::{array, number, parts, unexpected};
-use flin_commands::transaction::Call as CommandCall;
+use flin_dispatch::keyspace::reply::{array, number, parts, unexpected};
+use flin_commands::{Call as CommandCall, Procedure};
 use flin_data::database::Database;
 use flin_data::keys::prefix_end;
 use flin_data::operation::{Browse, DatabaseRead, Kind, Read, Reply};
 use flin_resp::Value as Resp;
-use flin_resp::commands::{self, Flag, Group};
+use flin_commands::{Flag, Group, Command};
 use flin_storage::ids::PartitionId;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -219,7 +219,7 @@ fn authorized(call: &Call, database: i64, words: &[Text]) -> ApiResult<(CommandC
 
 /// `None` unless the `arguments` are one operation on one key, which never waits.
 fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandCall, Bytes)> {
-    let command = commands::find(arguments.first()?).filter(|command| {
+    let command = Command::find(arguments.first()?).filter(|command| {
         // Queues and topics may have several shards.
         !matches!(command.group, Group::Queue | Group::Topic | Group::Scripting | Group::PubSub)
             && !command.has(Flag::Blocking)
@@ -228,7 +228,8 @@ fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandC
     })?;
     let [name] = command.keys(&arguments).collect::<Vec<_>>()[..] else { return None };
     let (key, call) = (database.key(name), CommandCall { command, database, arguments });
-    call.is_one_operation().then_some((call, key))
+    // Invalid arguments get the error of the command.
+    matches!(call.procedure(1), Ok(Some(Procedure::Operations(_))) | Err(_)).then_some((call, key))
 }
 
 /// The elements of an aggregate, pairs one after the other; or the value if it is none.

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_commands::keyspace::queues::{Queues, key_of};
-use flin_commands::keyspace::reply::{array, number, numbers, parts, unexpected};
+use flin_dispatch::keyspace::queues::{Queues, key_of};
+use flin_dispatch::keyspace::reply::{array, number, numbers, parts, unexpected};
 use flin_data::operation::{
     Inspection, Kind, MessagePosition, MessageState, QUEUE_SHARDS_MAX, QueueRead, QueueSetting,
     QueueWrite, Read, Reply, Write,

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_commands::keyspace::queues::{DeadMessageCursor, Queues};
-use flin_commands::keyspace::reply::parts;
+use flin_dispatch::keyspace::queues::{DeadMessageCursor, Queues};
+use flin_dispatch::keyspace::reply::parts;
 use flin_data::database::Database;
 use flin_data::operation::{
     ExpireCondition, ExpireTime, MESSAGES_MAX, NAME_BYTES_MAX, Read, Reply, Write,

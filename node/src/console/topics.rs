@@ -1,9 +1,9 @@
 //! Calls about topics and streams. A stream is shown as a topic with one shard.
 
 use bytes::Bytes;
-use flin_commands::keyspace::OperationError;
-use flin_commands::keyspace::reply::{array, parts, unexpected};
-use flin_commands::keyspace::topics::{Summary, Topics};
+use flin_dispatch::keyspace::OperationError;
+use flin_dispatch::keyspace::reply::{array, parts, unexpected};
+use flin_dispatch::keyspace::topics::{Summary, Topics};
 use flin_data::operation::{EntryId, Kind, Read, Refusal, Reply, STREAM_LIMITS, StreamRead};
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::client_memory::{ClientMemory, Exhausted, MemoryReservation, progress_timeout};
+use flin_dispatch::client_memory::{ClientMemory, Exhausted, MemoryReservation, progress_timeout};
 use flin_groups::snapshot::ProgressTimeout;
 use http_body::Frame;
 use tokio::time::{Instant, Sleep, sleep};

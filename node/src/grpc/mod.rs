@@ -17,8 +17,8 @@ mod users;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_commands::Services;
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::Services;
+use flin_dispatch::client_memory::ClientMemory;
 use flin_groups::routing::requests::Requests;
 use flin_proto::admin::admin_server::AdminServer;
 use flin_proto::admin::users_server::UsersServer;
@@ -65,7 +65,7 @@ pub struct GrpcOptions {
     pub request_bytes_max: usize,
     /// How many clients may be connected; the next ones wait to be accepted.
     pub connections_max: usize,
-    /// How long a client may let the node wait while it holds memory; see [`flin_commands::client_memory::progress_timeout`].
+    /// How long a client may let the node wait while it holds memory; see [`flin_dispatch::client_memory::progress_timeout`].
     pub stall: Duration,
     /// What requests and replies are counted against.
     pub memory: Arc<ClientMemory>,

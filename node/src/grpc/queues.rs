@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::Services;
-use flin_commands::keyspace::queues::{DeadMessageCursor, receipts_by_shard};
-use flin_commands::keyspace::reply::{number, numbers};
+use flin_dispatch::Services;
+use flin_dispatch::keyspace::queues::DeadMessageCursor;
+use flin_commands::redis::queues::receipts_by_shard;
+use flin_dispatch::keyspace::reply::{number, numbers};
 use flin_data::operation::{Message, QueueRead, QueueSetting, QueueWrite, Receipt, Reply};
 use flin_groups::routing::requests::Requests;
 use flin_proto::keys::messages_response::Message as Told;
@@ -28,8 +29,8 @@ use super::memory_limit::{reservation_of, reserve};
 pub(super) struct QueuesService(pub(super) Arc<Services>);
 
 impl QueuesService {
-    fn queues(&self) -> Result<flin_commands::keyspace::queues::Queues<'_>, Status> {
-        Ok(flin_commands::keyspace::queues::Queues { keyspace: keyspace(&self.0)? })
+    fn queues(&self) -> Result<flin_dispatch::keyspace::queues::Queues<'_>, Status> {
+        Ok(flin_dispatch::keyspace::queues::Queues { keyspace: keyspace(&self.0)? })
     }
 
     async fn write(&self, queue: &Bytes, write: QueueWrite) -> Result<Reply, Status> {

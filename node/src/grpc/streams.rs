@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_batch::Batch;
-use flin_commands::Services;
-use flin_commands::keyspace::reply::{array, number};
-use flin_commands::keyspace::topics::{
+use flin_dispatch::Services;
+use flin_dispatch::keyspace::reply::{array, number};
+use flin_dispatch::keyspace::topics::{
     self, Entry, Group, GroupMember, Limits, SESSION_MS, Topics,
 };
-use flin_commands::keyspace::{Deadline, OperationError};
+use flin_dispatch::keyspace::{Deadline, OperationError};
 use flin_data::operation::{
     EntryId, Position, Producer, Read, Reply, StartPosition, StreamRead, TopicGroupWrite, WaitFor,
 };

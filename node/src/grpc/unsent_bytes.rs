@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use flin_commands::client_memory::progress_timeout;
+use flin_dispatch::client_memory::progress_timeout;
 use flin_groups::snapshot::ProgressTimeout;
 use tokio::time::Instant;
 

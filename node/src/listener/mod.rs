@@ -24,7 +24,7 @@ pub(crate) use metrics::TlsMetrics;
 pub(crate) use port::{Origin, PortKind};
 pub(crate) use socket::Socket;
 
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::client_memory::ClientMemory;
 use port::{Port, resp_error};
 
 /// How long to wait when the system has no descriptor left for another connection.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::client_memory::ClientMemory;
 use flin_tls::{Acceptor, Mode, NodeTls, Protocol, Refusal};
 use prometheus_client::metrics::gauge::Gauge;
 use tonic::Status;

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use flin_commands::client_memory::ConnectionMemory;
+use flin_dispatch::client_memory::ConnectionMemory;
 use flin_tls::{Refusal, Stream, is_handshake};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_proto::peer::NodeLoad;
-use flin_resp::commands::{self, Flag};
+use flin_commands::{Flag, Command};
 use tokio::time::{Instant, sleep};
 
 use crate::resp::{LATENCY_BOUNDS_US, Stats, percentile_us};
@@ -45,7 +45,7 @@ impl Totals {
     fn of(stats: &Stats) -> Totals {
         let (transactions, spanning) = stats.transactions.totals();
         let mut totals = Totals { transactions, spanning, ..Totals::default() };
-        for (command, counts) in commands::all().iter().zip(stats.commands()) {
+        for (command, counts) in Command::all().iter().zip(stats.commands()) {
             totals.calls += counts.calls;
             if !command.has(Flag::Blocking) {
                 let sums = totals.latency.iter_mut().zip(counts.latency.buckets);

@@ -10,7 +10,7 @@ mod running;
 
 use std::sync::Arc;
 
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::client_memory::ClientMemory;
 use flin_groups::membership::rebalance::RebalanceMetrics;
 use flin_groups::metrics::RaftMetrics;
 use prometheus_client::metrics::counter::Counter;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::Services;
-use flin_commands::keyspace::Keyspace;
+use flin_dispatch::Services;
+use flin_dispatch::keyspace::Keyspace;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply};
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use flin_commands::client_memory::{ClientMemory, MemoryReservation};
+use flin_dispatch::client_memory::{ClientMemory, MemoryReservation};
 use flin_resp::Protocol;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};

@@ -6,7 +6,7 @@ use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_groups::EventSink;
 use flin_proto::peer::{BrokerRequest, Publication};
-use flin_resp::commands::Command;
+use flin_commands::Command;
 use futures::future::BoxFuture;
 
 use super::{Broker, events};

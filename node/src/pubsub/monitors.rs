@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_resp::commands::{self, Group};
+use flin_commands::{Group, Command};
 use tokio::time::Instant;
 
 use super::inbox::{Inbox, Subject};
@@ -72,7 +72,7 @@ impl Monitors {
 /// Requests of publish and subscribe contain channels and messages, and the arguments of scripts may. The command is
 /// the first quoted word of a line.
 fn subject_of(line: &[u8]) -> Option<Subject<'static>> {
-    let command = line.split(|byte| *byte == b'"').nth(1).and_then(commands::find);
+    let command = line.split(|byte| *byte == b'"').nth(1).and_then(Command::find);
     let has_channels =
         command.is_none_or(|command| matches!(command.group, Group::PubSub | Group::Scripting));
     has_channels.then_some(Subject::AnyChannel)

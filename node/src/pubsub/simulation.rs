@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::client_memory::ClientMemory;
 use flin_proto::peer::{
     BrokerBatch, BrokerRequest, BrokerResponses, Publication, SubscriptionKind,
 };

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flin_commands::errors::NOAUTH;
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
-use flin_resp::commands::{Command, Flag};
+use flin_commands::{Command, Flag};
 use futures::StreamExt as _;
 
 use super::Port;

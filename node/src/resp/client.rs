@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_acl::User;
-use flin_commands::{Caller, Client};
+use flin_dispatch::{Caller, Client};
 use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
-use flin_resp::commands::Command;
+use flin_commands::Command;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::io::Interest;
 use tokio::net::TcpStream;

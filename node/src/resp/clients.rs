@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use flin_resp::commands;
+use flin_commands::Command;
 use flin_storage::ids::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -147,7 +147,7 @@ impl ConnectionInfo {
         let labels = self.labels().clone();
         let age_ms = self.age_ms();
         let idle_ms = age_ms.saturating_sub(self.last_request_ms.load(Relaxed));
-        let command = commands::all()
+        let command = Command::all()
             .get(self.last_command.load(Relaxed))
             .map_or("NULL", |command| command.name);
         let Labels { subscriptions: [sub, psub, ssub], database, queued, .. } = labels;

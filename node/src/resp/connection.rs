@@ -3,7 +3,7 @@
 //! What a connection can make the node hold is bounded: one request by [`flin_resp::Limits`], one pipeline
 //! by the constants below. Nothing more is executed until its replies are taken, and requests are
 //! read ahead only while there is memory for them. All connections together are
-//! bounded by [`ClientMemory`](flin_commands::client_memory::ClientMemory): a request that does not fit is answered at once,
+//! bounded by [`ClientMemory`](flin_dispatch::client_memory::ClientMemory): a request that does not fit is answered at once,
 //! and skipped as it comes.
 
 mod dispatch;
@@ -22,9 +22,9 @@ use std::time::Duration;
 use std::{io, mem};
 
 use bytes::{Bytes, BytesMut};
-use flin_commands::client_memory::{MemoryReservation, progress_timeout};
+use flin_dispatch::client_memory::{MemoryReservation, progress_timeout};
 use flin_commands::errors;
-use flin_commands::pipeline::Pipeline;
+use flin_dispatch::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
 use flin_groups::snapshot::ProgressTimeout;
 use flin_proto::peer::Publication;

@@ -1,7 +1,7 @@
 //! The RESP server: Redis clients on port 6380, topology-aware ones on 6384.
 //!
 //! One task for each connection ([`connection`]) decodes everything that has arrived into one
-//! [pipeline](flin_commands::pipeline), and sends the replies in the order of the requests with as few writes to the socket as
+//! [pipeline](flin_dispatch::pipeline), and sends the replies in the order of the requests with as few writes to the socket as
 //! possible. Only the [`commands`] on the connection and the node are defined here.
 
 mod access;
@@ -25,7 +25,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_commands::{Mode, Services};
+use flin_commands::{Mode};
+use flin_dispatch::{Services};
 use flin_groups::clock::Clock;
 use flin_groups::metrics::RaftMetrics;
 use flin_groups::routing::requests::Requests;
@@ -47,7 +48,7 @@ use crate::auth::Auth;
 use crate::listener::{Incoming, Listener};
 use crate::pubsub::Broker;
 use clients::Connections;
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::client_memory::ClientMemory;
 use rates::Rates;
 use tracking::tracker::Tracker;
 
@@ -64,7 +65,7 @@ pub struct RespOptions {
     pub limits: Limits,
     /// The most clients of this port; one more gets an error and is disconnected.
     pub connections_max: usize,
-    /// How long a client that holds memory may make no progress; see [`flin_commands::client_memory::progress_timeout`].
+    /// How long a client that holds memory may make no progress; see [`flin_dispatch::client_memory::progress_timeout`].
     pub stall: Duration,
     /// The memory for requests and replies; the ports of a node share it.
     pub memory: Arc<ClientMemory>,

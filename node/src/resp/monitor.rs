@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_proto::peer::BrokerRequest;
-use flin_resp::commands::{Command, Flag};
+use flin_commands::{Command, Flag};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::RespOptions;
@@ -122,13 +122,13 @@ fn push_quoted(line: &mut Vec<u8>, bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use flin_resp::commands;
+    use flin_commands::Command;
 
     use super::*;
 
     fn shown(words: &[&str]) -> String {
         let request: Vec<Bytes> = words.iter().map(|word| word.to_string().into()).collect();
-        let command = commands::find(&request[0]).unwrap();
+        let command = Command::find(&request[0]).unwrap();
         let line =
             line(Duration::from_micros(1_000_042), (Database::DEFAULT, "lua"), command, &request);
         String::from_utf8(line).unwrap()

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_resp::commands::{self, Flag};
+use flin_commands::{Flag, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -64,6 +64,6 @@ impl Pause {
 
 /// Whether a pause of writes holds `request` back.
 pub(super) fn is_write(request: &[Bytes]) -> bool {
-    let command = commands::find(&request[0]).and_then(|command| command.innermost(request));
+    let command = Command::find(&request[0]).and_then(|command| command.innermost(request));
     command.is_some_and(|it| it.has(Flag::Write) || matches!(it.name, "publish" | "spublish"))
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flin_commands::Mode;
 use flin_commands::errors::{self, WRONGPASS};
 use flin_data::database::Database;
-use flin_resp::commands::Flag;
+use flin_commands::Flag;
 use flin_resp::{Limits, Protocol, Value};
 
 use super::clients::{ConnectionInfo, Labels};

@@ -6,7 +6,7 @@
 
 use flin_commands::Mode;
 use flin_groups::STALENESS_MAX;
-use flin_resp::commands::{Command, Flag, Scope};
+use flin_commands::{Command, Flag, Scope};
 use tokio::time::Instant;
 
 /// What a connection has said and done so far.
@@ -49,14 +49,14 @@ impl StaleReads {
 
 #[cfg(test)]
 mod tests {
-    use flin_resp::commands::find;
+    use flin_commands::Command;
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn connection_that_wrote_through_others_reads_from_leaders_until_replicas_have_it() {
         let [get, set, flush] = ["get", "set", "flushall"].map(|name| {
-            let command = find(name.as_bytes());
+            let command = Command::find(name.as_bytes());
             command.expect("the command exists")
         });
         let mut stale_reads = StaleReads::default();

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use flin_commands::transaction::TransactionMetrics;
-use flin_resp::commands;
+use flin_dispatch::transaction::TransactionMetrics;
+use flin_commands::Command;
 
 use super::clients::{ConnectionInfo, Connections};
 use super::diagnostics::hot_keys::HotKeys;
@@ -131,7 +131,7 @@ impl Default for Stats {
             connections: AtomicU64::new(0),
             accepted: AtomicU64::new(0),
             refused: AtomicU64::new(0),
-            commands: commands::all().iter().map(|_| Counts::default()).collect(),
+            commands: Command::all().iter().map(|_| Counts::default()).collect(),
             unknown_commands: AtomicU64::new(0),
             protocol_errors: AtomicU64::new(0),
             wrong_passwords: AtomicU64::new(0),
@@ -166,7 +166,7 @@ impl Stats {
 
     /// Every command of the table, called or not, ordered by name.
     pub fn commands(&self) -> impl Iterator<Item = CommandCounts> + '_ {
-        commands::all().iter().zip(&self.commands).map(|(command, counts)| {
+        Command::all().iter().zip(&self.commands).map(|(command, counts)| {
             let latency = counts.latency.counts();
             CommandCounts {
                 name: command.name,
@@ -297,7 +297,7 @@ mod tests {
     #[test]
     fn only_commands_that_were_called_have_a_latency() {
         let metrics = Metrics::new(1 << 20);
-        let get = commands::position(b"get").unwrap();
+        let get = Command::position(b"get").unwrap();
         for ms in [100, 400] {
             metrics.resp.called(get, false, Latency::new(Duration::from_millis(ms)));
         }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::client_memory::MemoryReservation;
+use flin_dispatch::client_memory::MemoryReservation;
 use flin_commands::errors;
 use flin_commands::redis::pubsub::check_name;
 use flin_proto::peer::{BrokerRequest, SubscriptionKind};
 use flin_resp::Value;
-use flin_resp::commands::Command;
+use flin_commands::Command;
 
 use super::{INPUT_BYTES_MIN, RespOptions};
 use crate::pubsub::Broker;
@@ -81,7 +81,7 @@ impl Subscriber {
         check_name(kind, name)?;
         if !self.names[kind as usize].contains(name) {
             let bytes = self.reservation.bytes() + (SUBSCRIPTION_BYTES + name.len()) as u64;
-            self.reservation.try_resize(bytes).map_err(errors::exhausted)?;
+            self.reservation.try_resize(bytes).map_err(flin_dispatch::errors::exhausted)?;
             // A slice would keep the whole input buffer.
             let name = Bytes::copy_from_slice(name);
             self.names[kind as usize].insert(name.clone());

@@ -1,8 +1,9 @@
 //! MULTI, DISCARD and WATCH: what a connection has queued for EXEC.
 
 use bytes::Bytes;
-use flin_commands::client_memory::MemoryReservation;
-use flin_commands::errors::{self, exhausted};
+use flin_dispatch::client_memory::MemoryReservation;
+use flin_commands::errors;
+use flin_dispatch::errors::exhausted;
 use flin_resp::Value;
 
 const QUEUED: Value = Value::Simple(std::borrow::Cow::Borrowed("QUEUED"));

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_commands::transaction::Transactions;
-use flin_commands::{Dependencies, Mode, Services};
+use flin_dispatch::transaction::Transactions;
+use flin_commands::{Mode};
+use flin_dispatch::{Dependencies, Services};
 use flin_data::operation::VALUE_BYTES_MAX;
 use flin_groups::routing::in_flight::InFlightBytes;
 use flin_proto::peer::peer_server::PeerServer;

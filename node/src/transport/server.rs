@@ -3,8 +3,8 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use flin_commands::Services;
-use flin_commands::part::serve_part;
+use flin_dispatch::Services;
+use flin_dispatch::part::serve_part;
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock as _;
 use flin_groups::routing::cluster_view::ClusterView;
@@ -150,10 +150,11 @@ impl Peer for PeerService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         self.credentials.check_unjoined(request.metadata())?;
         let request = request.into_inner();
+        let now_ms = self.clock.monotonic_ms();
         let answer = match (request.probe, request.checks_quorum) {
-            (true, true) => joining::probe_quorum(&self.cluster_view, self.clock.monotonic_ms()),
+            (true, true) => joining::probe_quorum(&self.cluster_view, now_ms),
             (true, false) => joining::probe(&self.cluster_view),
-            (false, _) => joining::admit(&self.router, &self.cluster_view, request).await?,
+            (false, _) => joining::admit(&self.router, &self.cluster_view, request, now_ms).await?,
         };
         Ok(Response::new(answer))
     }

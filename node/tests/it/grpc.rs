@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::client_memory::ClientMemory;
 use flin_node::auth::Auth;
 use flin_node::grpc::admin::ConfigUpdate;
 use flin_node::grpc::{GrpcOptions, serve};

@@ -7,7 +7,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use flin_fuzz::memory;
 use flin_fuzz::stream::chunks;
-use flin_resp::commands::{all, find};
+use flin_commands::Command;
 use flin_resp::{Limits, ProtocolError, RequestDecoder};
 use libfuzzer_sys::fuzz_target;
 
@@ -69,12 +69,12 @@ fn check(limits: Limits, request: &[Bytes]) {
     let bytes: usize = request.iter().map(Bytes::len).sum();
     assert!(bytes <= limits.request_bytes_max.max(limits.inline_bytes_max));
     // The command table is used before the arguments are validated.
-    for command in find(&request[0]).into_iter().chain(all()) {
+    for command in Command::find(&request[0]).into_iter().chain(Command::all()) {
         let keys = command.keys(request).inspect(|key| assert!(request[1..].contains(key)));
         assert!(keys.count() < request.len());
     }
     if let [_, name, ..] = request {
-        let found = find(&request[0]).and_then(|command| command.subcommand(name));
+        let found = Command::find(&request[0]).and_then(|command| command.subcommand(name));
         assert!(found.is_none_or(|command| command.name.as_bytes().eq_ignore_ascii_case(name)));
     }
 }

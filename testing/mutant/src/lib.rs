@@ -124,6 +124,8 @@ pub enum Bug {
     KeepOldTransfers,
     /// A replica does not record that it has discarded its data.
     ForgetDiscard,
+    /// A pipeline is divided by partition, so its requests for one group overtake each other.
+    SplitPartsByPartition,
 }
 
 #[cfg(feature = "deliberate")]

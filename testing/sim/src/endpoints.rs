@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use flin_commands::Services;
+use flin_dispatch::Services;
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;

@@ -1,6 +1,6 @@
 //! Delivers packets to processes, and publishes their state to each other, as the transport of the product does.
 
-use flin_commands::part::serve_part;
+use flin_dispatch::part::serve_part;
 use flin_engine::disk::Crash;
 use flin_groups::Input;
 use flin_groups::clock::Clock;

@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("shares", &[]),
     ("meta", &["storage", "data", "shares", "mutant"]),
     ("resp", &[]),
-    ("acl", &["resp", "data"]),
+    ("acl", &["commands", "data"]),
     ("script", &["resp"]),
     ("rdb", &["resp"]),
     ("resp-client", &["resp", "tls"]),
@@ -32,13 +32,14 @@ const LAYERS: &[(&str, &[&str])] = &[
         "fuzz",
         &[
             "acl", "batch", "storage", "data", "meta", "replica", "engine", "resp", "check",
-            "crds", "settings", "tls",
+            "crds", "settings", "tls", "commands",
         ],
     ),
     ("replica", &["storage", "meta", "mutant"]),
     ("engine", &["storage", "data", "mutant", "powercut"]),
     ("groups", &["storage", "data", "meta", "replica", "proto", "engine", "mutant", "powercut"]),
-    ("commands", &["storage", "data", "groups", "proto", "resp", "acl", "script", "rdb", "batch"]),
+    ("commands", &["storage", "data", "proto", "resp", "script", "rdb", "batch"]),
+    ("dispatch", &["storage", "data", "groups", "proto", "resp", "acl", "commands", "batch", "mutant"]),
     ("backup", &["storage", "data", "engine", "proto", "tls"]),
     ("flin", &["storage", "data", "engine", "backup"]),
     (
@@ -46,19 +47,19 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "storage", "data", "meta", "replica", "groups", "engine", "proto", "resp", "check",
             "client", "batch", "settings", "load", "rdb", "migrate", "script", "backup", "acl",
-            "tls", "commands",
+            "tls", "commands", "dispatch",
         ],
     ),
     (
         "sim",
         &[
             "storage", "data", "meta", "replica", "groups", "engine", "proto", "check", "mutant",
-            "batch", "commands", "resp", "acl", "script",
+            "batch", "commands", "dispatch", "resp", "acl", "script",
         ],
     ),
     ("operator", &["crds", "proto", "settings", "shares", "tls"]),
     ("load", &["resp", "tls"]),
-    ("cli", &["backup", "migrate", "proto", "load", "resp", "resp-client", "settings", "tls"]),
+    ("cli", &["backup", "commands", "migrate", "proto", "load", "resp", "resp-client", "settings", "tls"]),
     ("client", &["resp", "batch", "tls"]),
     ("e2e", &["crds", "proto", "check", "client", "load", "tls"]),
 ];

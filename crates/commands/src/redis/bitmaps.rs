@@ -2,51 +2,135 @@
 
 use bytes::Bytes;
 use flin_data::operation::{
-    BitField, BitFieldAction, BitRange, BitmapRead, Overflow, Read, Reply, StringWrite, Write,
+    BitField, BitFieldAction, BitRange, BitmapRead, Overflow, Read, StringWrite, Write,
 };
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
-use super::arguments::{Options, integer};
-use super::strings::write_string;
-use super::{Plan, atomic};
-use crate::errors::{self, SYNTAX};
-use crate::operation::Operation;
-use crate::reply::{Format, first, plain};
+use super::steps::get_string;
+use crate::arguments::integer;
+use crate::errors::{SYNTAX, constant};
+use crate::reply::{first, plain};
+use crate::{Args, Command, Result, Tx};
 
-const INVALID_BIT: Value = errors::constant("ERR bit is not an integer or out of range");
-const INVALID_OFFSET: Value = errors::constant("ERR bit offset is not an integer or out of range");
-const INVALID_TYPE: Value = errors::constant(
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("bitcount", -2, &[ReadOnly], Bitmap).runs(bitcount).over(ONE_KEY, Scope::Key).says("key [start end [BYTE|BIT]]", "Counts the bits that are 1."),
+        command("bitfield", -2, &[Write, DenyOom], Bitmap).runs(|tx, args| bitfield(tx, args, true)).over(ONE_KEY, Scope::Key).says("key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW WRAP|SAT|FAIL ...]", "Reads and writes integers of types such as `u4` and `i64` at any bit offset."),
+        command("bitfield_ro", -2, &[ReadOnly, Fast], Bitmap).runs(|tx, args| bitfield(tx, args, false)).over(ONE_KEY, Scope::Key).says("key [GET type offset ...]", "The same as `BITFIELD`, but only reads."),
+        command("bitop", -4, &[Write, DenyOom], Bitmap).runs(bitop).over(Keys::Range { first: 2, last: -1, step: 1 }, Scope::Partition).says("AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]", "Combines values bit by bit, stores the result and returns its length."),
+        command("bitpos", -3, &[ReadOnly], Bitmap).runs(bitpos).over(ONE_KEY, Scope::Key).says("key bit [start [end [BYTE|BIT]]]", "Returns the position of the first 0 or 1."),
+        command("getbit", 3, &[ReadOnly, Fast], Bitmap).runs(getbit).over(ONE_KEY, Scope::Key).says("key offset", "Returns a bit."),
+        command("setbit", 4, &[Write, DenyOom], Bitmap).runs(setbit).over(ONE_KEY, Scope::Key).says("key offset value", "Sets a bit, at an offset below 2^32, and returns the old one."),
+    ]
+};
+
+const INVALID_BIT: Value = constant("ERR bit is not an integer or out of range");
+const INVALID_OFFSET: Value = constant("ERR bit offset is not an integer or out of range");
+const INVALID_TYPE: Value = constant(
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
 );
 
-pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let (key, rest) = (&arguments[0], &arguments[1..]);
-    Ok(match command.name {
-        "bitcount" if rest.len() != 1 => read_bitmap(key, BitmapRead::Count(range(rest)?), plain),
-        "bitfield" | "bitfield_ro" => fields(command, key, actions(rest)?)?,
-        "bitop" => combine(&arguments[0], arguments[1].clone(), arguments[2..].to_vec())?,
-        "bitpos" => {
-            let bit @ 0..=1 = integer(&rest[0])? else {
-                return Err(errors::constant("ERR The bit argument must be 1 or 0."));
-            };
-            read_bitmap(key, BitmapRead::Find(bit == 1, range(&rest[1..])?), plain)
-        }
-        "getbit" => {
-            read_bitmap(key, BitmapRead::Fields(vec![BitField::bit(offset(&rest[0], 1)?)]), first)
-        }
-        "setbit" => {
-            let field = BitField::bit(offset(&rest[0], 1)?);
-            let Ok(bit @ 0..=1) = integer(&rest[1]) else { return Err(INVALID_BIT) };
-            let action = BitFieldAction::Set(bit, Overflow::Wrap);
-            write_string(key, StringWrite::BitFields(vec![(field, action)]), first)
-        }
-        _ => return Err(SYNTAX),
-    })
+fn getbit(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, field) = (args.parse()?, BitField::bit(offset(args.value()?, 1)?));
+    tx.read(Read::Bitmap { key, read: BitmapRead::Fields(vec![field]) }).map(first)
 }
 
-fn read_bitmap(key: &Bytes, read: BitmapRead, format: Format) -> Plan {
-    Plan::One(Operation::Read(Read::Bitmap { key: key.clone(), read }), format)
+fn setbit(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, field) = (args.parse()?, BitField::bit(offset(args.value()?, 1)?));
+    let Ok(bit @ 0..=1) = args.parse::<i64>() else { return Ok(INVALID_BIT) };
+    let action = BitFieldAction::Set(bit, Overflow::Wrap);
+    tx.write_string(key, StringWrite::BitFields(vec![(field, action)])).map(first)
+}
+
+fn bitcount(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.parse()?;
+    if args.rest().len() == 1 {
+        return Ok(SYNTAX);
+    }
+    tx.read(Read::Bitmap { key, read: BitmapRead::Count(range(args.rest())?) }).map(plain)
+}
+
+fn bitpos(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, bit @ 0..=1) = args.parse::<(Bytes, i64)>()? else {
+        return Ok(constant("ERR The bit argument must be 1 or 0."));
+    };
+    tx.read(Read::Bitmap { key, read: BitmapRead::Find(bit == 1, range(args.rest())?) }).map(plain)
+}
+
+fn bitfield(tx: &mut Tx, args: &mut Args, may_write: bool) -> Result {
+    let (key, actions) = (args.parse()?, actions(args)?);
+    if actions.iter().all(|(_, action)| *action == BitFieldAction::Get) {
+        let fields = actions.into_iter().map(|(field, _)| field).collect();
+        tx.read(Read::Bitmap { key, read: BitmapRead::Fields(fields) }).map(plain)
+    } else if may_write {
+        tx.write_string(key, StringWrite::BitFields(actions)).map(plain)
+    } else {
+        Ok(constant("ERR BITFIELD_RO only supports the GET subcommand"))
+    }
+}
+
+fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
+    let name = args.option().unwrap_or_default();
+    let (destination, keys) = (args.parse::<Bytes>()?, args.rest());
+    let result = match name.as_str() {
+        "NOT" if keys.len() != 1 => {
+            return Ok(constant("ERR BITOP NOT must be called with a single source key."));
+        }
+        "DIFF" | "DIFF1" | "ANDOR" if keys.len() < 2 => {
+            let error = format!("ERR BITOP {name} must be called with at least two source keys.");
+            return Ok(Value::error(error));
+        }
+        "AND" => fold(tx, keys, u8::MAX, |a, b| a & b)?,
+        "OR" => fold(tx, keys, 0, |a, b| a | b)?,
+        "XOR" => fold(tx, keys, 0, |a, b| a ^ b)?,
+        "NOT" => fold(tx, keys, 0, |_, b| !b)?,
+        "DIFF" => compare(tx, keys, |first, [any, _]| first & !any)?,
+        "DIFF1" => compare(tx, keys, |first, [any, _]| !first & any)?,
+        "ANDOR" => compare(tx, keys, |first, [any, _]| first & any)?,
+        "ONE" => compare(tx, keys, |first, [any, several]| (first ^ any) & !several)?,
+        _ => return Ok(SYNTAX),
+    };
+
+    let length = result.len();
+    tx.write(match length {
+        0 => Write::Delete { keys: vec![destination] },
+        _ => Write::set(destination, result),
+    })?;
+    Ok(Value::Integer(length as i64))
+}
+
+/// Begins a transaction, and combines the values of `keys` one after the other.
+fn fold(tx: &mut Tx, keys: &[Bytes], initial: u8, operator: fn(u8, u8) -> u8) -> Result<Vec<u8>> {
+    tx.begin()?;
+    let mut result = Vec::new();
+    for (index, key) in keys.iter().enumerate() {
+        let source = get_string(tx, key)?.unwrap_or_default();
+        result.resize(result.len().max(source.len()), if index == 0 { initial } else { 0 });
+        let padded = source.iter().copied().chain(std::iter::repeat(0));
+        result.iter_mut().zip(padded).for_each(|(byte, other)| *byte = operator(*byte, other));
+    }
+    Ok(result)
+}
+
+/// Begins a transaction, and compares the first value with the others. The `operator` gets a byte
+/// of the first, and the bits that any and that several of the others have.
+fn compare(tx: &mut Tx, keys: &[Bytes], operator: fn(u8, [u8; 2]) -> u8) -> Result<Vec<u8>> {
+    tx.begin()?;
+    let mut result = get_string(tx, &keys[0])?.unwrap_or_default().to_vec();
+    let mut others = vec![[0; 2]; result.len()];
+    for key in &keys[1..] {
+        let source = get_string(tx, key)?.unwrap_or_default();
+        others.resize(others.len().max(source.len()), [0; 2]);
+        for ([any, several], byte) in others.iter_mut().zip(&source) {
+            (*any, *several) = (*any | byte, *several | (*any & byte));
+        }
+    }
+
+    result.resize(others.len(), 0);
+    result.iter_mut().zip(others).for_each(|(byte, others)| *byte = operator(*byte, others));
+    Ok(result)
 }
 
 /// An offset that is given in units of so many `bits`.
@@ -68,42 +152,24 @@ fn range(arguments: &[Bytes]) -> Result<BitRange, Value> {
     Ok(BitRange { start, end, in_bits })
 }
 
-fn fields(
-    command: &Command,
-    key: &Bytes,
-    actions: Vec<(BitField, BitFieldAction)>,
-) -> Result<Plan, Value> {
-    if actions.iter().all(|(_, action)| *action == BitFieldAction::Get) {
-        let fields = actions.into_iter().map(|(field, _)| field).collect();
-        Ok(read_bitmap(key, BitmapRead::Fields(fields), plain))
-    } else if command.name == "bitfield_ro" {
-        Err(errors::constant("ERR BITFIELD_RO only supports the GET subcommand"))
-    } else {
-        Ok(write_string(key, StringWrite::BitFields(actions), plain))
-    }
-}
-
 /// `[GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW WRAP|SAT|FAIL ...]`
-fn actions(arguments: &[Bytes]) -> Result<Vec<(BitField, BitFieldAction)>, Value> {
+fn actions(args: &mut Args) -> Result<Vec<(BitField, BitFieldAction)>, Value> {
     let (mut actions, mut overflow) = (Vec::new(), Overflow::Wrap);
-    let mut options = Options::new(arguments);
-    while let Some(name) = options.name() {
+    while let Some(name) = args.option() {
         match name.as_str() {
-            "GET" => {
-                actions.push((field(options.value()?, options.value()?)?, BitFieldAction::Get))
-            }
+            "GET" => actions.push((field(args.value()?, args.value()?)?, BitFieldAction::Get)),
             "SET" | "INCRBY" => {
-                let (kind, at, number) = (options.value()?, options.value()?, options.value()?);
+                let (kind, at, number) = (args.value()?, args.value()?, args.value()?);
                 let action =
                     if name == "SET" { BitFieldAction::Set } else { BitFieldAction::Increment };
                 actions.push((field(kind, at)?, action(integer(number)?, overflow)));
             }
             "OVERFLOW" => {
-                overflow = match options.name().ok_or(SYNTAX)?.as_str() {
+                overflow = match args.option().ok_or(SYNTAX)?.as_str() {
                     "WRAP" => Overflow::Wrap,
                     "SAT" => Overflow::Saturate,
                     "FAIL" => Overflow::Fail,
-                    _ => return Err(errors::constant("ERR Invalid OVERFLOW type specified")),
+                    _ => return Err(constant("ERR Invalid OVERFLOW type specified")),
                 };
             }
             _ => return Err(SYNTAX),
@@ -120,39 +186,4 @@ fn field(kind: &Bytes, at: &Bytes) -> Result<BitField, Value> {
     let at =
         if at.starts_with(b"#") { offset(&at.slice(1..), field.bits()) } else { offset(at, 1) };
     Ok(field.at(at?))
-}
-
-/// `AND|OR|XOR|NOT destination key [key ...]`
-fn combine(name: &[u8], destination: Bytes, keys: Vec<Bytes>) -> Result<Plan, Value> {
-    let (initial, operator): (u8, fn(u8, u8) -> u8) = match &name.to_ascii_uppercase()[..] {
-        b"AND" => (u8::MAX, |a, b| a & b),
-        b"OR" => (0, |a, b| a | b),
-        b"XOR" => (0, |a, b| a ^ b),
-        name @ (b"DIFF" | b"DIFF1" | b"ANDOR" | b"ONE") => {
-            return super::bitmap_algebra::plan(name, destination, keys);
-        }
-        b"NOT" if keys.len() == 1 => (0, |_, b| !b),
-        b"NOT" => {
-            return Err(errors::constant("ERR BITOP NOT must be called with a single source key."));
-        }
-        _ => return Err(SYNTAX),
-    };
-    Ok(atomic(move |atomic| {
-        let mut result = Vec::new();
-        for (index, key) in keys.iter().enumerate() {
-            let source = match atomic.read(Read::Get { key: key.clone() })? {
-                Reply::Bytes(source) => source,
-                _ => Bytes::new(),
-            };
-            result.resize(result.len().max(source.len()), if index == 0 { initial } else { 0 });
-            let padded = source.iter().copied().chain(std::iter::repeat(0));
-            result.iter_mut().zip(padded).for_each(|(byte, other)| *byte = operator(*byte, other));
-        }
-        let length = result.len();
-        atomic.write(match length {
-            0 => Write::Delete { keys: vec![destination.clone()] },
-            _ => Write::set(destination.clone(), result),
-        })?;
-        Ok(Value::Integer(length as i64))
-    }))
 }

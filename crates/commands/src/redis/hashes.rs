@@ -1,121 +1,375 @@
 //! Commands on hashes, and what they share with those on sets: both are members under one key.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use flin_data::operation::{
-    Kind, MemberPart, MembersRead, MembersWrite, Read, SCAN_COUNT_MAX, Write,
+    ExpireCondition, ExpireTime, Kind, MemberPart, MembersRead, MembersWrite, Read, Refusal, Reply,
+    SCAN_COUNT_MAX, Write,
 };
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
-use super::arguments::{Options, integer};
-use super::field_expiry::{expire, fields, seconds};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
-use super::{Plan, field_updates};
-use crate::errors::{self, SYNTAX};
-use crate::operation::Operation;
-use crate::reply::{Format, first, map, ok, page, pairs, plain};
+use super::steps::{rename_events, write_or_roll_back};
+use crate::arguments::{integer, item_count, milliseconds};
+use crate::errors::{SYNTAX, constant};
+use crate::reply::{first, map, page, pairs, plain};
+use crate::{Args, Command, Result, Tx};
 
-pub(super) fn read_members(kind: Kind, key: &Bytes, read: MembersRead, format: Format) -> Plan {
-    Plan::One(Operation::Read(Read::Members { key: key.clone(), kind, read }), format)
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("hdel", -3, &[Write, Fast], Hash).runs(hdel).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Removes fields and returns how many existed; removes the hash with its last field."),
+        command("hexists", 3, &[ReadOnly, Fast], Hash).runs(hexists).over(ONE_KEY, Scope::Key).says("key field", "Returns 1 if a hash has this field, else 0."),
+        command("hexpire", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, Unit::Seconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "Gives fields a time to live. Returns for each 1, 2 if it was removed at once, 0 if the condition does not hold, -2 if it is absent."),
+        command("hexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, Unit::Seconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIRE`, with a point in time."),
+        command("hexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, Unit::Seconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, as Unix time."),
+        command("hget", 3, &[ReadOnly, Fast], Hash).runs(hget).over(ONE_KEY, Scope::Key).says("key field", "Returns the value of a field."),
+        command("hgetall", 2, &[ReadOnly], Hash).runs(|tx, args| all(tx, args, MemberPart::Both)).over(ONE_KEY, Scope::Key).says("key", "Returns every field with its value."),
+        command("hgetdel", -5, &[Write, Fast], Hash).runs(hgetdel).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Returns the values of fields and removes them."),
+        command("hgetex", -5, &[Write, Fast], Hash).runs(hgetex).over(ONE_KEY, Scope::Key).says("key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST] FIELDS numfields field [field ...]", "Returns the values of fields and changes their time to live."),
+        command("hincrby", 4, &[Write, DenyOom, Fast], Hash).runs(hincrby).over(ONE_KEY, Scope::Key).says("key field increment", "Adds to a counter in a hash; an absent field counts from zero."),
+        command("hincrbyfloat", 4, &[Write, DenyOom, Fast], Hash).runs(hincrbyfloat).over(ONE_KEY, Scope::Key).says("key field increment", "Adds a decimal number to a counter in a hash."),
+        command("hkeys", 2, &[ReadOnly], Hash).runs(|tx, args| all(tx, args, MemberPart::Member)).over(ONE_KEY, Scope::Key).says("key", "Returns every field."),
+        command("hlen", 2, &[ReadOnly, Fast], Hash).runs(hlen).over(ONE_KEY, Scope::Key).says("key", "Counts the fields."),
+        command("hmget", -3, &[ReadOnly, Fast], Hash).runs(hmget).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Returns the values of several fields."),
+        command("hmset", -4, &[Write, DenyOom, Fast], Hash).runs(hmset).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "The same as `HSET`, but returns OK."),
+        command("hpersist", -5, &[Write, Fast], Hash).runs(hpersist).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Removes the expiries of fields."),
+        command("hpexpire", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, Unit::Milliseconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIRE`, in milliseconds."),
+        command("hpexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, Unit::Milliseconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIREAT`, in milliseconds."),
+        command("hpexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, Unit::Milliseconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HEXPIRETIME`, in milliseconds."),
+        command("hpttl", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, Unit::Milliseconds, false)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, in milliseconds."),
+        command("hrandfield", -2, &[ReadOnly], Hash).runs(hrandfield).over(ONE_KEY, Scope::Key).says("key [count [WITHVALUES]]", "Returns random fields; with a negative count a field may be repeated."),
+        command("hscan", -3, &[ReadOnly], Hash).runs(|tx, args| scan(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Iterates over the fields; a field that exists throughout is returned at least once."),
+        command("hset", -4, &[Write, DenyOom, Fast], Hash).runs(hset).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "Sets fields and returns how many are new."),
+        command("hsetex", -6, &[Write, DenyOom, Fast], Hash).runs(hsetex).over(ONE_KEY, Scope::Key).says("key [NX|XX] [FNX|FXX] [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | KEEPTTL] FIELDS numfields field value [field value ...]", "Sets fields with one expiry, all or none; returns 1 or 0. `NX` and `XX` concern the key, `FNX` and `FXX` every field."),
+        command("hsetnx", 4, &[Write, DenyOom, Fast], Hash).runs(hsetnx).over(ONE_KEY, Scope::Key).says("key field value", "Sets a field if it is absent; returns 1 or 0."),
+        command("hstrlen", 3, &[ReadOnly, Fast], Hash).runs(hstrlen).over(ONE_KEY, Scope::Key).says("key field", "Returns the length of a field's value."),
+        command("httl", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, Unit::Seconds, false)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Returns the seconds until each field expires, -1 if it does not, -2 if it is absent."),
+        command("hvals", 2, &[ReadOnly], Hash).runs(|tx, args| all(tx, args, MemberPart::Value)).over(ONE_KEY, Scope::Key).says("key", "Returns every value."),
+    ]
+};
+
+/// The latest expiry that HGETEX and HSETEX accept, as in Redis.
+const EXPIRY_MS_MAX: i64 = (1 << 46) - 1;
+
+/// The unit of a time in a request or a reply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unit {
+    Seconds,
+    Milliseconds,
 }
 
-pub(super) fn write_members(kind: Kind, key: &Bytes, write: MembersWrite, format: Format) -> Plan {
-    Plan::One(Operation::Write(Write::Members { key: key.clone(), kind, write }), format)
+fn hset(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.value()?;
+    let (pairs, []) = args.rest().as_chunks::<2>() else { return Err(args.wrong_arity().into()) };
+
+    let members = pairs.iter().cloned().map(Into::into).collect();
+    tx.write_hash(key, MembersWrite::Put { members, if_absent: false }).map(plain)
 }
 
-pub(super) fn plan(command: &'static Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let (key, rest) = (&arguments[0], &arguments[1..]);
-    let read = |read, format| Ok(read_members(Kind::Hash, key, read, format));
-    let write = |write, format| Ok(write_members(Kind::Hash, key, write, format));
-    let field = || rest[0].clone();
-    match command.name {
-        "hdel" => write(MembersWrite::Remove { members: rest.to_vec() }, plain),
-        "hexists" => read(MembersRead::Has { members: rest.to_vec() }, first),
-        "hexpire" | "hexpireat" | "hpexpire" | "hpexpireat" => {
-            write(expire(command.name, rest)?, plain)
+fn hmset(tx: &mut Tx, args: &mut Args) -> Result {
+    hset(tx, args).map(|_added| Value::OK)
+}
+
+fn hsetnx(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, members) = (args.value()?, vec![args.parse()?]);
+    tx.write_hash(key, MembersWrite::Put { members, if_absent: true }).map(plain)
+}
+
+fn hincrby(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, (member, by)) = (args.value()?, args.parse()?);
+    tx.write_hash(key, MembersWrite::Increment { member, by }).map(plain)
+}
+
+fn hincrbyfloat(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, (member, by)) = (args.value()?, args.parse()?);
+    tx.write_hash(key, MembersWrite::IncrementFloat { member, by }).map(plain)
+}
+
+fn hdel(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.write_hash(args.value()?, MembersWrite::Remove { members: args.rest().to_vec() }).map(plain)
+}
+
+fn hget(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_hash(args.value()?, MembersRead::Get { member: args.parse()? }).map(plain)
+}
+
+fn hmget(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_hash(args.value()?, MembersRead::GetMany { members: args.rest().to_vec() }).map(plain)
+}
+
+fn hexists(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_hash(args.value()?, MembersRead::Has { members: args.rest().to_vec() }).map(first)
+}
+
+fn hstrlen(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_hash(args.value()?, MembersRead::Length { member: args.parse()? }).map(plain)
+}
+
+fn hlen(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_hash(args.value()?, MembersRead::Count).map(plain)
+}
+
+fn all(tx: &mut Tx, args: &mut Args, part: MemberPart) -> Result {
+    let format = if part == MemberPart::Both { map } else { plain };
+    tx.read_hash(args.value()?, MembersRead::All { part }).map(format)
+}
+
+fn hrandfield(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, dice) = (args.value()?, rand::random());
+    let mut random = |count, part| tx.read_hash(key, MembersRead::Random { count, dice, part });
+    match args.rest() {
+        [] => random(1, MemberPart::Member).map(first),
+        [count] => random(integer(count)?, MemberPart::Member).map(plain),
+        [count, option] if option.eq_ignore_ascii_case(b"withvalues") => {
+            random(integer(count)?, MemberPart::Both).map(pairs)
         }
-        "hexpiretime" | "hpexpiretime" | "hpttl" | "httl" => {
-            let (members, absolute) = (fields(rest)?, command.name.ends_with("time"));
-            read(
-                MembersRead::Ttl { members, absolute },
-                if command.name.starts_with("hp") { plain } else { seconds },
-            )
-        }
-        "hget" => read(MembersRead::Get { member: field() }, plain),
-        "hgetall" => read(MembersRead::All { part: MemberPart::Both }, map),
-        "hgetdel" => Ok(field_updates::get_and_delete(command, key.clone(), fields(rest)?)),
-        "hgetex" => field_updates::get_and_expire(command, key.clone(), rest),
-        "hincrby" => {
-            let by = integer(&rest[1])?;
-            write(MembersWrite::Increment { member: field(), by }, plain)
-        }
-        "hincrbyfloat" => {
-            write(MembersWrite::IncrementFloat { member: field(), by: rest[1].clone() }, plain)
-        }
-        "hkeys" => read(MembersRead::All { part: MemberPart::Member }, plain),
-        "hlen" => read(MembersRead::Count, plain),
-        "hmget" => read(MembersRead::GetMany { members: rest.to_vec() }, plain),
-        "hmset" | "hset" => {
-            let (pairs, []) = rest.as_chunks::<2>() else {
-                return Err(errors::wrong_arity(command, None));
-            };
-            let members = pairs.iter().map(|[field, value]| (field.clone(), value.clone()));
-            let format = if command.name == "hset" { plain } else { ok };
-            write(MembersWrite::Put { members: members.collect(), if_absent: false }, format)
-        }
-        "hpersist" => write(MembersWrite::Persist { members: fields(rest)? }, plain),
-        "hrandfield" => {
-            let part = match rest.get(1) {
-                None => MemberPart::Member,
-                Some(option) if option.eq_ignore_ascii_case(b"withvalues") && rest.len() == 2 => {
-                    MemberPart::Both
-                }
-                Some(_) => return Err(SYNTAX),
-            };
-            let pairs = if part == MemberPart::Both { pairs } else { plain };
-            let (count, format) = one_or_count(rest.first(), pairs)?;
-            read(MembersRead::Random { count, dice: rand::random(), part }, format)
-        }
-        "hscan" => scan(Kind::Hash, key, rest, MemberPart::Both),
-        "hsetex" => field_updates::set_and_expire(command, key.clone(), rest),
-        "hsetnx" => {
-            let members = vec![(field(), rest[1].clone())];
-            write(MembersWrite::Put { members, if_absent: true }, plain)
-        }
-        "hstrlen" => read(MembersRead::Length { member: field() }, plain),
-        "hvals" => read(MembersRead::All { part: MemberPart::Value }, plain),
-        _ => Err(SYNTAX),
+        _ => Ok(SYNTAX),
     }
 }
 
-/// The number of members to return, and their format: a single member without an array if no number is given.
-pub(super) fn one_or_count(count: Option<&Bytes>, several: Format) -> Result<(i64, Format), Value> {
-    match count {
-        None => Ok((1, first)),
-        Some(count) => Ok((integer(count)?, several)),
-    }
-}
-
-/// `cursor [MATCH pattern] [COUNT count] [NOVALUES]`
-pub(super) fn scan(
-    kind: Kind,
-    key: &Bytes,
-    arguments: &[Bytes],
-    mut part: MemberPart,
-) -> Result<Plan, Value> {
-    let position = parse_cursor(&arguments[0])?;
-    let mut shared = ScanOptions { count: SCAN_COUNT, pattern: None };
-    let mut options = Options::new(&arguments[1..]);
-    while let Some(name) = options.name() {
+pub(super) fn scan(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
+    let (key, position) = (args.parse()?, parse_cursor(args.value()?)?);
+    let mut options = ScanOptions { count: SCAN_COUNT, pattern: None };
+    let mut part = if kind == Kind::Hash { MemberPart::Both } else { MemberPart::Member };
+    while let Some(name) = args.option() {
         match name.as_str() {
             "NOVALUES" if kind == Kind::Hash => part = MemberPart::Member,
-            "NOVALUES" => {
-                return Err(errors::constant("ERR NOVALUES option can only be used in HSCAN"));
-            }
-            name => shared.option(name, &mut options)?,
+            "NOVALUES" => return Ok(constant("ERR NOVALUES option can only be used in HSCAN")),
+            name => options.option(name, args)?,
         }
     }
-    let ScanOptions { count, pattern } = shared;
-    let count = count.clamp(1, SCAN_COUNT_MAX);
-    Ok(read_members(kind, key, MembersRead::Scan { position, count, pattern, part }, page))
+
+    let count = options.count.clamp(1, SCAN_COUNT_MAX);
+    let read = MembersRead::Scan { position, count, pattern: options.pattern, part };
+    tx.read(Read::Members { key, kind, read }).map(page)
+}
+
+fn hexpire(tx: &mut Tx, args: &mut Args, unit: Unit, time: fn(i64) -> ExpireTime) -> Result {
+    let (key, at) = (args.value()?, time(expiry_ms(args, unit)?));
+    let condition = match () {
+        () if args.flag("nx") => ExpireCondition::Nx,
+        () if args.flag("xx") => ExpireCondition::Xx,
+        () if args.flag("gt") => ExpireCondition::Gt,
+        () if args.flag("lt") => ExpireCondition::Lt,
+        () => ExpireCondition::Always,
+    };
+
+    let members = fields(args)?.to_vec();
+    tx.write_hash(key, MembersWrite::Expire { members, at, condition }).map(plain)
+}
+
+fn httl(tx: &mut Tx, args: &mut Args, unit: Unit, absolute: bool) -> Result {
+    let (key, members) = (args.value()?, fields(args)?.to_vec());
+    let format = if unit == Unit::Seconds { seconds } else { plain };
+    tx.read_hash(key, MembersRead::Ttl { members, absolute }).map(format)
+}
+
+fn hpersist(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, members) = (args.value()?, fields(args)?.to_vec());
+    tx.write_hash(key, MembersWrite::Persist { members }).map(plain)
+}
+
+fn hgetdel(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, fields) = (args.value()?, fields(args)?);
+
+    tx.begin()?;
+    let values = get(tx, key, fields, true)?;
+    if values.iter().any(|value| *value != Reply::Nil) {
+        tx.write_hash(key, MembersWrite::Remove { members: fields.to_vec() })?;
+    }
+    Ok(plain(Reply::Array(values)))
+}
+
+fn hgetex(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.value()?;
+    let Update { items: fields, at, has_ttl_flag: persists, .. } = Update::parse(args, false)?;
+
+    tx.begin()?;
+    let removes = has_passed(tx, at)?;
+    let values = get(tx, key, fields, removes)?;
+    if values.iter().any(|value| *value != Reply::Nil) {
+        if let Some(at) = at {
+            tx.write(expire(key, fields.to_vec(), at))?;
+        } else if persists {
+            tx.write_hash(key, MembersWrite::Persist { members: fields.to_vec() })?;
+        }
+    }
+    Ok(plain(Reply::Array(values)))
+}
+
+fn hsetex(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, update) = (args.value()?, Update::parse(args, true)?);
+    let fields = Vec::from_iter(update.items.iter().step_by(2).cloned());
+
+    tx.begin()?;
+    has_passed(tx, update.at)?;
+    if !update.conditions_hold(tx, key, &fields)? {
+        return Ok(Value::Integer(0));
+    }
+    let kept = if update.has_ttl_flag { current_expiries(tx, key, &fields)? } else { Vec::new() };
+
+    let members = update.items.as_chunks::<2>().0.iter().cloned().map(Into::into).collect();
+    tx.write_hash(key, MembersWrite::Put { members, if_absent: false })?;
+    for expiry in kept {
+        rename_events(tx, &[], |tx| write_or_roll_back(tx, expiry))?;
+    }
+    if let Some(at) = update.at {
+        write_or_roll_back(tx, expire(key, fields, at))?;
+    }
+    Ok(Value::Integer(1))
+}
+
+impl Tx<'_, '_> {
+    fn read_hash(&mut self, key: &Bytes, read: MembersRead) -> Result<Reply> {
+        self.read(Read::Members { key: key.clone(), kind: Kind::Hash, read })
+    }
+
+    fn write_hash(&mut self, key: &Bytes, write: MembersWrite) -> Result<Reply> {
+        self.write(Write::Members { key: key.clone(), kind: Kind::Hash, write })
+    }
+}
+
+/// The arguments of HGETEX and HSETEX.
+#[derive(Default)]
+struct Update<'a> {
+    /// The fields, or for HSETEX fields and values in turn.
+    items: &'a [Bytes],
+    at: Option<ExpireTime>,
+    /// PERSIST of HGETEX, or KEEPTTL of HSETEX.
+    has_ttl_flag: bool,
+    key_exists: Option<bool>,
+    fields_exist: Option<bool>,
+}
+
+impl<'a> Update<'a> {
+    /// Takes those of HSETEX if the command `sets` values, and else those of HGETEX.
+    fn parse(args: &mut Args<'a>, sets: bool) -> Result<Self, Value> {
+        let (ttl_flag, width) = if sets { ("KEEPTTL", 2) } else { ("PERSIST", 1) };
+        let only_one = |names: &str| {
+            Err(Value::error(format!("ERR Only one of {names} arguments can be specified")))
+        };
+
+        let mut update = Update::default();
+        while let Ok(word) = args.value() {
+            let word = String::from_utf8_lossy(word);
+            let name = word.to_ascii_uppercase();
+            let is_time = matches!(name.as_str(), "EX" | "PX" | "EXAT" | "PXAT");
+            if (is_time || name == ttl_flag) && (update.at.is_some() || update.has_ttl_flag) {
+                return only_one(&format!("EX, PX, EXAT, PXAT or {ttl_flag}"));
+            }
+            match name.as_str() {
+                "FIELDS" if update.items.is_empty() => {
+                    let count = args.value().ok().and_then(item_count);
+                    let count = count.ok_or(constant("ERR invalid number of fields"))?;
+                    let items = args.values(count * width);
+                    update.items = items.ok_or(constant("ERR wrong number of arguments"))?;
+                }
+                "FIELDS" => return Err(constant("ERR FIELDS keyword specified multiple times")),
+                "NX" | "XX" if update.key_exists.is_some() => return only_one("XX or NX"),
+                "NX" | "XX" if sets => update.key_exists = Some(name == "XX"),
+                "FNX" | "FXX" if update.fields_exist.is_some() => return only_one("FXX or FNX"),
+                "FNX" | "FXX" if sets => update.fields_exist = Some(name == "FXX"),
+                _ if name == ttl_flag => update.has_ttl_flag = true,
+                _ if !is_time => {
+                    return Err(Value::error(format!("ERR unknown argument: {word:.128}")));
+                }
+                _ if args.rest().is_empty() => return Err(constant("ERR missing expire time")),
+                _ => {
+                    let unit =
+                        if name.starts_with('E') { Unit::Seconds } else { Unit::Milliseconds };
+                    let time = if name.ends_with("AT") { ExpireTime::At } else { ExpireTime::In };
+                    update.at = Some(time(expiry_ms(args, unit)?));
+                }
+            }
+        }
+
+        if update.items.is_empty() {
+            return Err(constant("ERR missing FIELDS argument"));
+        }
+        Ok(update)
+    }
+
+    fn conditions_hold(&self, tx: &mut Tx, key: &Bytes, fields: &[Bytes]) -> Result<bool> {
+        if let Some(exists) = self.key_exists
+            && exists == (tx.read_hash(key, MembersRead::Count)? == Reply::Int(0))
+        {
+            return Ok(false);
+        }
+
+        let Some(exists) = self.fields_exist else { return Ok(true) };
+        let found = tx.read_hash(key, MembersRead::Has { members: fields.to_vec() })?;
+        Ok(found == Reply::Array(vec![Reply::Int(exists.into()); fields.len()]))
+    }
+}
+
+/// Whether the time has passed. One that is too late is refused, before anything is written.
+fn has_passed(tx: &mut Tx, at: Option<ExpireTime>) -> Result<bool> {
+    let now_ms = tx.transaction()?.now().0.cast_signed();
+    let at_ms = match at {
+        None => return Ok(false),
+        Some(ExpireTime::At(ms)) => ms,
+        Some(ExpireTime::In(ms)) => now_ms.saturating_add(ms),
+    };
+    if at_ms > EXPIRY_MS_MAX { Err(Refusal::InvalidExpire.into()) } else { Ok(at_ms <= now_ms) }
+}
+
+/// The values of `fields`. If the command `removes` them, a field that it names twice is absent the
+/// second time.
+fn get(tx: &mut Tx, key: &Bytes, fields: &[Bytes], removes: bool) -> Result<Vec<Reply>> {
+    let values = tx.read_hash(key, MembersRead::GetMany { members: fields.to_vec() })?;
+    let mut seen = BTreeSet::new();
+    let once = |(field, value)| if removes && !seen.insert(field) { Reply::Nil } else { value };
+    Ok(fields.iter().zip(values.into_array().unwrap_or_default()).map(once).collect())
+}
+
+/// The writes that give `fields` the expiries that they have now.
+fn current_expiries(tx: &mut Tx, key: &Bytes, fields: &[Bytes]) -> Result<Vec<Write>> {
+    let times = tx.read_hash(key, MembersRead::Ttl { members: fields.to_vec(), absolute: true })?;
+    let restore = |(field, time): (&Bytes, Reply)| match time {
+        Reply::Int(ms @ 0..) => Some(expire(key, vec![field.clone()], ExpireTime::At(ms))),
+        _ => None,
+    };
+    Ok(fields.iter().zip(times.into_array().unwrap_or_default()).filter_map(restore).collect())
+}
+
+fn expire(key: &Bytes, members: Vec<Bytes>, at: ExpireTime) -> Write {
+    let write = MembersWrite::Expire { members, at, condition: ExpireCondition::Always };
+    Write::Members { key: key.clone(), kind: Kind::Hash, write }
+}
+
+/// Takes the time of an expiry, which may be zero.
+fn expiry_ms(args: &mut Args, unit: Unit) -> Result<i64, Value> {
+    match milliseconds(args.value()?, unit == Unit::Seconds, args.name)? {
+        ..0 => Err(constant("ERR invalid expire time, must be >= 0")),
+        ms => Ok(ms),
+    }
+}
+
+/// `FIELDS numfields field [field ...]`
+fn fields<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Value> {
+    if !args.flag("fields") {
+        return Err(constant(
+            "ERR Mandatory argument FIELDS is missing or not at the right position",
+        ));
+    }
+
+    match args.parse::<i64>() {
+        Ok(count @ 1..) if usize::try_from(count) == Ok(args.rest().len()) => Ok(args.rest()),
+        Ok(1..) => {
+            Err(constant("ERR The `numfields` parameter must match the number of arguments"))
+        }
+        _ => Err(constant("ERR Parameter `numFields` should be greater than 0")),
+    }
+}
+
+/// Milliseconds as seconds. Unlike TTL, Redis rounds these up.
+fn seconds(reply: Reply) -> Value {
+    match reply {
+        Reply::Array(times) => Value::Array(times.into_iter().map(seconds).collect()),
+        Reply::Int(ms @ 0..) => Value::Integer(ms.saturating_add(999) / 1_000),
+        reply => plain(reply),
+    }
 }

@@ -1,57 +1,54 @@
 //! Commands on HyperLogLogs.
 
 use bytes::Bytes;
-use flin_data::operation::{Condition, Expiry, HyperLogLog, Read, Reply, StringWrite, Write};
+use flin_data::operation::{Expiry, HyperLogLog, StringWrite};
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
-use super::strings::write_string;
-use super::{Plan, atomic};
-use crate::errors::{self, SYNTAX};
-use crate::operation::Operation;
+use super::steps::{get_string, set_string};
 use crate::reply::plain;
-use crate::transaction::atomic::{Atomic, Stop};
+use crate::{Args, Command, Result, Tx};
 
-pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    Ok(match (command.name, arguments) {
-        ("pfadd", [key, elements @ ..]) => {
-            let hashes = elements.iter().map(|element| HyperLogLog::hash(element)).collect();
-            write_string(key, StringWrite::AddToHyperLogLog { hashes }, plain)
-        }
-        ("pfcount", [key]) => Plan::One(Operation::Read(Read::Get { key: key.clone() }), estimate),
-        ("pfcount", keys) => {
-            let keys = keys.to_vec();
-            atomic(move |atomic| Ok(Value::Integer(union(atomic, &keys)?.estimate())))
-        }
-        ("pfmerge", keys) => merge(keys.to_vec()),
-        _ => return Err(SYNTAX),
-    })
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("pfadd", -2, &[Write, DenyOom, Fast], HyperLogLog).runs(pfadd).over(ONE_KEY, Scope::Key).says("key [element ...]", "Adds elements; returns 1 if the estimate may have changed, else 0."),
+        command("pfcount", -2, &[ReadOnly], HyperLogLog).runs(pfcount).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Estimates the number of distinct elements, with a standard error of 0.81 %."),
+        command("pfmerge", -2, &[Write, DenyOom], HyperLogLog).runs(pfmerge).over(ALL_KEYS, Scope::Partition).says("destination [key ...]", "Adds the elements of other HyperLogLogs to one."),
+    ]
+};
+
+fn pfadd(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.parse()?;
+    let hashes = args.rest().iter().map(|element| HyperLogLog::hash(element)).collect();
+    tx.write_string(key, StringWrite::AddToHyperLogLog { hashes }).map(plain)
 }
 
-fn estimate(reply: Reply, command: &'static Command) -> Value {
-    let Reply::Bytes(value) = reply else { return Value::Integer(0) };
-    match HyperLogLog::decode(&value) {
-        Ok(sketch) => Value::Integer(sketch.estimate()),
-        Err(refusal) => errors::refused(refusal, command),
+fn pfcount(tx: &mut Tx, args: &mut Args) -> Result {
+    if let [key] = args.rest() {
+        return Ok(Value::Integer(sketch(tx, key)?.map_or(0, |sketch| sketch.estimate())));
     }
+
+    tx.begin()?;
+    Ok(Value::Integer(union(tx, args.rest())?.estimate()))
 }
 
-/// `destination [key ...]`
-fn merge(keys: Vec<Bytes>) -> Plan {
-    atomic(move |atomic| {
-        let (key, value) = (keys[0].clone(), union(atomic, &keys)?.encode());
-        let (expiry, condition) = (Expiry::Keep, Condition::Always);
-        atomic.write(Write::Set { key, value, expiry, condition, return_old: false })?;
-        Ok(Value::OK)
-    })
+fn pfmerge(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.begin()?;
+    let value = union(tx, args.rest())?.encode();
+    tx.write(set_string(args.parse()?, value, Expiry::Keep)).map(|_| Value::OK)
 }
 
-fn union(atomic: &mut Atomic<'_, '_>, keys: &[Bytes]) -> Result<HyperLogLog, Stop> {
+fn union(tx: &mut Tx, keys: &[Bytes]) -> Result<HyperLogLog> {
     let mut union = HyperLogLog::default();
     for key in keys {
-        if let Reply::Bytes(value) = atomic.read(Read::Get { key: key.clone() })? {
-            union.merge(&HyperLogLog::decode(&value)?);
+        if let Some(sketch) = sketch(tx, key)? {
+            union.merge(&sketch);
         }
     }
     Ok(union)
+}
+
+fn sketch(tx: &mut Tx, key: &Bytes) -> Result<Option<HyperLogLog>> {
+    Ok(get_string(tx, key)?.as_deref().map(HyperLogLog::decode).transpose()?)
 }

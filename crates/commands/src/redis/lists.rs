@@ -1,132 +1,183 @@
 //! Commands on lists, blocking ones included.
 
 use bytes::Bytes;
-use flin_data::operation::{End, ListRead, ListWrite, Read, WaitFor, Write};
+use flin_data::operation::{End, ListRead, ListWrite, Read, Reply, WaitFor, Write};
 use flin_resp::Value;
-use flin_resp::commands::{Command, Flag};
 
-use super::Plan;
-use super::arguments::{Options, integer, natural};
 use super::pops::{self, MultiPop};
+use crate::arguments::{FromArgs, integer, natural};
 use crate::errors::{self, SYNTAX};
-use crate::operation::Operation;
-use crate::redis::blocking::BlockingReply;
-use crate::reply::{Format, array_or_null_array, first, first_or_null_array, plain};
+use crate::procedure::Source;
+use crate::reply::{array_or_null_array, first, plain};
+use crate::{Args, Command, Result, Tx};
 
-fn read_list(key: &Bytes, read: ListRead) -> Plan {
-    Plan::One(Operation::Read(Read::List { key: key.clone(), read }), plain)
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("blmove", 6, &[Write, DenyOom, Blocking], List).runs(blmove).over(TWO_KEYS, Scope::Partition).says("source destination LEFT|RIGHT LEFT|RIGHT timeout", "The same as `LMOVE`, but waits for a value up to this many seconds; 0 waits without limit."),
+        command("blmpop", -5, &[Write, Blocking], List).runs(blmpop).over(Keys::Counted { at: 2, destination: false }, Scope::Key).says("timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "The same as `LMPOP`, but waits for a value up to this many seconds; 0 waits without limit."),
+        command("blpop", -3, &[Write, Blocking], List).runs(|tx, args| blocking_pop(tx, args, End::Front)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "Removes and returns the first value of the first list that is not empty, or waits for one up to this many seconds; 0 waits without limit."),
+        command("brpop", -3, &[Write, Blocking], List).runs(|tx, args| blocking_pop(tx, args, End::Back)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "The same as `BLPOP` for the last value."),
+        command("brpoplpush", 4, &[Write, DenyOom, Blocking], List).runs(blmove).over(TWO_KEYS, Scope::Partition).says("source destination timeout", "The same as `BLMOVE source destination RIGHT LEFT timeout`."),
+        command("lindex", 3, &[ReadOnly], List).runs(lindex).over(ONE_KEY, Scope::Key).says("key index", "Returns the value at an index; a negative one counts from the end."),
+        command("linsert", 5, &[Write, DenyOom], List).runs(linsert).over(ONE_KEY, Scope::Key).says("key BEFORE|AFTER pivot value", "Inserts a value next to another one and returns the length; -1 if the other is absent."),
+        command("llen", 2, &[ReadOnly, Fast], List).runs(llen).over(ONE_KEY, Scope::Key).says("key", "Returns the number of values."),
+        command("lmove", 5, &[Write, DenyOom], List).runs(lmove).over(TWO_KEYS, Scope::Partition).says("source destination LEFT|RIGHT LEFT|RIGHT", "Moves a value from one end of a list to one end of another, atomically."),
+        command("lmpop", -4, &[Write], List).runs(lmpop).over(Keys::Counted { at: 1, destination: false }, Scope::Partition).says("numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Removes and returns values of the first list that is not empty."),
+        command("lpop", -2, &[Write, Fast], List).runs(|tx, args| pop(tx, args, End::Front)).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns the first value, or several."),
+        command("lpos", -3, &[ReadOnly], List).runs(lpos).over(ONE_KEY, Scope::Key).says("key value [RANK rank] [COUNT count] [MAXLEN length]", "Returns the index of a value, or several; a negative rank searches from the end."),
+        command("lpush", -3, &[Write, DenyOom, Fast], List).runs(|tx, args| push(tx, args, End::Front, false)).over(ONE_KEY, Scope::Key).says("key value [value ...]", "Adds values at the front and returns the length."),
+        command("lpushx", -3, &[Write, DenyOom, Fast], List).runs(|tx, args| push(tx, args, End::Front, true)).over(ONE_KEY, Scope::Key).says("key value [value ...]", "The same, but only if the list exists."),
+        command("lrange", 4, &[ReadOnly], List).runs(lrange).over(ONE_KEY, Scope::Key).says("key start stop", "Returns a part of a list; negative positions count from its end."),
+        command("lrem", 4, &[Write], List).runs(lrem).over(ONE_KEY, Scope::Key).says("key count value", "Removes this many equal values, from the end if the count is negative; 0 removes all."),
+        command("lset", 4, &[Write, DenyOom], List).runs(lset).over(ONE_KEY, Scope::Key).says("key index value", "Replaces the value at an index."),
+        command("ltrim", 4, &[Write], List).runs(ltrim).over(ONE_KEY, Scope::Key).says("key start stop", "Keeps only a part of a list."),
+        command("rpop", -2, &[Write, Fast], List).runs(|tx, args| pop(tx, args, End::Back)).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns the last value, or several."),
+        command("rpoplpush", 3, &[Write, DenyOom], List).runs(lmove).over(TWO_KEYS, Scope::Partition).says("source destination", "The same as `LMOVE source destination RIGHT LEFT`."),
+        command("rpush", -3, &[Write, DenyOom, Fast], List).runs(|tx, args| push(tx, args, End::Back, false)).over(ONE_KEY, Scope::Key).says("key value [value ...]", "Adds values at the end and returns the length."),
+        command("rpushx", -3, &[Write, DenyOom, Fast], List).runs(|tx, args| push(tx, args, End::Back, true)).over(ONE_KEY, Scope::Key).says("key value [value ...]", "The same, but only if the list exists."),
+    ]
+};
+
+fn push(tx: &mut Tx, args: &mut Args, end: End, if_present: bool) -> Result {
+    let key = args.parse()?;
+    tx.write_list(key, ListWrite::Push { values: args.rest().to_vec(), end, if_present }).map(plain)
 }
 
-fn write_list(key: &Bytes, write: ListWrite, format: Format) -> Plan {
-    Plan::One(Operation::Write(Write::List { key: key.clone(), write }), format)
-}
-
-pub(super) fn plan(command: &'static Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    if command.has(Flag::Blocking) {
-        return blocking(command, arguments);
-    }
-    let (key, rest) = (&arguments[0], &arguments[1..]);
-    let write = |write| Ok(write_list(key, write, plain));
-    // Of LPUSH and RPUSH, LPOP and RPOP.
-    let end = if command.name.starts_with('l') { End::Front } else { End::Back };
-    match command.name {
-        "lindex" => Ok(read_list(key, ListRead::Get { index: integer(&rest[0])? })),
-        "linsert" => {
-            let before = match &rest[0] {
-                place if place.eq_ignore_ascii_case(b"before") => true,
-                place if place.eq_ignore_ascii_case(b"after") => false,
-                _ => return Err(SYNTAX),
-            };
-            write(ListWrite::Insert { pivot: rest[1].clone(), value: rest[2].clone(), before })
-        }
-        "llen" => Ok(read_list(key, ListRead::Length)),
-        "lmove" | "rpoplpush" => write(move_to(rest)?),
-        "lmpop" => {
-            let (keys, write) = multi_pop(arguments)?;
-            Ok(pops::first_of(command, keys, WaitFor::Value, at_key(write), plain))
-        }
-        "lpos" => positions(key, &rest[0], Options::new(&rest[1..])),
-        "lpop" | "rpop" => Ok(match rest {
-            [] => write_list(key, ListWrite::Pop { count: 1, end }, first),
-            [count] => {
-                write_list(key, ListWrite::Pop { count: natural(count)?, end }, array_or_null_array)
-            }
-            _ => return Err(errors::wrong_arity(command, None)),
-        }),
-        "lpush" | "lpushx" | "rpush" | "rpushx" => {
-            let if_present = command.name.ends_with('x');
-            write(ListWrite::Push { values: rest.to_vec(), end, if_present })
-        }
-        "lrange" => Ok(read_list(
-            key,
-            ListRead::Range { start: integer(&rest[0])?, stop: integer(&rest[1])? },
-        )),
-        "lrem" => write(ListWrite::Remove { count: integer(&rest[0])?, value: rest[1].clone() }),
-        "lset" => write(ListWrite::Set { index: integer(&rest[0])?, value: rest[1].clone() }),
-        "ltrim" => write(ListWrite::Trim { start: integer(&rest[0])?, stop: integer(&rest[1])? }),
-        _ => Err(SYNTAX),
+fn pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
+    let key = args.parse()?;
+    match args.rest() {
+        [] => tx.write_list(key, ListWrite::Pop { count: 1, end }).map(first),
+        [count] => tx.write_list(key, ListWrite::Pop { count: natural(count)?, end }).map(array_or_null_array),
+        _ => Ok(args.wrong_arity()),
     }
 }
 
-/// The commands with a timeout.
-fn blocking(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    use BlockingReply::{First, FirstWithKey};
-    let timeout_and_rest =
-        if command.name == "blmpop" { arguments.split_first() } else { arguments.split_last() };
-    let (seconds, rest) = timeout_and_rest.ok_or(SYNTAX)?;
-    let pop = |end| (rest, ListWrite::Pop { count: 1, end });
-    let ((keys, write), format, reply): (_, Format, _) = match command.name {
-        "blpop" => (pop(End::Front), first_or_null_array, FirstWithKey),
-        "brpop" => (pop(End::Back), first_or_null_array, FirstWithKey),
-        "blmpop" => (multi_pop(rest)?, plain, FirstWithKey),
-        _ => ((&rest[..1], move_to(&rest[1..])?), plain, First),
-    };
-    Ok(pops::blocking(keys, WaitFor::Value, at_key(write), pops::timeout(seconds)?, format, reply))
+fn lindex(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, index) = args.parse()?;
+    tx.read_list(key, ListRead::Get { index }).map(plain)
 }
 
-fn at_key(write: ListWrite) -> impl Fn(&Bytes) -> Write {
-    move |key| Write::List { key: key.clone(), write: write.clone() }
+fn linsert(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.parse()?;
+    let before = args.flag("before");
+    if !before && !args.flag("after") {
+        return Ok(SYNTAX);
+    }
+
+    let (pivot, value) = args.parse()?;
+    tx.write_list(key, ListWrite::Insert { pivot, value, before }).map(plain)
+}
+
+fn llen(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_list(args.parse()?, ListRead::Length).map(plain)
+}
+
+fn lmove(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.write_list(args.parse()?, move_to(args)?).map(plain)
+}
+
+fn lmpop(tx: &mut Tx, args: &mut Args) -> Result {
+    let found = pops::first_now(tx, multi_pop(args)?)?;
+    Ok(pops::with_name(found, plain))
+}
+
+fn lpos(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, value) = args.parse()?;
+    let (mut rank, mut count, mut within) = (1, None, u64::MAX);
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "RANK" => rank = nonzero_rank(args.parse()?)?,
+            "COUNT" => count = Some(limit(&name, args.value()?)?),
+            "MAXLEN" => within = limit(&name, args.value()?)?,
+            _ => return Ok(SYNTAX),
+        }
+    }
+
+    let (from, skip) = (if rank > 0 { End::Front } else { End::Back }, rank.unsigned_abs() - 1);
+    let read = ListRead::Find { value, from, skip, count: count.unwrap_or(1), within };
+    tx.read_list(key, read).map(if count.is_some() { plain } else { first })
+}
+
+fn lrange(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, start, stop) = args.parse()?;
+    tx.read_list(key, ListRead::Range { start, stop }).map(plain)
+}
+
+fn lrem(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, count, value) = args.parse()?;
+    tx.write_list(key, ListWrite::Remove { count, value }).map(plain)
+}
+
+fn lset(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, index, value) = args.parse()?;
+    tx.write_list(key, ListWrite::Set { index, value }).map(plain)
+}
+
+fn ltrim(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, start, stop) = args.parse()?;
+    tx.write_list(key, ListWrite::Trim { start, stop }).map(plain)
+}
+
+fn blocking_pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
+    let seconds = args.last()?;
+    let found = pops::first_within(tx, sources(args.rest(), ListWrite::Pop { count: 1, end }), seconds)?;
+    Ok(pops::with_name(found, first))
+}
+
+fn blmove(tx: &mut Tx, args: &mut Args) -> Result {
+    let (seconds, key) = (args.last()?, args.parse()?);
+    let found = pops::first_within(tx, sources(&[key], move_to(args)?), seconds)?;
+    Ok(found.map_or(Value::Null, |(_, value)| plain(value)))
+}
+
+fn blmpop(tx: &mut Tx, args: &mut Args) -> Result {
+    let seconds = args.value()?;
+    let found = pops::first_within(tx, multi_pop(args)?, seconds)?;
+    Ok(pops::with_name(found, plain))
+}
+
+impl Tx<'_, '_> {
+    pub(super) fn read_list(&mut self, key: Bytes, read: ListRead) -> Result<Reply> {
+        self.read(Read::List { key, read })
+    }
+
+    pub(super) fn write_list(&mut self, key: Bytes, write: ListWrite) -> Result<Reply> {
+        self.write(Write::List { key, write })
+    }
+}
+
+/// `LEFT|RIGHT`
+impl FromArgs for End {
+    fn take(args: &mut Args<'_>) -> Result<Self, Value> {
+        match args.option().as_deref() {
+            Some("LEFT") => Ok(End::Front),
+            Some("RIGHT") => Ok(End::Back),
+            _ => Err(SYNTAX),
+        }
+    }
+}
+
+fn sources(keys: &[Bytes], write: ListWrite) -> Vec<Source> {
+    pops::sources(keys, WaitFor::Value, |key| Write::List { key, write: write.clone() })
 }
 
 /// `numkeys key [key ...] LEFT|RIGHT [COUNT count]`
-fn multi_pop(arguments: &[Bytes]) -> Result<(&[Bytes], ListWrite), Value> {
-    let MultiPop { keys, end, count } = MultiPop::parse(arguments, list_end)?;
-    Ok((keys, ListWrite::Pop { count: u32::try_from(count).unwrap_or(u32::MAX), end }))
+fn multi_pop(args: &mut Args) -> Result<Vec<Source>, Value> {
+    let MultiPop { keys, end, count } = MultiPop::parse(args)?;
+    Ok(sources(keys, ListWrite::Pop { count, end }))
 }
 
 /// `destination [LEFT|RIGHT LEFT|RIGHT]`
-fn move_to(arguments: &[Bytes]) -> Result<ListWrite, Value> {
-    let (from, into) = match arguments {
-        [_, from, into] => (list_end(from)?, list_end(into)?),
-        _ => (End::Back, End::Front),
-    };
-    Ok(ListWrite::Move { from, to: arguments[0].clone(), into })
+fn move_to(args: &mut Args) -> Result<ListWrite, Value> {
+    let to = args.parse()?;
+    let (from, into) = if args.rest().is_empty() { (End::Back, End::Front) } else { args.parse()? };
+    Ok(ListWrite::Move { from, to, into })
 }
 
-/// `[RANK rank] [COUNT count] [MAXLEN length]`
-fn positions(key: &Bytes, value: &Bytes, mut options: Options<'_>) -> Result<Plan, Value> {
-    let (mut rank, mut count, mut within) = (1, None, u64::MAX);
-    while let Some(name) = options.name() {
-        match name.as_str() {
-            "RANK" => rank = nonzero_rank(options.value()?)?,
-            "COUNT" => count = Some(limit(&name, options.value()?)?),
-            "MAXLEN" => within = limit(&name, options.value()?)?,
-            _ => return Err(SYNTAX),
-        }
-    }
-    let format: Format = if count.is_some() { plain } else { first };
-    let read = ListRead::Find {
-        value: value.clone(),
-        from: if rank > 0 { End::Front } else { End::Back },
-        skip: rank.unsigned_abs() - 1,
-        count: count.unwrap_or(1),
-        within,
-    };
-    Ok(Plan::One(Operation::Read(Read::List { key: key.clone(), read }), format))
-}
-
-fn nonzero_rank(argument: &Bytes) -> Result<i64, Value> {
-    match integer(argument)? {
+fn nonzero_rank(rank: i64) -> Result<i64, Value> {
+    match rank {
         0 => Err(errors::constant(
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
              or use negative to start from the end of the list",
@@ -141,14 +192,5 @@ fn limit(name: &str, argument: &Bytes) -> Result<u64, Value> {
         Ok(0) => Ok(u64::MAX),
         Ok(limit @ 1..) => Ok(limit.unsigned_abs()),
         _ => Err(Value::error(format!("ERR {name} can't be negative"))),
-    }
-}
-
-/// `LEFT|RIGHT`
-fn list_end(name: &Bytes) -> Result<End, Value> {
-    match name {
-        name if name.eq_ignore_ascii_case(b"left") => Ok(End::Front),
-        name if name.eq_ignore_ascii_case(b"right") => Ok(End::Back),
-        _ => Err(SYNTAX),
     }
 }

@@ -3,42 +3,32 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_data::operation::{WaitFor, Write};
+use flin_data::operation::{Reply, WaitFor, Write};
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
-use super::arguments::integer;
-use super::{Plan, Procedure};
+use crate::arguments::{FromArgs, integer};
 use crate::errors::{self, SYNTAX};
-use crate::operation::Operation;
-use crate::redis::blocking::{BlockingCommand, BlockingReply, Source};
-use crate::reply::Format;
+use crate::procedure::{Source, Wait};
+use crate::{Args, Operation, Result, Tx};
+
+/// The name of a key, and what was popped from it; `None` if all keys were empty.
+pub(super) type Popped = Option<(Value, Reply)>;
 
 /// `numkeys key [key ...] end [COUNT count]`
 pub(super) struct MultiPop<'a, E> {
     pub(super) keys: &'a [Bytes],
     pub(super) end: E,
-    pub(super) count: u64,
+    pub(super) count: u32,
 }
 
-impl<'a, E> MultiPop<'a, E> {
-    pub(super) fn parse(
-        arguments: &'a [Bytes],
-        parse_end: impl FnOnce(&Bytes) -> Result<E, Value>,
-    ) -> Result<Self, Value> {
-        let (key_count, rest) = arguments.split_first().ok_or(SYNTAX)?;
-        let key_count = usize::try_from(positive("numkeys", key_count)?).unwrap_or(usize::MAX);
-        let Some((keys, [end, options @ ..])) = rest.split_at_checked(key_count) else {
-            return Err(SYNTAX);
-        };
-        let end = parse_end(end)?;
-        let (count, rest) = match options {
-            [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"count") => {
-                (positive("count", count)?, rest)
-            }
-            rest => (1, rest),
-        };
-        if rest.is_empty() { Ok(MultiPop { keys, end, count }) } else { Err(SYNTAX) }
+impl<'a, E: FromArgs> MultiPop<'a, E> {
+    pub(super) fn parse(args: &mut Args<'a>) -> Result<Self, Value> {
+        let key_count = usize::try_from(positive("numkeys", args.value()?)?).unwrap_or(usize::MAX);
+        let (keys, end) = (args.values(key_count).ok_or(SYNTAX)?, args.parse()?);
+        let count = if args.flag("count") { positive("count", args.value()?)? } else { 1 };
+
+        args.end()?;
+        Ok(MultiPop { keys, end, count: u32::try_from(count).unwrap_or(u32::MAX) })
     }
 }
 
@@ -50,7 +40,7 @@ fn positive(name: &str, argument: &Bytes) -> Result<u64, Value> {
 }
 
 /// Seconds with a fraction; 0 means no timeout.
-pub(super) fn timeout(seconds: &Bytes) -> Result<Option<Duration>, Value> {
+fn timeout(seconds: &Bytes) -> Result<Option<Duration>, Value> {
     const NO_NUMBER: Value = errors::constant("ERR timeout is not a float or out of range");
     let seconds = std::str::from_utf8(seconds).ok().and_then(|text| text.parse::<f64>().ok());
     let seconds = seconds.filter(|seconds| seconds.is_finite()).ok_or(NO_NUMBER)?;
@@ -61,41 +51,31 @@ pub(super) fn timeout(seconds: &Bytes) -> Result<Option<Duration>, Value> {
     Ok(Some(limit).filter(|limit| !limit.is_zero()))
 }
 
-/// Waits until one of `keys` has what is `awaited`, and pops from it.
-pub(super) fn blocking(
-    keys: &[Bytes],
-    awaited: WaitFor,
-    pop: impl Fn(&Bytes) -> Write,
-    timeout: Option<Duration>,
-    format: Format,
-    reply: BlockingReply,
-) -> Plan {
-    let sources = sources(keys, awaited, pop);
-    Plan::Procedure(Procedure::Blocking(BlockingCommand { sources, timeout, format, reply }))
-}
-
-/// Pops from the first of `keys` that is not empty, and returns its name too.
-pub(super) fn first_of(
-    command: &'static Command,
-    keys: &[Bytes],
-    awaited: WaitFor,
-    pop: impl Fn(&Bytes) -> Write,
-    format: Format,
-) -> Plan {
-    let (timeout, reply) = (Some(Duration::ZERO), BlockingReply::FirstWithKey);
-    let pops = BlockingCommand { sources: sources(keys, awaited, pop), timeout, format, reply };
-    match keys {
-        [_] => Plan::Procedure(Procedure::Blocking(pops)),
-        _ => super::atomic(move |atomic| pops.run_atomic(atomic, command)),
-    }
-}
-
-fn sources(keys: &[Bytes], awaited: WaitFor, pop: impl Fn(&Bytes) -> Write) -> Vec<Source> {
-    let source = move |key: &Bytes| Source {
+/// Each of `keys` with what is `awaited` there, and the write that pops it.
+pub(super) fn sources(keys: &[Bytes], awaited: WaitFor, pop: impl Fn(Bytes) -> Write) -> Vec<Source> {
+    let source = |key: &Bytes| Source {
         key: key.clone(),
         awaited: awaited.clone(),
-        operation: Operation::Write(pop(key)),
+        operation: Operation::Write(pop(key.clone())),
         replies_always: false,
     };
     keys.iter().map(source).collect()
+}
+
+/// Pops from the first source that is not empty.
+pub(super) fn first_now(tx: &mut Tx, sources: Vec<Source>) -> Result<Popped> {
+    if sources.len() > 1 {
+        tx.begin()?;
+    }
+    Ok(tx.take_now(sources, false)?.pop())
+}
+
+/// The same, but waits up to so many `seconds` for one.
+pub(super) fn first_within(tx: &mut Tx, sources: Vec<Source>, seconds: &Bytes) -> Result<Popped> {
+    Ok(tx.wait(Wait { sources, timeout: timeout(seconds)?, uses_all: false })?.pop())
+}
+
+/// The name of the key, and what `value` makes of the rest.
+pub(super) fn with_name(popped: Popped, value: impl FnOnce(Reply) -> Value) -> Value {
+    popped.map_or(Value::NullArray, |(name, reply)| Value::Array(vec![name, value(reply)]))
 }

@@ -1,30 +1,63 @@
-//! PUBLISH in transactions. The connection executes the rest of the family.
+//! Publish and subscribe. Outside of transactions, the connection executes these commands.
 
 use bytes::Bytes;
 use flin_data::operation::{KEY_BYTES_MAX, PATTERN_BYTES_MAX};
 use flin_proto::peer::{Publication, SubscriptionKind};
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
-use super::{Plan, atomic};
-use crate::errors;
+use crate::{Args, Command, Result, Tx, errors};
 
-pub(super) fn plan(command: &'static Command, rest: &[Bytes]) -> Result<Plan, Value> {
-    match command.name {
-        "publish" | "spublish" => publication(command, rest).map(publish_after_commit),
-        "pubsub" => Err(errors::not_in_transaction(command)),
-        _ => Ok(atomic(|_| Ok(errors::constant("ERR Command not allowed inside a transaction")))),
-    }
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("psubscribe", -2, &[Loading], PubSub).runs(refuse).says("pattern [pattern ...]", "Subscribes to the channels that match patterns."),
+        command("publish", 3, &[Fast], PubSub).runs(|tx, args| publish(tx, args, false)).says("channel message", "Sends a message to the subscribers on all nodes, and returns their number."),
+        command("pubsub", -2, &[], PubSub).says("subcommand", "Describes subscriptions: of all nodes on port 6380, of this node on 6384.").with(PUBSUB),
+        command("punsubscribe", -1, &[Loading], PubSub).runs(refuse).says("[pattern ...]", "Unsubscribes from patterns, or from all."),
+        command("spublish", 3, &[Fast], PubSub).runs(|tx, args| publish(tx, args, true)).over(ONE_KEY, Scope::Key).says("shardchannel message", "Sends a message to a shard channel, through any node."),
+        command("ssubscribe", -2, &[], PubSub).runs(refuse).over(ALL_KEYS, Scope::Partition).says("shardchannel [shardchannel ...]", "Subscribes to shard channels, on any node."),
+        command("subscribe", -2, &[Loading], PubSub).runs(refuse).says("channel [channel ...]", "Subscribes to channels."),
+        command("sunsubscribe", -1, &[], PubSub).runs(refuse).over(ALL_KEYS, Scope::Partition).says("[shardchannel ...]", "Unsubscribes from shard channels, or from all."),
+        command("unsubscribe", -1, &[Loading], PubSub).runs(refuse).says("[channel ...]", "Unsubscribes from channels, or from all."),
+    ]
+};
+
+#[rustfmt::skip]
+const PUBSUB: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("channels", -2, &[], PubSub).says("[pattern]", "Returns the channels that have subscribers."),
+        command("help", 2, &[], PubSub).says("", "Returns the subcommands."),
+        command("numpat", 2, &[], PubSub).says("", "Returns the number of patterns that have subscribers."),
+        command("numsub", -2, &[], PubSub).says("[channel ...]", "Returns the numbers of subscribers of channels."),
+        command("shardchannels", -2, &[], PubSub).says("[pattern]", "Returns the shard channels that have subscribers."),
+        command("shardnumsub", -2, &[], PubSub).says("[shardchannel ...]", "Returns the numbers of subscribers of shard channels."),
+    ]
+};
+
+/// The message leaves after the commit, so those of a Raft group leave in the order of its log.
+fn publish(tx: &mut Tx, args: &mut Args, is_sharded: bool) -> Result {
+    let publication = publication(args.rest(), is_sharded)?;
+
+    tx.begin()?;
+    let messages = tx.environment()?.messages().clone();
+    let count = messages.subscribers(&publication);
+    tx.outcome.has_published = true;
+    tx.after_commit(move || messages.publish(publication));
+    Ok(Value::Integer(count.cast_signed()))
 }
 
-/// The message of PUBLISH or SPUBLISH.
-pub fn publication(command: &Command, rest: &[Bytes]) -> Result<Publication, Value> {
+/// A transaction cannot change subscriptions.
+fn refuse(tx: &mut Tx, _: &mut Args) -> Result {
+    tx.begin()?;
+    Ok(errors::constant("ERR Command not allowed inside a transaction"))
+}
+
+/// The message of PUBLISH or SPUBLISH with the arguments `rest`.
+pub fn publication(rest: &[Bytes], is_sharded: bool) -> Result<Publication, Value> {
     check_name(SubscriptionKind::Channel, &rest[0])?;
-    Ok(Publication {
-        channel: rest[0].clone(),
-        payload: rest[1].clone(),
-        is_sharded: command.name == "spublish",
-    })
+    Ok(Publication { channel: rest[0].clone(), payload: rest[1].clone(), is_sharded })
 }
 
 /// Limits names, because matching may take the product of the lengths of pattern and channel.
@@ -37,15 +70,4 @@ pub fn check_name(kind: SubscriptionKind, name: &[u8]) -> Result<(), Value> {
         return Err(Value::error(format!("ERR {what} is longer than {bytes_max} bytes")));
     }
     Ok(())
-}
-
-/// The messages of a group thus leave in the order of its log.
-fn publish_after_commit(publication: Publication) -> Plan {
-    atomic(move |atomic| {
-        atomic.has_published = true;
-        let (messages, publication) = (atomic.services.messages.clone(), publication.clone());
-        let count = messages.subscribers(&publication);
-        atomic.after_commit(move || messages.publish(publication));
-        Ok(Value::Integer(count.cast_signed()))
-    })
 }

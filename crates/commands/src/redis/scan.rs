@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_resp::Value;
 
-use super::arguments::{Options, integer};
+use crate::Args;
 use crate::errors::{self, SYNTAX};
 
 /// The default of COUNT, as in Redis.
@@ -17,14 +17,14 @@ pub(super) struct ScanOptions {
 
 impl ScanOptions {
     /// `MATCH pattern` or `COUNT count`
-    pub(super) fn option(&mut self, name: &str, options: &mut Options<'_>) -> Result<(), Value> {
+    pub(super) fn option(&mut self, name: &str, args: &mut Args) -> Result<(), Value> {
         match name {
             // `MATCH *` matches everything: without a pattern nothing is compared.
             "MATCH" => {
-                self.pattern = Some(options.value()?.clone()).filter(|pattern| pattern != "*")
+                self.pattern = Some(args.parse::<Bytes>()?).filter(|pattern| pattern != "*")
             }
             "COUNT" => {
-                let count = integer(options.value()?)?;
+                let count = args.parse::<i64>()?;
                 if count < 1 {
                     return Err(SYNTAX);
                 }

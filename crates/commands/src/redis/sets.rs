@@ -1,49 +1,227 @@
 //! Commands on sets.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use flin_data::operation::{Kind, MemberPart, MembersRead, MembersWrite};
+use flin_data::operation::{
+    Kind, MemberPart, MembersRead, MembersWrite, REPLY_BYTES_MAX, Read, Refusal, Reply, Write,
+};
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
-use super::arguments::natural;
-use super::hashes::{one_or_count, read_members, scan, write_members};
-use super::{Plan, set_algebra};
-use crate::errors::SYNTAX;
-use crate::reply::{Format, first, plain, set};
+use super::hashes::scan;
+use crate::arguments::{integer, natural};
+use crate::errors::{SYNTAX, constant};
+use crate::reply::{first, plain, set};
+use crate::{Args, Command, Result, Stop, Tx};
 
-pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let (key, rest) = (&arguments[0], &arguments[1..]);
-    let read = |read, format| Ok(read_members(Kind::Set, key, read, format));
-    let write = |write, format| Ok(write_members(Kind::Set, key, write, format));
-    match command.name {
-        "sadd" => {
-            let members = rest.iter().map(|member| (member.clone(), Bytes::new())).collect();
-            write(MembersWrite::Put { members, if_absent: false }, plain)
-        }
-        "scard" => read(MembersRead::Count, plain),
-        "sismember" => read(MembersRead::Has { members: rest.to_vec() }, first),
-        "smembers" => read(MembersRead::All { part: MemberPart::Member }, set),
-        "smismember" => read(MembersRead::Has { members: rest.to_vec() }, plain),
-        "spop" => {
-            let (count, format): (_, Format) = match rest {
-                [] => (1, first),
-                [count] => (natural(count)?, set),
-                _ => return Err(SYNTAX),
-            };
-            write(MembersWrite::Pop { count, dice: rand::random() }, format)
-        }
-        "srandmember" => {
-            if rest.len() > 1 {
-                return Err(SYNTAX);
-            }
-            let (count, format) = one_or_count(rest.first(), plain)?;
-            read(
-                MembersRead::Random { count, dice: rand::random(), part: MemberPart::Member },
-                format,
-            )
-        }
-        "srem" => write(MembersWrite::Remove { members: rest.to_vec() }, plain),
-        "sscan" => scan(Kind::Set, key, rest, MemberPart::Member),
-        _ => set_algebra::plan(command, arguments),
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("sadd", -3, &[Write, DenyOom, Fast], Set).runs(sadd).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Adds members and returns how many are new."),
+        command("scard", 2, &[ReadOnly, Fast], Set).runs(scard).over(ONE_KEY, Scope::Key).says("key", "Counts the members."),
+        command("sdiff", -2, &[ReadOnly], Set).runs(|tx, args| combine(tx, args, difference)).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns the members of the first set that no other has."),
+        command("sdiffstore", -3, &[Write, DenyOom], Set).runs(|tx, args| store(tx, args, difference)).over(ALL_KEYS, Scope::Partition).says("destination key [key ...]", "Stores the result of `SDIFF` and returns its size."),
+        command("sinter", -2, &[ReadOnly], Set).runs(|tx, args| combine(tx, args, intersection)).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns the members that all sets have."),
+        command("sintercard", -3, &[ReadOnly, MovableKeys], Set).runs(sintercard).over(Keys::Counted { at: 1, destination: false }, Scope::Partition).says("numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have."),
+        command("sinterstore", -3, &[Write, DenyOom], Set).runs(|tx, args| store(tx, args, intersection)).over(ALL_KEYS, Scope::Partition).says("destination key [key ...]", "Stores the result of `SINTER` and returns its size."),
+        command("sismember", 3, &[ReadOnly, Fast], Set).runs(sismember).over(ONE_KEY, Scope::Key).says("key member", "Returns 1 if a set has this member, else 0."),
+        command("smembers", 2, &[ReadOnly], Set).runs(smembers).over(ONE_KEY, Scope::Key).says("key", "Returns every member."),
+        command("smismember", -3, &[ReadOnly, Fast], Set).runs(smismember).over(ONE_KEY, Scope::Key).says("key member [member ...]", "The same as `SISMEMBER` for several members."),
+        command("smove", 4, &[Write, Fast], Set).runs(smove).over(TWO_KEYS, Scope::Partition).says("source destination member", "Moves a member to another set; returns 1 or 0."),
+        command("spop", -2, &[Write, Fast], Set).runs(spop).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns random members."),
+        command("srandmember", -2, &[ReadOnly], Set).runs(srandmember).over(ONE_KEY, Scope::Key).says("key [count]", "Returns random members; with a negative count a member may be repeated."),
+        command("srem", -3, &[Write, Fast], Set).runs(srem).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Removes members and returns how many existed; removes the set with its last member."),
+        command("sscan", -3, &[ReadOnly], Set).runs(|tx, args| scan(tx, args, Kind::Set)).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count]", "Iterates over the members; a member that exists throughout is returned at least once."),
+        command("sunion", -2, &[ReadOnly], Set).runs(|tx, args| combine(tx, args, union)).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns the members that any of the sets has."),
+        command("sunionstore", -3, &[Write, DenyOom], Set).runs(|tx, args| store(tx, args, union)).over(ALL_KEYS, Scope::Partition).says("destination key [key ...]", "Stores the result of `SUNION` and returns its size."),
+    ]
+};
+
+/// About how many members can be read in a row for the cost of looking up one.
+const MEMBERS_PER_LOOKUP: usize = 16;
+
+type Members = BTreeSet<Bytes>;
+
+/// The difference, the intersection or the union of the sets at some keys.
+type Operator = fn(&mut Tx, &[Bytes]) -> Result<Members>;
+
+fn sadd(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.value()?;
+    let members = args.rest().iter().map(|member| (member.clone(), Bytes::new())).collect();
+    tx.write_set(key, MembersWrite::Put { members, if_absent: false }).map(plain)
+}
+
+fn srem(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.write_set(args.value()?, MembersWrite::Remove { members: args.rest().to_vec() }).map(plain)
+}
+
+fn scard(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_set(args.value()?, MembersRead::Count).map(plain)
+}
+
+fn sismember(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_set(args.value()?, MembersRead::Has { members: args.rest().to_vec() }).map(first)
+}
+
+fn smismember(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_set(args.value()?, MembersRead::Has { members: args.rest().to_vec() }).map(plain)
+}
+
+fn smembers(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_set(args.value()?, MembersRead::All { part: MemberPart::Member }).map(set)
+}
+
+fn spop(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, dice) = (args.value()?, rand::random());
+    match args.rest() {
+        [] => tx.write_set(key, MembersWrite::Pop { count: 1, dice }).map(first),
+        [count] => tx.write_set(key, MembersWrite::Pop { count: natural(count)?, dice }).map(set),
+        _ => Ok(SYNTAX),
     }
+}
+
+fn srandmember(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, dice) = (args.value()?, rand::random());
+    let random = |count| MembersRead::Random { count, dice, part: MemberPart::Member };
+    match args.rest() {
+        [] => tx.read_set(key, random(1)).map(first),
+        [count] => tx.read_set(key, random(integer(count)?)).map(plain),
+        _ => Ok(SYNTAX),
+    }
+}
+
+fn smove(tx: &mut Tx, args: &mut Args) -> Result {
+    let (source, destination, member) = (args.value()?, args.value()?, args.value()?);
+
+    tx.begin()?;
+    if tx.set_size(source)? == 0 {
+        return Ok(Value::Integer(0));
+    }
+    // This refuses another data type before anything is removed.
+    tx.set_size(destination)?;
+
+    let moved = common(tx, source, &Members::from([member.clone()]))?;
+    let exists = !moved.is_empty();
+    if exists && source != destination {
+        tx.write_set(source, MembersWrite::Remove { members: vec![member.clone()] })?;
+        add(tx, destination, moved)?;
+    }
+    Ok(Value::Integer(exists.into()))
+}
+
+fn combine(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
+    tx.begin()?;
+    Ok(Value::Set(operator(tx, args.rest())?.into_iter().map(Value::Bulk).collect()))
+}
+
+fn store(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
+    let destination = args.value()?;
+
+    tx.begin()?;
+    let members = operator(tx, args.rest())?;
+    let count = members.len() as i64;
+    tx.write(Write::Delete { keys: vec![destination.clone()] })?;
+    add(tx, destination, members)?;
+    Ok(Value::Integer(count))
+}
+
+fn sintercard(tx: &mut Tx, args: &mut Args) -> Result {
+    let Ok(count @ 1..) = args.parse::<i64>() else {
+        return Ok(constant("ERR numkeys should be greater than 0"));
+    };
+    let Some(keys) = args.values(count as usize) else {
+        return Ok(constant("ERR Number of keys can't be greater than number of args"));
+    };
+    let limit = count_limit(args)?;
+
+    tx.begin()?;
+    Ok(Value::Integer(limit.min(intersection(tx, keys)?.len() as i64)))
+}
+
+impl Tx<'_, '_> {
+    pub(super) fn read_set(&mut self, key: &Bytes, read: MembersRead) -> Result<Reply> {
+        self.read(Read::Members { key: key.clone(), kind: Kind::Set, read })
+    }
+
+    fn write_set(&mut self, key: &Bytes, write: MembersWrite) -> Result<Reply> {
+        self.write(Write::Members { key: key.clone(), kind: Kind::Set, write })
+    }
+
+    pub(super) fn set_size(&mut self, key: &Bytes) -> Result<usize> {
+        Ok(self.read_set(key, MembersRead::Count)?.to_integer().unwrap_or(0) as usize)
+    }
+}
+
+/// `[LIMIT limit]` of SINTERCARD and ZINTERCARD, where 0 means no limit.
+pub(super) fn count_limit(args: &mut Args) -> Result<i64, Value> {
+    let mut limit = i64::MAX;
+    while let Some(name) = args.option() {
+        limit = match (name.as_str(), integer(args.value()?)) {
+            ("LIMIT", Ok(0)) => i64::MAX,
+            ("LIMIT", Ok(limit @ 1..)) => limit,
+            ("LIMIT", _) => return Err(constant("ERR LIMIT can't be negative")),
+            _ => return Err(SYNTAX),
+        };
+    }
+    Ok(limit)
+}
+
+fn intersection(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
+    let sizes = keys.iter().map(|key| Ok((tx.set_size(key)?, key)));
+    let mut by_size = sizes.collect::<Result<BTreeSet<_>>>()?.into_iter();
+    let Some((_, smallest)) = by_size.next() else { return Ok(Members::new()) };
+    let members = all(tx, smallest)?;
+    by_size.try_fold(members, |members, (_, key)| common(tx, key, &members))
+}
+
+fn difference(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
+    let mut members = all(tx, &keys[0])?;
+    for key in &keys[1..] {
+        for member in common(tx, key, &members)? {
+            members.remove(&member);
+        }
+    }
+    Ok(members)
+}
+
+fn union(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
+    let (mut members, mut bytes) = (Members::new(), 0);
+    for key in keys {
+        for member in all(tx, key)? {
+            let length = member.len();
+            bytes += if members.insert(member) { length } else { 0 };
+        }
+        if bytes > REPLY_BYTES_MAX {
+            return Err(Refusal::ReplyTooLarge.into());
+        }
+    }
+    Ok(members)
+}
+
+/// The `candidates` that the set at `key` has. The work depends on their number, however large the
+/// set is.
+fn common(tx: &mut Tx, key: &Bytes, candidates: &Members) -> Result<Members> {
+    if tx.set_size(key)? < candidates.len() * MEMBERS_PER_LOOKUP {
+        match all(tx, key) {
+            Err(Stop::Refused(Refusal::ReplyTooLarge)) => {}
+            members => return Ok(&members? & candidates),
+        }
+    }
+
+    let has = MembersRead::Has { members: candidates.iter().cloned().collect() };
+    let replies = tx.read_set(key, has)?.into_array().unwrap_or_default();
+    let found = candidates.iter().zip(replies).filter(|(_, reply)| *reply == Reply::Int(1));
+    Ok(found.map(|(member, _)| member.clone()).collect())
+}
+
+fn all(tx: &mut Tx, key: &Bytes) -> Result<Members> {
+    let reply = tx.read_set(key, MembersRead::All { part: MemberPart::Member })?;
+    let member = |reply| if let Reply::Bytes(member) = reply { Some(member) } else { None };
+    Ok(reply.into_array().unwrap_or_default().into_iter().filter_map(member).collect())
+}
+
+fn add(tx: &mut Tx, key: &Bytes, members: Members) -> Result<Reply> {
+    let members = members.into_iter().map(|member| (member, Bytes::new())).collect();
+    tx.write_set(key, MembersWrite::Put { members, if_absent: true })
 }

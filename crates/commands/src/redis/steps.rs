@@ -2,17 +2,17 @@
 
 use bytes::Bytes;
 use flin_data::operation::{Condition, Expiry, Kind, Read, Reply, Write};
-use flin_resp::{Value, commands};
+use flin_resp::Value;
 
-use crate::transaction::atomic::{Atomic, Stop};
+use crate::{Command, Result, Stop, Tx};
 
-pub(super) fn kind_of(atomic: &mut Atomic<'_, '_>, key: &Bytes) -> Result<Option<Kind>, Stop> {
-    let reply = atomic.read(Read::Type { key: key.clone() })?;
+pub(super) fn kind_of(tx: &mut Tx, key: &Bytes) -> Result<Option<Kind>> {
+    let reply = tx.read(Read::Type { key: key.clone() })?;
     Ok(if let Reply::Type(kind) = reply { kind } else { None })
 }
 
-pub(super) fn get_string(atomic: &mut Atomic<'_, '_>, key: &Bytes) -> Result<Option<Bytes>, Stop> {
-    let reply = atomic.read(Read::Get { key: key.clone() })?;
+pub(super) fn get_string(tx: &mut Tx, key: &Bytes) -> Result<Option<Bytes>> {
+    let reply = tx.read(Read::Get { key: key.clone() })?;
     Ok(if let Reply::Bytes(value) = reply { Some(value) } else { None })
 }
 
@@ -21,8 +21,8 @@ pub(super) fn set_string(key: Bytes, value: Bytes, expiry: Expiry) -> Write {
 }
 
 /// Executes a later write of a command. If it is refused, the earlier ones do not stay.
-pub(super) fn write_or_roll_back(atomic: &mut Atomic<'_, '_>, write: Write) -> Result<Reply, Stop> {
-    atomic.write(write).map_err(|stop| match stop {
+pub(super) fn write_or_roll_back(tx: &mut Tx, write: Write) -> Result<Reply> {
+    tx.write(write).map_err(|stop| match stop {
         Stop::Refused(refusal) => Stop::Rollback(Value::error(refusal.error_for(""))),
         stop => stop,
     })
@@ -30,14 +30,14 @@ pub(super) fn write_or_roll_back(atomic: &mut Atomic<'_, '_>, write: Write) -> R
 
 /// Executes the command `name` on `key`, which has no prefix; its error ends the caller.
 pub(super) fn call(
-    atomic: &mut Atomic<'_, '_>,
+    tx: &mut Tx,
     name: &'static str,
     key: &Bytes,
     arguments: impl IntoIterator<Item = Bytes>,
-) -> Result<Value, Stop> {
+) -> Result {
     let request: Vec<Bytes> = [name.into(), key.clone()].into_iter().chain(arguments).collect();
-    let command = commands::find(name.as_bytes()).expect("the command is in the table");
-    let reply = atomic.call(command, &request)?;
+    let command = Command::find(name.as_bytes()).expect("the command is in the table");
+    let reply = tx.call(command, &request)?;
     if reply.is_error() { Err(reply.into()) } else { Ok(reply) }
 }
 
@@ -55,15 +55,16 @@ pub(super) fn strings(reply: Value) -> Vec<Bytes> {
 
 /// Runs `steps`. If they have keyspace events, `events` take their place.
 pub(super) fn rename_events<T>(
-    atomic: &mut Atomic<'_, '_>,
+    tx: &mut Tx,
     events: &[(&Bytes, &'static str)],
-    steps: impl FnOnce(&mut Atomic<'_, '_>) -> Result<T, Stop>,
-) -> Result<T, Stop> {
-    let earlier = atomic.transaction.event_log.events.len();
-    let outer = std::mem::replace(&mut atomic.renames_events, true);
-    let result = steps(atomic);
-    atomic.renames_events = outer;
-    let log = &mut atomic.transaction.event_log;
+    steps: impl FnOnce(&mut Tx) -> Result<T>,
+) -> Result<T> {
+    let earlier = tx.transaction()?.event_log.events.len();
+    let outer = std::mem::replace(&mut tx.renames_events, true);
+    let result = steps(tx);
+    tx.renames_events = outer;
+
+    let log = &mut tx.transaction()?.event_log;
     if result.is_ok() && log.events.len() > earlier {
         log.events.truncate(earlier);
         events.iter().for_each(|(key, name)| log.record(key, name));

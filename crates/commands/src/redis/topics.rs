@@ -2,96 +2,146 @@
 
 use bytes::Bytes;
 use flin_batch::Batch;
-use flin_data::database::Database;
 use flin_data::operation::{
-    EntryId, Position, Producer, Refusal, Reply, STREAM_LIMITS, StartPosition, TopicGroupWrite,
+    EntryId, Position, Producer, Refusal, STREAM_LIMITS, StartPosition, TopicGroupWrite,
     TopicWrite, Write,
 };
-use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
-use super::arguments::{NOT_NEGATIVE, named_natural, natural, number_in};
-use super::stream_arguments::id;
-use super::{Plan, Procedure, stream_reads};
-use crate::Mode;
-use crate::context::Context;
+use super::streams::arguments::{id, position};
+use super::streams::reads::t_read;
+use crate::arguments::{NOT_NEGATIVE, named_natural, natural, number_in};
 use crate::errors::{self, SYNTAX};
-use crate::keyspace::OperationError;
-use crate::keyspace::topics::{Entry, Group, GroupMember, Limits, SESSION_MS, Topics};
-use crate::operation::Operation;
-use crate::reply::{plain, table, value};
+use crate::procedure::{Limits, TopicAction};
+use crate::reply::plain;
+use crate::{Args, Command, Procedure, Result, Tx};
 
-/// A command on a topic that concerns several partitions.
-pub(crate) struct TopicCommand {
-    topic: Bytes,
-    action: Action,
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("t.batch", -3, &[Write, DenyOom], Topic).runs(t_batch).over(ONE_KEY, Scope::PartitionEach).says("stream batch [ONCE producer sequence]", "Adds the entries of a compressed batch to a stream or shard; returns the first and the last of their consecutive ids."),
+        command("t.commit", -6, &[Write, Fast], Topic).runs(|tx, args| commit(tx, args, false)).over(ONE_KEY, Scope::Key).says("topic group shard generation id [shard generation id ...]", "Stores the positions up to which shards are processed; returns for each 1, or 0 if another member owns it by now."),
+        command("t.config", -2, &[Write], Topic).runs(t_config).over(ONE_KEY, Scope::PartitionEach).says("topic|stream [MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT 0|1]", "Returns the limits of each shard, or changes them; 0 is no limit."),
+        command("t.create", -3, &[Write, DenyOom], Topic).runs(t_create).over(ONE_KEY, Scope::PartitionEach).says("topic shards [MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT 0|1]", "Creates a topic; returns 1, or 0 if it exists with this number of shards."),
+        command("t.delete", 2, &[Write], Topic).runs(|tx, args| on_shards(tx, args, TopicAction::Delete)).over(ONE_KEY, Scope::PartitionEach).says("topic|stream", "Removes a topic with its groups and shards; returns 1 or 0."),
+        command("t.forget", 3, &[Write, Fast], Topic).runs(t_forget).over(ONE_KEY, Scope::Key).says("topic group", "Removes a group; returns 1 if it existed, else 0."),
+        command("t.group", 3, &[ReadOnly], Topic).runs(t_group).over(ONE_KEY, Scope::PartitionEach).says("topic group", "Describes a group: its members, and the owner, position and lag of each shard."),
+        command("t.groups", 2, &[ReadOnly], Topic).runs(|tx, args| on_shards(tx, args, TopicAction::ListGroups)).over(ONE_KEY, Scope::PartitionEach).says("topic", "Describes all groups."),
+        command("t.info", 2, &[ReadOnly], Topic).runs(|tx, args| on_shards(tx, args, TopicAction::Describe)).over(ONE_KEY, Scope::PartitionEach).says("topic|stream", "Describes the shards."),
+        command("t.join", -4, &[Write, Fast], Topic).runs(t_join).over(ONE_KEY, Scope::PartitionEach).says("topic group member [SESSION ms] [START id|$]", "Joins a group, or renews the membership; returns the member's shards."),
+        command("t.leave", 4, &[Write, Fast], Topic).runs(t_leave).over(ONE_KEY, Scope::Key).says("topic group member", "Ends a membership; returns 1 if there was one, else 0."),
+        command("t.publish", -5, &[Write, DenyOom], Topic).runs(t_publish).over(ONE_KEY, Scope::PartitionEach).says("topic|stream entry-key [ONCE producer sequence] field value [field value ...]", "Adds an entry to the shard of this key, or to any shard if the key is empty; returns the stream and the id. An unknown name creates a stream, as with `XADD`."),
+        command("t.read", -4, &[ReadOnly, Blocking, MovableKeys], Topic).runs(t_read).over(Keys::BehindStreams, Scope::Key).says("[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]", "The same as `XREAD`, but batches stay compressed: each is an id, how many of its entries to skip, and the batch; the id is that of the first entry after those. There may be more entries than `COUNT`."),
+        command("t.release", -6, &[Write, Fast], Topic).runs(|tx, args| commit(tx, args, true)).over(ONE_KEY, Scope::Key).says("topic group shard generation id [shard generation id ...]", "The same as `T.COMMIT`, and releases the shards for other members."),
+        command("t.seek", 4, &[Write, Fast], Topic).runs(t_seek).over(ONE_KEY, Scope::PartitionEach).says("topic group id|$", "Sets the position of a group without members to this id."),
+        command("t.shards", 2, &[ReadOnly, Fast], Topic).runs(|tx, args| on_shards(tx, args, TopicAction::ListShards)).over(ONE_KEY, Scope::PartitionEach).says("topic|stream", "Returns the names of the shards, in order."),
+    ]
+};
+
+/// The commands that have no argument but the topic.
+fn on_shards(tx: &mut Tx, args: &mut Args, action: TopicAction) -> Result {
+    tx.on_clients_node(args.name, Procedure::Topic(args.parse()?, action))
 }
 
-enum Action {
-    Create { shards: u32, limits: Limits },
-    SetLimits(Limits),
-    GetLimits,
-    Describe,
-    ListShards,
-    Publish { key: Bytes, fields: Vec<Bytes>, producer: Option<Producer> },
-    PublishBatch { batch: Batch, producer: Option<Producer> },
-    Delete,
-    Join { group: Bytes, member: Bytes, session_ms: u64, start: StartPosition },
-    Seek { group: Bytes, start: StartPosition },
-    ListGroups,
-    DescribeGroup(Bytes),
+fn t_create(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, shards) = (args.parse()?, natural_or(args.value()?, Refusal::ShardsOutOfRange)?);
+    let action = TopicAction::Create { shards, limits: limits(args.rest())? };
+    tx.on_clients_node(args.name, Procedure::Topic(key, action))
 }
 
-pub(super) fn plan(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let (name, rest) = (&arguments[0], &arguments[1..]);
-    let act = |action| {
-        let command = TopicCommand { topic: name.clone(), action };
-        Ok(Plan::Procedure(Procedure::Topic(command)))
+fn t_config(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.parse()?;
+    let action = match args.rest() {
+        [] => TopicAction::GetLimits,
+        settings => TopicAction::SetLimits(limits(settings)?),
     };
-    let change_group = |write| Ok(change_group(name, &rest[0], write));
-    match command.name {
-        "t.batch" => act(batch(rest)?),
-        "t.commit" => change_group(commit(&rest[1..], false)?),
-        "t.config" if rest.is_empty() => act(Action::GetLimits),
-        "t.config" => act(Action::SetLimits(limits(rest)?)),
-        "t.create" => {
-            let shards = natural_or(&rest[0], Refusal::ShardsOutOfRange)?;
-            act(Action::Create { shards, limits: limits(&rest[1..])? })
-        }
-        "t.delete" => act(Action::Delete),
-        "t.forget" => change_group(TopicGroupWrite::Delete),
-        "t.group" => act(Action::DescribeGroup(rest[0].clone())),
-        "t.groups" => act(Action::ListGroups),
-        "t.info" => act(Action::Describe),
-        "t.join" => act(join(rest)?),
-        "t.leave" => change_group(TopicGroupWrite::Leave { member: rest[1].clone() }),
-        "t.publish" => act(publish(rest)?),
-        "t.read" => stream_reads::plan(command, arguments),
-        "t.release" => change_group(commit(&rest[1..], true)?),
-        "t.shards" => act(Action::ListShards),
-        "t.seek" => act(Action::Seek { group: rest[0].clone(), start: start(&rest[1])? }),
-        _ => Err(SYNTAX),
+    tx.on_clients_node(args.name, Procedure::Topic(key, action))
+}
+
+fn t_publish(tx: &mut Tx, args: &mut Args) -> Result {
+    let (topic, key) = args.parse()?;
+    // Fields come in pairs, so that a field may be called ONCE.
+    let producer = if args.rest().len().is_multiple_of(2) { None } else { once(args)? };
+    if args.rest().is_empty() || !args.rest().len().is_multiple_of(2) {
+        return Ok(SYNTAX);
     }
+
+    let action = TopicAction::Publish { key, fields: args.rest().to_vec(), producer };
+    tx.on_clients_node(args.name, Procedure::Topic(topic, action))
 }
 
-fn change_group(topic: &Bytes, group: &Bytes, write: TopicGroupWrite) -> Plan {
-    let write = TopicWrite::Group { name: group.clone(), write };
-    Plan::One(Operation::Write(Write::Topic { key: topic.clone(), write }), plain)
+fn t_batch(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, frame) = args.parse()?;
+    let producer = if args.rest().len() == 3 { once(args)? } else { None };
+    args.end()?;
+
+    let batch = Batch::open(frame).map_err(|error| Value::error(format!("ERR {error}")))?;
+    let action = TopicAction::PublishBatch { batch, producer };
+    tx.on_clients_node(args.name, Procedure::Topic(key, action))
 }
 
-fn number(name: &str, unit: &str, argument: &Bytes) -> Result<u64, Value> {
-    number_in(name, unit, argument, NOT_NEGATIVE)
+fn t_join(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, group, member) = args.parse()?;
+    let (pairs, []) = args.rest().as_chunks::<2>() else { return Ok(SYNTAX) };
+    let (mut session_ms, mut start) = (None, StartPosition::After(EntryId::default()));
+    for [name, value] in pairs {
+        match &name.to_ascii_uppercase()[..] {
+            b"SESSION" => {
+                session_ms = Some(u64::from(natural_or(value, Refusal::SessionOutOfRange)?))
+            }
+            b"START" => start = position(value)?,
+            _ => return Ok(SYNTAX),
+        }
+    }
+
+    let action = TopicAction::Join { group, member, session_ms, start };
+    tx.on_clients_node(args.name, Procedure::Topic(key, action))
 }
 
-/// A number whose range the operation checks. Anything else gets the same error, which names the range.
-fn natural_or(argument: &Bytes, out_of_range: Refusal) -> Result<u32, Value> {
-    natural(argument).map_err(|_| Value::error(format!("ERR {out_of_range}")))
+fn t_seek(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, group) = args.parse()?;
+    let action = TopicAction::Seek { group, start: position(args.value()?)? };
+    tx.on_clients_node(args.name, Procedure::Topic(key, action))
 }
 
-/// `id|$`
-fn start(argument: &Bytes) -> Result<StartPosition, Value> {
-    if argument == "$" { Ok(StartPosition::Now) } else { id(argument, 0).map(StartPosition::After) }
+fn t_group(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, group) = args.parse()?;
+    tx.on_clients_node(args.name, Procedure::Topic(key, TopicAction::DescribeGroup(group)))
+}
+
+fn commit(tx: &mut Tx, args: &mut Args, release: bool) -> Result {
+    let (key, group) = args.parse()?;
+    let (positions, []) = args.rest().as_chunks::<3>() else { return Ok(SYNTAX) };
+    let parse = |[shard, generation, last]: &[Bytes; 3]| {
+        let shard = named_natural("the shard", "", shard)?;
+        let generation = number("the generation", "", generation)?;
+        Ok(Position { shard, generation, id: id(last)?, release })
+    };
+
+    let positions = positions.iter().map(parse).collect::<Result<_, Value>>()?;
+    write_group(tx, key, group, TopicGroupWrite::Commit { positions })
+}
+
+fn t_leave(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, group, member) = args.parse()?;
+    write_group(tx, key, group, TopicGroupWrite::Leave { member })
+}
+
+fn t_forget(tx: &mut Tx, args: &mut Args) -> Result {
+    write_group(tx, args.parse()?, args.parse()?, TopicGroupWrite::Delete)
+}
+
+fn write_group(tx: &mut Tx, key: Bytes, name: Bytes, write: TopicGroupWrite) -> Result {
+    tx.write(Write::Topic { key, write: TopicWrite::Group { name, write } }).map(plain)
+}
+
+/// `[ONCE producer sequence]`
+fn once(args: &mut Args) -> Result<Option<Producer>, Value> {
+    if !args.flag("once") {
+        return Ok(None);
+    }
+    Ok(Some(Producer { name: args.parse()?, sequence: number("the sequence", "", args.value()?)? }))
 }
 
 /// `[MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT 0|1]`
@@ -99,199 +149,26 @@ fn limits(arguments: &[Bytes]) -> Result<Limits, Value> {
     let (pairs, []) = arguments.as_chunks::<2>() else { return Err(SYNTAX) };
     let mut limits = Limits::default();
     for [name, value] in pairs {
-        let known =
-            STREAM_LIMITS.iter().position(|limit| name.eq_ignore_ascii_case(limit.as_bytes()));
-        let Some(known) = known else {
-            return Err(errors::unknown_setting(name, &STREAM_LIMITS));
-        };
-        let value = match STREAM_LIMITS[known] {
+        let known = STREAM_LIMITS.iter().position(|it| name.eq_ignore_ascii_case(it.as_bytes()));
+        let known = known.ok_or_else(|| errors::unknown_setting(name, &STREAM_LIMITS))?;
+        limits[known] = Some(match STREAM_LIMITS[known] {
             name @ "max-length" => number(name, "entries", value)?,
             name @ "retention-ms" => number(name, "milliseconds", value)?,
             name @ "max-bytes" => number(name, "bytes", value)?,
             name @ "compact" => number_in(name, "", value, 0..=1)
                 .map_err(|_| errors::constant("ERR compact is 0 or 1"))?,
             name => number(name, "", value)?,
-        };
-        limits[known] = Some(value);
+        });
     }
     Ok(limits)
 }
 
-/// `group member [SESSION ms] [START id|$]`
-fn join(arguments: &[Bytes]) -> Result<Action, Value> {
-    let [group, member, options @ ..] = arguments else { return Err(SYNTAX) };
-    let (pairs, []) = options.as_chunks::<2>() else { return Err(SYNTAX) };
-    let (mut session_ms, mut start) = (SESSION_MS, StartPosition::After(EntryId::default()));
-    for [name, value] in pairs {
-        match &name.to_ascii_uppercase()[..] {
-            b"SESSION" => session_ms = u64::from(natural_or(value, Refusal::SessionOutOfRange)?),
-            b"START" => start = self::start(value)?,
-            _ => return Err(SYNTAX),
-        }
-    }
-    Ok(Action::Join { group: group.clone(), member: member.clone(), session_ms, start })
+fn number(name: &str, unit: &str, argument: &Bytes) -> Result<u64, Value> {
+    number_in(name, unit, argument, NOT_NEGATIVE)
 }
 
-/// `shard generation id [shard generation id ...]`
-fn commit(arguments: &[Bytes], release: bool) -> Result<TopicGroupWrite, Value> {
-    let (positions, []) = arguments.as_chunks::<3>() else { return Err(SYNTAX) };
-    let position = |[shard, generation, last]: &[Bytes; 3]| {
-        let shard = named_natural("the shard", "", shard)?;
-        let generation = number("the generation", "", generation)?;
-        Ok(Position { shard, generation, id: id(last, 0)?, release })
-    };
-    let positions = positions.iter().map(position).collect::<Result<_, Value>>()?;
-    Ok(TopicGroupWrite::Commit { positions })
-}
-
-/// `batch [ONCE producer sequence]`
-fn batch(arguments: &[Bytes]) -> Result<Action, Value> {
-    let producer = match arguments {
-        [_] => None,
-        [_, once, name, sequence] if once.eq_ignore_ascii_case(b"once") => {
-            Some(Producer { name: name.clone(), sequence: number("the sequence", "", sequence)? })
-        }
-        _ => return Err(SYNTAX),
-    };
-    let batch = Batch::open(arguments[0].clone());
-    let batch = batch.map_err(|error| Value::error(format!("ERR {error}")))?;
-    Ok(Action::PublishBatch { batch, producer })
-}
-
-/// `key [ONCE producer sequence] field value [field value ...]`
-fn publish(arguments: &[Bytes]) -> Result<Action, Value> {
-    let (key, mut fields) = arguments.split_first().ok_or(SYNTAX)?;
-    let mut producer = None;
-    // Fields come in pairs, so that a field may have this name.
-    if let [once, name, sequence, rest @ ..] = fields
-        && once.eq_ignore_ascii_case(b"once")
-        && !fields.len().is_multiple_of(2)
-    {
-        producer =
-            Some(Producer { name: name.clone(), sequence: number("the sequence", "", sequence)? });
-        fields = rest;
-    }
-    if fields.is_empty() || !fields.len().is_multiple_of(2) {
-        return Err(SYNTAX);
-    }
-    Ok(Action::Publish { key: key.clone(), fields: fields.to_vec(), producer })
-}
-
-impl TopicCommand {
-    pub(super) async fn run(self, context: Context<'_>) -> Value {
-        let Context { command, keyspace, topology, .. } = context;
-        let done = self.execute(Topics { keyspace }, command).await;
-        done.unwrap_or_else(|error| errors::operation(&error, command, None, Mode::Proxy, topology))
-    }
-
-    async fn execute(
-        self,
-        topics: Topics<'_>,
-        command: &'static Command,
-    ) -> Result<Value, OperationError> {
-        let name = self.topic;
-        Ok(match self.action {
-            Action::Create { shards, limits } => flag(topics.create(&name, shards, limits).await?),
-            Action::SetLimits(limits) => topics.limit(&name, limits).await.map(|()| Value::OK)?,
-            Action::GetLimits => topics.describe(&name).await?.map_or(Value::Null, |topic| {
-                let limits = topic.limits.into_iter().map(count);
-                Value::Map(STREAM_LIMITS.iter().map(|name| Value::text(name)).zip(limits).collect())
-            }),
-            Action::Describe => topics.describe(&name).await?.map_or(Value::Null, |topic| {
-                let shards = topic.shards.into_iter().map(|shard| {
-                    named([
-                        ("stream", stream_name(&shard.stream)),
-                        ("length", count(shard.length)),
-                        ("bytes", count(shard.bytes)),
-                        ("last-id", Value::Bulk(shard.last_id)),
-                    ])
-                });
-                Value::Array(shards.collect())
-            }),
-            Action::ListShards => {
-                let (streams, _) = topics.streams(&name).await?;
-                Value::Array(streams.iter().map(stream_name).collect())
-            }
-            Action::Publish { key, fields, producer } => {
-                let places = topics.publish(&name, vec![Entry { key, fields }], producer).await?;
-                let place = places.into_iter().next().map(|place| {
-                    let id = place.id.map_or(Value::Null, Value::Bulk);
-                    Value::Array(vec![stream_name(&place.stream), id])
-                });
-                place.unwrap_or(Value::Null)
-            }
-            Action::PublishBatch { batch, producer } => {
-                let place = topics.publish_batch(&name, batch, producer).await?;
-                place.ids.map_or(Value::NullArray, |ids| Value::Array(ids.map(Value::Bulk).into()))
-            }
-            Action::Delete => flag(topics.delete(&name).await?),
-            Action::Join { group, member, session_ms, start } => {
-                let member = GroupMember { group, member, session_ms, start };
-                let shares = topics.join(&name, member).await?;
-                value(shares, assigned_shards, command)
-            }
-            Action::Seek { group, start } => {
-                topics.seek(&name, &group, start).await.map(|()| Value::OK)?
-            }
-            Action::ListGroups => {
-                Value::Array(topics.groups(&name, None).await?.into_iter().map(group).collect())
-            }
-            Action::DescribeGroup(one) => {
-                topics.groups(&name, Some(one)).await?.pop().map_or(Value::Null, group)
-            }
-        })
-    }
-}
-
-fn stream_name(key: &Bytes) -> Value {
-    Value::Bulk(Database::split(key).1)
-}
-
-/// The reply of `T.JOIN`.
-fn assigned_shards(mut reply: Reply, command: &'static Command) -> Value {
-    if let Reply::Array(rows) = &mut reply {
-        for row in rows {
-            if let Reply::Array(fields) = row
-                && let [_, Reply::Bytes(stream), ..] = &mut fields[..]
-            {
-                *stream = Database::split(stream).1;
-            }
-        }
-    }
-    table(reply, TopicGroupWrite::SHARE, command)
-}
-
-fn flag(is_done: bool) -> Value {
-    Value::Integer(i64::from(is_done))
-}
-
-fn count(number: u64) -> Value {
-    Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
-}
-
-fn named<const N: usize>(pairs: [(&'static str, Value); N]) -> Value {
-    Value::Map(pairs.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
-}
-
-fn group(group: Group) -> Value {
-    let members = group.members.into_iter().map(|member| {
-        named([
-            ("name", Value::Bulk(member.name)),
-            ("shards", count(member.shards)),
-            ("idle", count(member.idle_ms)),
-        ])
-    });
-    let shards = group.shards.into_iter().enumerate().map(|(shard, share)| {
-        named([
-            ("shard", count(shard as u64)),
-            ("owner", share.owner.map_or(Value::Null, Value::Bulk)),
-            ("position", Value::Bulk(share.position)),
-            ("lag", count(share.lag)),
-        ])
-    });
-    named([
-        ("name", Value::Bulk(group.name)),
-        ("members", Value::Array(members.collect())),
-        ("shards", Value::Array(shards.collect())),
-    ])
+/// A number whose range the operation checks. Anything else gets the same error, which names the
+/// range.
+fn natural_or(argument: &Bytes, out_of_range: Refusal) -> Result<u32, Value> {
+    natural(argument).map_err(|_| Value::error(format!("ERR {out_of_range}")))
 }

@@ -60,7 +60,11 @@ pub(super) fn pcall(lua: &Lua, arguments: &Arguments<'_>) -> Result<Received> {
     send(lua, arguments, false)
 }
 
-pub(super) fn is_allowed(lua: &Lua, arguments: &Arguments<'_>) -> Result<bool> {
+pub(super) fn acl_check_cmd(lua: &Lua, arguments: &Arguments<'_>) -> Result<bool> {
+    let name = arguments.string(1)?;
+    if !connected(|connection| connection.host.has_command(&name.as_bytes()))? {
+        return Err(errors::reply("ERR Invalid command passed to redis.acl_check_cmd()"));
+    }
     Ok(send(lua, arguments, true)?.0 == Reply::Boolean(true))
 }
 

@@ -1,6 +1,5 @@
 //! The library `redis`.
 
-use flin_resp::commands;
 use mlua::{Lua, Result, Table, Value};
 use tracing::{debug, info, warn};
 
@@ -35,7 +34,7 @@ pub(super) fn library(lua: &Lua) -> Result<Table> {
     define(lua, &redis, "sha1hex", sha1hex)?;
     define(lua, &redis, "log", log)?;
     define(lua, &redis, "set_repl", set_repl)?;
-    define(lua, &redis, "acl_check_cmd", acl_check_cmd)?;
+    define(lua, &redis, "acl_check_cmd", calls::acl_check_cmd)?;
     define(lua, &redis, "replicate_commands", |_, _| Ok(true))?;
     // What Redis does outside of its debugger.
     define(lua, &redis, "breakpoint", |_, _| Ok(false))?;
@@ -95,12 +94,5 @@ fn set_repl(_: &Lua, arguments: &Arguments<'_>) -> Result<()> {
             "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
         )),
         _ => Err(errors::reply("ERR redis.set_repl() requires one argument.")),
-    }
-}
-
-fn acl_check_cmd(lua: &Lua, arguments: &Arguments<'_>) -> Result<bool> {
-    match commands::find(&arguments.string(1)?.as_bytes()) {
-        Some(_) => calls::is_allowed(lua, arguments),
-        None => Err(errors::reply("ERR Invalid command passed to redis.acl_check_cmd()")),
     }
 }

@@ -3,7 +3,7 @@
 use flin_resp::Value;
 use flin_script::{Aborted, Stopped};
 
-use crate::host::FakeHost;
+use crate::host::{FakeHost, assert_fails, run};
 
 #[test]
 fn numbers_become_arguments_without_loss() {
@@ -41,6 +41,12 @@ fn replies_have_the_form_of_the_chosen_protocol() {
         );
         assert_eq!(host.run("return cjson.encode(redis.call('x'))"), Ok(Value::text(resp2)));
     }
+}
+
+#[test]
+fn only_the_commands_of_the_host_can_be_checked() {
+    assert_eq!(run("return redis.acl_check_cmd('get', 'a') and 1"), Ok(Value::Integer(1)));
+    assert_fails("redis.acl_check_cmd('set', 'a', 'b')", "Invalid command passed");
 }
 
 #[test]

@@ -25,6 +25,10 @@ impl Host for FakeHost {
         self.reply.clone()
     }
 
+    fn has_command(&self, name: &[u8]) -> bool {
+        name == b"get"
+    }
+
     fn allows(&self, _: &[Bytes]) -> bool {
         true
     }

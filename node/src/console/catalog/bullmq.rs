@@ -3,7 +3,7 @@
 //! A scan finds such a queue by its stream of events.
 
 use bytes::Bytes;
-use flin_commands::keyspace::reply::number;
+use flin_dispatch::keyspace::reply::number;
 use flin_data::operation::{Kind, ListRead, Read, Reply, SortedRange, SortedSetRead};
 
 use crate::auth::Login;

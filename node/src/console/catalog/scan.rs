@@ -6,7 +6,7 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::keyspace::reply::{array, number, numbers, parts, unexpected};
+use flin_dispatch::keyspace::reply::{array, number, numbers, parts, unexpected};
 use flin_data::operation::{DatabaseRead, Kind, QueueRead, Read, Reply};
 use flin_storage::ids::PartitionId;
 use tokio::time::sleep;

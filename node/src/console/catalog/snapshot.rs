@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_commands::keyspace::topics::split_shard;
+use flin_dispatch::keyspace::topics::split_shard;
 use flin_data::database::Database;
 use flin_data::operation::Kind;
 use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};

@@ -1,6 +1,6 @@
 //! Between the messages of `keys.proto` and the operations of a partition.
 
-pub(in crate::grpc) use flin_commands::keyspace::status::refusal;
+pub(in crate::grpc) use flin_dispatch::keyspace::status::refusal;
 use flin_data::UnexpectedReply;
 use flin_data::operation::{Condition, Expiry, Reply, Write};
 use flin_proto::keys::set_request::Condition as WireCondition;

@@ -7,8 +7,8 @@ mod scan;
 
 use std::sync::Arc;
 
-use flin_commands::Services;
-use flin_commands::keyspace::Keyspace;
+use flin_dispatch::Services;
+use flin_dispatch::keyspace::Keyspace;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply, Write};
 use flin_groups::routing::requests::Requests;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_acl::{CATEGORIES, CommandInfo, Selector, User, shown};
 use flin_commands::Mode;
 use flin_commands::errors::{self, NOAUTH, SYNTAX, constant};
-use flin_commands::redis::arguments::integer;
+use flin_commands::arguments::integer;
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
@@ -86,7 +86,7 @@ pub(super) fn edit(
                     ));
                 }
                 Err(EditError::Request(error)) => {
-                    return errors::failed(&error, true, None, mode, &topology);
+                    return flin_dispatch::errors::failed(&error, true, None, mode, &topology);
                 }
                 Err(error) => return Value::error(format!("ERR {error}")),
             }

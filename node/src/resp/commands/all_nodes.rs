@@ -62,10 +62,10 @@ fn execute(port: &Port, request: &PortRequest) -> Result<PortReply, Value> {
             reply.number = client::kill(port, 0, &["addr".into(), address.clone()])?
         }
         ("kill", filter @ [_, ..]) => reply.number = client::kill(port, request.client_id, filter)?,
-        ("kill-function", []) => reply.number = port.services.kill_scripts(true).into(),
-        ("kill-script", []) => reply.number = port.services.kill_scripts(false).into(),
+        ("kill-function", []) => reply.number = port.services.scripting().kill(true).into(),
+        ("kill-script", []) => reply.number = port.services.scripting().kill(false).into(),
         ("slow-function", []) => {
-            let (time, words) = port.services.slow_function().unwrap_or_default();
+            let (time, words) = port.services.scripting().slow_function().unwrap_or_default();
             (reply.number, reply.words) = (time.as_millis() as u64, words);
         }
         ("list", filter) => reply.text = client::list(port, filter)?,

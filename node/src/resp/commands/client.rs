@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_commands::errors::{self, SYNTAX};
-use flin_commands::redis::arguments::integer;
+use flin_commands::arguments::integer;
 use flin_resp::Value;
 
 use crate::resp::Port;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_acl::User;
 use flin_commands::errors::{self, SYNTAX};
-use flin_commands::redis::arguments::{integer, named_natural};
+use flin_commands::arguments::{integer, named_natural};
 use flin_resp::Value;
 
 use crate::resp::RespOptions;

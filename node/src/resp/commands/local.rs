@@ -8,7 +8,7 @@ use flin_commands::errors;
 use flin_commands::redis::databases;
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::Value;
-use flin_resp::commands::Command;
+use flin_commands::Command;
 
 use super::{
     LaterReply, acl, all_nodes, client, cluster, config, diagnostics, pubsub, server, table,
@@ -88,7 +88,7 @@ pub(in crate::resp) fn reply(
             Ok(user) => diagnostics::slow_log(&port.options, user, name, &rest[1..]),
             Err(error) => error,
         }),
-        "time" => port.services.time(),
+        "time" => flin_commands::reply::time(port.services.clock().now()),
         "unwatch" => session.transaction.unwatch(),
         "wait" | "waitaof" => server::wait(topology, rest),
         "watch" if session.transaction.is_open() => {

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::keyspace::Keyspace;
+use flin_dispatch::keyspace::Keyspace;
 use flin_commands::redis::pubsub::check_name;
 use flin_commands::{Mode, errors};
 use flin_data::operation::Write;
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_proto::peer::{BrokerRequest, SubscriptionKind, SubscriptionQuery};
 use flin_resp::Value;
-use flin_resp::commands::Command;
+use flin_commands::Command;
 
 use super::LaterReply;
 use crate::auth::Login;
@@ -91,7 +91,7 @@ pub(super) fn set_event_filter(
     Ok(Box::pin(async move {
         let write = Write::set(EventSetting::key(), filter.to_string());
         if let Err(error) = Keyspace::new(&services).write(write).await {
-            return errors::operation(&error, command, None, Mode::Proxy, &topology);
+            return flin_dispatch::errors::operation(&error, command, None, Mode::Proxy, &topology);
         }
         let request = BrokerRequest { event_filter: Some(filter.0), ..BrokerRequest::default() };
         broker.broadcast(request).await;

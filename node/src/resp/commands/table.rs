@@ -5,24 +5,24 @@ use flin_acl::{CommandInfo, KeyUse, categories_of};
 use flin_commands::errors::{self, SYNTAX};
 use flin_data::read::matches;
 use flin_resp::Value;
-use flin_resp::commands::{self, Argument, ArgumentKind, Command, Flag, Keys};
+use flin_commands::{Argument, ArgumentKind, Command, Flag, Keys};
 
 /// Answers `COMMAND` by itself.
 pub(super) fn all() -> Value {
-    Value::Array(commands::all().iter().map(|command| entry(command, None)).collect())
+    Value::Array(Command::all().iter().map(|command| entry(command, None)).collect())
 }
 
 /// Answers `COMMAND name`; `arguments` begin with the subcommand's name, their number is right.
 pub(super) fn answer(name: &str, arguments: &[Bytes]) -> Value {
     let named = &arguments[1..];
     match name {
-        "count" => Value::Integer(i64::try_from(commands::all().len()).unwrap_or(i64::MAX)),
+        "count" => Value::Integer(i64::try_from(Command::all().len()).unwrap_or(i64::MAX)),
         "info" if named.is_empty() => all(),
         "info" => Value::Array(
             named
                 .iter()
                 .map(|name| {
-                    commands::find(name).map_or(Value::Null, |command| entry(command, None))
+                    Command::find(name).map_or(Value::Null, |command| entry(command, None))
                 })
                 .collect(),
         ),
@@ -72,8 +72,8 @@ fn keys_of(request: &[Bytes], describe: fn(Value, KeyUse) -> Value) -> Value {
 
 fn docs(named: &[Bytes]) -> Value {
     let chosen: Vec<&Command> = match named {
-        [] => commands::all().iter().collect(),
-        _ => named.iter().filter_map(|name| commands::find(name)).collect(),
+        [] => Command::all().iter().collect(),
+        _ => named.iter().filter_map(|name| Command::find(name)).collect(),
     };
     Value::Map(
         chosen.into_iter().map(|command| (Value::text(command.name), doc(command, None))).collect(),

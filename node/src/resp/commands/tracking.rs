@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use flin_commands::errors::{self, SYNTAX};
-use flin_commands::redis::arguments::{Options, integer};
+use flin_commands::arguments::{Args, integer};
 use flin_resp::Value;
 
 use crate::resp::Port;
@@ -70,8 +70,8 @@ fn authorize(
 }
 
 fn parse(arguments: &[Bytes]) -> Result<TrackingOptions, Value> {
-    let (mut parsed, mut options) = (TrackingOptions::default(), Options::new(arguments));
-    while let Some(name) = options.name() {
+    let (mut parsed, mut options) = (TrackingOptions::default(), Args::new("client", arguments));
+    while let Some(name) = options.option() {
         match name.as_str() {
             "BCAST" => set_mode(&mut parsed.mode, TrackingMode::Broadcast)?,
             "OPTIN" => set_mode(&mut parsed.mode, TrackingMode::OptIn)?,

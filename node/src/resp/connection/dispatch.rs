@@ -1,13 +1,13 @@
 //! Decides what becomes of a request: it is refused, queued for EXEC, answered at once, or added to the pipeline.
 
 use bytes::Bytes;
-use flin_commands::client_memory::MemoryReservation;
+use flin_dispatch::client_memory::MemoryReservation;
 use flin_commands::errors::{self, NOAUTH};
-use flin_commands::pipeline::Pipeline;
-use flin_commands::transaction::{Call, Exec, Step};
+use flin_dispatch::pipeline::Pipeline;
+use flin_commands::{Call, Exec, Step};
 use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
-use flin_resp::commands::{self, Command};
+use flin_commands::{Command};
 
 use super::{Connection, Flow};
 use crate::resp::clients::Blocking;
@@ -23,8 +23,8 @@ impl Connection<'_> {
             tracing::warn!(peer = %self.session.info.peer, "an HTTP request on a RESP port; closed");
             return Flow::Drop;
         }
-        let position = commands::position(name);
-        let command = position.map(|at| &commands::all()[at]);
+        let position = Command::position(name);
+        let command = position.map(|at| &Command::all()[at]);
         if self.port.options.stats.pause.is_set()
             && command.is_some_and(|it| self.is_held_back(it, arguments))
         {
@@ -33,8 +33,8 @@ impl Connection<'_> {
         }
         let flags = command.map_or(&[][..], |command| command.flags);
         let is_queued = self.session.transaction.is_open()
-            && command.is_none_or(|command| !command.has(commands::Flag::NoMulti));
-        if flags.contains(&commands::Flag::Blocking) && !is_queued {
+            && command.is_none_or(|command| !command.has(flin_commands::Flag::NoMulti));
+        if flags.contains(&flin_commands::Flag::Blocking) && !is_queued {
             if !pipeline.is_empty() {
                 return Flow::Alone;
             }
@@ -63,7 +63,7 @@ impl Connection<'_> {
             Some(command) if !command.accepts(arguments.len()) => {
                 Some(errors::wrong_arity(command, None))
             }
-            Some(command) if !command.has(commands::Flag::Loading) => {
+            Some(command) if !command.has(flin_commands::Flag::Loading) => {
                 let serving = &pipeline.topology().serving;
                 serving.as_ref().err().map(|why| Value::error(format!("LOADING {why}")))
             }
@@ -154,7 +154,7 @@ impl Connection<'_> {
         let QueuedRequests { requests, watched } = queued;
         let mut steps = Vec::with_capacity(requests.len());
         for arguments in requests {
-            let Some(command) = commands::find(&arguments[0]) else { continue };
+            let Some(command) = Command::find(&arguments[0]) else { continue };
             // A transaction is executed by the leader, but it may write.
             self.note_request(command, &arguments);
             self.feed_monitors(command, &arguments);
@@ -190,7 +190,7 @@ pub(super) async fn finish_exec(
         let is_listing = matches!(reply, Value::Verbatim(_) | Value::Array(_));
         replies[place] =
             match reservation.try_resize(reservation.bytes() + reply.approximate_bytes() as u64) {
-                Err(error) if is_listing => errors::exhausted(error),
+                Err(error) if is_listing => flin_dispatch::errors::exhausted(error),
                 _ => reply,
             };
     }

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::BytesMut;
-use flin_commands::client_memory::progress_timeout;
+use flin_dispatch::client_memory::progress_timeout;
 use flin_commands::errors;
 use flin_groups::routing::requests::Requests;
 use flin_resp::RequestDecoder;
@@ -84,7 +84,7 @@ impl Connection<'_> {
             self.session.transaction.abort();
             // What came of it goes now; an error in what follows is met again with the next input.
             let _ = self.decoder.decode(&mut self.input);
-            errors::exhausted(exhausted).encode(self.session.protocol, &mut self.output);
+            flin_dispatch::errors::exhausted(exhausted).encode(self.session.protocol, &mut self.output);
             self.send_reading_ahead(0).await?;
         }
         Ok(())

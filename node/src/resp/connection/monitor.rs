@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use flin_commands::errors;
-use flin_commands::pipeline::Pipeline;
+use flin_dispatch::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
-use flin_resp::commands::Command;
+use flin_commands::Command;
 
 use super::Connection;
 use crate::resp::monitor::{Monitor, renewal, report};

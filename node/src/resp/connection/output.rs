@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::{Buf, BytesMut};
-use flin_commands::client_memory::progress_timeout;
+use flin_dispatch::client_memory::progress_timeout;
 use flin_groups::routing::requests::Requests;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep};

@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use flin_groups::routing::requests::Requests;
-use flin_resp::commands::{Command, Flag};
+use flin_commands::{Command, Flag};
 
 use super::{Connection, pubsub};
 use crate::resp::client::closed;

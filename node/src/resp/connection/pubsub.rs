@@ -3,11 +3,11 @@
 use std::{io, mem};
 
 use bytes::Bytes;
-use flin_commands::pipeline::Pipeline;
+use flin_dispatch::pipeline::Pipeline;
 use flin_commands::redis::pubsub::publication;
 use flin_groups::routing::requests::Requests;
 use flin_proto::peer::BrokerRequest;
-use flin_resp::commands::{Command, Group};
+use flin_commands::{Command, Group};
 use flin_resp::{Protocol, Value};
 use futures::future::OptionFuture;
 
@@ -41,7 +41,7 @@ impl Connection<'_> {
             }
             (Group::PubSub, "pubsub") => None,
             (Group::PubSub, "publish" | "spublish") => {
-                let queued = publication(command, rest)
+                let queued = publication(rest, command.name == "spublish")
                     .map(|message| self.publications.push((pipeline.len(), message)));
                 pipeline.push_reply(position, protocol, queued.err().unwrap_or(Value::Null));
                 Some(Flow::Go)

@@ -1,10 +1,10 @@
 //! A connection whose client caches values.
 
 use bytes::Bytes;
-use flin_commands::pipeline::Pipeline;
+use flin_dispatch::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
 use flin_resp::Protocol;
-use flin_resp::commands::Command;
+use flin_commands::Command;
 
 use super::Connection;
 

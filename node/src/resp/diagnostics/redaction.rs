@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use flin_acl::User;
-use flin_resp::commands::{self, Keys};
+use flin_commands::{Keys, Command};
 
 /// Longer keys and names of clients are cut.
 pub(super) const NAME_BYTES_MAX: usize = 128;
@@ -16,7 +16,7 @@ pub(crate) fn sees_recorded_key(user: &User, name: &[u8]) -> bool {
 pub(crate) fn redacted_words(user: &User, words: &[Bytes]) -> Vec<Bytes> {
     let mut words = words.to_vec();
     if let [command, key, ..] = words.as_mut_slice()
-        && commands::find(command).is_none_or(|command| command.keys != Keys::None)
+        && Command::find(command).is_none_or(|command| command.keys != Keys::None)
         && !sees_recorded_key(user, key)
     {
         *key = Bytes::from_static(b"(redacted)");

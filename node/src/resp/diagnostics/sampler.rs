@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_resp::commands::{Command, Group};
+use flin_commands::{Command, Group};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 

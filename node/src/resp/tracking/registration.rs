@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_groups::routing::requests::Requests;
-use flin_resp::commands::{Command, Flag, Group};
+use flin_commands::{Command, Flag, Group};
 
 use super::options::{TrackingMode, TrackingOptions};
 use super::tracker::Tracker;

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
+use flin_commands::{Command, Group, Scope};
 use flin_data::slot::partition_of_key;
 use flin_proto::admin::Member;
-use flin_resp::commands::{self, Group, Scope};
 use flin_storage::ids::PartitionId;
 
 use super::cluster::Cluster;
@@ -17,13 +17,10 @@ use crate::resp::wire::{Wire, encode, shown};
 const NODES: usize = 3;
 const PARTITIONS: u16 = 4;
 
-/// Requests that together have every command on keys, with replies of every form, by the first version that has their commands.
-/// `K` stands for the hash tag of the keys.
-const REQUESTS: [(&str, &str); 3] =
-    [("0.1.0", SINCE_0_1_0), ("0.2.0", SINCE_0_2_0), ("0.3.0", SINCE_0_3_0)];
-
-/// The receipts, ids and generations are those of a queue, a stream and a topic that are new.
-const SINCE_0_1_0: &str = "
+/// Requests that together have every command on keys, with replies of every form. `K` stands for
+/// the hash tag of the keys. The receipts, ids and generations are those of a queue, a stream and a
+/// topic that are new.
+const REQUESTS: &str = "
     SET K:s hello | GET K:s | APPEND K:s x | STRLEN K:s | GETRANGE K:s 1 2 | SETRANGE K:s 1 y | GETSET K:s v | GETEX K:s EX 100
     TTL K:s | PTTL K:s | PEXPIRE K:s 100000 | EXPIRE K:s 100 | EXPIREAT K:s 9999999999 | PEXPIREAT K:s 9999999999999
     EXPIRETIME K:s | PEXPIRETIME K:s | PERSIST K:s | TYPE K:s | EXISTS K:s K:none | TOUCH K:s | DELIFEQ K:s v | SETNX K:s 1
@@ -46,9 +43,6 @@ const SINCE_0_1_0: &str = "
     T.CREATE K:t 2 max-length 100 | T.CONFIG K:t | T.SHARDS K:t | T.PUBLISH K:t key field value | T.JOIN K:t g one START 0
     T.GROUPS K:t | T.GROUP K:t g | T.INFO K:t | T.COMMIT K:t g 0 1 1-1 | T.RELEASE K:t g 0 1 1-1 | T.LEAVE K:t g one | T.SEEK K:t g $
     T.READ STREAMS K:t[0] K:t[1] 0 0 | T.FORGET K:t g | T.DELETE K:t
-";
-
-const SINCE_0_2_0: &str = "
     RPUSH K:mp a b c | LPOS K:mp b | LMPOP 2 K:mp K:l LEFT | BLMPOP 1 1 K:mp RIGHT COUNT 2
     MSETNX K:c 1 K:d 2 | INCRBYFLOAT K:c 0.5 | SUBSTR K:c 0 1 | LCS K:c K:d IDX | HINCRBYFLOAT K:h 2 0.5 | XSETID K:x 9-9
     HEXPIRE K:h 900 FIELDS 1 2 | HPEXPIRE K:h 900000 FIELDS 1 2 | HEXPIREAT K:h 9000000000 FIELDS 1 2 | HEXPIRETIME K:h FIELDS 1 2
@@ -69,9 +63,6 @@ const SINCE_0_2_0: &str = "
     GEORADIUSBYMEMBER K:g a 1 km | GEORADIUSBYMEMBER_RO K:g a 1 km | GEOSEARCH K:g FROMMEMBER a BYRADIUS 1 km
     GEOSEARCHSTORE K:g2 K:g FROMMEMBER a BYRADIUS 1 km
     EVAL return(redis.call('XRANGE',KEYS[1],'-','+')) 1 K:x
-";
-
-const SINCE_0_3_0: &str = "
     MSETEX 2 K:c 1 K:d 2 EX 100 | DIGEST K:c | DELEX K:c IFNE 2 | INCREX K:d UBOUND 9
     HSETEX K:h EX 900 FIELDS 1 7 7 | HGETEX K:h PERSIST FIELDS 1 7 | HGETDEL K:h FIELDS 1 7
     XGROUP SETID K:x g $ ENTRIESREAD 1 | XREADGROUP GROUP g one CLAIM 0 STREAMS K:x > | XACKDEL K:x g IDS 1 3-1 | XDELEX K:x IDS 1 3-1
@@ -131,10 +122,9 @@ async fn ask(wire: &mut Wire, words: &[Bytes]) -> String {
 
 /// Sends every command to every partition through every node, and compares the replies.
 async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
-    let split =
-        |text: &'static str| text.split(['|', '\n']).map(str::trim).filter(|it| !it.is_empty());
-    let requests: Vec<&str> = REQUESTS.iter().flat_map(|(_, text)| split(text)).collect();
-    for command in commands::all().iter().filter(|command| command.scope != Scope::Connection) {
+    let requests: Vec<&str> =
+        REQUESTS.split(['|', '\n']).map(str::trim).filter(|it| !it.is_empty()).collect();
+    for command in Command::all().iter().filter(|command| command.scope != Scope::Connection) {
         let is_asked = |request: &&str| {
             request.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case(command.name))
         };
@@ -144,9 +134,7 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
             || matches!(command.group, Group::Scripting | Group::PubSub);
         assert!(is_elsewhere || requests.iter().any(is_asked), "{} is not tried", command.name);
     }
-    let all_nodes_know = |since| !(0..NODES).any(|node| cluster.version(node).is_before(since));
-    let known = REQUESTS.into_iter().filter(|(since, _)| all_nodes_know(*since));
-    let requests: Vec<&str> = known.flat_map(|(_, text)| split(text)).collect();
+
     for partition in 0..PARTITIONS {
         let mut expected: Option<Vec<(String, String)>> = None;
         for node in 0..NODES {

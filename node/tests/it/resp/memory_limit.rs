@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::client_memory::ClientMemory;
 
 use super::ports::{proxy_with, proxy_with_stall_timeout};
 use super::wire::{Wire, shown};

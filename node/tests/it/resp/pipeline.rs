@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use flin_commands::Mode;
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::client_memory::ClientMemory;
 use flin_groups::routing::cluster_view::DiskSpace;
 
 use super::ports::{follower, open, proxy, proxy_with};

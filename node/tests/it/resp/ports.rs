@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_commands::Mode;
-use flin_commands::client_memory::ClientMemory;
+use flin_dispatch::client_memory::ClientMemory;
 use flin_meta::Change;
 use flin_node::auth::Auth;
 use flin_node::resp::{RespOptions, Stats, serve};

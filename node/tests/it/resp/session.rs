@@ -156,7 +156,7 @@ async fn the_node_describes_itself() {
     assert!(
         wire.ask("CONFIG SET a b").await.starts_with("-ERR CONFIG SET is not supported: change")
     );
-    let count = format!(":{}", flin_resp::commands::all().len());
+    let count = format!(":{}", flin_commands::Command::all().len());
     assert_eq!(wire.ask("COMMAND COUNT").await, count);
     assert!(wire.ask("COMMAND DOCS get").await.contains("Returns a value."));
     assert!(wire.ask("COMMAND").await.len() > 1000);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use flin_commands::Services;
-use flin_commands::part::serve_part;
+use flin_dispatch::Services;
+use flin_dispatch::part::serve_part;
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::forward::{self, Forward, Forwarded, Lost, Run};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use flin_commands::Services;
-use flin_commands::client_memory::ClientMemory;
-use flin_commands::transaction::{TransactionMetrics, Transactions};
+use flin_dispatch::Services;
+use flin_dispatch::client_memory::ClientMemory;
+use flin_dispatch::transaction::{TransactionMetrics, Transactions};
 use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::memory::MemoryEngine;
@@ -64,7 +64,7 @@ impl TestNode {
         let router =
             Router::new(groups.clone(), cluster_view.clone(), network.clone(), clock.clone());
         let memory = ClientMemory::new(256 << 20);
-        let services = Services::new(flin_commands::Dependencies {
+        let services = Services::new(flin_dispatch::Dependencies {
             router: router.clone(),
             clock: clock.clone(),
             messages: broker.clone(),

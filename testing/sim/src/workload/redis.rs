@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use flin_acl::User;
-use flin_commands::client_memory::ClientMemory;
-use flin_commands::pipeline::Pipeline;
-use flin_commands::transaction::{Call, Exec, Step};
-use flin_commands::{Caller, Client, Mode};
+use flin_dispatch::client_memory::ClientMemory;
+use flin_dispatch::pipeline::Pipeline;
+use flin_commands::{Call, Exec, Step};
+use flin_commands::{Mode};
+use flin_dispatch::{Caller, Client};
 use flin_data::database::Database;
 use flin_groups::routing::requests::RequestError;
-use flin_resp::commands::{self, Command};
+use flin_commands::{Command};
 use flin_resp::{Protocol, ReplyDecoder, Value};
 use futures::future::BoxFuture;
 
@@ -74,7 +75,7 @@ impl RedisRequest {
 }
 
 fn call(arguments: Vec<Bytes>) -> Call {
-    let command = commands::find(&arguments[0]).expect("workloads send known commands");
+    let command = Command::find(&arguments[0]).expect("workloads send known commands");
     Call { command, database: Database::DEFAULT, arguments }
 }
 

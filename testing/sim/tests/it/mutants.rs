@@ -39,7 +39,7 @@ fn plan(bug: Bug, seed: u64) -> Plan {
             initial_members: 3,
             ..plan
         },
-        Bug::ReadAtAnyPosition | Bug::ShareEarlierQuestion => {
+        Bug::ReadAtAnyPosition | Bug::ShareEarlierQuestion | Bug::SplitPartsByPartition => {
             Plan { mixes_versions: false, ..plan }
         }
         Bug::KeepOldTransfers => Plan { snapshot_step_us: 2_000_000, ..plan },
@@ -85,6 +85,11 @@ fn assert_detected_as(bug: Bug, words: &str) {
 #[test]
 fn follower_notices_by_the_digest_that_it_computes_another_result() {
     assert_detected_as(Bug::LogUndoneWrites, "another digest");
+}
+
+#[test]
+fn pipeline_that_keeps_its_order_only_within_a_partition() {
+    assert_detected_as(Bug::SplitPartsByPartition, "lost its order");
 }
 
 macro_rules! detected {

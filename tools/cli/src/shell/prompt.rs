@@ -79,7 +79,7 @@ impl Completion {
         let options = command.get_arguments().filter_map(|option| option.get_long());
         let options = options.map(|name| format!("--{name}")).filter(|_| word.starts_with('-'));
         // Commands of Redis are completed in capital letters, so that they do not hide the others.
-        let redis = flin_resp::commands::all().iter().map(|command| command.name.to_uppercase());
+        let redis = flin_commands::Command::all().iter().map(|command| command.name.to_uppercase());
         let redis = redis.filter(|_| before.trim().is_empty() && !word.is_empty());
         let names = commands.chain(options).chain(redis).filter(|name| name.starts_with(word));
         (start, names.map(|name| name + " ").collect())

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use clap::CommandFactory as _;
-use flin_resp::{Limits, RequestDecoder, Value, commands};
+use flin_commands::Command;
+use flin_resp::{Limits, RequestDecoder, Value};
 use flin_resp_client::{self as client, Connection};
 use flin_tls::Connector;
 use serde::{Serialize, Serializer};
@@ -28,7 +29,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>, Failure> {
     let mut plain = line.split_whitespace();
     let (first, second) = (plain.next().unwrap_or_default(), plain.next().unwrap_or_default());
-    let Some(command) = commands::find(first.as_bytes()) else { return Ok(None) };
+    let Some(command) = Command::find(first.as_bytes()) else { return Ok(None) };
     if let Some(own) = ShellLine::command().find_subcommand(first)
         && (own.find_subcommand(second).is_some()
             || command.subcommand(second.as_bytes()).is_none())

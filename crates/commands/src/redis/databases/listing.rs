@@ -3,7 +3,6 @@
 //! A cursor needs no memory on any node and survives concurrent writes and changes of leadership. Keys that the user does not
 //! see are left out.
 
-use flin_acl::User;
 use flin_data::keys::{HASH_BITS, hash_of};
 use flin_data::operation::{KeyPage, REPLY_BYTES_MAX, Refusal, SCAN_COUNT_MAX};
 use flin_data::slot::PARTITIONS_MAX;
@@ -12,7 +11,8 @@ use flin_storage::ids::PartitionId;
 use futures::future::try_join_all;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::partitions::{Filter, Partitions};
+use super::partitions::Partitions;
+use crate::procedure::Filter;
 use crate::reply::scan_page;
 
 /// A cursor is a partition and so many upper bits of a hash. It fits into a double, in which some clients keep it.
@@ -29,41 +29,32 @@ const CANDIDATES: u32 = 32;
 const RANGE_KEYS: u64 = 12;
 const DRAWS_MAX: u32 = 32;
 
-/// The keys that a filter selects and a user sees.
-#[derive(Clone, Copy)]
-pub(super) struct Wanted<'a> {
-    pub(super) filter: &'a Filter,
-    pub(super) user: Option<&'a User>,
-}
-
-impl Wanted<'_> {
-    async fn page<P: Partitions>(
-        self,
-        partitions: &P,
-        partition: PartitionId,
-        position: u64,
-        count: u32,
-    ) -> Result<KeyPage, P::Error> {
-        let mut page = partitions.page(partition, self.filter, position, count).await?;
-        page.keys.retain(|key| self.user.is_some_and(|user| user.sees_key(key)));
-        Ok(page)
-    }
+/// A page with the keys that `filter` selects and the client sees.
+async fn visible_page<P: Partitions>(
+    partitions: &P,
+    filter: &Filter,
+    partition: PartitionId,
+    position: u64,
+    count: u32,
+) -> Result<KeyPage, P::Error> {
+    let mut page = partitions.page(partition, filter, position, count).await?;
+    page.keys.retain(|name| partitions.sees_key(name));
+    Ok(page)
 }
 
 fn encode_cursor(partition: PartitionId, position: u64) -> u64 {
     u64::from(partition.0) << POSITION_BITS | position >> DROPPED_BITS
 }
 
-/// One page and the cursor of the next, in a cluster of `total` partitions.
+/// One page and the cursor of the next.
 pub(super) async fn scan<P: Partitions>(
     partitions: &P,
-    total: u16,
-    wanted: Wanted<'_>,
+    filter: &Filter,
     cursor: u64,
     count: u32,
 ) -> Result<Value, P::Error> {
     let first = match u16::try_from(cursor >> POSITION_BITS) {
-        Ok(first) if first < total => PartitionId(first),
+        Ok(first) if first < partitions.total() => PartitionId(first),
         _ => return Ok(scan_page(0, Vec::new())),
     };
     let mut ahead = partitions.included();
@@ -78,7 +69,7 @@ pub(super) async fn scan<P: Partitions>(
         let (missing, width) = (count - keys.len() as u32, (visited + 1).min(WIDTH_MAX));
         let batch = ahead[visited..].iter().take(width);
         let pages: Vec<_> = batch
-            .map(|partition| advance(partitions, *partition, wanted, position, missing))
+            .map(|partition| advance(partitions, *partition, filter, position, missing))
             .collect();
         for page in try_join_all(pages).await? {
             keys.extend(page.keys);
@@ -99,13 +90,13 @@ pub(super) async fn scan<P: Partitions>(
 async fn advance<P: Partitions>(
     partitions: &P,
     partition: PartitionId,
-    wanted: Wanted<'_>,
+    filter: &Filter,
     position: u64,
     count: u32,
 ) -> Result<KeyPage, P::Error> {
     let (mut keys, mut next) = (Vec::new(), Some(position));
     while let Some(from) = next.filter(|next| next >> DROPPED_BITS == position >> DROPPED_BITS) {
-        let page = wanted.page(partitions, partition, from, count).await?;
+        let page = visible_page(partitions, filter, partition, from, count).await?;
         keys.extend(page.keys);
         next = page.next;
     }
@@ -115,13 +106,13 @@ async fn advance<P: Partitions>(
 /// All wanted keys.
 pub(super) async fn keys<P: Partitions>(
     partitions: &P,
-    wanted: Wanted<'_>,
+    filter: &Filter,
 ) -> Result<Value, P::Error> {
     let (mut keys, mut bytes) = (Vec::new(), 0);
     for partition in partitions.included() {
         let mut next = Some(0);
         while let Some(position) = next {
-            let page = wanted.page(partitions, partition, position, SCAN_COUNT_MAX).await?;
+            let page = visible_page(partitions, filter, partition, position, SCAN_COUNT_MAX).await?;
             bytes += page.keys.iter().map(|key| size_of::<Value>() + key.len()).sum::<usize>();
             if bytes > REPLY_BYTES_MAX {
                 return Ok(Value::error(Refusal::ReplyTooLarge.error_for("keys")));
@@ -137,41 +128,41 @@ pub(super) async fn keys<P: Partitions>(
 /// and again until the range has a key in that slot.
 pub(super) async fn random_key<P: Partitions>(
     partitions: &P,
-    wanted: Wanted<'_>,
+    filter: &Filter,
 ) -> Result<Value, P::Error> {
     let included = partitions.included();
     let counts: Vec<_> =
-        included.iter().map(|it| partitions.count(*it, wanted.filter.database)).collect();
+        included.iter().map(|it| partitions.count(*it, filter.database)).collect();
     let counts: Vec<_> = included.into_iter().zip(try_join_all(counts).await?).collect();
     let Ok(&(partition, keys)) =
         counts.choose_weighted(&mut rand::rng(), |(_, keys)| *keys.max(&0))
     else {
-        return any_key(partitions, wanted).await;
+        return any_key(partitions, filter).await;
     };
     let ranges = keys.unsigned_abs().div_ceil(RANGE_KEYS);
     let width = (1_u64 << HASH_BITS).div_ceil(ranges);
     for _ in 0..DRAWS_MAX {
         let start = width * rand::random_range(0..ranges);
-        let mut page = wanted.page(partitions, partition, start, CANDIDATES).await?;
-        page.keys.retain(|name| hash_of(&wanted.filter.database.key(name)) < start + width);
+        let mut page = visible_page(partitions, filter, partition, start, CANDIDATES).await?;
+        page.keys.retain(|name| hash_of(&filter.database.key(name)) < start + width);
         if let Some(key) =
             page.keys.get(rand::random_range(0..keys.min(CANDIDATES.into()) as usize))
         {
             return Ok(Value::Bulk(key.clone()));
         }
     }
-    any_key(partitions, wanted).await
+    any_key(partitions, filter).await
 }
 
 /// A key behind a random position of a random partition that has some. It serves users who see few keys.
-async fn any_key<P: Partitions>(partitions: &P, wanted: Wanted<'_>) -> Result<Value, P::Error> {
+async fn any_key<P: Partitions>(partitions: &P, filter: &Filter) -> Result<Value, P::Error> {
     let mut included = partitions.included();
     included.shuffle(&mut rand::rng());
     for partition in included {
         for start in [rand::random_range(0..1 << HASH_BITS), 0] {
             let (mut next, mut count) = (Some(start), CANDIDATES);
             while let Some(position) = next {
-                let page = wanted.page(partitions, partition, position, count).await?;
+                let page = visible_page(partitions, filter, partition, position, count).await?;
                 if let Some(key) = page.keys.choose(&mut rand::rng()) {
                     return Ok(Value::Bulk(key.clone()));
                 }

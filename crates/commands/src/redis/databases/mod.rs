@@ -1,151 +1,130 @@
 //! Commands on whole databases.
 
-mod export;
-mod flush;
 mod listing;
 mod partitions;
-mod statistics;
 
 use bytes::Bytes;
-use flin_acl::User;
 use flin_data::database::Database;
-use flin_data::operation::{Kind, Refusal};
-use flin_groups::routing::requests::Requests;
+use flin_data::operation::Kind;
 use flin_resp::Value;
 use futures::future::try_join_all;
 
-use super::arguments::{Options, integer};
+use self::partitions::InTransaction;
+pub use self::partitions::Partitions;
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
-use crate::context::Context;
-use crate::errors::{self, SYNTAX, constant};
-use crate::transaction::atomic::{Atomic, Stop};
-use crate::transaction::optimistic::{Interrupt, Scheduling};
-use crate::{Caller, Mode};
-use partitions::{Filter, InTransaction, Partitions};
+use crate::arguments::integer;
+use crate::errors::constant;
+use crate::procedure::{DatabaseAction, Filter};
+use crate::{Args, Command, Mode, Procedure, Result, Tx};
 
-/// A command that visits all partitions.
-pub(crate) enum DatabaseCommand {
-    Count(Database),
-    Export(Database, export::Cursor),
-    /// `None`: all databases.
-    Flush(Option<Database>),
-    /// INFO, with the sections that need no partition.
-    Info(Bytes),
-    Keys(Filter),
-    RandomKey(Filter),
-    Scan {
-        filter: Filter,
-        cursor: u64,
-        count: u32,
-    },
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("dbsize", 1, &[ReadOnly], Server).runs(dbsize).over(Keys::None, Scope::Partitions).says("", "Counts the keys of the selected database."),
+        command("export", 2, &[ReadOnly], Generic).runs(export).over(Keys::None, Scope::Partitions).says("cursor", "Iterates over all keys in the order in which they are stored, for `flin export`. Each comes with its type, its expiry in Unix milliseconds or -1, its bytes, and the value if it is a string. Needs the right to read all keys."),
+        command("flushall", -1, &[Write], Server).runs(|tx, args| flush(tx, args, None)).over(Keys::None, Scope::Cluster).says("[ASYNC|SYNC]", "Removes every key of every database."),
+        command("flushdb", -1, &[Write], Server).runs(|tx, args| flush(tx, args, Some(tx.database))).over(Keys::None, Scope::Cluster).says("[ASYNC|SYNC]", "Removes every key of the selected database."),
+        command("keys", 2, &[ReadOnly], Generic).runs(keys).over(Keys::None, Scope::Partitions).says("pattern", "Returns all matching keys, at most 64 MiB of them; prefer `SCAN`."),
+        command("randomkey", 1, &[ReadOnly], Generic).runs(randomkey).over(Keys::None, Scope::Partitions).says("", "Returns a random key."),
+        command("scan", -2, &[ReadOnly], Generic).runs(scan).over(Keys::None, Scope::Partitions).says("cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterates over all keys; a key that exists throughout is returned at least once."),
+    ]
+};
+
+/// The most keys that one write of a flush in a transaction removes.
+const FLUSH_STEP_KEYS: u32 = 1_000;
+
+fn dbsize(tx: &mut Tx, args: &mut Args) -> Result {
+    visit(tx, args, DatabaseAction::Count(tx.database))
 }
 
-impl DatabaseCommand {
-    pub(super) fn parse(
-        name: &str,
-        arguments: &[Bytes],
-        database: Database,
-    ) -> Result<Self, Value> {
-        let is_mode = |word: &Bytes| {
-            word.eq_ignore_ascii_case(b"async") || word.eq_ignore_ascii_case(b"sync")
-        };
-        Ok(match name {
-            "dbsize" => Self::Count(database),
-            "export" => Self::Export(database, export::Cursor::parse(&arguments[0])?),
-            "flushall" | "flushdb" if arguments.len() <= 1 && arguments.iter().all(is_mode) => {
-                Self::Flush((name == "flushdb").then_some(database))
-            }
-            "keys" => {
-                let pattern = Some(arguments[0].clone()).filter(|pattern| pattern != "*");
-                Self::Keys(Filter { database, pattern, kind: None })
-            }
-            "randomkey" => Self::RandomKey(Filter::all(database)),
-            "scan" => parse_scan(arguments, database)?,
-            _ => return Err(SYNTAX),
-        })
-    }
-
-    /// Whether it is within the limits.
-    pub(super) fn check(&self) -> Result<(), Refusal> {
-        match self {
-            Self::Keys(filter) | Self::Scan { filter, .. } => filter.read(0, 1).check(),
-            _ => Ok(()),
-        }
-    }
-
-    pub(super) async fn run(&self, context: &Context<'_>) -> Value {
-        let result = match self {
-            Self::Export(database, cursor) => export::page(context, *database, cursor).await,
-            Self::Flush(database) => flush::run(context, *database).await.map(|()| Value::OK),
-            Self::Info(sections) => Ok(statistics::info(context, sections).await),
-            _ => {
-                let caller = context.client.caller();
-                let user = caller.as_deref().map(Caller::user);
-                self.execute(context, context.keyspace.partitions, user).await
-            }
-        };
-        let Context { command, mode, topology, .. } = *context;
-        result.unwrap_or_else(|error| errors::operation(&error, command, None, mode, topology))
-    }
-
-    /// Runs as a part of a transaction, which then holds up no others.
-    pub(super) fn run_atomic(&self, atomic: &mut Atomic<'_, '_>) -> Result<Value, Stop> {
-        if atomic.scheduling != Scheduling::Alone {
-            return Err(Stop::Interrupted(Interrupt::Slow));
-        }
-        let (total, user) = (atomic.transaction.partitions(), atomic.submission.user());
-        pollster::block_on(self.execute(&InTransaction::new(atomic), total, user))
-    }
-
-    async fn execute<P: Partitions>(
-        &self,
-        partitions: &P,
-        total: u16,
-        user: Option<&User>,
-    ) -> Result<Value, P::Error> {
-        let wanted = |filter| listing::Wanted { filter, user };
-        match self {
-            Self::Count(database) => {
-                let counts = partitions
-                    .included()
-                    .into_iter()
-                    .map(|partition| partitions.count(partition, *database));
-                Ok(Value::Integer(try_join_all(counts).await?.into_iter().sum()))
-            }
-            Self::Export(..) => {
-                Ok(constant("ERR EXPORT is not allowed in transactions and scripts"))
-            }
-            Self::Flush(database) => {
-                flush::key_by_key(partitions, *database).await.map(|()| Value::OK)
-            }
-            Self::Info(sections) => Ok(Value::Verbatim(sections.clone())),
-            Self::Keys(filter) => listing::keys(partitions, wanted(filter)).await,
-            Self::RandomKey(filter) => listing::random_key(partitions, wanted(filter)).await,
-            Self::Scan { filter, cursor, count } => {
-                listing::scan(partitions, total, wanted(filter), *cursor, *count).await
-            }
-        }
-    }
+fn export(tx: &mut Tx, args: &mut Args) -> Result {
+    let cursor = args.parse()?;
+    visit(tx, args, DatabaseAction::Export { database: tx.database, cursor })
 }
 
-/// `cursor [MATCH pattern] [COUNT count] [TYPE type]`
-fn parse_scan(arguments: &[Bytes], database: Database) -> Result<DatabaseCommand, Value> {
-    let cursor = parse_cursor(&arguments[0])?;
-    let (mut shared, mut type_name) = (ScanOptions { count: SCAN_COUNT, pattern: None }, None);
-    let mut options = Options::new(&arguments[1..]);
-    while let Some(name) = options.name() {
+fn flush(tx: &mut Tx, args: &mut Args, database: Option<Database>) -> Result {
+    let _is_any_mode = args.flag("async") || args.flag("sync");
+    args.end()?;
+    visit(tx, args, DatabaseAction::Flush(database))
+}
+
+fn keys(tx: &mut Tx, args: &mut Args) -> Result {
+    let pattern = Some(args.parse::<Bytes>()?).filter(|pattern| pattern != "*");
+    let filter = Filter { pattern, ..Filter::all(tx.database) };
+    filter.read(0, 1).check()?;
+    visit(tx, args, DatabaseAction::Keys(filter))
+}
+
+fn randomkey(tx: &mut Tx, args: &mut Args) -> Result {
+    visit(tx, args, DatabaseAction::RandomKey(Filter::all(tx.database)))
+}
+
+fn scan(tx: &mut Tx, args: &mut Args) -> Result {
+    let cursor = parse_cursor(args.value()?)?;
+    let (mut options, mut type_name) = (ScanOptions { count: SCAN_COUNT, pattern: None }, None);
+    while let Some(name) = args.option() {
         match name.as_str() {
-            "TYPE" => type_name = Some(options.value()?),
-            name => shared.option(name, &mut options)?,
+            "TYPE" => type_name = Some(args.value()?),
+            name => options.option(name, args)?,
         }
     }
+
     let kind = type_name.and_then(|name| {
         Kind::ALL.into_iter().find(|kind| name.eq_ignore_ascii_case(kind.as_str().as_bytes()))
     });
+    let filter = Filter { database: tx.database, pattern: options.pattern, kind };
+    filter.read(0, 1).check()?;
+
     // No key has an unknown type, so that walk begins at its end.
     let cursor = if type_name.is_some() && kind.is_none() { u64::MAX } else { cursor };
-    let ScanOptions { count, pattern } = shared;
-    Ok(DatabaseCommand::Scan { filter: Filter { database, pattern, kind }, cursor, count })
+    visit(tx, args, DatabaseAction::Scan { filter, cursor, count: options.count })
+}
+
+/// Visits all partitions: from the client's node, or in a transaction that holds up no others.
+fn visit(tx: &mut Tx, args: &Args, action: DatabaseAction) -> Result {
+    if tx.environment().is_err() {
+        return tx.on_clients_node(args.name, Procedure::Database(action));
+    }
+
+    tx.begin()?;
+    tx.require_own_thread()?;
+    pollster::block_on(action.run(&InTransaction::new(tx)?))
+}
+
+impl DatabaseAction {
+    /// Does it on `partitions`. The client's node has its own ways to flush and to export.
+    pub async fn run<P: Partitions>(&self, partitions: &P) -> Result<Value, P::Error> {
+        match self {
+            Self::Count(database) => {
+                let count = |partition| partitions.count(partition, *database);
+                let counts = try_join_all(partitions.included().into_iter().map(count)).await?;
+                Ok(Value::Integer(counts.into_iter().sum()))
+            }
+            Self::Export { .. } => Ok(constant("ERR EXPORT is not allowed in transactions and scripts")),
+            Self::Flush(database) => remove_keys(partitions, *database).await.map(|()| Value::OK),
+            Self::Keys(filter) => listing::keys(partitions, filter).await,
+            Self::RandomKey(filter) => listing::random_key(partitions, filter).await,
+            Self::Scan { filter, cursor, count } => listing::scan(partitions, filter, *cursor, *count).await,
+        }
+    }
+}
+
+/// Empties one database, or all those of clients, key by key.
+async fn remove_keys<P: Partitions>(partitions: &P, only: Option<Database>) -> Result<(), P::Error> {
+    for database in Database::selected(only) {
+        for partition in partitions.included() {
+            let (filter, mut next) = (Filter::all(database), Some(0));
+            while let Some(position) = next {
+                let page = partitions.page(partition, &filter, position, FLUSH_STEP_KEYS).await?;
+                if !page.keys.is_empty() {
+                    partitions.remove(page.keys.iter().map(|name| database.key(name)).collect()).await?;
+                }
+                next = page.next;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The database that an argument names.

@@ -1,101 +1,85 @@
 //! Commands on geospatial indexes: sorted sets whose scores are geohashes.
 //!
-//! Geometry stays out of the state machine, because trigonometric functions differ between machines.
+//! Geometry stays out of the state machine, because trigonometric functions differ between
+//! machines.
 
 mod point;
-mod query;
 mod search;
 mod shape;
 mod values;
 
-use bytes::Bytes;
-use flin_data::database::Database;
-use flin_data::operation::{AddCondition, Read, Reply, SortedSetRead, SortedSetWrite};
-use flin_data::slot::partition_of_key;
+use flin_data::operation::{AddCondition, SortedSetWrite};
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
 use self::point::Point;
-use super::sorted_sets::access::{read, scores_of, write};
-use super::sorted_sets::formats::changed;
-use super::{Merge, Plan, atomic};
+use self::search::{coordinates, georadius, geosearch, member};
+use super::sorted_sets::scores::changed;
 use crate::errors::SYNTAX;
-use crate::operation::Operation;
-use crate::reply::{Format, first};
+use crate::reply::first;
+use crate::{Args, Command, Result, Tx};
 
-pub(super) fn plan(
-    command: &Command,
-    arguments: &[Bytes],
-    partitions: u16,
-    database: Database,
-) -> Result<Plan, Value> {
-    let (key, rest) = (&arguments[0], &arguments[1..]);
-    let scores =
-        |format: Format| Ok(read(key, SortedSetRead::Scores { members: rest.to_vec() }, format));
-    match command.name {
-        "geoadd" => add(key, rest),
-        "geodist" => distance(key, rest, partitions),
-        "geohash" => scores(geohashes),
-        "geopos" => scores(positions),
-        _ => {
-            let search = query::parse(command, arguments, database)?;
-            Ok(atomic(move |atomic| search.run(atomic)))
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("geoadd", -5, &[Write, DenyOom], Geo).runs(geoadd).over(ONE_KEY, Scope::Key).says("key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Sets the positions of members and returns how many are new."),
+        command("geodist", -4, &[ReadOnly], Geo).runs(geodist).over(ONE_KEY, Scope::Key).says("key member1 member2 [M|KM|FT|MI]", "Returns the distance between two members."),
+        command("geohash", -2, &[ReadOnly], Geo).runs(geohash).over(ONE_KEY, Scope::Key).says("key [member ...]", "Returns the geohashes of members."),
+        command("geopos", -2, &[ReadOnly], Geo).runs(geopos).over(ONE_KEY, Scope::Key).says("key [member ...]", "Returns the longitudes and latitudes of members."),
+        command("georadius", -6, &[Write, DenyOom], Geo).runs(|tx, args| georadius(tx, args, coordinates, true)).over(ONE_KEY, Scope::Partition).says("key longitude latitude radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] [STORE key | STOREDIST key]", "Returns or stores the members in a circle."),
+        command("georadius_ro", -6, &[ReadOnly], Geo).runs(|tx, args| georadius(tx, args, coordinates, false)).over(ONE_KEY, Scope::Key).says("key longitude latitude radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", "The read-only form of `GEORADIUS`."),
+        command("georadiusbymember", -5, &[Write, DenyOom], Geo).runs(|tx, args| georadius(tx, args, member, true)).over(ONE_KEY, Scope::Partition).says("key member radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] [STORE key | STOREDIST key]", "Returns or stores the members in a circle around a member."),
+        command("georadiusbymember_ro", -5, &[ReadOnly], Geo).runs(|tx, args| georadius(tx, args, member, false)).over(ONE_KEY, Scope::Key).says("key member radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", "The read-only form of `GEORADIUSBYMEMBER`."),
+        command("geosearch", -7, &[ReadOnly], Geo).runs(|tx, args| geosearch(tx, args, false)).over(ONE_KEY, Scope::Key).says("key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", "Returns the members in a circle or a box."),
+        command("geosearchstore", -8, &[Write, DenyOom], Geo).runs(|tx, args| geosearch(tx, args, true)).over(TWO_KEYS, Scope::Partition).says("destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", "Stores the result of `GEOSEARCH`."),
+    ]
+};
+
+fn geoadd(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.value()?;
+    let (mut condition, mut counts_updates) = (AddCondition::default(), false);
+    loop {
+        match () {
+            () if args.flag("nx") => condition.if_absent = true,
+            () if args.flag("xx") => condition.if_present = true,
+            () if args.flag("ch") => counts_updates = true,
+            () => break,
         }
     }
-}
-
-/// `[NX|XX] [CH] longitude latitude member [longitude latitude member ...]`
-fn add(key: &Bytes, mut arguments: &[Bytes]) -> Result<Plan, Value> {
-    let (mut condition, mut format): (_, Format) = (AddCondition::default(), first);
-    while let [option, rest @ ..] = arguments {
-        match &option.to_ascii_uppercase()[..] {
-            b"NX" => condition.if_absent = true,
-            b"XX" => condition.if_present = true,
-            b"CH" => format = changed,
-            _ => break,
-        }
-        arguments = rest;
-    }
-    let (places @ [_, ..], []) = arguments.as_chunks::<3>() else { return Err(SYNTAX) };
+    let (places @ [_, ..], []) = args.rest().as_chunks::<3>() else { return Ok(SYNTAX) };
     if condition.if_absent && condition.if_present {
-        return Err(SYNTAX);
+        return Ok(SYNTAX);
     }
+
     let members = places.iter().map(|[longitude, latitude, member]| {
         Ok((member.clone(), values::point(longitude, latitude)?.score()))
     });
     let members = members.collect::<Result<_, Value>>()?;
-    Ok(write(key, SortedSetWrite::Add { members, condition }, format))
+    let format = if counts_updates { changed } else { first };
+    tx.write_sorted_set(key, SortedSetWrite::Add { members, condition }).map(format)
 }
 
-/// `member member [unit]`
-fn distance(key: &Bytes, arguments: &[Bytes], partitions: u16) -> Result<Plan, Value> {
-    let unit_meters = match &arguments[2..] {
+fn geodist(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, members) = (args.value()?, vec![args.parse()?, args.parse()?]);
+    let unit_meters = match args.rest() {
         [] => 1.0,
         [unit] => values::unit_meters(unit)?,
-        _ => return Err(SYNTAX),
+        _ => return Ok(SYNTAX),
     };
-    let merge: Merge = Box::new(move |replies, _| {
-        match replies.into_iter().flat_map(points).collect::<Vec<_>>()[..] {
-            [Some(one), Some(other)] => values::distance_reply(one.meters_to(other) / unit_meters),
-            _ => Value::Null,
-        }
-    });
-    let read = SortedSetRead::Scores { members: arguments[..2].to_vec() };
-    let operation = Operation::Read(Read::SortedSet { key: key.clone(), read });
-    Ok(Plan::ByPartition(vec![(partition_of_key(key, partitions), operation)], merge))
+
+    let mut points = tx.scores(key, members)?.flatten().map(Point::of_score);
+    let (Some(one), Some(other)) = (points.next(), points.next()) else { return Ok(Value::Null) };
+    Ok(values::distance_reply(one.meters_to(other) / unit_meters))
 }
 
-fn geohashes(reply: Reply, _: &'static Command) -> Value {
-    let text = |point: Point| Value::bulk(point.geohash_text());
-    Value::Array(points(reply).map(|point| point.map_or(Value::Null, text)).collect())
+fn geohash(tx: &mut Tx, args: &mut Args) -> Result {
+    let scores = tx.scores(args.value()?, args.rest().to_vec())?;
+    let text = |score| Value::bulk(Point::of_score(score).geohash_text());
+    Ok(Value::Array(scores.map(|score| score.map_or(Value::Null, text)).collect()))
 }
 
-fn positions(reply: Reply, _: &'static Command) -> Value {
-    Value::Array(
-        points(reply).map(|point| point.map_or(Value::NullArray, values::point_reply)).collect(),
-    )
-}
-
-fn points(scores: Reply) -> impl Iterator<Item = Option<Point>> {
-    scores_of(scores).into_iter().map(|score| score.map(Point::of_score))
+fn geopos(tx: &mut Tx, args: &mut Args) -> Result {
+    let scores = tx.scores(args.value()?, args.rest().to_vec())?;
+    let position = |score| values::point_reply(Point::of_score(score));
+    Ok(Value::Array(scores.map(|score| score.map_or(Value::NullArray, position)).collect()))
 }

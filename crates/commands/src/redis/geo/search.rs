@@ -1,4 +1,4 @@
-//! Finds the members in an area.
+//! GEOSEARCH, GEORADIUS and their variants, which find the members in an area.
 
 use bytes::Bytes;
 use flin_data::operation::{REPLY_BYTES_MAX, Refusal, Score, SortedSetRead, scored_members};
@@ -7,17 +7,16 @@ use flin_storage::merge::Direction;
 
 use super::point::Point;
 use super::shape::Shape;
-use super::values::{distance_reply, point_reply};
-use crate::errors;
-use crate::redis::sorted_sets::access::scores_of;
-use crate::transaction::atomic::{Atomic, Stop};
+use super::values::{distance_reply, length, point, point_reply, unit_meters};
+use crate::errors::{self, SYNTAX};
+use crate::{Args, Result, Tx};
 
-pub(super) struct Search {
-    pub(super) key: Bytes,
-    pub(super) center: Center,
-    pub(super) shape: Shape,
-    pub(super) unit_meters: f64,
-    pub(super) output: Output,
+struct Search {
+    key: Bytes,
+    center: Center,
+    shape: Shape,
+    unit_meters: f64,
+    output: Output,
 }
 
 pub(super) enum Center {
@@ -27,16 +26,16 @@ pub(super) enum Center {
 
 /// What becomes of the matches.
 #[derive(Default)]
-pub(super) struct Output {
-    pub(super) order: Option<Direction>,
-    pub(super) count: Option<usize>,
+struct Output {
+    order: Option<Direction>,
+    count: Option<usize>,
     /// Whether any `count` matches will do, instead of the nearest.
-    pub(super) any: bool,
-    pub(super) with_distance: bool,
-    pub(super) with_hash: bool,
-    pub(super) with_coordinates: bool,
-    pub(super) destination: Option<Bytes>,
-    pub(super) stores_distance: bool,
+    any: bool,
+    with_distance: bool,
+    with_hash: bool,
+    with_coordinates: bool,
+    destination: Option<Bytes>,
+    stores_distance: bool,
 }
 
 struct Match {
@@ -46,33 +45,84 @@ struct Match {
     distance: Score,
 }
 
+pub(super) fn geosearch(tx: &mut Tx, args: &mut Args, stores: bool) -> Result {
+    let destination = if stores { Some(args.parse()?) } else { None };
+    let (key, mut center, mut area) = (args.parse()?, None, None);
+    let mut output = Output { destination, ..Output::default() };
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "FROMMEMBER" if center.is_none() => center = Some(member(args)?),
+            "FROMLONLAT" if center.is_none() => center = Some(coordinates(args)?),
+            "BYRADIUS" if area.is_none() => area = Some(circle(args)?),
+            "BYBOX" if area.is_none() => area = Some(rectangle(args)?),
+            "STOREDIST" if stores => output.stores_distance = true,
+            name => output.option(name, args)?,
+        }
+    }
+
+    let missing = |names: &str| {
+        Value::error(format!("ERR exactly one of {names} can be specified for {}", args.name))
+    };
+    let center = center.ok_or_else(|| missing("FROMMEMBER or FROMLONLAT"))?;
+    let (shape, unit_meters) = area.ok_or_else(|| missing("BYRADIUS and BYBOX"))?;
+    output.check("GEOSEARCHSTORE")?;
+
+    tx.begin()?;
+    Search { key, center, shape, unit_meters, output }.run(tx)
+}
+
+pub(super) fn georadius(
+    tx: &mut Tx,
+    args: &mut Args,
+    parse_center: fn(&mut Args) -> Result<Center, Value>,
+    may_store: bool,
+) -> Result {
+    let (key, center, (shape, unit_meters)) = (args.parse()?, parse_center(args)?, circle(args)?);
+    let mut output = Output::default();
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "STORE" | "STOREDIST" if may_store => {
+                // The table does not know this key, so it is not in the selected database yet.
+                let destination = tx.database.key(args.value()?);
+                tx.database.check(&destination)?;
+                output.destination = Some(destination);
+                output.stores_distance = name == "STOREDIST";
+            }
+            name => output.option(name, args)?,
+        }
+    }
+    output.check("STORE option in GEORADIUS")?;
+
+    tx.begin()?;
+    Search { key, center, shape, unit_meters, output }.run(tx)
+}
+
 impl Search {
-    pub(super) fn run(&self, atomic: &mut Atomic<'_, '_>) -> Result<Value, Stop> {
+    fn run(&self, tx: &mut Tx) -> Result {
         let output = &self.output;
-        let mut matches = if atomic.sorted_set_size(&self.key)? == 0 {
-            Vec::new()
-        } else {
-            self.matches(atomic)?
-        };
+        let mut matches =
+            if tx.sorted_set_size(&self.key)? == 0 { Vec::new() } else { self.matches(tx)? };
+
         if output.order.is_some() || (output.count.is_some() && !output.any) {
             matches.sort_by_key(|found| found.distance);
         }
         let matches = output.order.unwrap_or(Direction::Ascending).order(matches.into_iter());
         let matches = matches.take(output.count.unwrap_or(usize::MAX));
+
         let Some(destination) = &output.destination else {
             return Ok(Value::Array(matches.map(|found| output.reply(found)).collect()));
         };
         let scored = |Match { member, score, distance }| {
             (member, if output.stores_distance { distance } else { score })
         };
-        atomic.store_sorted_set(destination, matches.map(scored).collect())
+        tx.store_sorted_set(destination, matches.map(scored).collect())
     }
 
-    fn matches(&self, atomic: &mut Atomic<'_, '_>) -> Result<Vec<Match>, Stop> {
-        let center = self.center(atomic)?;
+    fn matches(&self, tx: &mut Tx) -> Result<Vec<Match>> {
+        let center = self.center(tx)?;
         let (mut matches, mut bytes) = (Vec::new(), 0);
         for range in self.shape.cover(center) {
-            let candidates = atomic.read_sorted_set(&self.key, SortedSetRead::ascending(range))?;
+            let candidates = tx.read_sorted_set(&self.key, SortedSetRead::ascending(range))?;
             for (member, score) in scored_members(candidates) {
                 let point = Point::of_score(score);
                 if self.shape.contains(center, point) {
@@ -92,20 +142,50 @@ impl Search {
         Ok(matches)
     }
 
-    fn center(&self, atomic: &mut Atomic<'_, '_>) -> Result<Point, Stop> {
+    fn center(&self, tx: &mut Tx) -> Result<Point> {
         let members = match &self.center {
             Center::Point(point) => return Ok(*point),
             Center::Member(member) => vec![member.clone()],
         };
-        match scores_of(atomic.read_sorted_set(&self.key, SortedSetRead::Scores { members })?)[..] {
-            [Some(score)] => Ok(Point::of_score(score)),
-            _ => Err(errors::constant("ERR could not decode requested zset member").into()),
+        match tx.scores(&self.key, members)?.next().flatten() {
+            Some(score) => Ok(Point::of_score(score)),
+            None => Err(errors::constant("ERR could not decode requested zset member").into()),
         }
     }
 }
 
 impl Output {
-    pub(super) fn has_details(&self) -> bool {
+    fn option(&mut self, name: &str, args: &mut Args) -> Result<(), Value> {
+        match name {
+            "ASC" => self.order = Some(Direction::Ascending),
+            "DESC" => self.order = Some(Direction::Descending),
+            "ANY" => self.any = true,
+            "WITHDIST" => self.with_distance = true,
+            "WITHHASH" => self.with_hash = true,
+            "WITHCOORD" => self.with_coordinates = true,
+            "COUNT" => match usize::try_from(args.parse::<i64>()?) {
+                Ok(count @ 1..) => self.count = Some(count),
+                _ => return Err(errors::constant("ERR COUNT must be > 0")),
+            },
+            _ => return Err(SYNTAX),
+        }
+        Ok(())
+    }
+
+    /// Refuses options that do not fit together. `store` is what the error calls storing.
+    fn check(&self, store: &str) -> Result<(), Value> {
+        if self.destination.is_some() && self.has_details() {
+            return Err(Value::error(format!(
+                "ERR {store} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
+            )));
+        }
+        if self.any && self.count.is_none() {
+            return Err(errors::constant("ERR the ANY argument requires COUNT argument"));
+        }
+        Ok(())
+    }
+
+    fn has_details(&self) -> bool {
         self.with_distance || self.with_hash || self.with_coordinates
     }
 
@@ -119,4 +199,32 @@ impl Output {
         parts.extend(self.with_coordinates.then(|| point_reply(Point::of_score(score))));
         Value::Array(parts)
     }
+}
+
+pub(super) fn member(args: &mut Args) -> Result<Center, Value> {
+    args.parse().map(Center::Member)
+}
+
+pub(super) fn coordinates(args: &mut Args) -> Result<Center, Value> {
+    point(args.value()?, args.value()?).map(Center::Point)
+}
+
+/// `radius unit`: the shape, and the meters of the unit.
+fn circle(args: &mut Args) -> Result<(Shape, f64), Value> {
+    let radius = length("radius", args.value()?)?;
+    if radius < 0.0 {
+        return Err(errors::constant("ERR radius cannot be negative"));
+    }
+    let unit = unit_meters(args.value()?)?;
+    Ok((Shape::Circle { radius: radius * unit }, unit))
+}
+
+/// `width height unit`: the shape, and the meters of the unit.
+fn rectangle(args: &mut Args) -> Result<(Shape, f64), Value> {
+    let (width, height) = (length("width", args.value()?)?, length("height", args.value()?)?);
+    if width < 0.0 || height < 0.0 {
+        return Err(errors::constant("ERR height or width cannot be negative"));
+    }
+    let unit = unit_meters(args.value()?)?;
+    Ok((Shape::Box { width: width * unit, height: height * unit }, unit))
 }

@@ -5,10 +5,10 @@ use flin_resp::Value;
 
 use super::point::{LATITUDE_MAX, LONGITUDE_MAX, Point};
 use crate::errors;
-use crate::redis::sorted_sets::scores::score;
+use crate::redis::sorted_sets::scores::parse_score;
 
 pub(super) fn point(longitude: &Bytes, latitude: &Bytes) -> Result<Point, Value> {
-    let (longitude, latitude) = (score(longitude)?.get(), score(latitude)?.get());
+    let (longitude, latitude) = (parse_score(longitude)?.get(), parse_score(latitude)?.get());
     if longitude.abs() > LONGITUDE_MAX || latitude.abs() > LATITUDE_MAX {
         return Err(Value::error(format!(
             "ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}"
@@ -18,7 +18,7 @@ pub(super) fn point(longitude: &Bytes, latitude: &Bytes) -> Result<Point, Value>
 }
 
 pub(super) fn length(name: &str, argument: &Bytes) -> Result<f64, Value> {
-    Ok(score(argument).map_err(|_| Value::error(format!("ERR need numeric {name}")))?.get())
+    Ok(parse_score(argument).map_err(|_| Value::error(format!("ERR need numeric {name}")))?.get())
 }
 
 pub(super) fn unit_meters(unit: &Bytes) -> Result<f64, Value> {

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use flin_data::operation::{MemberPart, MembersRead, Reply};
 use flin_resp::Value;
 use flin_script::{Function, Library};
 
 use super::lock;
 use super::system_key::SystemKey;
-use crate::transaction::atomic::{Atomic, Stop};
-use crate::transaction::optimistic::Scheduling;
+use crate::{Result, Scheduling, Tx, reply};
 
 /// A hash of the source of each library, by name.
 const LIBRARIES: SystemKey = SystemKey("{scripts}libraries");
@@ -90,19 +90,21 @@ impl Catalog {
 pub(super) struct Cache(Mutex<(Arc<Catalog>, Option<u64>)>);
 
 /// The catalog with all changes that were acknowledged before the request arrived.
-pub(super) fn read(atomic: &mut Atomic<'_, '_>) -> Result<Arc<Catalog>, Stop> {
-    let Cache(cache) = &atomic.services.scripting.catalog;
+pub(super) fn read(tx: &mut Tx) -> Result<Arc<Catalog>> {
+    let environment = tx.environment()?;
+    let Cache(cache) = &environment.scripting().catalog;
     let (cached, read_at) = lock(cache).clone();
-    let is_committed = !LIBRARIES.is_used(atomic);
-    if is_committed && read_at > Some(atomic.submission.received_us) {
+    let is_committed = !LIBRARIES.is_used(tx)?;
+    if is_committed && read_at > Some(environment.received_us()) {
         return Ok(cached);
     }
+
     // An executor reads uncommitted rows, or a reply that it got some time ago.
-    let read_at = (is_committed && atomic.scheduling != Scheduling::Executor)
-        .then(|| atomic.services.clock.monotonic_us());
-    let catalog = match LIBRARIES.read(atomic, "hget", &[VERSION])? {
-        Value::Bulk(version) if version == cached.version => cached,
-        Value::Bulk(_) => Arc::new(fetch(atomic, &cached)?),
+    let read_at = (is_committed && environment.scheduling() != Scheduling::Executor)
+        .then(&environment.scripting().monotonic_us);
+    let catalog = match LIBRARIES.read(tx, MembersRead::Get { member: VERSION.into() })? {
+        Reply::Bytes(version) if version == cached.version => cached,
+        Reply::Bytes(_) => Arc::new(fetch(tx, &cached)?),
         _ => Arc::default(),
     };
     *lock(cache) = (catalog.clone(), read_at);
@@ -110,9 +112,10 @@ pub(super) fn read(atomic: &mut Atomic<'_, '_>) -> Result<Arc<Catalog>, Stop> {
 }
 
 /// Reads all libraries, and compiles those that are not `known`.
-fn fetch(atomic: &mut Atomic<'_, '_>, known: &Catalog) -> Result<Catalog, Stop> {
+fn fetch(tx: &mut Tx, known: &Catalog) -> Result<Catalog> {
     let mut catalog = Catalog::default();
-    let Value::Map(fields) = LIBRARIES.read(atomic, "hgetall", &[])? else { return Ok(catalog) };
+    let all = LIBRARIES.read(tx, MembersRead::All { part: MemberPart::Both })?;
+    let Value::Map(fields) = reply::map(all) else { return Ok(catalog) };
     for field in fields {
         let (Value::Bulk(name), Value::Bulk(value)) = field else { continue };
         match known.with_source(&String::from_utf8_lossy(&name), &value) {
@@ -126,25 +129,25 @@ fn fetch(atomic: &mut Atomic<'_, '_>, known: &Catalog) -> Result<Catalog, Stop> 
 
 /// Stores what `change` makes of the catalog, unless it fails.
 pub(super) fn update(
-    atomic: &mut Atomic<'_, '_>,
+    tx: &mut Tx,
     change: impl FnOnce(&mut Catalog) -> Result<(), Value>,
-) -> Result<(), Stop> {
+) -> Result<()> {
     // From here on the key is read in the transaction, which then conflicts with other changes.
-    LIBRARIES.call(atomic, "hlen", &[])?;
-    let old = read(atomic)?;
+    LIBRARIES.call(tx, "hlen", &[])?;
+    let old = read(tx)?;
     let mut new = Catalog::clone(&old);
     change(&mut new)?;
     for name in old.libraries.keys().filter(|name| !new.libraries.contains_key(*name)) {
-        LIBRARIES.call(atomic, "hdel", &[name.as_bytes()])?;
+        LIBRARIES.call(tx, "hdel", &[name.as_bytes()])?;
     }
     for library in
         new.libraries().filter(|library| old.with_source(&library.name, &library.source).is_none())
     {
-        LIBRARIES.call(atomic, "hset", &[library.name.as_bytes(), &library.source])?;
+        LIBRARIES.call(tx, "hset", &[library.name.as_bytes(), &library.source])?;
     }
-    LIBRARIES.call(atomic, "hset", &[VERSION, &rand::random::<[u8; 16]>()]).map(drop)
+    LIBRARIES.call(tx, "hset", &[VERSION, &rand::random::<[u8; 16]>()]).map(drop)
 }
 
-pub(super) fn flush(atomic: &mut Atomic<'_, '_>) -> Result<(), Stop> {
-    LIBRARIES.call(atomic, "del", &[]).map(drop)
+pub(super) fn flush(tx: &mut Tx) -> Result<()> {
+    LIBRARIES.call(tx, "del", &[]).map(drop)
 }

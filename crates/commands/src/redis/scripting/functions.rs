@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
-use flin_acl::User;
 use flin_data::operation::PATTERN_BYTES_MAX;
 use flin_data::read::matches;
 use flin_resp::Value;
@@ -11,48 +10,55 @@ use flin_script::{Function, Library};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::catalog::{self, Catalog};
-use super::{Request, host, is_flush_mode};
-use crate::errors::{self, constant};
-use crate::redis::arguments::integer;
-use crate::transaction::atomic::{Atomic, Stop};
+use super::host::{self, Access};
+use super::is_flush_mode;
+use crate::errors::{self, SYNTAX, constant};
+use crate::{Args, Command, Result, Tx};
 
 /// A dump is this, each source after its length, and a checksum. Users keep dumps: keep it stable.
 const DUMP_HEADER: &[u8] = b"FLINFN\x01";
 
-/// `FCALL function numkeys [key ...] [arg ...]` and `FCALL_RO`.
-pub(super) fn call(atomic: &mut Atomic<'_, '_>, request: &Request<'_>) -> Result<Value, Stop> {
-    let catalog = catalog::read(atomic)?;
+pub(super) fn fcall(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
+    tx.begin()?;
+    let (request, catalog) = (*args, catalog::read(tx)?);
     let (library, function) =
-        catalog.function(&request.rest[0]).ok_or(constant("ERR Function not found"))?;
-    let keys =
-        integer(&request.rest[1]).map_err(|_| constant("ERR Bad number of keys provided"))?;
-    let (keys, arguments) = request.split(keys)?;
-    host::run(atomic, request, Some(function.flags), |host| {
+        catalog.function(args.value()?).ok_or(constant("ERR Function not found"))?;
+    let key_count = args.parse::<i64>().map_err(|_| constant("ERR Bad number of keys provided"))?;
+    let (keys, arguments) = host::split_keys(key_count, args.rest())?;
+
+    host::run(tx, request, access, Some(function.flags), |host| {
         flin_script::run_function(library, function, keys, arguments, host)
     })
 }
 
-/// The subcommands of `FUNCTION` that use stored libraries.
-pub(super) fn manage(atomic: &mut Atomic<'_, '_>, request: &Request<'_>) -> Result<Value, Stop> {
-    match request.subcommand() {
-        ("load", [options @ .., source]) => load(atomic, options, source),
-        ("delete", [name]) => delete(atomic, &String::from_utf8_lossy(name)),
-        ("flush", options) if is_flush_mode(options) => catalog::flush(atomic).map(|()| Value::OK),
-        ("flush", [_]) => Ok(constant("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
-        ("list", options) => Ok(list(&*catalog::read(atomic)?, options)?),
-        ("stats", []) => {
+/// The subcommands that use stored libraries. The connection answers the others.
+pub(super) fn function(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.begin()?;
+    tx.require_clients_node()?;
+
+    let (name, subcommand) = (&args.rest()[0], args.option().unwrap_or_default());
+    match (subcommand.as_str(), args.rest()) {
+        ("LOAD", [options @ .., source]) => load(tx, options, source),
+        ("DELETE", [library]) => delete(tx, &String::from_utf8_lossy(library)),
+        ("FLUSH", options) if is_flush_mode(options) => catalog::flush(tx).map(|()| Value::OK),
+        ("FLUSH", [_]) => Ok(constant("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
+        ("LIST", options) => Ok(list(&*catalog::read(tx)?, options)?),
+        ("STATS", []) => {
             // A slow function runs on the leader of its keys, which may be any node.
-            let running = atomic.ask_node(request.command, &["slow-function".into()])?;
-            Ok(stats(&*catalog::read(atomic)?, running, atomic.submission.user()))
+            let running = tx.ask_node(args.name, &["slow-function".into()])?;
+            Ok(stats(&*catalog::read(tx)?, running, tx.environment()?.reads_everything()))
         }
-        ("dump", []) => Ok(dump(&*catalog::read(atomic)?)),
-        ("restore", [payload]) => restore(atomic, payload, b"append"),
-        ("restore", [payload, policy]) => restore(atomic, payload, &policy.to_ascii_lowercase()),
-        _ => Ok(errors::subcommand_syntax(request.command, &request.rest[0])),
+        ("DUMP", []) => Ok(dump(&*catalog::read(tx)?)),
+        ("RESTORE", [payload]) => restore(tx, payload, b"append"),
+        ("RESTORE", [payload, policy]) => restore(tx, payload, &policy.to_ascii_lowercase()),
+        _ => {
+            let container = Command::find(args.name.as_bytes());
+            Ok(container.map_or(SYNTAX, |container| errors::subcommand_syntax(container, name)))
+        }
     }
 }
 
-fn load(atomic: &mut Atomic<'_, '_>, options: &[Bytes], source: &Bytes) -> Result<Value, Stop> {
+fn load(tx: &mut Tx, options: &[Bytes], source: &Bytes) -> Result {
     if let Some(unknown) = options.iter().find(|option| !option.eq_ignore_ascii_case(b"replace")) {
         return Ok(Value::error(format!(
             "ERR Unknown option given: {}",
@@ -61,7 +67,7 @@ fn load(atomic: &mut Atomic<'_, '_>, options: &[Bytes], source: &Bytes) -> Resul
     }
     let library = flin_script::compile_library(source)?;
     let name = library.name.clone();
-    catalog::update(atomic, |catalog| {
+    catalog::update(tx, |catalog| {
         if !options.is_empty() {
             catalog.remove(&name);
         }
@@ -70,8 +76,8 @@ fn load(atomic: &mut Atomic<'_, '_>, options: &[Bytes], source: &Bytes) -> Resul
     Ok(Value::bulk(name))
 }
 
-fn delete(atomic: &mut Atomic<'_, '_>, name: &str) -> Result<Value, Stop> {
-    catalog::update(atomic, |catalog| {
+fn delete(tx: &mut Tx, name: &str) -> Result {
+    catalog::update(tx, |catalog| {
         catalog.remove(name).then_some(()).ok_or(constant("ERR Library not found"))
     })?;
     Ok(Value::OK)
@@ -130,8 +136,7 @@ fn describe_function(function: &Function) -> Value {
 
 /// `running` has the milliseconds of the oldest slow function, and then its request. The arguments
 /// may be any keys, values and messages, of any user.
-fn stats(catalog: &Catalog, running: Value, user: Option<&User>) -> Value {
-    let sees_arguments = user.is_some_and(|it| it.reads_all_under(b"") && it.sees_all_channels());
+fn stats(catalog: &Catalog, running: Value, sees_arguments: bool) -> Value {
     let oldest = match running {
         Value::Array(mut words) if words.len() > 2 => {
             let duration_ms = words.remove(0);
@@ -181,7 +186,7 @@ fn parse_dump(payload: &[u8]) -> Option<Vec<&[u8]>> {
     Some(sources)
 }
 
-fn restore(atomic: &mut Atomic<'_, '_>, payload: &[u8], policy: &[u8]) -> Result<Value, Stop> {
+fn restore(tx: &mut Tx, payload: &[u8], policy: &[u8]) -> Result {
     if !matches!(policy, b"append" | b"replace" | b"flush") {
         return Ok(constant(
             "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
@@ -191,7 +196,7 @@ fn restore(atomic: &mut Atomic<'_, '_>, payload: &[u8], policy: &[u8]) -> Result
         parse_dump(payload).ok_or(constant("ERR DUMP payload version or checksum are wrong"))?;
     let libraries =
         sources.into_iter().map(flin_script::compile_library).collect::<Result<Vec<_>, _>>()?;
-    catalog::update(atomic, |catalog| {
+    catalog::update(tx, |catalog| {
         if policy == b"flush" {
             *catalog = Catalog::default();
         }

@@ -6,18 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use flin_data::database::Database;
 use flin_resp::Value;
-use flin_resp::commands::{self, Command, Flag, Group, Scope};
 use flin_script::{Aborted, Flags, Host, MEMORY_BYTES_MAX, StopCheck, Stopped};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::Request;
 use super::running::{Run, SLOW_TIME};
 use crate::errors::{self, constant};
-use crate::redis::arguments::integer;
-use crate::transaction::atomic::{Atomic, Stop};
-use crate::transaction::optimistic::{Interrupt, Scheduling};
+use crate::redis::databases;
+use crate::{
+    Args, Command, Environment, Flag, Group, Interrupt, Messages, Result, Scheduling, Scope, Stop,
+    Tx, reply,
+};
 
 const TIME_MAX: Duration = Duration::from_secs(5);
 /// The time slice of Lua in an executor: half a million instructions, a few milliseconds. The time limits instructions that copy
@@ -28,6 +27,8 @@ const EXECUTOR_TIME_MAX: Duration = Duration::from_millis(10);
 const STEPS_PER_CHECK: usize = 2;
 /// About the memory of a message that waits for the commit, beside its arguments.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
+/// The most bytes of lines for monitors that wait for the commit of one request.
+const MONITORED_BYTES_MAX: usize = 256 << 10;
 
 const UNKNOWN: Value = constant("ERR Unknown Redis command called from script");
 const WRONG_ARITY: Value = constant("ERR Wrong number of args calling Redis command from script");
@@ -35,18 +36,42 @@ const NOT_ALLOWED: Value = constant("ERR This Redis command is not allowed from 
 const READ_ONLY: Value = constant("ERR Write commands are not allowed from read-only scripts.");
 const KILLED: Value = constant("ERR Script killed by user with SCRIPT KILL...");
 
-/// Lets `script`, which declares `flags`, call commands. If it is stopped, nothing that it wrote takes effect.
+/// What the command that calls a script lets it do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    ReadWrite,
+    ReadOnly,
+}
+
+/// Divides `rest` into `count` keys and the other arguments of a script.
+pub(super) fn split_keys(count: i64, rest: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), Value> {
+    let count =
+        usize::try_from(count).map_err(|_| constant("ERR Number of keys can't be negative"))?;
+    rest.split_at_checked(count)
+        .ok_or(constant("ERR Number of keys can't be greater than number of args"))
+}
+
+/// Lets `script`, which declares `flags`, call commands. If it is stopped, nothing that it wrote
+/// takes effect. `request` has all arguments of the client.
 pub(super) fn run(
-    atomic: &mut Atomic<'_, '_>,
-    request: &Request<'_>,
+    tx: &mut Tx,
+    request: Args,
+    access: Access,
     flags: Option<Flags>,
     script: impl FnOnce(&mut dyn Host) -> Result<Value, Stopped>,
-) -> Result<Value, Stop> {
-    let (is_read_only, selected) = (request.is_read_only(flags)?, atomic.database);
-    let alone = (atomic.scheduling == Scheduling::Alone)
-        .then(|| atomic.services.scripting.running.begin(request));
+) -> Result {
+    let is_read_only = flags.map_or(access == Access::ReadOnly, Flags::no_writes);
+    if access == Access::ReadOnly && !is_read_only {
+        return Ok(constant("ERR Can not execute a script with write flag using *_ro command."));
+    }
+
+    let (environment, selected) = (tx.environment()?, tx.database);
+    let alone = (environment.scheduling() == Scheduling::Alone)
+        .then(|| environment.scripting().running.begin(request));
     let mut host = TransactionHost {
-        atomic,
+        tx,
+        environment,
+        messages: environment.messages(),
         is_read_only,
         alone,
         checks: Rc::default(),
@@ -54,9 +79,10 @@ pub(super) fn run(
         stop: None,
     };
     let reply = script(&mut host);
-    host.atomic.database = selected;
+
+    host.tx.database = selected;
     if reply.is_ok() {
-        host.atomic.transaction.spend(host.checks.get() * STEPS_PER_CHECK)?;
+        host.tx.transaction()?.spend(host.checks.get() * STEPS_PER_CHECK)?;
     }
     reply.map_err(|stopped| match (host.stop, stopped, host.alone) {
         (Some(stop), ..) => stop,
@@ -83,7 +109,9 @@ fn exceeded(limit: &str) -> Stop {
 }
 
 struct TransactionHost<'h, 'a, 't> {
-    atomic: &'h mut Atomic<'a, 't>,
+    tx: &'h mut Tx<'a, 't>,
+    environment: &'a dyn Environment,
+    messages: &'a Arc<dyn Messages>,
     is_read_only: bool,
     /// `None` while other transactions wait for this one.
     alone: Option<Arc<Run>>,
@@ -105,8 +133,12 @@ impl Host for TransactionHost<'_, '_, '_> {
         }
     }
 
+    fn has_command(&self, name: &[u8]) -> bool {
+        Command::find(name).is_some()
+    }
+
     fn allows(&self, request: &[Bytes]) -> bool {
-        self.atomic.submission.user().is_some_and(|user| user.check(request).is_ok())
+        self.environment.allows(request)
     }
 
     fn stop_check(&self) -> StopCheck {
@@ -114,7 +146,7 @@ impl Host for TransactionHost<'_, '_, '_> {
         if let Some(run) = self.alone.clone() {
             return Box::new(move || run.is_killed() || began.elapsed() > TIME_MAX);
         }
-        let (checks_max, slice) = match self.atomic.scheduling {
+        let (checks_max, slice) = match self.environment.scheduling() {
             Scheduling::Executor => (EXECUTOR_CHECKS_MAX, EXECUTOR_TIME_MAX),
             _ => (usize::MAX, SLOW_TIME),
         };
@@ -130,37 +162,46 @@ impl Host for TransactionHost<'_, '_, '_> {
 }
 
 impl TransactionHost<'_, '_, '_> {
-    fn execute(&mut self, request: &[Bytes]) -> Result<Value, Stop> {
+    fn execute(&mut self, request: &[Bytes]) -> Result {
         let (command, innermost) = resolve(request)?;
-        self.atomic.authorize_call(command, innermost, request)?;
-        self.atomic.feed_monitors(command, request);
+        self.environment.authorize(command, request).ok_or(Stop::HandBack)??;
+        self.feed_monitors(command, request);
+
         match (command.name, &request[1..]) {
             ("ping", []) => Ok(Value::Simple("PONG".into())),
             ("ping" | "echo", [message]) => Ok(Value::Bulk(message.clone())),
             ("ping", _) => Ok(errors::wrong_arity(command, None)),
-            ("time", _) => Ok(self.atomic.services.time()),
+            ("time", _) => Ok(reply::time(self.environment.now())),
             ("select", [number]) => {
-                self.atomic.database = Database::new(integer(number)?)
-                    .ok_or(constant("ERR DB index is out of range"))?;
+                self.tx.database = databases::numbered(number)?;
                 Ok(Value::OK)
             }
             ("publish" | "spublish", _) => self.publish(command, request),
-            ("info" | "pubsub", rest) => self.atomic.ask_node(command, rest),
+            ("info" | "pubsub", rest) => self.tx.ask_node(command.name, rest),
             _ if !is_allowed(command, innermost) => Ok(NOT_ALLOWED),
             _ if self.is_read_only && innermost.has(Flag::Write) => Ok(READ_ONLY),
             _ => {
-                let Atomic { services, submission, database, .. } = *self.atomic;
-                let now_s = (submission.received_us / 1_000_000) as u32;
                 for key in command.keys(request) {
-                    services.usage.touch(command, &database.key(key), now_s);
+                    self.environment.touch(command, &self.tx.database.key(key));
                 }
-                let reply = self.atomic.call(command, request);
-                reply.inspect(|reply| self.atomic.lookups.count(command, reply))
+                let reply = self.tx.call(command, request);
+                reply.inspect(|reply| self.tx.outcome.lookups.count(command, reply))
             }
         }
     }
 
-    fn publish(&mut self, command: &'static Command, request: &[Bytes]) -> Result<Value, Stop> {
+    /// Shows a call to the monitors if this run commits.
+    fn feed_monitors(&mut self, command: &Command, request: &[Bytes]) {
+        if self.tx.monitored_bytes < MONITORED_BYTES_MAX
+            && let Some(line) = self.messages.monitor_line(self.tx.database, command, request)
+        {
+            let messages = Arc::clone(self.messages);
+            self.tx.monitored_bytes += line.len();
+            self.tx.after_commit(move || messages.feed_monitors(line));
+        }
+    }
+
+    fn publish(&mut self, command: &'static Command, request: &[Bytes]) -> Result {
         if self.is_read_only {
             return Ok(READ_ONLY);
         }
@@ -169,13 +210,13 @@ impl TransactionHost<'_, '_, '_> {
         if self.published_bytes > MEMORY_BYTES_MAX {
             return Err(out_of_memory());
         }
-        self.atomic.call(command, request)
+        self.tx.call(command, request)
     }
 }
 
 /// The command of `request`, and its subcommand or else the command again.
 fn resolve(request: &[Bytes]) -> Result<(&'static Command, &'static Command), Value> {
-    let command = commands::find(&request[0]).ok_or(UNKNOWN)?;
+    let command = Command::find(&request[0]).ok_or(UNKNOWN)?;
     let innermost = command.innermost(request).ok_or(UNKNOWN)?;
     if innermost.accepts(request.len()) { Ok((command, innermost)) } else { Err(WRONG_ARITY) }
 }

@@ -1,4 +1,5 @@
-//! Scripts and functions. Each call is the body of a transaction, so its effects are replicated and Lua runs on one node only.
+//! Scripts and functions. Each call is a transaction, so its effects are replicated and Lua runs on
+//! one node only.
 
 mod catalog;
 mod functions;
@@ -12,85 +13,88 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_groups::clock::Clock;
-use flin_resp::Value;
-use flin_resp::commands::Command;
-use flin_script::Flags;
 
-use crate::errors;
-use crate::transaction::atomic::{Atomic, Stop};
+use self::host::Access;
+use crate::{Command, Keys};
+
+const DECLARED_KEYS: Keys = Keys::Counted { at: 2, destination: false };
+
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("eval", -3, &[Write, MovableKeys], Scripting).runs(|tx, args| scripts::eval(tx, args, Access::ReadWrite)).over(DECLARED_KEYS, Scope::Partition).says("script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script as one transaction."),
+        command("eval_ro", -3, &[ReadOnly, MovableKeys], Scripting).runs(|tx, args| scripts::eval(tx, args, Access::ReadOnly)).over(DECLARED_KEYS, Scope::Partition).says("script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script that must not write."),
+        command("evalsha", -3, &[Write, MovableKeys], Scripting).runs(|tx, args| scripts::evalsha(tx, args, Access::ReadWrite)).over(DECLARED_KEYS, Scope::Partition).says("sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a stored script as one transaction."),
+        command("evalsha_ro", -3, &[ReadOnly, MovableKeys], Scripting).runs(|tx, args| scripts::evalsha(tx, args, Access::ReadOnly)).over(DECLARED_KEYS, Scope::Partition).says("sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a stored script that must not write."),
+        command("fcall", -3, &[Write, MovableKeys], Scripting).runs(|tx, args| functions::fcall(tx, args, Access::ReadWrite)).over(DECLARED_KEYS, Scope::Partition).says("function numkeys [key [key ...]] [arg [arg ...]]", "Runs a function as one transaction."),
+        command("fcall_ro", -3, &[ReadOnly, MovableKeys], Scripting).runs(|tx, args| functions::fcall(tx, args, Access::ReadOnly)).over(DECLARED_KEYS, Scope::Partition).says("function numkeys [key [key ...]] [arg [arg ...]]", "Runs a function that has the flag no-writes."),
+        command("function", -2, &[], Scripting).runs(functions::function).says("subcommand", "Manages the function libraries of the cluster.").with(FUNCTION),
+        command("script", -2, &[], Scripting).runs(scripts::script).says("subcommand", "Manages the scripts of the cluster.").with(SCRIPT),
+    ]
+};
+
+#[rustfmt::skip]
+const FUNCTION: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("delete", 3, &[Write], Scripting).says("library", "Removes a library."),
+        command("dump", 2, &[], Scripting).says("", "Returns all libraries as a payload for FUNCTION RESTORE."),
+        command("flush", -2, &[Write], Scripting).says("[ASYNC|SYNC]", "Removes all libraries."),
+        command("help", 2, &[Loading], Scripting).says("", "Returns the subcommands."),
+        command("kill", 2, &[], Scripting).says("", "Stops the slow functions of all nodes."),
+        command("list", -2, &[], Scripting).says("[LIBRARYNAME pattern] [WITHCODE]", "Describes libraries and their functions."),
+        command("load", -3, &[Write, DenyOom], Scripting).says("[REPLACE] code", "Stores a library and returns its name."),
+        command("restore", -3, &[Write, DenyOom], Scripting).says("payload [FLUSH|APPEND|REPLACE]", "Stores the libraries of a dump."),
+        command("stats", 2, &[], Scripting).says("", "Counts libraries and functions, and describes the slowest running one."),
+    ]
+};
+
+#[rustfmt::skip]
+const SCRIPT: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("exists", -3, &[], Scripting).says("sha1 [sha1 ...]", "Returns whether scripts are stored."),
+        command("flush", -2, &[], Scripting).says("[ASYNC|SYNC]", "Removes all scripts."),
+        command("help", 2, &[Loading], Scripting).says("", "Returns the subcommands."),
+        command("kill", 2, &[], Scripting).says("", "Stops the slow scripts of all nodes."),
+        command("load", 3, &[], Scripting).says("script", "Stores a script and returns its SHA-1."),
+    ]
+};
 
 /// What a node keeps for scripts and functions.
-#[derive(Default)]
-pub(crate) struct Scripting {
+pub struct Scripting {
     scripts: script_store::Cache,
     catalog: catalog::Cache,
     running: running::Running,
+    monotonic_us: Box<dyn Fn() -> u64 + Send + Sync>,
 }
 
 impl Scripting {
-    /// Whether the caches of other nodes may still have scripts that a client of this node has flushed.
-    pub(crate) fn was_just_flushed(&self, clock: &dyn Clock) -> bool {
-        self.scripts.was_just_flushed(clock)
+    /// Empty caches, whose entries age by this clock.
+    pub fn new(monotonic_us: Box<dyn Fn() -> u64 + Send + Sync>) -> Self {
+        let (scripts, catalog, running) = Default::default();
+        Scripting { scripts, catalog, running, monotonic_us }
+    }
+
+    /// Whether the caches of other nodes may still have scripts that a client of this node has
+    /// flushed.
+    pub fn was_just_flushed(&self) -> bool {
+        self.scripts.was_just_flushed(|| self.monotonic_ms())
     }
 
     /// Stops the slow `functions`, or else scripts, and returns whether there were any.
-    pub(crate) fn kill(&self, functions: bool) -> bool {
+    pub fn kill(&self, functions: bool) -> bool {
         self.running.kill(functions)
     }
 
     /// For how long the oldest slow function has run, and its request.
-    pub(crate) fn slow_function(&self) -> Option<(Duration, Vec<Bytes>)> {
+    pub fn slow_function(&self) -> Option<(Duration, Vec<Bytes>)> {
         self.running.slow(true).first().map(|run| (run.began.elapsed(), run.request.clone()))
     }
-}
 
-/// A request of this family.
-struct Request<'a> {
-    command: &'static Command,
-    /// The arguments after the name of the command.
-    rest: &'a [Bytes],
-}
-
-pub(super) fn run(
-    atomic: &mut Atomic<'_, '_>,
-    command: &'static Command,
-    rest: &[Bytes],
-) -> Result<Value, Stop> {
-    let request = &Request { command, rest };
-    match command.name {
-        "script" => atomic.require_clients_node().and_then(|()| scripts::manage(atomic, request)),
-        "function" => {
-            atomic.require_clients_node().and_then(|()| functions::manage(atomic, request))
-        }
-        "fcall" | "fcall_ro" => functions::call(atomic, request),
-        _ => scripts::evaluate(atomic, request),
-    }
-}
-
-impl Request<'_> {
-    /// The name of the subcommand, and its arguments.
-    fn subcommand(&self) -> (&'static str, &[Bytes]) {
-        (self.command.subcommand(&self.rest[0]).map_or("", |command| command.name), &self.rest[1..])
-    }
-
-    /// The keys and the other arguments of a call.
-    fn split(&self, keys: i64) -> Result<(&[Bytes], &[Bytes]), Value> {
-        let keys = usize::try_from(keys)
-            .map_err(|_| errors::constant("ERR Number of keys can't be negative"))?;
-        self.rest[2..]
-            .split_at_checked(keys)
-            .ok_or(errors::constant("ERR Number of keys can't be greater than number of args"))
-    }
-
-    /// Whether the script that this calls must not write, given the `flags` that it declares.
-    fn is_read_only(&self, flags: Option<Flags>) -> Result<bool, Value> {
-        match (self.command.name.ends_with("_ro"), flags.map(Flags::no_writes)) {
-            (true, Some(false)) => Err(errors::constant(
-                "ERR Can not execute a script with write flag using *_ro command.",
-            )),
-            (requested, declared) => Ok(declared.unwrap_or(requested)),
-        }
+    fn monotonic_ms(&self) -> u64 {
+        (self.monotonic_us)() / 1_000
     }
 }
 

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::{Request, lock};
+use super::lock;
+use crate::Args;
 
 /// A script that takes longer is slow: it leaves its batch, and can be killed.
 pub(super) const SLOW_TIME: Duration = Duration::from_millis(100);
@@ -23,8 +24,8 @@ pub(super) struct Run {
 }
 
 impl Running {
-    pub(super) fn begin(&self, request: &Request<'_>) -> Arc<Run> {
-        let request = [&[request.command.name.into()], request.rest].concat();
+    pub(super) fn begin(&self, request: Args) -> Arc<Run> {
+        let request = [&[request.name.into()], request.rest()].concat();
         let run = Arc::new(Run { request, began: Instant::now(), killed: AtomicBool::new(false) });
         let mut runs = lock(&self.0);
         runs.retain(|run| run.strong_count() > 0);

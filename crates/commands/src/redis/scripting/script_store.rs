@@ -6,13 +6,14 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use flin_groups::clock::Clock;
+use bytes::Bytes;
+use flin_data::operation::{MembersRead, Reply};
 use flin_resp::Value;
 use flin_script::{Digest, Script};
 
 use super::lock;
 use super::system_key::SystemKey;
-use crate::transaction::atomic::{Atomic, Stop};
+use crate::{Result, Tx};
 
 /// A hash of all scripts, by digest.
 const SOURCES: SystemKey = SystemKey("{scripts}sources");
@@ -37,72 +38,72 @@ pub(super) enum Retention {
 }
 
 /// The stored script with `digest`.
-pub(super) fn find(atomic: &mut Atomic<'_, '_>, digest: Digest) -> Result<Option<Script>, Stop> {
-    let (scripting, now_ms) = (&atomic.services.scripting, atomic.services.clock.monotonic_ms());
-    let is_cache_valid = !SOURCES.is_used(atomic) && !atomic.submission.has_flushed_scripts();
+pub(super) fn find(tx: &mut Tx, digest: Digest) -> Result<Option<Script>> {
+    let environment = tx.environment()?;
+    let (scripting, now_ms) = (environment.scripting(), environment.scripting().monotonic_ms());
+    let is_cache_valid = !SOURCES.is_used(tx)? && !environment.has_flushed_scripts();
     let cache = is_cache_valid.then_some(&scripting.scripts);
     if let Some(script) = cache.and_then(|cache| cache.get(digest, now_ms)) {
         return Ok(Some(script));
     }
-    let Value::Bulk(source) = SOURCES.read(atomic, "hget", &[digest.as_str().as_bytes()])? else {
+
+    let member = Bytes::copy_from_slice(digest.as_str().as_bytes());
+    let Reply::Bytes(source) = SOURCES.read(tx, MembersRead::Get { member })? else {
         return Ok(None);
     };
     let script = flin_script::compile_script(&source)?;
     if let Some(cache) = cache {
         // An executor may have got the reply some time ago, but not before the request came.
-        cache.insert(script.clone(), atomic.submission.received_us / 1_000);
+        cache.insert(script.clone(), environment.received_us() / 1_000);
     }
     Ok(Some(script))
 }
 
 /// Whether the script with `digest` is stored, whatever the cache says.
-pub(super) fn contains(atomic: &mut Atomic<'_, '_>, digest: Digest) -> Result<bool, Stop> {
-    Ok(integer(&SOURCES.call(atomic, "hexists", &[digest.as_str().as_bytes()])?) == 1)
+pub(super) fn contains(tx: &mut Tx, digest: Digest) -> Result<bool> {
+    Ok(integer(&SOURCES.call(tx, "hexists", &[digest.as_str().as_bytes()])?) == 1)
 }
 
-pub(super) fn insert(
-    atomic: &mut Atomic<'_, '_>,
-    script: &Script,
-    retention: Retention,
-) -> Result<(), Stop> {
+pub(super) fn insert(tx: &mut Tx, script: &Script, retention: Retention) -> Result<()> {
     let (digest, len) = (script.digest.as_str().as_bytes(), script.source.len() as i64);
-    let is_new = integer(&SOURCES.call(atomic, "hsetnx", &[digest, &script.source])?) == 1;
+    let is_new = integer(&SOURCES.call(tx, "hsetnx", &[digest, &script.source])?) == 1;
     match (retention, is_new) {
         (Retention::Evictable, true) => {
-            let mut count = integer(&EVICTABLE.call(atomic, "rpush", &[digest])?);
-            let mut bytes = add_evictable_bytes(atomic, len)?;
+            let mut count = integer(&EVICTABLE.call(tx, "rpush", &[digest])?);
+            let mut bytes = add_evictable_bytes(tx, len)?;
             while (count > EVICTABLE_MAX || bytes > EVICTABLE_BYTES_MAX)
-                && let Value::Bulk(oldest) = EVICTABLE.call(atomic, "lpop", &[])?
+                && let Value::Bulk(oldest) = EVICTABLE.call(tx, "lpop", &[])?
             {
-                let freed = integer(&SOURCES.call(atomic, "hstrlen", &[&oldest])?);
-                SOURCES.call(atomic, "hdel", &[&oldest])?;
-                (count, bytes) = (count - 1, add_evictable_bytes(atomic, -freed)?);
+                let freed = integer(&SOURCES.call(tx, "hstrlen", &[&oldest])?);
+                SOURCES.call(tx, "hdel", &[&oldest])?;
+                (count, bytes) = (count - 1, add_evictable_bytes(tx, -freed)?);
             }
         }
         (Retention::UntilFlush, false)
-            if integer(&EVICTABLE.call(atomic, "lrem", &[b"1", digest])?) == 1 =>
+            if integer(&EVICTABLE.call(tx, "lrem", &[b"1", digest])?) == 1 =>
         {
-            add_evictable_bytes(atomic, -len)?;
+            add_evictable_bytes(tx, -len)?;
         }
         _ => {}
     }
     Ok(())
 }
 
-pub(super) fn flush(atomic: &mut Atomic<'_, '_>) -> Result<(), Stop> {
+pub(super) fn flush(tx: &mut Tx) -> Result<()> {
     for key in [SOURCES, EVICTABLE, EVICTABLE_BYTES] {
-        key.call(atomic, "del", &[])?;
+        key.call(tx, "del", &[])?;
     }
-    let services = atomic.services.clone();
-    atomic.after_commit(move || {
-        let flushed_ms = Some(services.clock.monotonic_ms());
-        *lock(&services.scripting.scripts.0) = Entries { flushed_ms, ..Entries::default() };
+
+    let scripting = tx.environment()?.scripting().clone();
+    tx.after_commit(move || {
+        let flushed_ms = Some(scripting.monotonic_ms());
+        *lock(&scripting.scripts.0) = Entries { flushed_ms, ..Entries::default() };
     });
     Ok(())
 }
 
-fn add_evictable_bytes(atomic: &mut Atomic<'_, '_>, bytes: i64) -> Result<i64, Stop> {
-    Ok(integer(&EVICTABLE_BYTES.call(atomic, "incrby", &[bytes.to_string().as_bytes()])?))
+fn add_evictable_bytes(tx: &mut Tx, bytes: i64) -> Result<i64> {
+    Ok(integer(&EVICTABLE_BYTES.call(tx, "incrby", &[bytes.to_string().as_bytes()])?))
 }
 
 fn integer(reply: &Value) -> i64 {
@@ -123,8 +124,8 @@ struct Entries {
 }
 
 impl Cache {
-    pub(super) fn was_just_flushed(&self, clock: &dyn Clock) -> bool {
-        lock(&self.0).flushed_ms.is_some_and(|at_ms| clock.monotonic_ms() <= at_ms + CACHE_MS)
+    pub(super) fn was_just_flushed(&self, now_ms: impl Fn() -> u64) -> bool {
+        lock(&self.0).flushed_ms.is_some_and(|at_ms| now_ms() <= at_ms + CACHE_MS)
     }
 
     fn get(&self, digest: Digest, now_ms: u64) -> Option<Script> {

@@ -2,59 +2,62 @@
 
 use bytes::Bytes;
 use flin_resp::Value;
-use flin_script::{Digest, Script};
+use flin_script::{Digest, Script, run_script};
 
+use super::host::{self, Access};
+use super::is_flush_mode;
 use super::script_store::{self, Retention};
-use super::{Request, host, is_flush_mode};
 use crate::errors::{self, SYNTAX};
-use crate::redis::arguments::integer;
-use crate::transaction::atomic::{Atomic, Stop};
+use crate::{Args, Result, Tx};
 
 const NOSCRIPT: Value = errors::constant("NOSCRIPT No matching script. Please use EVAL.");
 
-/// `EVAL script numkeys [key ...] [arg ...]` and its variants.
-pub(super) fn evaluate(atomic: &mut Atomic<'_, '_>, request: &Request<'_>) -> Result<Value, Stop> {
-    let first = &request.rest[0];
-    let by_digest = request.command.name.starts_with("evalsha");
-    let digest = if by_digest { Digest::parse(first).ok_or(NOSCRIPT)? } else { Digest::of(first) };
-    let (keys, arguments) = request.split(integer(&request.rest[1])?)?;
-    let script = match script_store::find(atomic, digest)? {
+pub(super) fn eval(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
+    tx.begin()?;
+    let (request, source) = (*args, args.value()?);
+    let (keys, arguments) = host::split_keys(args.parse()?, args.rest())?;
+
+    let script = match script_store::find(tx, Digest::of(source))? {
         Some(script) => script,
-        None if by_digest => return Ok(NOSCRIPT),
-        None => load(atomic, first, Retention::Evictable)?,
+        None => load(tx, source, Retention::Evictable)?,
     };
-    host::run(atomic, request, script.flags, |host| {
-        flin_script::run_script(&script, keys, arguments, host)
-    })
+    host::run(tx, request, access, script.flags, |host| run_script(&script, keys, arguments, host))
 }
 
-/// The subcommands of `SCRIPT` that use stored scripts.
-pub(super) fn manage(atomic: &mut Atomic<'_, '_>, request: &Request<'_>) -> Result<Value, Stop> {
-    match request.subcommand() {
-        ("load", [source]) => {
-            Ok(Value::bulk(load(atomic, source, Retention::UntilFlush)?.digest.to_string()))
+pub(super) fn evalsha(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
+    tx.begin()?;
+    let (request, digest) = (*args, Digest::parse(args.value()?).ok_or(NOSCRIPT)?);
+    let (keys, arguments) = host::split_keys(args.parse()?, args.rest())?;
+
+    let script = script_store::find(tx, digest)?.ok_or(NOSCRIPT)?;
+    host::run(tx, request, access, script.flags, |host| run_script(&script, keys, arguments, host))
+}
+
+/// The subcommands that use stored scripts. The connection answers the others.
+pub(super) fn script(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.begin()?;
+    tx.require_clients_node()?;
+
+    match (args.option().unwrap_or_default().as_str(), args.rest()) {
+        ("LOAD", [source]) => {
+            Ok(Value::bulk(load(tx, source, Retention::UntilFlush)?.digest.to_string()))
         }
-        ("exists", digests) => digests
-            .iter()
-            .map(|digest| exists(atomic, digest))
-            .collect::<Result<_, _>>()
-            .map(Value::Array),
-        ("flush", options) if is_flush_mode(options) => {
-            script_store::flush(atomic).map(|()| Value::OK)
+        ("EXISTS", digests) => {
+            digests.iter().map(|digest| exists(tx, digest)).collect::<Result<_>>().map(Value::Array)
         }
-        ("flush", _) => Ok(errors::constant("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
+        ("FLUSH", options) if is_flush_mode(options) => script_store::flush(tx).map(|()| Value::OK),
+        ("FLUSH", _) => Ok(errors::constant("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
         _ => Ok(SYNTAX),
     }
 }
 
-fn load(atomic: &mut Atomic<'_, '_>, source: &Bytes, retention: Retention) -> Result<Script, Stop> {
+fn load(tx: &mut Tx, source: &Bytes, retention: Retention) -> Result<Script> {
     let script = flin_script::compile_script(source)?;
-    script_store::insert(atomic, &script, retention)?;
+    script_store::insert(tx, &script, retention)?;
     Ok(script)
 }
 
-fn exists(atomic: &mut Atomic<'_, '_>, digest: &Bytes) -> Result<Value, Stop> {
-    let exists =
-        Digest::parse(digest).map_or(Ok(false), |digest| script_store::contains(atomic, digest))?;
+fn exists(tx: &mut Tx, digest: &Bytes) -> Result {
+    let exists = Digest::parse(digest).map_or(Ok(false), |it| script_store::contains(tx, it))?;
     Ok(Value::Integer(exists.into()))
 }

@@ -2,13 +2,11 @@
 
 use bytes::Bytes;
 use flin_data::database::Database;
+use flin_data::operation::{Kind, MembersRead, Read, Reply};
 use flin_data::slot::partition_of_key;
 use flin_resp::Value;
-use flin_resp::commands::{self, Command};
 
-use crate::operation::Operation;
-use crate::redis::{Plan, in_database, plan};
-use crate::transaction::atomic::{Atomic, Stop};
+use crate::{Command, Result, Stop, Tx};
 
 /// The name of such a key. Persisted: keep names and contents stable.
 #[derive(Clone, Copy)]
@@ -16,49 +14,37 @@ pub(super) struct SystemKey(pub(super) &'static str);
 
 impl SystemKey {
     /// Whether the transaction may have changed it, so that caches say nothing about it.
-    pub(super) fn is_used(self, atomic: &Atomic<'_, '_>) -> bool {
-        atomic.transaction.has_used(&Database::SYSTEM.key(&self.0.into()))
+    pub(super) fn is_used(self, tx: &mut Tx) -> Result<bool> {
+        Ok(tx.transaction()?.has_used(&self.stored()))
     }
 
     /// Executes the command `name` on it in the transaction. An error undoes the whole request.
-    pub(super) fn call(
-        self,
-        atomic: &mut Atomic<'_, '_>,
-        name: &'static str,
-        arguments: &[&[u8]],
-    ) -> Result<Value, Stop> {
-        let (command, request) = self.request(name, arguments);
-        let selected = std::mem::replace(&mut atomic.database, Database::SYSTEM);
-        let reply = atomic.call(command, &request);
-        atomic.database = selected;
-        reply
-            .and_then(|reply| if reply.is_error() { Err(Stop::Rollback(reply)) } else { Ok(reply) })
-    }
-
-    /// Like [`SystemKey::call`] for a read, but does not make its partition a participant of the transaction.
-    pub(super) fn read(
-        self,
-        atomic: &mut Atomic<'_, '_>,
-        name: &'static str,
-        arguments: &[&[u8]],
-    ) -> Result<Value, Stop> {
-        let (command, request) = self.request(name, arguments);
-        let request = in_database(command, &request, Database::SYSTEM);
-        let partitions = atomic.transaction.partitions();
-        match plan(command, &request, partitions, Database::SYSTEM)? {
-            Plan::One(Operation::Read(read), format) if !self.is_used(atomic) => {
-                let reply = atomic
-                    .transaction
-                    .read_committed(partition_of_key(&request[1], partitions), read)?;
-                Ok(format(reply.accepted()?, command))
-            }
-            _ => self.call(atomic, name, arguments),
-        }
-    }
-
-    fn request(self, name: &'static str, arguments: &[&[u8]]) -> (&'static Command, Vec<Bytes>) {
-        let mut request = vec![name.into(), self.0.into()];
+    pub(super) fn call(self, tx: &mut Tx, name: &'static str, arguments: &[&[u8]]) -> Result {
+        let command = Command::find(name.as_bytes()).expect("the command is in the table");
+        let mut request: Vec<Bytes> = vec![name.into(), self.0.into()];
         request.extend(arguments.iter().copied().map(Bytes::copy_from_slice));
-        (commands::find(name.as_bytes()).expect("the command is in the table"), request)
+
+        let selected = std::mem::replace(&mut tx.database, Database::SYSTEM);
+        let reply = tx.call(command, &request);
+        tx.database = selected;
+        reply.and_then(|it| if it.is_error() { Err(Stop::Rollback(it)) } else { Ok(it) })
+    }
+
+    /// Reads its hash, but does not make its partition a participant of the transaction.
+    pub(super) fn read(self, tx: &mut Tx, read: MembersRead) -> Result<Reply> {
+        let (key, transaction) = (self.stored(), tx.transaction()?);
+        let (is_used, partition) =
+            (transaction.has_used(&key), partition_of_key(&key, transaction.partitions()));
+        let read = Read::Members { key, kind: Kind::Hash, read };
+        if !is_used {
+            return Ok(transaction.read_committed(partition, read)?.accepted()?);
+        }
+
+        let reply = transaction.read(read)?.accepted();
+        reply.map_err(|refusal| Stop::Rollback(Value::error(refusal.error_for(""))))
+    }
+
+    fn stored(self) -> Bytes {
+        Database::SYSTEM.key(&self.0.into())
     }
 }

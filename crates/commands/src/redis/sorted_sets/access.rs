@@ -1,4 +1,4 @@
-//! Operations on a sorted set, alone and in transactions.
+//! The operations on a sorted set, which geospatial indexes use too.
 
 use bytes::Bytes;
 use flin_data::operation::{
@@ -6,48 +6,37 @@ use flin_data::operation::{
 };
 use flin_resp::Value;
 
-use crate::operation::Operation;
-use crate::redis::Plan;
-use crate::reply::Format;
-use crate::transaction::atomic::{Atomic, Stop};
+use crate::{Result, Tx};
 
-pub(crate) fn read(key: &Bytes, read: SortedSetRead, format: Format) -> Plan {
-    Plan::One(Operation::Read(Read::SortedSet { key: key.clone(), read }), format)
-}
-
-pub(crate) fn write(key: &Bytes, write: SortedSetWrite, format: Format) -> Plan {
-    Plan::One(Operation::Write(Write::SortedSet { key: key.clone(), write }), format)
-}
-
-/// The scores in the reply to [`SortedSetRead::Scores`].
-pub(crate) fn scores_of(reply: Reply) -> Vec<Option<Score>> {
-    reply.into_array().unwrap_or_default().iter().map(Score::from_reply).collect()
-}
-
-impl Atomic<'_, '_> {
-    pub(crate) fn read_sorted_set(
-        &mut self,
-        key: &Bytes,
-        read: SortedSetRead,
-    ) -> Result<Reply, Stop> {
+impl Tx<'_, '_> {
+    pub(crate) fn read_sorted_set(&mut self, key: &Bytes, read: SortedSetRead) -> Result<Reply> {
         self.read(Read::SortedSet { key: key.clone(), read })
     }
 
-    pub(crate) fn sorted_set_size(&mut self, key: &Bytes) -> Result<i64, Stop> {
+    pub(crate) fn write_sorted_set(&mut self, key: &Bytes, write: SortedSetWrite) -> Result<Reply> {
+        self.write(Write::SortedSet { key: key.clone(), write })
+    }
+
+    pub(crate) fn sorted_set_size(&mut self, key: &Bytes) -> Result<usize> {
         let count = self.read_sorted_set(key, SortedSetRead::Count { range: SortedRange::ALL })?;
-        Ok(count.to_integer().unwrap_or(0))
+        Ok(count.to_integer().unwrap_or(0) as usize)
+    }
+
+    /// The score of each of `members`; `None` for one that is absent.
+    pub(crate) fn scores(
+        &mut self,
+        key: &Bytes,
+        members: Vec<Bytes>,
+    ) -> Result<impl Iterator<Item = Option<Score>> + use<>> {
+        let scores = self.read_sorted_set(key, SortedSetRead::Scores { members })?;
+        Ok(scores.into_array().unwrap_or_default().into_iter().map(|it| Score::from_reply(&it)))
     }
 
     /// Replaces whatever `key` holds by these different members, and returns their number.
-    pub(crate) fn store_sorted_set(
-        &mut self,
-        key: &Bytes,
-        members: Vec<(Bytes, Score)>,
-    ) -> Result<Value, Stop> {
-        let count = Value::Integer(members.len() as i64);
+    pub(crate) fn store_sorted_set(&mut self, key: &Bytes, members: Vec<(Bytes, Score)>) -> Result {
+        let (count, condition) = (members.len() as i64, AddCondition::default());
         self.write(Write::Delete { keys: vec![key.clone()] })?;
-        let write = SortedSetWrite::Add { members, condition: AddCondition::default() };
-        self.write(Write::SortedSet { key: key.clone(), write })?;
-        Ok(count)
+        self.write_sorted_set(key, SortedSetWrite::Add { members, condition })?;
+        Ok(Value::Integer(count))
     }
 }

@@ -1,4 +1,4 @@
-//! Unions, intersections and differences of sorted sets, and of sets, whose members have the score 1.
+//! Unions, intersections and differences of sorted sets, and of sets, whose members score 1.
 
 use std::collections::HashMap;
 
@@ -8,18 +8,14 @@ use flin_data::operation::{
     scored_members,
 };
 use flin_resp::Value;
-use flin_resp::commands::Command;
 
-use super::access::scores_of;
-use super::formats;
-use super::scores::score;
+use super::scores::{list, parse_score};
 use crate::errors::{self, SYNTAX};
-use crate::redis::arguments::{Options, integer};
-use crate::redis::{Plan, atomic};
-use crate::transaction::atomic::{Atomic, Stop};
+use crate::redis::sets::count_limit;
+use crate::{Args, Result, Tx};
 
 /// Looking up one member costs about as much as reading so many in order.
-const LOOKUP_COST: i64 = 32;
+const LOOKUP_COST: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operator {
@@ -28,9 +24,9 @@ pub(super) enum Operator {
     Difference,
 }
 
-struct Combination {
+struct Combination<'a> {
     operator: Operator,
-    keys: Vec<Bytes>,
+    keys: &'a [Bytes],
     weights: Vec<f64>,
     aggregate: fn(f64, f64) -> f64,
     /// Whether every score counts as 1.
@@ -42,93 +38,67 @@ struct Input<'a> {
     key: &'a Bytes,
     weight: f64,
     is_sorted: bool,
-    size: i64,
+    size: usize,
 }
 
 type Scores = HashMap<Bytes, f64>;
 
-pub(super) fn reply(
-    command: &Command,
-    operator: Operator,
-    arguments: &[Bytes],
-) -> Result<Plan, Value> {
-    let (mut combination, mut options) = Combination::parse(command, operator, arguments)?;
-    let mut with_scores = false;
-    while let Some(name) = options.name() {
+pub(super) fn combine(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
+    let (mut combination, mut with_scores) = (Combination::parse(args, operator)?, false);
+    while let Some(name) = args.option() {
         match name.as_str() {
             "WITHSCORES" => with_scores = true,
-            name => combination.option(name, &mut options)?,
+            name => combination.option(name, args)?,
         }
     }
-    Ok(atomic(move |atomic| Ok(formats::list(sorted(combination.run(atomic)?), with_scores))))
+
+    tx.begin()?;
+    Ok(list(sorted(combination.run(tx)?), with_scores))
 }
 
-pub(super) fn store(
-    command: &Command,
-    operator: Operator,
-    destination: &Bytes,
-    arguments: &[Bytes],
-) -> Result<Plan, Value> {
-    let (mut combination, mut options) = Combination::parse(command, operator, arguments)?;
-    while let Some(name) = options.name() {
-        combination.option(&name, &mut options)?;
+pub(super) fn store(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
+    let (destination, mut combination) = (args.value()?, Combination::parse(args, operator)?);
+    while let Some(name) = args.option() {
+        combination.option(&name, args)?;
     }
-    let destination = destination.clone();
-    Ok(atomic(move |atomic| {
-        let members = sorted(combination.run(atomic)?);
-        atomic.store_sorted_set(&destination, members)
-    }))
+
+    tx.begin()?;
+    let members = sorted(combination.run(tx)?);
+    tx.store_sorted_set(destination, members)
 }
 
-pub(super) fn count(command: &Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let (combination, mut options) =
-        Combination::parse(command, Operator::Intersection, arguments)?;
-    let mut limit = i64::MAX;
-    while let Some(name) = options.name() {
-        limit = match (name.as_str(), integer(options.value()?)) {
-            ("LIMIT", Ok(0)) => i64::MAX,
-            ("LIMIT", Ok(limit @ 1..)) => limit,
-            ("LIMIT", _) => return Err(errors::constant("ERR LIMIT can't be negative")),
-            _ => return Err(SYNTAX),
-        };
-    }
-    Ok(atomic(move |atomic| Ok(Value::Integer(limit.min(combination.run(atomic)?.len() as i64)))))
+pub(super) fn zintercard(tx: &mut Tx, args: &mut Args) -> Result {
+    let combination = Combination::parse(args, Operator::Intersection)?;
+    let limit = count_limit(args)?;
+
+    tx.begin()?;
+    Ok(Value::Integer(limit.min(combination.run(tx)?.len() as i64)))
 }
 
-impl Combination {
-    /// `numkeys key [key ...]`, and the options that follow.
-    fn parse<'a>(
-        command: &Command,
-        operator: Operator,
-        arguments: &'a [Bytes],
-    ) -> Result<(Self, Options<'a>), Value> {
-        let Ok(count @ 1..) = usize::try_from(integer(&arguments[0])?) else {
-            let name = command.name;
-            return Err(Value::error(format!(
-                "ERR at least 1 input key is needed for '{name}' command"
-            )));
+impl<'a> Combination<'a> {
+    /// `numkeys key [key ...]`
+    fn parse(args: &mut Args<'a>, operator: Operator) -> Result<Self, Value> {
+        let Ok(count @ 1..) = usize::try_from(args.parse::<i64>()?) else {
+            let text = format!("ERR at least 1 input key is needed for '{}' command", args.name);
+            return Err(Value::error(text));
         };
-        let (keys, rest) = arguments[1..].split_at_checked(count).ok_or(SYNTAX)?;
-        let (keys, weights) = (keys.to_vec(), vec![1.0; count]);
-        Ok((
-            Combination { operator, keys, weights, aggregate: sum, counts: false },
-            Options::new(rest),
-        ))
+        let keys = args.values(count).ok_or(SYNTAX)?;
+        Ok(Combination { operator, keys, weights: vec![1.0; count], aggregate: sum, counts: false })
     }
 
     /// `WEIGHTS weight [weight ...]` or `AGGREGATE SUM|MIN|MAX|COUNT`
-    fn option(&mut self, name: &str, options: &mut Options<'_>) -> Result<(), Value> {
+    fn option(&mut self, name: &str, args: &mut Args) -> Result<(), Value> {
         const NO_WEIGHT: Value = errors::constant("ERR weight value is not a float");
         match name {
             _ if self.operator == Operator::Difference => return Err(SYNTAX),
             "WEIGHTS" => {
-                let texts: Result<Vec<_>, _> = self.keys.iter().map(|_| options.value()).collect();
-                for (weight, text) in self.weights.iter_mut().zip(texts?) {
-                    *weight = score(text).map_err(|_| NO_WEIGHT)?.get();
+                let texts = args.values(self.keys.len()).ok_or(SYNTAX)?;
+                for (weight, text) in self.weights.iter_mut().zip(texts) {
+                    *weight = parse_score(text).map_err(|_| NO_WEIGHT)?.get();
                 }
             }
             "AGGREGATE" => {
-                let name = options.name().unwrap_or_default();
+                let name = args.option().unwrap_or_default();
                 self.counts = name == "COUNT";
                 self.aggregate = match name.as_str() {
                     "SUM" | "COUNT" => sum,
@@ -142,22 +112,20 @@ impl Combination {
         Ok(())
     }
 
-    fn run(&self, atomic: &mut Atomic<'_, '_>) -> Result<Scores, Stop> {
-        let inputs = self
-            .keys
-            .iter()
-            .zip(&self.weights)
-            .map(|(key, weight)| Input::open(atomic, key, *weight));
-        let mut inputs = inputs.collect::<Result<Vec<_>, _>>()?;
+    fn run(&self, tx: &mut Tx) -> Result<Scores> {
+        let inputs =
+            self.keys.iter().zip(&self.weights).map(|(key, weight)| Input::open(tx, key, *weight));
+        let mut inputs = inputs.collect::<Result<Vec<_>>>()?;
         if self.operator != Operator::Difference {
             // Redis adds in this order too, on which the rounding of sums depends.
             inputs.sort_by_key(|input| input.size);
         }
+
         let (sources, filters) =
             inputs.split_at(if self.operator == Operator::Union { inputs.len() } else { 1 });
-        let mut result = self.union(atomic, sources)?;
+        let mut result = self.union(tx, sources)?;
         for input in filters {
-            let found = input.look_up(atomic, &result)?;
+            let found = input.look_up(tx, &result)?;
             result.retain(|member, total| {
                 let Some(score) = found.get(member) else {
                     return self.operator == Operator::Difference;
@@ -173,10 +141,10 @@ impl Combination {
         if self.counts { input.weight } else { score * input.weight }
     }
 
-    fn union(&self, atomic: &mut Atomic<'_, '_>, inputs: &[Input<'_>]) -> Result<Scores, Stop> {
+    fn union(&self, tx: &mut Tx, inputs: &[Input<'_>]) -> Result<Scores> {
         let (mut result, mut bytes) = (Scores::new(), 0);
         for input in inputs {
-            for (member, score) in input.all(atomic)? {
+            for (member, score) in input.all(tx)? {
                 let score = zero_if_nan(self.weighted(score, input));
                 if let Some(total) = result.get_mut(&member) {
                     *total = (self.aggregate)(*total, score);
@@ -194,37 +162,35 @@ impl Combination {
 }
 
 impl<'a> Input<'a> {
-    fn open(atomic: &mut Atomic<'_, '_>, key: &'a Bytes, weight: f64) -> Result<Self, Stop> {
-        let is_sorted =
-            atomic.read(Read::Type { key: key.clone() })? != Reply::Type(Some(Kind::Set));
-        let size = match is_sorted {
-            true => atomic.sorted_set_size(key)?,
-            false => read_set(atomic, key, MembersRead::Count)?.to_integer().unwrap_or(0),
-        };
+    fn open(tx: &mut Tx, key: &'a Bytes, weight: f64) -> Result<Self> {
+        let is_sorted = tx.read(Read::Type { key: key.clone() })? != Reply::Type(Some(Kind::Set));
+        let size = if is_sorted { tx.sorted_set_size(key)? } else { tx.set_size(key)? };
         Ok(Input { key, weight, is_sorted, size })
     }
 
-    fn all(&self, atomic: &mut Atomic<'_, '_>) -> Result<Scores, Stop> {
+    fn all(&self, tx: &mut Tx) -> Result<Scores> {
         if self.is_sorted {
-            let members = scored_members(atomic.read_sorted_set(self.key, SortedSetRead::ALL)?);
+            let members = scored_members(tx.read_sorted_set(self.key, SortedSetRead::ALL)?);
             return Ok(members.into_iter().map(|(member, score)| (member, score.get())).collect());
         }
-        let members = read_set(atomic, self.key, MembersRead::All { part: MemberPart::Member })?;
+        let members = tx.read_set(self.key, MembersRead::All { part: MemberPart::Member })?;
         let scored =
             |reply| if let Reply::Bytes(member) = reply { Some((member, 1.0)) } else { None };
         Ok(members.into_array().unwrap_or_default().into_iter().filter_map(scored).collect())
     }
 
     /// Its scores of the members in `wanted`, and perhaps of others.
-    fn look_up(&self, atomic: &mut Atomic<'_, '_>, wanted: &Scores) -> Result<Scores, Stop> {
-        if self.size <= wanted.len() as i64 * LOOKUP_COST {
-            return self.all(atomic);
+    fn look_up(&self, tx: &mut Tx, wanted: &Scores) -> Result<Scores> {
+        if self.size <= wanted.len() * LOOKUP_COST {
+            return self.all(tx);
         }
+
         let members: Vec<Bytes> = wanted.keys().cloned().collect();
-        let scores = if self.is_sorted {
-            scores_of(atomic.read_sorted_set(self.key, SortedSetRead::Scores { members })?)
+        let scores: Vec<_> = if self.is_sorted {
+            tx.scores(self.key, members)?.collect()
         } else {
-            let found = read_set(atomic, self.key, MembersRead::Has { members })?
+            let found = tx
+                .read_set(self.key, MembersRead::Has { members })?
                 .into_array()
                 .unwrap_or_default();
             found.iter().map(|has| Score::new(1.0).filter(|_| *has == Reply::Int(1))).collect()
@@ -235,10 +201,6 @@ impl<'a> Input<'a> {
             .filter_map(|(member, score)| Some((member.clone(), score?.get())))
             .collect())
     }
-}
-
-fn read_set(atomic: &mut Atomic<'_, '_>, key: &Bytes, read: MembersRead) -> Result<Reply, Stop> {
-    atomic.read(Read::Members { key: key.clone(), kind: Kind::Set, read })
 }
 
 fn sorted(scores: Scores) -> Vec<(Bytes, Score)> {

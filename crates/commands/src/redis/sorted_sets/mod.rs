@@ -1,114 +1,228 @@
 //! Commands on sorted sets.
 
-pub(super) mod access;
-mod add;
+mod access;
 mod combine;
-pub(super) mod formats;
-mod pop;
 mod ranges;
 pub(super) mod scores;
 
 use bytes::Bytes;
-use flin_data::operation::{SortedRange, SortedSetRead, SortedSetWrite};
-use flin_resp::Value;
-use flin_resp::commands::Command;
+use flin_data::operation::{
+    AddCondition, Reply, Score, SortedSetRead, SortedSetWrite, WaitFor, Write, scored_members,
+};
+use flin_resp::{Value, format_double};
 use flin_storage::merge::Direction::{self, Ascending, Descending};
 
-use self::access::{read, write};
 use self::combine::Operator::{Difference, Intersection, Union};
-use self::ranges::By;
-use super::Plan;
-use super::arguments::{Options, integer};
+use self::combine::{combine, store, zintercard};
+use self::ranges::{By, zcard, zcount, zrange, zrangestore, zremrange};
+use self::scores::{changed, list, nested, one_with_score, parse_score, parts, score};
+use super::pops::{self, MultiPop};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
-use crate::errors::{self, SYNTAX};
-use crate::reply::{Format, first, plain};
+use crate::arguments::{FromArgs, natural};
+use crate::errors::{SYNTAX, constant};
+use crate::procedure::Source;
+use crate::reply::{first, plain, scan_page};
+use crate::{Args, Command, Result, Tx};
 
-pub(super) fn plan(command: &'static Command, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let (key, rest) = (&arguments[0], &arguments[1..]);
-    let range = |by: By| by.range(&rest[0], &rest[1]);
-    let count = |range| Ok(read(key, SortedSetRead::Count { range }, plain));
-    let remove = |range| Ok(write(key, SortedSetWrite::RemoveRange { range }, plain));
-    let scores = |format| Ok(read(key, SortedSetRead::Scores { members: rest.to_vec() }, format));
-    match command.name {
-        "bzmpop" => pop::blocking_many(arguments),
-        "bzpopmax" => pop::blocking_one(arguments, Descending),
-        "bzpopmin" => pop::blocking_one(arguments, Ascending),
-        "zadd" => add::plan(key, rest, false),
-        "zcard" => count(SortedRange::ALL),
-        "zcount" => count(range(By::Score)?),
-        "zdiff" => combine::reply(command, Difference, arguments),
-        "zdiffstore" => combine::store(command, Difference, key, rest),
-        "zincrby" => add::plan(key, rest, true),
-        "zinter" => combine::reply(command, Intersection, arguments),
-        "zintercard" => combine::count(command, arguments),
-        "zinterstore" => combine::store(command, Intersection, key, rest),
-        "zlexcount" => count(range(By::Lex)?),
-        "zmpop" => pop::many(command, arguments),
-        "zmscore" => scores(formats::scores),
-        "zpopmax" => pop::plan(key, rest, Descending),
-        "zpopmin" => pop::plan(key, rest, Ascending),
-        "zrandmember" => random(key, rest),
-        "zrange" => ranges::reply(key, rest, None),
-        "zrangebylex" => ranges::reply(key, rest, Some((By::Lex, Ascending))),
-        "zrangebyscore" => ranges::reply(key, rest, Some((By::Score, Ascending))),
-        "zrangestore" => ranges::store(key, &rest[0], &rest[1..]),
-        "zrank" => rank(command, key, rest, Ascending),
-        "zrem" => Ok(write(key, SortedSetWrite::Remove { members: rest.to_vec() }, plain)),
-        "zremrangebylex" => remove(range(By::Lex)?),
-        "zremrangebyrank" => remove(range(By::Rank)?),
-        "zremrangebyscore" => remove(range(By::Score)?),
-        "zrevrange" => ranges::reply(key, rest, Some((By::Rank, Descending))),
-        "zrevrangebylex" => ranges::reply(key, rest, Some((By::Lex, Descending))),
-        "zrevrangebyscore" => ranges::reply(key, rest, Some((By::Score, Descending))),
-        "zrevrank" => rank(command, key, rest, Descending),
-        "zscan" => scan(key, rest),
-        "zscore" => scores(formats::first_score),
-        "zunion" => combine::reply(command, Union, arguments),
-        "zunionstore" => combine::store(command, Union, key, rest),
-        _ => Err(SYNTAX),
-    }
-}
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    const INPUTS: Keys = Keys::Counted { at: 1, destination: false };
+    const DESTINATION_AND_INPUTS: Keys = Keys::Counted { at: 2, destination: true };
+    &[
+        command("bzmpop", -5, &[Write, Blocking, MovableKeys], SortedSet).runs(bzmpop).over(Keys::Counted { at: 2, destination: false }, Scope::Key).says("timeout numkeys key [key ...] MIN|MAX [COUNT count]", "The same as `ZMPOP`, but waits for a member up to this many seconds; 0 waits without limit."),
+        command("bzpopmax", -3, &[Write, Blocking, Fast], SortedSet).runs(|tx, args| blocking_pop(tx, args, Descending)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "The same as `BZPOPMIN` for the highest score."),
+        command("bzpopmin", -3, &[Write, Blocking, Fast], SortedSet).runs(|tx, args| blocking_pop(tx, args, Ascending)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "Pops the member with the lowest score from the first sorted set that is not empty, or waits for one up to this many seconds; 0 waits without limit."),
+        command("zadd", -4, &[Write, DenyOom, Fast], SortedSet).runs(|tx, args| zadd(tx, args, false)).over(ONE_KEY, Scope::Key).says("key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]", "Sets the scores of members and returns how many are new."),
+        command("zcard", 2, &[ReadOnly, Fast], SortedSet).runs(zcard).over(ONE_KEY, Scope::Key).says("key", "Returns the number of members."),
+        command("zcount", 4, &[ReadOnly, Fast], SortedSet).runs(|tx, args| zcount(tx, args, By::Score)).over(ONE_KEY, Scope::Key).says("key min max", "Counts the members in a range of scores."),
+        command("zdiff", -3, &[ReadOnly, MovableKeys], SortedSet).runs(|tx, args| combine(tx, args, Difference)).over(INPUTS, Scope::Partition).says("numkeys key [key ...] [WITHSCORES]", "Returns the members of the first key that no other has."),
+        command("zdiffstore", -4, &[Write, DenyOom, MovableKeys], SortedSet).runs(|tx, args| store(tx, args, Difference)).over(DESTINATION_AND_INPUTS, Scope::Partition).says("destination numkeys key [key ...]", "Stores the result of `ZDIFF`."),
+        command("zincrby", 4, &[Write, DenyOom, Fast], SortedSet).runs(|tx, args| zadd(tx, args, true)).over(ONE_KEY, Scope::Key).says("key increment member", "Adds to a score and returns the sum."),
+        command("zinter", -3, &[ReadOnly, MovableKeys], SortedSet).runs(|tx, args| combine(tx, args, Intersection)).over(INPUTS, Scope::Partition).says("numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]", "Returns the intersection of sorted sets and sets."),
+        command("zintercard", -3, &[ReadOnly, MovableKeys], SortedSet).runs(zintercard).over(INPUTS, Scope::Partition).says("numkeys key [key ...] [LIMIT limit]", "Returns the size of an intersection."),
+        command("zinterstore", -4, &[Write, DenyOom, MovableKeys], SortedSet).runs(|tx, args| store(tx, args, Intersection)).over(DESTINATION_AND_INPUTS, Scope::Partition).says("destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]", "Stores the result of `ZINTER`."),
+        command("zlexcount", 4, &[ReadOnly, Fast], SortedSet).runs(|tx, args| zcount(tx, args, By::Lex)).over(ONE_KEY, Scope::Key).says("key min max", "Counts the members in a lexicographic range; all scores must be equal."),
+        command("zmpop", -4, &[Write, MovableKeys], SortedSet).runs(zmpop).over(INPUTS, Scope::Partition).says("numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first sorted set that is not empty."),
+        command("zmscore", -3, &[ReadOnly, Fast], SortedSet).runs(zmscore).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Returns the scores of members."),
+        command("zpopmax", -2, &[Write, Fast], SortedSet).runs(|tx, args| pop(tx, args, Descending)).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns the member with the highest score, or several."),
+        command("zpopmin", -2, &[Write, Fast], SortedSet).runs(|tx, args| pop(tx, args, Ascending)).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns the member with the lowest score, or several."),
+        command("zrandmember", -2, &[ReadOnly], SortedSet).runs(zrandmember).over(ONE_KEY, Scope::Key).says("key [count [WITHSCORES]]", "Returns random members; a negative count, down to -10000, allows repetitions."),
+        command("zrange", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, None)).over(ONE_KEY, Scope::Key).says("key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", "Returns a range by rank, by score or in lexicographic order."),
+        command("zrangebylex", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Lex, Ascending)))).over(ONE_KEY, Scope::Key).says("key min max [LIMIT offset count]", "The same as `ZRANGE` with `BYLEX`."),
+        command("zrangebyscore", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Score, Ascending)))).over(ONE_KEY, Scope::Key).says("key min max [WITHSCORES] [LIMIT offset count]", "The same as `ZRANGE` with `BYSCORE`."),
+        command("zrangestore", -5, &[Write, DenyOom], SortedSet).runs(zrangestore).over(TWO_KEYS, Scope::Partition).says("destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "Stores the result of `ZRANGE`."),
+        command("zrank", -3, &[ReadOnly, Fast], SortedSet).runs(|tx, args| zrank(tx, args, Ascending)).over(ONE_KEY, Scope::Key).says("key member [WITHSCORE]", "Returns the rank of a member, 0 for the lowest score."),
+        command("zrem", -3, &[Write, Fast], SortedSet).runs(zrem).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Removes members and returns how many existed."),
+        command("zremrangebylex", 4, &[Write], SortedSet).runs(|tx, args| zremrange(tx, args, By::Lex)).over(ONE_KEY, Scope::Key).says("key min max", "Removes a lexicographic range; all scores must be equal."),
+        command("zremrangebyrank", 4, &[Write], SortedSet).runs(|tx, args| zremrange(tx, args, By::Rank)).over(ONE_KEY, Scope::Key).says("key start stop", "Removes a range of ranks."),
+        command("zremrangebyscore", 4, &[Write], SortedSet).runs(|tx, args| zremrange(tx, args, By::Score)).over(ONE_KEY, Scope::Key).says("key min max", "Removes a range of scores."),
+        command("zrevrange", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Rank, Descending)))).over(ONE_KEY, Scope::Key).says("key start stop [WITHSCORES]", "The same as `ZRANGE` with `REV`."),
+        command("zrevrangebylex", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Lex, Descending)))).over(ONE_KEY, Scope::Key).says("key max min [LIMIT offset count]", "The same as `ZRANGE` with `BYLEX REV`."),
+        command("zrevrangebyscore", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Score, Descending)))).over(ONE_KEY, Scope::Key).says("key max min [WITHSCORES] [LIMIT offset count]", "The same as `ZRANGE` with `BYSCORE REV`."),
+        command("zrevrank", -3, &[ReadOnly, Fast], SortedSet).runs(|tx, args| zrank(tx, args, Descending)).over(ONE_KEY, Scope::Key).says("key member [WITHSCORE]", "Returns the rank of a member, 0 for the highest score."),
+        command("zscan", -3, &[ReadOnly], SortedSet).runs(zscan).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count] [NOSCORES]", "Iterates over members and their scores."),
+        command("zscore", 3, &[ReadOnly, Fast], SortedSet).runs(zscore).over(ONE_KEY, Scope::Key).says("key member", "Returns the score of a member."),
+        command("zunion", -3, &[ReadOnly, MovableKeys], SortedSet).runs(|tx, args| combine(tx, args, Union)).over(INPUTS, Scope::Partition).says("numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]", "Returns the union of sorted sets and sets."),
+        command("zunionstore", -4, &[Write, DenyOom, MovableKeys], SortedSet).runs(|tx, args| store(tx, args, Union)).over(DESTINATION_AND_INPUTS, Scope::Partition).says("destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]", "Stores the result of `ZUNION`."),
+    ]
+};
 
-/// `member [WITHSCORE]`
-fn rank(
-    command: &Command,
-    key: &Bytes,
-    arguments: &[Bytes],
-    direction: Direction,
-) -> Result<Plan, Value> {
-    let format: Format = match &arguments[1..] {
-        [] => first,
-        [option] if option.eq_ignore_ascii_case(b"withscore") => formats::one_with_score,
-        [_] => return Err(SYNTAX),
-        _ => return Err(errors::wrong_arity(command, None)),
-    };
-    Ok(read(key, SortedSetRead::Rank { member: arguments[0].clone(), direction }, format))
-}
-
-/// `[count [WITHSCORES]]`
-fn random(key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let count = arguments.first().map_or(Ok(1), integer)?;
-    let format: Format = match arguments {
-        [] => first,
-        [_] => formats::members,
-        [_, option] if option.eq_ignore_ascii_case(b"withscores") => formats::with_scores,
-        _ => return Err(SYNTAX),
-    };
-    Ok(read(key, SortedSetRead::Random { count, seed: rand::random() }, format))
-}
-
-/// `cursor [MATCH pattern] [COUNT count]`
-fn scan(key: &Bytes, arguments: &[Bytes]) -> Result<Plan, Value> {
-    let position = parse_cursor(&arguments[0])?;
-    let mut shared = ScanOptions { count: SCAN_COUNT, pattern: None };
-    let mut options = Options::new(&arguments[1..]);
-    let mut format: Format = formats::page;
-    while let Some(name) = options.name() {
-        match name.as_str() {
-            "NOSCORES" => format = formats::page_without_scores,
-            name => shared.option(name, &mut options)?,
+fn zadd(tx: &mut Tx, args: &mut Args, mut increments: bool) -> Result {
+    let key = args.value()?;
+    let (mut condition, mut counts_updates) = (AddCondition::default(), false);
+    loop {
+        match () {
+            () if args.flag("nx") => condition.if_absent = true,
+            () if args.flag("xx") => condition.if_present = true,
+            () if args.flag("gt") => condition.if_greater = true,
+            () if args.flag("lt") => condition.if_less = true,
+            () if args.flag("ch") => counts_updates = true,
+            () if args.flag("incr") => increments = true,
+            () => break,
         }
     }
-    let ScanOptions { count, pattern } = shared;
-    Ok(read(key, SortedSetRead::Scan { position, count, pattern }, format))
+    let (pairs @ [_, ..], []) = args.rest().as_chunks::<2>() else { return Ok(SYNTAX) };
+    check(condition)?;
+
+    if increments {
+        let [[by, member]] = pairs else {
+            return Ok(constant("ERR INCR option supports a single increment-element pair"));
+        };
+        let (member, by) = (member.clone(), parse_score(by)?);
+        let sum = tx.write_sorted_set(key, SortedSetWrite::Increment { member, by, condition })?;
+        return Ok(score(Score::from_reply(&sum)));
+    }
+
+    let members = pairs.iter().map(|[text, member]| Ok((member.clone(), parse_score(text)?)));
+    let members = members.collect::<Result<_, Value>>()?;
+    let format = if counts_updates { changed } else { first };
+    tx.write_sorted_set(key, SortedSetWrite::Add { members, condition }).map(format)
+}
+
+fn zrem(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, members) = (args.value()?, args.rest().to_vec());
+    tx.write_sorted_set(key, SortedSetWrite::Remove { members }).map(plain)
+}
+
+fn zscore(tx: &mut Tx, args: &mut Args) -> Result {
+    let mut scores = tx.scores(args.value()?, args.rest().to_vec())?;
+    Ok(score(scores.next().flatten()))
+}
+
+fn zmscore(tx: &mut Tx, args: &mut Args) -> Result {
+    let scores = tx.scores(args.value()?, args.rest().to_vec())?;
+    Ok(Value::Array(scores.map(score).collect()))
+}
+
+fn zrank(tx: &mut Tx, args: &mut Args, direction: Direction) -> Result {
+    let (key, member) = (args.value()?, args.parse()?);
+    if args.rest().len() > 1 {
+        return Ok(args.wrong_arity());
+    }
+    let format = if args.flag("withscore") { one_with_score } else { first };
+    args.end()?;
+
+    tx.read_sorted_set(key, SortedSetRead::Rank { member, direction }).map(format)
+}
+
+fn zrandmember(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, seed) = (args.value()?, rand::random());
+    if args.rest().is_empty() {
+        return tx.read_sorted_set(key, SortedSetRead::Random { count: 1, seed }).map(first);
+    }
+    let (count, with_scores) = (args.parse()?, args.flag("withscores"));
+    args.end()?;
+
+    let found = tx.read_sorted_set(key, SortedSetRead::Random { count, seed })?;
+    Ok(list(scored_members(found), with_scores))
+}
+
+fn zscan(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, position) = (args.value()?, parse_cursor(args.value()?)?);
+    let (mut options, mut with_scores) = (ScanOptions { count: SCAN_COUNT, pattern: None }, true);
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "NOSCORES" => with_scores = false,
+            name => options.option(name, args)?,
+        }
+    }
+
+    let ScanOptions { count, pattern } = options;
+    let page = tx.read_sorted_set(key, SortedSetRead::Scan { position, count, pattern })?;
+    let Ok([Reply::Int(cursor), found]) = page.into_parts() else { return Ok(Value::NullArray) };
+
+    // These scores are strings in both protocols.
+    let mut elements = Vec::new();
+    for (member, score) in scored_members(found) {
+        elements.push(member);
+        if with_scores {
+            elements.push(format_double(score.get()).into());
+        }
+    }
+    Ok(scan_page(cursor.unsigned_abs(), elements))
+}
+
+fn pop(tx: &mut Tx, args: &mut Args, direction: Direction) -> Result {
+    let key = args.value()?;
+    let mut pop = |count| tx.write_sorted_set(key, SortedSetWrite::Pop { count, direction });
+    match args.rest() {
+        [] => pop(1).map(one_with_score),
+        [count] => Ok(list(scored_members(pop(natural(count)?)?), true)),
+        _ => Ok(SYNTAX),
+    }
+}
+
+fn zmpop(tx: &mut Tx, args: &mut Args) -> Result {
+    let found = pops::first_now(tx, multi_pop(args)?)?;
+    Ok(pops::with_name(found, nested))
+}
+
+fn blocking_pop(tx: &mut Tx, args: &mut Args, direction: Direction) -> Result {
+    let seconds = args.last()?;
+    match pops::first_within(tx, sources(args.rest(), 1, direction), seconds)? {
+        Some((name, popped)) => Ok(Value::Array([name].into_iter().chain(parts(popped)).collect())),
+        None => Ok(Value::NullArray),
+    }
+}
+
+fn bzmpop(tx: &mut Tx, args: &mut Args) -> Result {
+    let seconds = args.value()?;
+    let found = pops::first_within(tx, multi_pop(args)?, seconds)?;
+    Ok(pops::with_name(found, nested))
+}
+
+/// `MIN|MAX`
+impl FromArgs for Direction {
+    fn take(args: &mut Args<'_>) -> Result<Self, Value> {
+        match args.option().as_deref() {
+            Some("MIN") => Ok(Ascending),
+            Some("MAX") => Ok(Descending),
+            _ => Err(SYNTAX),
+        }
+    }
+}
+
+fn sources(keys: &[Bytes], count: u32, direction: Direction) -> Vec<Source> {
+    let pop = |key| Write::SortedSet { key, write: SortedSetWrite::Pop { count, direction } };
+    pops::sources(keys, WaitFor::Member, pop)
+}
+
+/// `numkeys key [key ...] MIN|MAX [COUNT count]`
+fn multi_pop(args: &mut Args) -> Result<Vec<Source>, Value> {
+    let MultiPop { keys, end, count } = MultiPop::parse(args)?;
+    Ok(sources(keys, count, end))
+}
+
+/// Refuses options of ZADD that exclude each other.
+fn check(condition: AddCondition) -> Result<(), Value> {
+    let AddCondition { if_absent, if_present, if_greater, if_less } = condition;
+    let options = if if_absent && if_present {
+        "XX and NX"
+    } else if u8::from(if_absent) + u8::from(if_greater) + u8::from(if_less) > 1 {
+        "GT, LT, and/or NX"
+    } else {
+        return Ok(());
+    };
+    Err(Value::error(format!("ERR {options} options at the same time are not compatible")))
 }

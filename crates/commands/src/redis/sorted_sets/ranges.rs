@@ -1,17 +1,16 @@
-//! ZRANGE, its older forms, and ranges as arguments.
+//! The commands on a range of a sorted set.
 
 use bytes::Bytes;
 use flin_data::operation::Boundary::{self, After, Before};
-use flin_data::operation::{Score, SortedRange, SortedSetRead, scored_members};
+use flin_data::operation::{Score, SortedRange, SortedSetRead, SortedSetWrite, scored_members};
 use flin_resp::Value;
 use flin_storage::merge::Direction;
 
-use super::access::read;
-use super::formats;
-use super::scores::lenient_score;
+use super::scores::{lenient_score, list};
+use crate::arguments::integer;
 use crate::errors::{self, SYNTAX};
-use crate::redis::arguments::{Options, integer};
-use crate::redis::{Plan, atomic};
+use crate::reply::plain;
+use crate::{Args, Result, Tx};
 
 const LIMIT_BY_RANK: Value = errors::constant(
     "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
@@ -33,8 +32,74 @@ type Implied = Option<(By, Direction)>;
 /// [`Before`] or [`After`].
 type Side<T> = fn(T) -> Boundary<T>;
 
+pub(super) fn zcard(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_sorted_set(args.value()?, SortedSetRead::Count { range: SortedRange::ALL }).map(plain)
+}
+
+pub(super) fn zcount(tx: &mut Tx, args: &mut Args, by: By) -> Result {
+    let (key, range) = (args.value()?, by.range(args.value()?, args.value()?)?);
+    tx.read_sorted_set(key, SortedSetRead::Count { range }).map(plain)
+}
+
+pub(super) fn zremrange(tx: &mut Tx, args: &mut Args, by: By) -> Result {
+    let (key, range) = (args.value()?, by.range(args.value()?, args.value()?)?);
+    tx.write_sorted_set(key, SortedSetWrite::RemoveRange { range }).map(plain)
+}
+
+pub(super) fn zrange(tx: &mut Tx, args: &mut Args, implied: Implied) -> Result {
+    let key = args.value()?;
+    let (read, with_scores) = parse(args, implied, true)?;
+    Ok(list(scored_members(tx.read_sorted_set(key, read)?), with_scores))
+}
+
+pub(super) fn zrangestore(tx: &mut Tx, args: &mut Args) -> Result {
+    let (destination, source) = (args.value()?, args.value()?);
+    let (read, _) = parse(args, None, false)?;
+
+    tx.begin()?;
+    let members = scored_members(tx.read_sorted_set(source, read)?);
+    tx.store_sorted_set(destination, members)
+}
+
+/// `start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`: the read, and whether
+/// scores are wanted.
+fn parse(
+    args: &mut Args,
+    implied: Implied,
+    allows_scores: bool,
+) -> Result<(SortedSetRead, bool), Value> {
+    let (start, stop) = (args.value()?, args.value()?);
+    let (mut by, mut direction) = implied.unzip();
+    let (mut offset, mut limit, mut with_scores) = (0, -1, false);
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "BYSCORE" if by.is_none() => by = Some(By::Score),
+            "BYLEX" if by.is_none() => by = Some(By::Lex),
+            "REV" if direction.is_none() => direction = Some(Direction::Descending),
+            "WITHSCORES" if allows_scores => with_scores = true,
+            "LIMIT" => {
+                let values = (args.value()?, args.value()?);
+                (offset, limit) = (integer(values.0)?, integer(values.1)?);
+            }
+            _ => return Err(SYNTAX),
+        }
+    }
+
+    let (by, direction) = (by.unwrap_or(By::Rank), direction.unwrap_or(Direction::Ascending));
+    match by {
+        By::Rank if limit != -1 => return Err(LIMIT_BY_RANK),
+        By::Rank => offset = 0,
+        By::Lex if with_scores => return Err(SCORES_BY_LEX),
+        By::Lex | By::Score => {}
+    }
+
+    let range = by.directed_range(start, stop, direction)?;
+    let [offset, limit] = [offset, limit].map(|number| u64::try_from(number).unwrap_or(u64::MAX));
+    Ok((SortedSetRead::Range { range, direction, offset, limit }, with_scores))
+}
+
 impl By {
-    pub(super) fn range(self, min: &Bytes, max: &Bytes) -> Result<SortedRange, Value> {
+    fn range(self, min: &Bytes, max: &Bytes) -> Result<SortedRange, Value> {
         Ok(match self {
             By::Rank => SortedRange::Rank(integer(min)?, integer(max)?),
             By::Score => SortedRange::Score(
@@ -62,58 +127,6 @@ impl By {
             range => range,
         })
     }
-}
-
-pub(super) fn reply(key: &Bytes, arguments: &[Bytes], implied: Implied) -> Result<Plan, Value> {
-    let (range, with_scores) = parse(arguments, implied, true)?;
-    Ok(read(key, range, if with_scores { formats::with_scores } else { formats::members }))
-}
-
-pub(super) fn store(
-    destination: &Bytes,
-    source: &Bytes,
-    arguments: &[Bytes],
-) -> Result<Plan, Value> {
-    let (range, _) = parse(arguments, None, false)?;
-    let (destination, source) = (destination.clone(), source.clone());
-    Ok(atomic(move |atomic| {
-        let members = scored_members(atomic.read_sorted_set(&source, range.clone())?);
-        atomic.store_sorted_set(&destination, members)
-    }))
-}
-
-/// `start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`: the read, and whether scores are wanted.
-fn parse(
-    arguments: &[Bytes],
-    implied: Implied,
-    allows_scores: bool,
-) -> Result<(SortedSetRead, bool), Value> {
-    let (mut by, mut direction) = implied.unzip();
-    let (mut offset, mut limit, mut with_scores) = (0, -1, false);
-    let mut options = Options::new(&arguments[2..]);
-    while let Some(name) = options.name() {
-        match name.as_str() {
-            "BYSCORE" if by.is_none() => by = Some(By::Score),
-            "BYLEX" if by.is_none() => by = Some(By::Lex),
-            "REV" if direction.is_none() => direction = Some(Direction::Descending),
-            "WITHSCORES" if allows_scores => with_scores = true,
-            "LIMIT" => {
-                let values = (options.value()?, options.value()?);
-                (offset, limit) = (integer(values.0)?, integer(values.1)?);
-            }
-            _ => return Err(SYNTAX),
-        }
-    }
-    let (by, direction) = (by.unwrap_or(By::Rank), direction.unwrap_or(Direction::Ascending));
-    match by {
-        By::Rank if limit != -1 => return Err(LIMIT_BY_RANK),
-        By::Rank => offset = 0,
-        By::Lex if with_scores => return Err(SCORES_BY_LEX),
-        By::Lex | By::Score => {}
-    }
-    let range = by.directed_range(&arguments[0], &arguments[1], direction)?;
-    let [offset, limit] = [offset, limit].map(|number| u64::try_from(number).unwrap_or(u64::MAX));
-    Ok((SortedSetRead::Range { range, direction, offset, limit }, with_scores))
 }
 
 fn score_boundary(

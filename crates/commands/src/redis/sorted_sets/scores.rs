@@ -1,12 +1,15 @@
-//! Scores as arguments.
+//! Scores in requests and replies.
 
-use flin_data::operation::Score;
+use bytes::Bytes;
+use flin_data::operation::{Reply, Score, scored_members};
 use flin_resp::Value;
 
 use crate::errors;
+use crate::reply::plain;
 
-/// A decimal number or an infinity. Numbers that would be rounded to zero or to an infinity are refused.
-pub(crate) fn score(argument: &[u8]) -> Result<Score, Value> {
+/// A decimal number or an infinity. Numbers that would be rounded to zero or to an infinity are
+/// refused.
+pub(crate) fn parse_score(argument: &[u8]) -> Result<Score, Value> {
     let is_in_range = |score: &Score| {
         let mut mantissa = argument.iter().take_while(|byte| !byte.eq_ignore_ascii_case(&b'e'));
         let is_extreme = score.get() == 0.0 || score.get().is_infinite();
@@ -22,4 +25,47 @@ pub(super) fn lenient_score(argument: &[u8]) -> Option<Score> {
 
 fn parse(text: &[u8]) -> Option<Score> {
     Score::new(str::from_utf8(text).ok()?.parse().ok()?)
+}
+
+/// The number of members that were added or updated.
+pub(crate) fn changed(reply: Reply) -> Value {
+    let counts = reply.into_array().unwrap_or_default();
+    Value::Integer(counts.iter().filter_map(|count| count.to_integer().ok()).sum())
+}
+
+/// A score, or null.
+pub(super) fn score(score: Option<Score>) -> Value {
+    score.map_or(Value::Null, |score| Value::Double(score.get()))
+}
+
+/// A member or a rank and its score, as a flat array in both protocols.
+pub(super) fn one_with_score(reply: Reply) -> Value {
+    if reply == Reply::Nil { Value::NullArray } else { Value::Array(parts(reply)) }
+}
+
+/// The elements of that array; none if nothing was found.
+pub(super) fn parts(reply: Reply) -> Vec<Value> {
+    match reply.into_parts() {
+        Ok([found, its_score]) => vec![plain(found), score(Score::from_reply(&its_score))],
+        Err(_) => Vec::new(),
+    }
+}
+
+/// An array for each member and its score in both protocols.
+pub(super) fn nested(reply: Reply) -> Value {
+    let pairs = scored_members(reply).into_iter().map(pair);
+    Value::Array(pairs.map(|(member, score)| Value::Array(vec![member, score])).collect())
+}
+
+pub(super) fn list(members: Vec<(Bytes, Score)>, with_scores: bool) -> Value {
+    let pairs = members.into_iter().map(pair);
+    if with_scores {
+        Value::Pairs(pairs.collect())
+    } else {
+        Value::Array(pairs.map(|(member, _)| member).collect())
+    }
+}
+
+fn pair((member, score): (Bytes, Score)) -> (Value, Value) {
+    (Value::Bulk(member), Value::Double(score.get()))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flin_acl::CommandInfo;
 use flin_resp::Value;
-use flin_resp::commands::Keys;
+use flin_commands::Keys;
 use rand::prelude::*;
 
 use super::connection::Connection;

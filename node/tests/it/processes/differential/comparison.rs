@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use flin_resp::{Protocol, Value, commands};
+use flin_commands::Command;
+use flin_resp::{Protocol, Value};
 use rand::Rng;
 
 use super::connection::Connection;
@@ -196,7 +197,7 @@ impl Comparison {
 }
 
 fn keys_of(request: &Request) -> Vec<Bytes> {
-    let command = commands::find(&request[0]);
+    let command = Command::find(&request[0]);
     command.map_or(Vec::new(), |command| command.keys(request).cloned().collect())
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use flin_resp::{Protocol, Value, commands};
+use flin_commands::Command;
+use flin_resp::{Protocol, Value};
 
 use super::connection::Connection;
 use super::server::RedisServer;
@@ -51,7 +52,7 @@ async fn every_command_and_option_of_redis_is_supported_or_listed_as_missing() {
     let redis = documented(server.connect().await).await;
     let lacking = &redis - &documented(Connection::tcp(&port.address.to_string()).await).await;
 
-    let page = commands::markdown();
+    let page = flin_commands::markdown();
     let rows = page.split_once("## Not supported").unwrap().1.lines();
     let cells = rows.filter_map(|row| row.split('|').nth(1));
     let listed = Vec::from_iter(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)));

@@ -1,7 +1,8 @@
 //! Where Flin answers unlike Redis, and why. What is not here is a mistake of one of them.
 
 use bytes::Bytes;
-use flin_resp::{Value, commands};
+use flin_commands::Command;
+use flin_resp::{Value};
 
 use super::name;
 
@@ -138,7 +139,7 @@ pub const REQUESTS: &[Difference] = &[
         what: "an unknown command: how much of its arguments is repeated",
         reason: "Redis repeats 128 bytes of all and nothing behind a zero; Flin up to 128 of each of the first.",
         parts: false,
-        request: |request| commands::find(&request[0]).is_none(),
+        request: |request| Command::find(&request[0]).is_none(),
         replies: |redis, flin| {
             let words = "ERR unknown command '";
             begins(redis, words) && begins(flin, words)
@@ -156,7 +157,7 @@ pub const REQUESTS: &[Difference] = &[
 ];
 
 fn is_about_streams(request: &[Bytes]) -> bool {
-    commands::find(&request[0]).is_some_and(|command| command.group == commands::Group::Stream)
+    Command::find(&request[0]).is_some_and(|command| command.group == flin_commands::Group::Stream)
 }
 
 fn is(request: &[Bytes], names: &[&str]) -> bool {

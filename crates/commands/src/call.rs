@@ -1,0 +1,83 @@
+//! One command as a client has sent it.
+
+use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::keys::hash_of;
+use flin_data::slot::slot_of;
+use flin_data::operation::Reply;
+use flin_resp::Value;
+
+use crate::{Command, Flag, Group, Procedure, Result, Stop, Tx, errors};
+
+/// A command with the right number of arguments.
+#[derive(Clone)]
+pub struct Call {
+    /// The command.
+    pub command: &'static Command,
+    /// The database that was selected.
+    pub database: Database,
+    /// As the client has sent them, the name first.
+    pub arguments: Vec<Bytes>,
+}
+
+impl Call {
+    /// Executes it. The error of a command is its reply.
+    pub fn run(&self, tx: &mut Tx<'_, '_>) -> Result {
+        tx.database = self.database;
+        let reply = tx.call(self.command, &self.arguments)?;
+        tx.outcome.lookups.count(self.command, &reply);
+        Ok(reply)
+    }
+
+    /// What it does in a cluster of so many `partitions`; `None` if it is a transaction.
+    ///
+    /// # Errors
+    /// Its reply, if its arguments alone decide that.
+    pub fn procedure(&self, partitions: u16) -> Result<Option<Procedure>, Value> {
+        match self.run(&mut Tx::dry(partitions, None)) {
+            Ok(reply) => Err(reply),
+            Err(Stop::Dry(procedure)) => Ok(procedure.map(|procedure| *procedure)),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Its reply, once its procedure has ended with these `replies`.
+    pub fn reply_to(&self, partitions: u16, replies: Vec<Reply>) -> Value {
+        let reply = self.run(&mut Tx::dry(partitions, Some(replies)));
+        reply.unwrap_or(errors::constant("ERR the command has several steps, but has begun no transaction"))
+    }
+
+    /// The keys that it names, as they are stored.
+    pub fn keys(&self) -> impl Iterator<Item = Bytes> {
+        self.command.keys(&self.arguments).map(|key| self.database.key(key))
+    }
+
+    /// Visits the same keys.
+    pub fn each_key(&self, visit: &mut dyn FnMut(&Bytes)) {
+        match self.database {
+            Database::DEFAULT => self.command.keys(&self.arguments).for_each(visit),
+            _ => self.keys().for_each(|key| visit(&key)),
+        }
+    }
+
+    /// Whether it is sure to change nothing, so that it can be repeated.
+    pub fn only_reads(&self) -> bool {
+        self.command.group != Group::Scripting
+            && self.command.innermost(&self.arguments).is_some_and(|it| it.has(Flag::ReadOnly))
+    }
+
+    /// The size of its arguments.
+    pub fn size_bytes(&self) -> usize {
+        self.arguments.iter().map(Bytes::len).sum()
+    }
+
+    /// The same number for the calls of one command, or of one script.
+    pub fn kind(&self) -> u64 {
+        let script = self.arguments.get(1).filter(|_| self.command.group == Group::Scripting);
+        // Executors decline the other renames. If these backed off with them, they would copy what needs no copying.
+        let renames_in_place = matches!(self.command.name, "rename" | "renamenx")
+            && matches!(&self.arguments[..], [_, from, to] if slot_of(from) == slot_of(to));
+        hash_of(script.map_or(self.command.name.as_bytes(), |script| script))
+            ^ u64::from(renames_in_place)
+    }
+}

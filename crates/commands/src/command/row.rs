@@ -1,0 +1,47 @@
+//! The notation of the rows of the table. A family imports all of it inside its `COMMANDS`.
+
+pub(crate) use super::Flag::*;
+pub(crate) use super::Group::*;
+use super::{Command, Flag, Function, Group};
+pub(crate) use super::{Keys, Scope};
+use crate::errors;
+
+pub(crate) const ONE_KEY: Keys = Keys::Range { first: 1, last: 1, step: 1 };
+pub(crate) const TWO_KEYS: Keys = Keys::Range { first: 1, last: 2, step: 1 };
+pub(crate) const ALL_KEYS: Keys = Keys::Range { first: 1, last: -1, step: 1 };
+pub(crate) const KEY_OF_SUBCOMMAND: Keys = Keys::Range { first: 2, last: 2, step: 1 };
+pub(crate) const PAIRS: Keys = Keys::Range { first: 1, last: -1, step: 2 };
+
+/// A command that the connection answers, until it is given a function.
+pub(crate) const fn command(name: &'static str, arity: i32, flags: &'static [Flag], group: Group) -> Command {
+    Command {
+        name,
+        arity,
+        flags,
+        keys: Keys::None,
+        scope: Scope::Connection,
+        group,
+        syntax: "",
+        summary: "",
+        subcommands: &[],
+        function: |_, args| Ok(errors::not_in_transaction(args.name)),
+    }
+}
+
+impl Command {
+    pub(crate) const fn runs(self, function: Function) -> Command {
+        Command { function, ..self }
+    }
+
+    pub(crate) const fn over(self, keys: Keys, scope: Scope) -> Command {
+        Command { keys, scope, ..self }
+    }
+
+    pub(crate) const fn says(self, syntax: &'static str, summary: &'static str) -> Command {
+        Command { syntax, summary, ..self }
+    }
+
+    pub(crate) const fn with(self, subcommands: &'static [Command]) -> Command {
+        Command { subcommands, ..self }
+    }
+}

@@ -1,0 +1,49 @@
+//! Hits and misses, for INFO.
+
+use flin_resp::Value;
+
+use crate::{Command, Flag, Group, Keys};
+
+/// How many reads have found something, and how many nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lookups {
+    /// Those that have.
+    pub hits: u64,
+    /// The others.
+    pub misses: u64,
+}
+
+impl Lookups {
+    /// Counts the `reply` of a `command`, if that reads keys.
+    #[inline]
+    pub fn count(&mut self, command: &Command, reply: &Value) {
+        if command.has(Flag::ReadOnly)
+            && command.keys != Keys::None
+            && command.group != Group::Scripting
+        {
+            self.count_read(command, reply);
+        }
+    }
+
+    fn count_read(&mut self, command: &Command, reply: &Value) {
+        let is_miss = match reply {
+            Value::Error(_) => return,
+            Value::Null | Value::NullArray => true,
+            Value::Array(values) if command.name == "mget" => {
+                return values.iter().for_each(|value| self.count_read(command, value));
+            }
+            Value::Array(values) | Value::Set(values) => {
+                values.iter().all(|value| *value == Value::Null)
+            }
+            Value::Map(pairs) | Value::Pairs(pairs) => pairs.is_empty(),
+            Value::Simple(kind) => kind == "none",
+            Value::Integer(number) => match command.name {
+                "ttl" | "pttl" | "expiretime" | "pexpiretime" => *number == -2,
+                "bitpos" | "getbit" | "lpos" | "object" | "zrank" | "zrevrank" => false,
+                _ => *number == 0,
+            },
+            _ => false,
+        };
+        if is_miss { self.misses += 1 } else { self.hits += 1 }
+    }
+}

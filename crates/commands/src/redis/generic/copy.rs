@@ -1,0 +1,83 @@
+//! RENAME, COPY and MOVE. Between partitions all of them copy the value, a large one [in pages](flin_data::transaction::PagedCopy).
+
+use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Kind, Refusal};
+use flin_resp::Value;
+
+use crate::errors::{SYNTAX, constant};
+use crate::redis::databases::numbered;
+use crate::redis::steps::{kind_of, rename_events};
+use crate::{Args, Mode, Result, Tx};
+
+const SAME_KEY: Value = constant("ERR source and destination objects are the same");
+
+pub(super) fn rename(tx: &mut Tx, args: &mut Args, replaces: bool) -> Result {
+    let (from, to) = (args.value()?, args.value()?);
+
+    tx.begin()?;
+    kind_of(tx, from)?.ok_or(Refusal::NoSuchKey)?;
+    let is_done = from != to && move_value(tx, from, to, replaces)?;
+    Ok(if replaces { Value::OK } else { Value::Integer(is_done.into()) })
+}
+
+pub(super) fn move_to_database(tx: &mut Tx, args: &mut Args) -> Result {
+    let (from, database) = (args.value()?, numbered(args.value()?)?);
+
+    tx.begin()?;
+    if tx.environment()?.mode() == Mode::Redirect {
+        return Ok(constant("ERR MOVE is not allowed in cluster mode"));
+    }
+    Ok(Value::Integer(move_value(tx, from, &same_name(from, database)?, false)?.into()))
+}
+
+pub(super) fn copy(tx: &mut Tx, args: &mut Args) -> Result {
+    let (from, to) = (args.value()?, args.value()?);
+    let (mut database, mut replaces) = (tx.database, false);
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "DB" => database = numbered(args.value()?)?,
+            "REPLACE" => replaces = true,
+            _ => return Ok(SYNTAX),
+        }
+    }
+
+    tx.begin()?;
+    if tx.environment()?.mode() == Mode::Redirect && database != Database::DEFAULT {
+        return Ok(constant("ERR Copying to another database is not allowed in cluster mode"));
+    }
+    let to = same_name(to, database)?;
+    let is_copied = is_possible(tx, from, &to, replaces)? && tx.transaction()?.copy(from, &to)?;
+    Ok(Value::Integer(is_copied.into()))
+}
+
+/// The key with the same name in `database`.
+fn same_name(key: &Bytes, database: Database) -> Result<Bytes, Refusal> {
+    let key = database.key(&Database::split(key).1);
+    database.check(&key).map(|()| key)
+}
+
+fn move_value(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<bool> {
+    let events = match Database::of(from) == Database::of(to) {
+        true => [(from, "rename_from"), (to, "rename_to")],
+        false => [(from, "move_from"), (to, "move_to")],
+    };
+    rename_events(tx, &events, |tx| {
+        Ok(is_possible(tx, from, to, replaces)? && tx.transaction()?.rename(from, to)?)
+    })
+}
+
+fn is_possible(tx: &mut Tx, from: &Bytes, to: &Bytes, replaces: bool) -> Result<bool> {
+    if from == to {
+        return Err(SAME_KEY.into());
+    }
+    match (kind_of(tx, from)?, kind_of(tx, to)?) {
+        (None, _) => Ok(false),
+        (_, Some(_)) if !replaces => Ok(false),
+        // Their shards are found by name, and the ids of messages belong to one partition's log.
+        (Some(Kind::Queue | Kind::Topic), _) | (_, Some(Kind::Queue | Kind::Topic)) => {
+            Err(constant("ERR queues and topics cannot be renamed, copied or replaced").into())
+        }
+        _ => Ok(true),
+    }
+}

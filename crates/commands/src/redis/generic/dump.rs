@@ -1,0 +1,126 @@
+//! DUMP and RESTORE, with payloads that Redis reads and writes too.
+
+use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal};
+use flin_rdb::commands::{Request, ValueReader, ValueSource, ValueWriter};
+use flin_rdb::{Element, Error, ValueEncoder, read_payload};
+use flin_resp::Value;
+
+use crate::arguments::integer;
+use crate::errors::{SYNTAX, constant};
+use crate::redis::steps::{call, kind_of, rename_events};
+use crate::{Args, Command, Result, Stop, Tx};
+
+pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.value()?;
+
+    tx.begin()?;
+    let Some(kind) = kind_of(tx, key)? else { return Ok(Value::Null) };
+    if matches!(kind, Kind::Queue | Kind::Topic) {
+        return Ok(constant("ERR queues and topics cannot be dumped"));
+    }
+
+    let has_expiring_fields = tx.transaction()?.has_expiring_fields(key)?;
+    let (now_ms, encoder) = (tx.transaction()?.now().0, ValueEncoder::default());
+    let mut dump = Dump { tx, now_ms, has_expiring_fields, encoder, bytes: 0 };
+    ValueReader::read(&mut dump, Database::split(key).1, kind.as_str())?;
+    Ok(dump.encoder.into_payload().map_or(Value::Null, Value::Bulk))
+}
+
+/// A call of DUMP.
+struct Dump<'d, 'a, 't> {
+    tx: &'d mut Tx<'a, 't>,
+    now_ms: u64,
+    has_expiring_fields: bool,
+    encoder: ValueEncoder,
+    bytes: usize,
+}
+
+impl ValueSource for Dump<'_, '_, '_> {
+    type Error = Stop;
+
+    fn call(&mut self, request: Request) -> Result {
+        execute(self.tx, &request)
+    }
+
+    fn emit(&mut self, element: Element) -> Result<()> {
+        self.bytes += element.bytes();
+        if self.bytes > REPLY_BYTES_MAX {
+            return Err(Refusal::ReplyTooLarge.into());
+        }
+        self.encoder.push(element);
+        Ok(())
+    }
+
+    fn unreadable(reason: String) -> Stop {
+        Value::error(reason).into()
+    }
+
+    fn has_expiring_fields(&self) -> Option<bool> {
+        Some(self.has_expiring_fields)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+}
+
+pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, ttl, payload) = (args.value()?, args.value()?, args.value()?);
+    let (mut replaces, mut expire) = (false, "pexpire");
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "REPLACE" => replaces = true,
+            "ABSTTL" => expire = "pexpireat",
+            "IDLETIME" | "FREQ" => _ = integer(args.value()?)?,
+            _ => return Ok(SYNTAX),
+        }
+    }
+    let ms = integer(ttl)?;
+    if ms < 0 {
+        return Ok(constant("ERR Invalid TTL value, must be >= 0"));
+    }
+
+    tx.begin()?;
+    if kind_of(tx, key)?.is_some() && !replaces {
+        return Ok(constant("BUSYKEY Target key name already exists."));
+    }
+    let elements = read_payload(payload, REPLY_BYTES_MAX).map_err(|error| match error {
+        Error::Checksum | Error::Version(_) => {
+            constant("ERR DUMP payload version or checksum are wrong")
+        }
+        _ => constant("ERR Bad data format"),
+    })?;
+
+    let name = Database::split(key).1;
+    let stored = rename_events(tx, &[(key, "restore")], |tx| {
+        store(tx, &name, elements)?;
+        if ms > 0 {
+            call(tx, expire, &name, [ttl.clone()])?;
+        }
+        Ok(Value::OK)
+    });
+    match stored {
+        // The value is beyond a limit, and the old one is already deleted.
+        Err(Stop::Reply(error)) => Err(Stop::Rollback(error)),
+        result => result,
+    }
+}
+
+/// Replaces the value of the key `name`, which has no prefix.
+fn store(tx: &mut Tx, name: &Bytes, elements: Vec<Element>) -> Result<()> {
+    call(tx, "del", name, [])?;
+    let mut writer = ValueWriter::new(name.clone());
+    elements.into_iter().for_each(|element| writer.push(element));
+    for request in writer.take() {
+        if let error @ Value::Error(_) = execute(tx, &request)? {
+            return Err(error.into());
+        }
+    }
+    Ok(())
+}
+
+fn execute(tx: &mut Tx, request: &[Bytes]) -> Result {
+    tx.call(Command::find(&request[0]).expect("the command is in the table"), request)
+}

@@ -1,0 +1,160 @@
+//! SORT and SORT_RO.
+
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal};
+use flin_resp::Value;
+
+use crate::arguments::integer;
+use crate::errors::{SYNTAX, constant};
+use crate::redis::steps::{call, kind_of, rename_events, strings};
+use crate::{Args, Result, Stop, Tx};
+
+/// The options of a request; their keys are without the prefix of their database.
+#[derive(Default)]
+struct Sort {
+    by: Option<Bytes>,
+    get: Vec<Bytes>,
+    store: Option<Bytes>,
+    offset: usize,
+    count: Option<usize>,
+    is_descending: bool,
+    is_alphabetic: bool,
+}
+
+/// What an element is ordered by.
+#[derive(PartialEq, PartialOrd)]
+enum Weight {
+    Number(f64),
+    Text(Option<Bytes>),
+}
+
+pub(super) fn sort(tx: &mut Tx, args: &mut Args, may_store: bool) -> Result {
+    let (key, sort) = (args.value()?, Sort::parse(args, may_store)?);
+
+    tx.begin()?;
+    tx.require_own_thread()?;
+    let mut elements = elements(tx, key)?;
+    if sort.by.as_ref().is_none_or(|pattern| pattern.contains(&b'*')) {
+        elements = sort.sorted(tx, elements)?;
+    }
+    if sort.is_descending {
+        elements.reverse();
+    }
+
+    let (mut values, mut bytes) = (Vec::new(), 0);
+    for element in elements.iter().skip(sort.offset).take(sort.count.unwrap_or(usize::MAX)) {
+        for pattern in &sort.get {
+            values.push(look_up(tx, pattern, element, &mut bytes)?);
+        }
+    }
+    let Some(destination) = &sort.store else {
+        let value = |value: Option<Bytes>| value.map_or(Value::Null, Value::Bulk);
+        return Ok(Value::Array(values.into_iter().map(value).collect()));
+    };
+
+    let key = tx.database.key(destination);
+    let event = if values.is_empty() { "del" } else { "sortstore" };
+    rename_events(tx, &[(&key, event)], |tx| {
+        call(tx, "del", destination, [])?;
+        if values.is_empty() {
+            return Ok(Value::Integer(0));
+        }
+        call(tx, "rpush", destination, values.into_iter().map(Option::unwrap_or_default))
+    })
+}
+
+/// In their own order; those of a set alphabetically.
+fn elements(tx: &mut Tx, key: &Bytes) -> Result<Vec<Bytes>> {
+    let (name, all) = (Database::split(key).1, ["0".into(), "-1".into()]);
+    Ok(match kind_of(tx, key)? {
+        Some(Kind::Set) => {
+            let mut members = strings(call(tx, "smembers", &name, [])?);
+            members.sort_unstable();
+            members
+        }
+        Some(Kind::SortedSet) => strings(call(tx, "zrange", &name, all)?),
+        _ => strings(call(tx, "lrange", &name, all)?),
+    })
+}
+
+impl Sort {
+    fn parse(args: &mut Args, may_store: bool) -> Result<Self, Value> {
+        let mut sort = Sort::default();
+        while let Some(name) = args.option() {
+            match name.as_str() {
+                "ALPHA" => sort.is_alphabetic = true,
+                "ASC" | "DESC" => sort.is_descending = name == "DESC",
+                "BY" => sort.by = Some(args.parse()?),
+                "GET" => sort.get.push(args.parse()?),
+                "LIMIT" => {
+                    let (offset, count) = (args.value()?, args.value()?);
+                    sort.offset = integer(offset)?.try_into().unwrap_or(0);
+                    sort.count = integer(count)?.try_into().ok();
+                }
+                "STORE" if may_store => sort.store = Some(args.parse()?),
+                _ => return Err(SYNTAX),
+            }
+        }
+        if sort.get.is_empty() {
+            sort.get.push("#".into());
+        }
+        Ok(sort)
+    }
+
+    fn sorted(&self, tx: &mut Tx, elements: Vec<Bytes>) -> Result<Vec<Bytes>> {
+        let (mut weighted, mut bytes) = (Vec::with_capacity(elements.len()), 0);
+        for element in elements {
+            let text = look_up(tx, self.by.as_deref().unwrap_or(b"#"), &element, &mut bytes)?;
+            let weight = match self.is_alphabetic {
+                true => Weight::Text(text),
+                false => Weight::Number(number(&text.unwrap_or_default())?),
+            };
+            weighted.push((weight, element));
+        }
+        weighted.sort_by(|one, other| one.partial_cmp(other).unwrap_or(Ordering::Equal));
+        Ok(weighted.into_iter().map(|(_, element)| element).collect())
+    }
+}
+
+fn number(text: &[u8]) -> Result<f64, Value> {
+    let number: Option<f64> = match text {
+        [] => Some(0.0),
+        text => str::from_utf8(text.trim_ascii_start()).ok().and_then(|text| text.parse().ok()),
+    };
+    number
+        .filter(|number| !number.is_nan())
+        .ok_or(constant("ERR One or more scores can't be converted into double"))
+}
+
+/// As [`value_of`], and keeps the total of `bytes` within the limit of a reply.
+fn look_up(
+    tx: &mut Tx,
+    pattern: &[u8],
+    element: &Bytes,
+    bytes: &mut usize,
+) -> Result<Option<Bytes>> {
+    let value = value_of(tx, pattern, element)?;
+    *bytes += size_of::<Value>() + value.as_ref().map_or(0, Bytes::len);
+    if *bytes > REPLY_BYTES_MAX { Err(Refusal::ReplyTooLarge.into()) } else { Ok(value) }
+}
+
+/// What a pattern names: `#` the element, `key*` a string, `key*->field` a field of a hash.
+fn value_of(tx: &mut Tx, pattern: &[u8], element: &Bytes) -> Result<Option<Bytes>> {
+    let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
+        return Ok((pattern == b"#").then(|| element.clone()));
+    };
+    let key = |suffix: &[u8]| Bytes::from([&pattern[..star], element, suffix].concat());
+    let rest = &pattern[star + 1..];
+    let reply = match rest.windows(3).position(|bytes| bytes.starts_with(b"->")) {
+        Some(at) => call(tx, "hget", &key(&rest[..at]), [rest[at + 2..].to_vec().into()]),
+        None => call(tx, "get", &key(rest), []),
+    };
+    match reply {
+        Ok(Value::Bulk(value)) => Ok(Some(value)),
+        Ok(_) | Err(Stop::Reply(_)) => Ok(None),
+        Err(stop) => Err(stop),
+    }
+}

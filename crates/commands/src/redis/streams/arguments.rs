@@ -1,0 +1,86 @@
+//! Arguments and operations that the commands on streams share.
+
+use bytes::Bytes;
+use flin_data::operation::{
+    ConsumerGroupWrite, EntryId, Read, Reply, StartPosition, StreamRead, StreamWrite, Write,
+};
+use flin_resp::Value;
+
+use crate::arguments::integer;
+use crate::errors::{self, SYNTAX, constant};
+use crate::{Args, Command, Result, Tx};
+
+impl Tx<'_, '_> {
+    pub(super) fn read_stream(&mut self, key: &Bytes, read: StreamRead) -> Result<Reply> {
+        self.read(Read::Stream { key: key.clone(), read })
+    }
+
+    pub(super) fn write_stream(&mut self, key: &Bytes, write: StreamWrite) -> Result<Reply> {
+        self.write(Write::Stream { key: key.clone(), write })
+    }
+
+    pub(super) fn write_group(
+        &mut self,
+        key: &Bytes,
+        group: &Bytes,
+        write: ConsumerGroupWrite,
+    ) -> Result<Reply> {
+        self.write_stream(key, StreamWrite::Group { name: group.clone(), write })
+    }
+}
+
+/// The id of an entry, or its time alone.
+pub(crate) fn id(argument: &[u8]) -> Result<EntryId, Value> {
+    completed_id(argument, 0)
+}
+
+pub(super) fn ids(arguments: &[Bytes]) -> Result<Vec<EntryId>, Value> {
+    arguments.iter().map(|argument| id(argument)).collect()
+}
+
+/// `id|$`
+pub(crate) fn position(argument: &[u8]) -> Result<StartPosition, Value> {
+    if argument == b"$" { Ok(StartPosition::Now) } else { id(argument).map(StartPosition::After) }
+}
+
+/// The first entry of a range: `-`, an id, or `(` and one that is not in it.
+pub(super) fn start(argument: &[u8]) -> Result<EntryId, Value> {
+    match bound(argument, 0)? {
+        (id, true) => id.next().ok_or(constant("ERR invalid start ID for the interval")),
+        (id, false) => Ok(id),
+    }
+}
+
+/// The last entry of a range: `+`, an id, or `(` and one that is not in it.
+pub(super) fn end(argument: &[u8]) -> Result<EntryId, Value> {
+    match bound(argument, u64::MAX)? {
+        (id, true) => id.previous().ok_or(constant("ERR invalid end ID for the interval")),
+        (id, false) => Ok(id),
+    }
+}
+
+fn bound(argument: &[u8], sequence: u64) -> Result<(EntryId, bool), Value> {
+    Ok(match argument {
+        b"-" => (EntryId::default(), false),
+        b"+" => (EntryId::MAX, false),
+        [b'(', excluded @ ..] => (completed_id(excluded, sequence)?, true),
+        _ => (completed_id(argument, sequence)?, false),
+    })
+}
+
+/// `sequence` completes an id that is only a time.
+fn completed_id(argument: &[u8], sequence: u64) -> Result<EntryId, Value> {
+    EntryId::parse(argument, sequence).map_err(|refusal| Value::error(refusal.error_for("")))
+}
+
+/// A number of entries; a negative one counts as 0.
+pub(super) fn count(argument: &Bytes) -> Result<u32, Value> {
+    let count = integer(argument)?.max(0);
+    Ok(u32::try_from(count).unwrap_or(u32::MAX))
+}
+
+/// The error reply to a `request` with arguments that its subcommand does not take.
+pub(super) fn subcommand_syntax(request: Args) -> Value {
+    let container = Command::find(request.name.as_bytes());
+    container.map_or(SYNTAX, |container| errors::subcommand_syntax(container, &request.rest()[0]))
+}

@@ -1,0 +1,134 @@
+//! XINFO: a stream with its entries, groups and consumers.
+
+use bytes::Bytes;
+use flin_data::operation::{EntryId, Reply, StreamRead};
+use flin_resp::Value;
+use flin_storage::ids::Timestamp;
+
+use super::arguments::subcommand_syntax;
+use crate::reply::{fields, plain, table};
+use crate::{Args, Result, Tx};
+
+/// The default of COUNT, as in Redis.
+const COUNT: u32 = 10;
+
+pub(super) fn xinfo(tx: &mut Tx, args: &mut Args) -> Result {
+    let (request, subcommand, key) = (*args, args.option().unwrap_or_default(), args.value()?);
+    match (subcommand.as_str(), args.rest().len()) {
+        ("STREAM", 0) => Ok(fields(tx.read_stream(key, StreamRead::Info)?, StreamRead::INFO)),
+        ("STREAM", 1) if args.flag("full") => full(tx, key, None),
+        ("STREAM", 3) if args.flag("full") && args.flag("count") => {
+            full(tx, key, Some(args.parse()?))
+        }
+        ("GROUPS", _) => Ok(table(tx.read_stream(key, StreamRead::Groups)?, StreamRead::GROUP)),
+        ("CONSUMERS", 1) => {
+            tx.read_stream(key, StreamRead::Consumers { group: args.parse()? }).map(consumers)
+        }
+        _ => Ok(subcommand_syntax(request)),
+    }
+}
+
+/// A read that finds no new entries is not recorded, so `inactive` is the same as `idle`.
+fn consumers(reply: Reply) -> Value {
+    let with_inactive = |row: Reply| {
+        let mut row = row.into_array().unwrap_or_default();
+        row.extend(row.last().cloned());
+        Reply::Array(row)
+    };
+    let rows = reply.into_array().unwrap_or_default().into_iter().map(with_inactive);
+    table(Reply::Array(rows.collect()), &[StreamRead::CONSUMER, &["inactive"]].concat())
+}
+
+/// A `count` of 0 means all entries, and a negative one the default.
+fn full(tx: &mut Tx, key: &Bytes, count: Option<i64>) -> Result {
+    let count = match count {
+        None | Some(..0) => COUNT,
+        Some(0) => u32::MAX,
+        Some(count) => u32::try_from(count).unwrap_or(u32::MAX),
+    };
+
+    tx.begin()?;
+    let now = tx.transaction()?.now();
+    Description { tx, key, now, count }.stream()
+}
+
+/// Reads all parts of a stream at one moment.
+struct Description<'d, 'a, 't> {
+    tx: &'d mut Tx<'a, 't>,
+    key: &'d Bytes,
+    now: Timestamp,
+    /// The most entries of each list.
+    count: u32,
+}
+
+impl Description<'_, '_, '_> {
+    fn stream(&mut self) -> Result {
+        let names = StreamRead::INFO.iter().copied().take_while(|name| *name != "groups");
+        let summary = names.zip(self.read(StreamRead::Info)?);
+        let (from, to, count) = (EntryId::default(), EntryId::MAX, Some(self.count));
+        let entries = self.read(StreamRead::Range { from, to, count, reversed: false })?;
+        Ok(map(summary.chain([("entries", Value::Array(entries)), ("groups", self.groups()?)])))
+    }
+
+    fn groups(&mut self) -> Result {
+        let mut groups = Vec::new();
+        for row in self.rows(StreamRead::Groups)? {
+            let [Value::Bulk(name), _, pending, last, read, lag] = row else { continue };
+            groups.push(map([
+                ("name", Value::Bulk(name.clone())),
+                ("last-delivered-id", last),
+                ("entries-read", read),
+                ("lag", lag),
+                ("pel-count", pending),
+                ("pending", self.pending(&name, None)?),
+                ("consumers", self.consumers(&name)?),
+            ]));
+        }
+        Ok(Value::Array(groups))
+    }
+
+    fn consumers(&mut self, group: &Bytes) -> Result {
+        let mut consumers = Vec::new();
+        for row in self.rows(StreamRead::Consumers { group: group.clone() })? {
+            let [Value::Bulk(name), pending, idle] = row else { continue };
+            consumers.push(map([
+                ("name", Value::Bulk(name.clone())),
+                ("seen-time", self.time_before(idle.clone())),
+                ("active-time", self.time_before(idle)),
+                ("pel-count", pending),
+                ("pending", self.pending(group, Some(name))?),
+            ]));
+        }
+        Ok(Value::Array(consumers))
+    }
+
+    fn pending(&mut self, group: &Bytes, consumer: Option<Bytes>) -> Result {
+        let (group, count, is_of_group) = (group.clone(), self.count, consumer.is_none());
+        let (from, to) = (EntryId::default(), EntryId::MAX);
+        let read = StreamRead::PendingRange { group, consumer, from, to, count, idle_ms: 0 };
+        let entries = self.rows(read)?.into_iter().map(|[id, consumer, idle, deliveries]| {
+            let names = [id].into_iter().chain(is_of_group.then_some(consumer));
+            Value::Array(names.chain([self.time_before(idle), deliveries]).collect())
+        });
+        Ok(Value::Array(entries.collect()))
+    }
+
+    fn time_before(&self, idle_ms: Value) -> Value {
+        let Value::Integer(ms) = idle_ms else { return idle_ms };
+        plain(Reply::of_count(self.now.0.saturating_add_signed(-ms)))
+    }
+
+    fn rows<const N: usize>(&mut self, read: StreamRead) -> Result<Vec<[Value; N]>> {
+        let row = |row| if let Value::Array(row) = row { row.try_into().ok() } else { None };
+        Ok(self.read(read)?.into_iter().filter_map(row).collect())
+    }
+
+    fn read(&mut self, read: StreamRead) -> Result<Vec<Value>> {
+        let items = self.tx.read_stream(self.key, read)?.into_array().unwrap_or_default();
+        Ok(items.into_iter().map(plain).collect())
+    }
+}
+
+fn map(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
+    Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
+}

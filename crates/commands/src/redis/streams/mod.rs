@@ -1,0 +1,237 @@
+//! Commands on streams.
+
+pub(super) mod arguments;
+mod consumer_groups;
+mod info;
+pub(super) mod reads;
+mod removal;
+
+use bytes::Bytes;
+use flin_data::operation::{EntryId, NewEntryId, StreamRead, StreamWrite, Trim, TrimStrategy};
+use flin_resp::Value;
+
+use self::arguments::{count, end, id, ids, start};
+use self::removal::{Policy, needs_transaction};
+use crate::arguments::integer;
+use crate::errors::{SYNTAX, constant};
+use crate::reply::plain;
+use crate::{Args, Command, Result, Tx};
+
+#[rustfmt::skip]
+pub(super) const COMMANDS: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("xack", -4, &[Write, Fast], Stream).runs(consumer_groups::xack).over(ONE_KEY, Scope::Key).says("key group id [id ...]", "Acknowledges entries; returns how many of them were pending."),
+        command("xackdel", -6, &[Write, Fast], Stream).runs(removal::xackdel).over(ONE_KEY, Scope::Key).says("key group [KEEPREF|DELREF|ACKED] IDS numids id [id ...]", "Acknowledges entries and removes them as `XDELEX` does; returns -1 for one that was not pending."),
+        command("xadd", -5, &[Write, DenyOom, Fast], Stream).runs(xadd).over(ONE_KEY, Scope::Key).says("key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]", "Adds an entry and returns its id."),
+        command("xautoclaim", -6, &[Write, Fast], Stream).runs(consumer_groups::xautoclaim).over(ONE_KEY, Scope::Key).says("key group consumer min-idle-ms start [COUNT count] [JUSTID]", "Assigns entries that were pending for at least this time to another consumer."),
+        command("xclaim", -6, &[Write, Fast], Stream).runs(consumer_groups::xclaim).over(ONE_KEY, Scope::Key).says("key group consumer min-idle-ms id [id ...] [IDLE ms] [TIME unix-ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]", "Assigns these entries to another consumer, if they were pending for at least this time."),
+        command("xdel", -3, &[Write, Fast], Stream).runs(xdel).over(ONE_KEY, Scope::Key).says("key id [id ...]", "Removes entries and returns how many existed; an empty stream stays."),
+        command("xdelex", -5, &[Write, Fast], Stream).runs(removal::xdelex).over(ONE_KEY, Scope::Key).says("key [KEEPREF|DELREF|ACKED] IDS numids id [id ...]", "Removes entries: with `DELREF` also from the pending entries, with `ACKED` only if all groups have acknowledged them. Returns for each 1, 2 if it stays, -1 if it is absent."),
+        command("xgroup", -2, &[Write], Stream).runs(consumer_groups::xgroup).over(KEY_OF_SUBCOMMAND, Scope::Key).says("subcommand", "Manages consumer groups.").with(XGROUP),
+        command("xinfo", -2, &[ReadOnly], Stream).runs(info::xinfo).over(KEY_OF_SUBCOMMAND, Scope::Key).says("subcommand", "Describes a stream, its groups and their consumers.").with(XINFO),
+        command("xlen", 2, &[ReadOnly, Fast], Stream).runs(xlen).over(ONE_KEY, Scope::Key).says("key", "Counts the entries."),
+        command("xpending", -3, &[ReadOnly], Stream).runs(consumer_groups::xpending).over(ONE_KEY, Scope::Key).says("key group [[IDLE min-idle-ms] start end count [consumer]]", "Returns the entries that consumers have not acknowledged."),
+        command("xrange", -4, &[ReadOnly], Stream).runs(|tx, args| range(tx, args, false)).over(ONE_KEY, Scope::Key).says("key start end [COUNT count]", "Returns the entries between two ids; `-` is the first, `+` the last."),
+        command("xread", -4, &[ReadOnly, Blocking, MovableKeys], Stream).runs(reads::xread).over(Keys::BehindStreams, Scope::Key).says("[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]", "Returns the entries after these ids, and waits for some with `BLOCK`; `$` is the last id."),
+        command("xreadgroup", -7, &[Write, Blocking, MovableKeys], Stream).runs(reads::xreadgroup).over(Keys::BehindStreams, Scope::Key).says("GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM min-idle-ms] [NOACK] STREAMS key [key ...] id [id ...]", "Returns entries that were not delivered to the group yet (`>`), or the pending entries of this consumer after an id. With `CLAIM` it first takes over entries that were pending for so long."),
+        command("xrevrange", -4, &[ReadOnly], Stream).runs(|tx, args| range(tx, args, true)).over(ONE_KEY, Scope::Key).says("key end start [COUNT count]", "The same as `XRANGE` in reverse order."),
+        command("xsetid", -3, &[Write, DenyOom, Fast], Stream).runs(xsetid).over(ONE_KEY, Scope::Key).says("key id [ENTRIESADDED count] [MAXDELETEDID id]", "Sets the id after which new entries follow."),
+        command("xtrim", -4, &[Write], Stream).runs(xtrim).over(ONE_KEY, Scope::Key).says("key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]", "Removes the oldest entries, at most 100,000 at a time, and returns how many."),
+    ]
+};
+
+#[rustfmt::skip]
+const XGROUP: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("create", -5, &[Write, DenyOom], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group id|$ [MKSTREAM] [ENTRIESREAD count]", "Creates a group that reads the entries after this id."),
+        command("createconsumer", 5, &[Write, DenyOom], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group consumer", "Creates a consumer; returns 1, or 0 if it exists."),
+        command("delconsumer", 5, &[Write], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group consumer", "Removes a consumer and returns the number of its pending entries."),
+        command("destroy", 4, &[Write], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group", "Removes a group; returns 1 if it existed, else 0."),
+        command("help", 2, &[Loading], Stream).says("", "Returns the subcommands."),
+        command("setid", -5, &[Write], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group id|$ [ENTRIESREAD count]", "Sets the position of a group to this id; `-` is the beginning."),
+    ]
+};
+
+#[rustfmt::skip]
+const XINFO: &[Command] = {
+    use crate::command::row::*;
+    &[
+        command("consumers", 4, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group", "Describes the consumers of a group."),
+        command("groups", 3, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Describes the groups."),
+        command("help", 2, &[Loading], Stream).says("", "Returns the subcommands."),
+        command("stream", -3, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key [FULL [COUNT count]]", "Describes the stream; `FULL` adds its entries, groups and consumers."),
+    ]
+};
+
+const LIMIT_NEEDS_TILDE: Value =
+    constant("ERR syntax error, LIMIT cannot be used without the special ~ option");
+
+/// The default of LIMIT for approximate trimming, as in Redis.
+const TRIMMED_ROUGHLY_MAX: u64 = 10_000;
+
+fn xadd(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, mut options, mut if_present) = (args.value()?, TrimOptions::default(), false);
+    loop {
+        if args.flag("nomkstream") {
+            if_present = true;
+        } else if !options.take_next(args)? {
+            break;
+        }
+    }
+
+    let id = new_id(args.value().map_err(|_| args.wrong_arity())?)?;
+    let (trim, fields) = (options.trim()?, args.rest());
+    if trim.is_none() && options.limit.is_some() {
+        return Ok(LIMIT_NEEDS_TILDE);
+    }
+    if fields.is_empty() || !fields.len().is_multiple_of(2) {
+        return Ok(args.wrong_arity());
+    }
+    if id == NewEntryId::Exactly(EntryId::default()) {
+        return Ok(constant("ERR The ID specified in XADD must be greater than 0-0"));
+    }
+
+    let (fields, policy) = (fields.to_vec(), options.policy.unwrap_or_default());
+    let Some(trim) = trim.filter(|trim| needs_transaction(trim, policy)) else {
+        return tx.write_stream(key, StreamWrite::Add { id, fields, trim, if_present }).map(plain);
+    };
+
+    tx.begin()?;
+    let id = tx.write_stream(key, StreamWrite::Add { id, fields, trim: None, if_present })?;
+    removal::trim(tx, key, trim, policy)?;
+    Ok(plain(id))
+}
+
+fn xtrim(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, mut options) = (args.value()?, TrimOptions::default());
+    while options.take_next(args)? {}
+    args.end()?;
+    let Some(trim) = options.trim()? else {
+        return Ok(constant("ERR syntax error, XTRIM must be called with a trimming strategy"));
+    };
+
+    let policy = options.policy.unwrap_or_default();
+    if !needs_transaction(&trim, policy) {
+        return tx.write_stream(key, StreamWrite::Trim(trim)).map(plain);
+    }
+    tx.begin()?;
+    removal::trim(tx, key, trim, policy)
+}
+
+fn xdel(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.write_stream(args.value()?, StreamWrite::Delete { ids: ids(args.rest())? }).map(plain)
+}
+
+fn xlen(tx: &mut Tx, args: &mut Args) -> Result {
+    tx.read_stream(args.value()?, StreamRead::Length).map(plain)
+}
+
+fn range(tx: &mut Tx, args: &mut Args, reversed: bool) -> Result {
+    let (key, first, second) = (args.value()?, args.value()?, args.value()?);
+    let (from, to) = if reversed { (second, first) } else { (first, second) };
+    let (from, to, mut most) = (start(from)?, end(to)?, None);
+    while args.flag("count") {
+        most = Some(count(args.value()?)?);
+    }
+    args.end()?;
+
+    tx.read_stream(key, StreamRead::Range { from, to, count: most, reversed }).map(plain)
+}
+
+fn xsetid(tx: &mut Tx, args: &mut Args) -> Result {
+    let (key, last) = (args.value()?, id(args.value()?)?);
+    let (mut added, mut deleted) = (None, EntryId::default());
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "ENTRIESADDED" => {
+                let negative = |_| constant("ERR entries_added must be positive");
+                added = Some(u64::try_from(args.parse::<i64>()?).map_err(negative)?);
+            }
+            "MAXDELETEDID" => deleted = id(args.value()?)?,
+            _ => return Ok(SYNTAX),
+        }
+    }
+    if last < deleted {
+        return Ok(constant(
+            "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
+        ));
+    }
+
+    tx.write_stream(key, StreamWrite::SetLastId { id: last, added, deleted }).map(plain)
+}
+
+/// `*`, `ms-*` or an id.
+fn new_id(argument: &[u8]) -> Result<NewEntryId, Value> {
+    match argument.strip_suffix(b"-*") {
+        _ if argument == b"*" => Ok(NewEntryId::Now),
+        Some(ms) => Ok(NewEntryId::In(id(ms)?.ms)),
+        None => Ok(NewEntryId::Exactly(id(argument)?)),
+    }
+}
+
+/// `[KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold] [LIMIT count]`
+#[derive(Clone, Copy, Default)]
+struct TrimOptions {
+    keep: Option<TrimStrategy>,
+    roughly: bool,
+    limit: Option<u64>,
+    policy: Option<Policy>,
+}
+
+impl TrimOptions {
+    /// Takes the option that comes next, and returns whether there is one.
+    fn take_next(&mut self, args: &mut Args) -> Result<bool, Value> {
+        let has_value = args.rest().len() > 1;
+        if has_value && args.flag("maxlen") {
+            let length = not_negative("MAXLEN", self.threshold(args)?)?;
+            self.keep = Some(TrimStrategy::Length(length));
+        } else if has_value && args.flag("minid") {
+            self.keep = Some(TrimStrategy::From(id(self.threshold(args)?)?));
+        } else if has_value && args.flag("limit") {
+            self.limit = Some(not_negative("LIMIT", args.value()?)?);
+        } else if self.policy.is_none()
+            && let Some(policy) = Policy::take(args)
+        {
+            self.policy = Some(policy);
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// `[=|~] threshold`
+    fn threshold<'a>(&mut self, args: &mut Args<'a>) -> Result<&'a Bytes, Value> {
+        if self.keep.is_some() {
+            return Err(constant(
+                "ERR syntax error, MAXLEN and MINID options at the same time are not compatible",
+            ));
+        }
+        self.roughly = args.rest().len() > 1 && !args.flag("=") && args.flag("~");
+        args.value()
+    }
+
+    fn trim(self) -> Result<Option<Trim>, Value> {
+        let TrimOptions { keep, roughly, limit, .. } = self;
+        match keep {
+            None if limit.is_some_and(|limit| limit > 0) => Err(constant(
+                "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
+            )),
+            Some(_) if limit.is_some() && !roughly => Err(LIMIT_NEEDS_TILDE),
+            None => Ok(None),
+            Some(keep) => {
+                let otherwise = if roughly { TRIMMED_ROUGHLY_MAX } else { 0 };
+                // With a length of 0 nothing may be left.
+                let roughly = roughly && keep != TrimStrategy::Length(0);
+                Ok(Some(Trim { keep, roughly, most: limit.unwrap_or(otherwise) }))
+            }
+        }
+    }
+}
+
+/// The value of the option `name`.
+fn not_negative(name: &str, argument: &Bytes) -> Result<u64, Value> {
+    let negative = |_| Value::error(format!("ERR The {name} argument must be >= 0."));
+    u64::try_from(integer(argument)?).map_err(negative)
+}

@@ -1,0 +1,179 @@
+//! XREAD, XREADGROUP and T.READ: reading new entries, and waiting for them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_data::operation::{
+    ConsumerGroupWrite, EntryId, Read, StreamRead, StreamWrite, WaitFor, Write,
+};
+use flin_resp::Value;
+
+use super::arguments::{count, id};
+use crate::arguments::integer;
+use crate::errors::{SYNTAX, constant};
+use crate::procedure::{LAST_ENTRY, Source, Wait};
+use crate::reply::entries;
+use crate::{Args, Operation, Result, Tx};
+
+pub(super) fn xread(tx: &mut Tx, args: &mut Args) -> Result {
+    let options = ReadOptions::parse(args, false)?;
+    read_streams(tx, args, options.timeout, |key, id| {
+        if id == "+" {
+            let (from, to) = (EntryId::default(), EntryId::MAX);
+            let last = StreamRead::Range { from, to, count: Some(1), reversed: true };
+            return Ok(reading(key, from, last));
+        }
+        let id = last_seen(id)?;
+        Ok(reading(key, id, StreamRead::After { id, count: options.count }))
+    })
+}
+
+pub(crate) fn t_read(tx: &mut Tx, args: &mut Args) -> Result {
+    let options = ReadOptions::parse(args, false)?;
+    read_streams(tx, args, options.timeout, |key, id| {
+        let id = last_seen(id)?;
+        Ok(reading(key, id, StreamRead::Batches { id, count: options.count }))
+    })
+}
+
+pub(super) fn xreadgroup(tx: &mut Tx, args: &mut Args) -> Result {
+    let ReadOptions { timeout, count, group, acknowledged, claim_idle_ms } =
+        ReadOptions::parse(args, true)?;
+    let (group, consumer) = group.ok_or(constant("ERR Missing GROUP option for XREADGROUP"))?;
+
+    read_streams(tx, args, timeout, |key, after| {
+        let consumer = consumer.clone();
+        let write = match (&after[..], claim_idle_ms) {
+            (b">", None) => ConsumerGroupWrite::Deliver { consumer, count, acknowledged },
+            (b">", Some(idle_ms)) => {
+                ConsumerGroupWrite::ClaimAndDeliver { consumer, count, acknowledged, idle_ms }
+            }
+            (b"$", _) => {
+                return Err(constant(
+                    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
+                     history of this consumer by specifying a proper ID, or use the > ID to get new \
+                     messages. The $ ID would just return an empty result set.",
+                ));
+            }
+            _ => ConsumerGroupWrite::Redeliver { consumer, after: id(after)?, count },
+        };
+
+        let write = StreamWrite::Group { name: group.clone(), write };
+        Ok(Source {
+            key: key.clone(),
+            awaited: WaitFor::Delivery { group: group.clone() },
+            operation: Operation::Write(Write::Stream { key: key.clone(), write }),
+            replies_always: after != ">",
+        })
+    })
+}
+
+/// `key [key ...] id [id ...]`; `source` says what is read for a key and its id.
+fn read_streams(
+    tx: &mut Tx,
+    args: &Args,
+    timeout: Option<Duration>,
+    source: impl Fn(&Bytes, &Bytes) -> Result<Source, Value>,
+) -> Result {
+    let (keys, ids) = args.rest().split_at(args.rest().len() / 2);
+    let sources = keys.iter().zip(ids).map(|(key, id)| source(key, id));
+    let sources = sources.collect::<Result<_, Value>>()?;
+
+    let found = tx.wait(Wait { sources, timeout, uses_all: true })?;
+    if found.is_empty() {
+        return Ok(Value::NullArray);
+    }
+    Ok(Value::Named(found.into_iter().map(|(name, reply)| (name, entries(reply))).collect()))
+}
+
+/// A `read` that has something once there is an entry `after` this one.
+fn reading(key: &Bytes, after: EntryId, read: StreamRead) -> Source {
+    Source {
+        key: key.clone(),
+        awaited: WaitFor::Entry { after },
+        operation: Operation::Read(Read::Stream { key: key.clone(), read }),
+        replies_always: false,
+    }
+}
+
+/// `id|$`
+fn last_seen(argument: &[u8]) -> Result<EntryId, Value> {
+    match argument {
+        b"$" => Ok(LAST_ENTRY),
+        b">" => Err(constant(
+            "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> \
+             <consumer> option.",
+        )),
+        _ => id(argument),
+    }
+}
+
+/// `[GROUP group consumer] [COUNT count] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS`
+#[derive(Default)]
+struct ReadOptions<'a> {
+    timeout: Option<Duration>,
+    count: u32,
+    /// The group and the consumer that read.
+    group: Option<(&'a Bytes, &'a Bytes)>,
+    acknowledged: bool,
+    claim_idle_ms: Option<u64>,
+}
+
+impl<'a> ReadOptions<'a> {
+    /// Takes them, and checks that as many ids as keys follow.
+    fn parse(args: &mut Args<'a>, is_for_group: bool) -> Result<Self, Value> {
+        let only_for_groups = |option: &str| match is_for_group {
+            true => Ok(()),
+            false => Err(Value::error(format!(
+                "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+            ))),
+        };
+
+        // Without BLOCK the command does not wait.
+        let mut options = ReadOptions { timeout: Some(Duration::ZERO), ..ReadOptions::default() };
+        loop {
+            let left = args.rest().len();
+            if left > 1 && args.flag("streams") {
+                break;
+            } else if args.flag("block") {
+                options.timeout = timeout(args.value()?)?;
+            } else if args.flag("count") {
+                options.count = count(args.value()?)?;
+            } else if left > 1 && args.flag("claim") {
+                only_for_groups("CLAIM")?;
+                options.claim_idle_ms = Some(least_idle_ms(args.value()?)?);
+            } else if left > 2 && args.flag("group") {
+                only_for_groups("GROUP")?;
+                options.group = Some((args.value()?, args.value()?));
+            } else if args.flag("noack") {
+                only_for_groups("NOACK")?;
+                options.acknowledged = true;
+            } else {
+                return Err(SYNTAX);
+            }
+        }
+
+        if !args.rest().len().is_multiple_of(2) {
+            return Err(constant(
+                "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.",
+            ));
+        }
+        Ok(options)
+    }
+}
+
+fn least_idle_ms(ms: &Bytes) -> Result<u64, Value> {
+    let no_number = |_| constant("ERR min-idle-time is not an integer or out of range");
+    let negative = |_| constant("ERR min-idle-time must be a positive integer");
+    u64::try_from(integer(ms).map_err(no_number)?).map_err(negative)
+}
+
+/// Milliseconds; 0 means no timeout.
+fn timeout(ms: &Bytes) -> Result<Option<Duration>, Value> {
+    let no_number = |_| constant("ERR timeout is not an integer or out of range");
+    match u64::try_from(integer(ms).map_err(no_number)?) {
+        Ok(0) => Ok(None),
+        Ok(ms) => Ok(Some(Duration::from_millis(ms))),
+        Err(_negative) => Err(constant("ERR timeout is negative")),
+    }
+}

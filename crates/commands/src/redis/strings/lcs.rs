@@ -1,0 +1,100 @@
+//! LCS: the longest common subsequence of two strings.
+
+use bytes::Bytes;
+use flin_data::operation::Refusal;
+use flin_resp::Value;
+
+use crate::errors::{SYNTAX, constant};
+use crate::redis::steps::get_string;
+use crate::{Args, Result, Stop, Tx};
+
+/// The greatest product of both lengths, which bounds time and memory.
+const CELLS_MAX: usize = 16 << 20;
+/// So many cells take a step of the time slice.
+const CELLS_PER_STEP: usize = 256;
+
+/// The positions of a common byte in both strings.
+type Match = [usize; 2];
+
+pub(super) fn lcs(tx: &mut Tx, args: &mut Args) -> Result {
+    let (first, second) = (args.value()?, args.value()?);
+    let (mut only_length, mut indexes, mut with_lengths, mut length_min) = (false, false, false, 0);
+    while let Some(name) = args.option() {
+        match name.as_str() {
+            "LEN" => only_length = true,
+            "IDX" => indexes = true,
+            "WITHMATCHLEN" => with_lengths = true,
+            "MINMATCHLEN" => length_min = usize::try_from(args.parse::<i64>()?).unwrap_or(0),
+            _ => return Ok(SYNTAX),
+        }
+    }
+    if only_length && indexes {
+        return Ok(constant("ERR If you want both the length and indexes, please just use IDX."));
+    }
+
+    tx.begin()?;
+    let (a, b) = (string(tx, first)?, string(tx, second)?);
+    tx.transaction()?.spend(a.len().saturating_mul(b.len()) / CELLS_PER_STEP)?;
+    let matches = subsequence(&a, &b)?;
+
+    let length = Value::Integer(matches.len() as i64);
+    Ok(if indexes {
+        let ranges = ranges(&matches, length_min, with_lengths);
+        Value::Map(vec![(Value::text("matches"), ranges), (Value::text("len"), length)])
+    } else if only_length {
+        length
+    } else {
+        Value::Bulk(matches.iter().rev().map(|[at, _]| a[*at]).collect())
+    })
+}
+
+fn string(tx: &mut Tx, key: &Bytes) -> Result<Bytes> {
+    match get_string(tx, key) {
+        Err(Stop::Refused(Refusal::WrongType)) => {
+            Err(constant("ERR The specified keys must contain string values").into())
+        }
+        other => other.map(Option::unwrap_or_default),
+    }
+}
+
+/// A longest common subsequence, from its end to its beginning.
+fn subsequence(a: &[u8], b: &[u8]) -> Result<Vec<Match>, Value> {
+    if a.len().saturating_mul(b.len()) > CELLS_MAX {
+        return Err(constant("ERR String too long for LCS"));
+    }
+
+    let cell = |i: usize, j: usize| i * (b.len() + 1) + j;
+    // For each pair of prefixes. The shorter string has at most 4,096 bytes.
+    let mut lengths = vec![0_u16; cell(a.len(), b.len()) + 1];
+    for (i, x) in a.iter().enumerate() {
+        for (j, y) in b.iter().enumerate() {
+            let skipping = lengths[cell(i, j + 1)].max(lengths[cell(i + 1, j)]);
+            lengths[cell(i + 1, j + 1)] = if x == y { lengths[cell(i, j)] + 1 } else { skipping };
+        }
+    }
+
+    let (mut i, mut j, mut matches) = (a.len(), b.len(), Vec::new());
+    while i > 0 && j > 0 {
+        if a[i - 1] == b[j - 1] {
+            (i, j) = (i - 1, j - 1);
+            matches.push([i, j]);
+        } else if lengths[cell(i - 1, j)] > lengths[cell(i, j - 1)] {
+            i -= 1;
+        } else {
+            j -= 1;
+        }
+    }
+    Ok(matches)
+}
+
+/// The runs of adjacent matches, each with its first and last position in both strings.
+fn ranges(matches: &[Match], length_min: usize, with_lengths: bool) -> Value {
+    let number = |number: usize| Value::Integer(number as i64);
+    let runs = matches.chunk_by(|later, earlier| *later == earlier.map(|at| at + 1));
+    let ranges = runs.filter(|run| run.len() >= length_min).map(|run| {
+        let ends =
+            run[0].map(|last| Value::Array(vec![number(last + 1 - run.len()), number(last)]));
+        Value::Array(ends.into_iter().chain(with_lengths.then(|| number(run.len()))).collect())
+    });
+    Value::Array(ranges.collect())
+}

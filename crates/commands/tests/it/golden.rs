@@ -1,0 +1,116 @@
+//! Golden scripts, in `tests/scripts`: one for each family of commands.
+//!
+//! A line such as `> SET key "a value"` is a request, as in `redis-cli`. Each runs twice, on two
+//! databases: in a transaction, and by the operations that its dry run asks for. The replies must
+//! be the same. `UPDATE_GOLDENFILES=1` writes them into the scripts.
+
+use std::collections::BTreeSet;
+use std::error::Error;
+
+use bytes::BytesMut;
+use flin_commands::{Call, Command, Operation, Procedure, Scope, Stop, Tx};
+use flin_data::database::Database;
+use flin_data::transaction::Workspace;
+use flin_resp::{Limits, RequestDecoder, Value};
+use goldenscript::{Context, Runner};
+
+use crate::rows::{Alone, Empty, NOW, PARTITIONS};
+
+struct ScriptRunner {
+    workspaces: [Workspace; 2],
+    environments: [Alone; 2],
+}
+
+impl ScriptRunner {
+    /// Runs `work` on one of the two databases.
+    fn on(&mut self, database: usize, work: impl FnOnce(&mut Tx) -> Result<Value, Stop>) -> Value {
+        let mut transaction = self.workspaces[database].transaction(&Empty);
+        match work(&mut Tx::new(&mut transaction, &self.environments[database])) {
+            Ok(reply) | Err(Stop::Rollback(reply)) => reply,
+            Err(_) => panic!("the request was interrupted"),
+        }
+    }
+}
+
+impl Runner for ScriptRunner {
+    type Command = goldenscript::Command;
+
+    fn run(&mut self, line: &goldenscript::Command, _: &Context) -> Result<String, Box<dyn Error>> {
+        let mut input = BytesMut::from(format!("{}\r\n", line.name).as_str());
+        let arguments = RequestDecoder::new(Limits::default()).decode(&mut input)?.ok_or("no request")?;
+        let command = Command::find(&arguments[0]).filter(|it| it.accepts(arguments.len()));
+        let command = command.ok_or("no command has this name and so many arguments")?;
+        let call = Call { command, database: Database::DEFAULT, arguments };
+
+        let reply = self.on(0, |tx| call.run(tx));
+        assert_eq!(self.on(1, |tx| run_by_operations(&call, tx)), reply, "{}", line.name);
+        Ok(format!("{} → {}\n", line.name, shown(&reply)))
+    }
+}
+
+/// Does what a node does for a command over several Raft groups, or for a leader of 0.3.0.
+fn run_by_operations(call: &Call, tx: &mut Tx) -> Result<Value, Stop> {
+    let Ok(Some(Procedure::Operations(operations))) = call.procedure(PARTITIONS) else {
+        return call.run(tx);
+    };
+
+    let mut replies = Vec::new();
+    for operation in operations {
+        replies.push(match operation {
+            Operation::Read(read) => tx.transaction()?.read(read)?,
+            Operation::Write(write) => tx.apply(write)?,
+        });
+    }
+    Ok(call.reply_to(PARTITIONS, replies))
+}
+
+fn shown(value: &Value) -> String {
+    let list = |values: &[Value]| values.iter().map(shown).collect::<Vec<_>>().join(", ");
+    let pair = |(name, value): &(Value, Value)| format!("{}: {}", shown(name), shown(value));
+    let pairs = |pairs: &[(Value, Value)]| pairs.iter().map(pair).collect::<Vec<_>>().join(", ");
+    match value {
+        Value::Simple(text) => text.to_string(),
+        Value::Error(text) => format!("-{text}"),
+        Value::Integer(number) => number.to_string(),
+        Value::Double(number) => format!("{number:?}"),
+        Value::Boolean(flag) => flag.to_string(),
+        Value::Bulk(bytes) | Value::Verbatim(bytes) => format!("\"{}\"", bytes.escape_ascii()),
+        Value::Null => "nil".into(),
+        Value::NullArray => "nil array".into(),
+        Value::Array(values) | Value::Push(values) => format!("[{}]", list(values)),
+        Value::Set(values) => format!("{{{}}}", list(values)),
+        Value::Map(all) | Value::Named(all) => format!("{{{}}}", pairs(all)),
+        Value::Pairs(all) => format!("[{}]", pairs(all)),
+    }
+}
+
+fn run_script(name: &str) -> std::io::Result<()> {
+    let workspaces = [(); 2].map(|()| Workspace::new(PARTITIONS, NOW));
+    let mut runner = ScriptRunner { workspaces, environments: Default::default() };
+    goldenscript::run(&mut runner, format!("tests/scripts/{name}"))
+}
+
+macro_rules! scripts {
+    ($($name:ident)+) => {
+        const SCRIPTS: &[&str] = &[$(stringify!($name)),+];
+
+        $(#[test]
+        fn $name() -> std::io::Result<()> {
+            run_script(stringify!($name))
+        })+
+    };
+}
+
+scripts!(bitmaps databases generic geo hashes hyperloglog lists queues scripting sets sorted_sets streams strings topics);
+
+#[test]
+fn every_command_on_keys_is_in_a_script() {
+    let read = |name| std::fs::read_to_string(format!("tests/scripts/{name}")).expect("it exists");
+    let text: String = SCRIPTS.iter().map(read).collect();
+    let requests = text.lines().filter_map(|line| line.strip_prefix("> ")?.split(' ').next());
+    let sent: BTreeSet<String> = requests.map(str::to_lowercase).collect();
+
+    let on_keys = Command::all().iter().filter(|command| command.scope != Scope::Connection);
+    let missing = Vec::from_iter(on_keys.map(|it| it.name).filter(|name| !sent.contains(*name)));
+    assert_eq!(missing, [""; 0]);
+}

@@ -1,0 +1,5 @@
+//! The commands without a server.
+
+mod golden;
+mod rows;
+mod table;

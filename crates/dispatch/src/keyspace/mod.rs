@@ -1,0 +1,310 @@
+//! All partitions as one keyspace: the operations on keys, queues and topics that RESP and gRPC share.
+
+pub(crate) mod atomic_reads;
+mod queue_settings;
+pub mod queues;
+pub mod reply;
+pub(crate) mod shard_counts;
+pub mod status;
+pub mod topics;
+mod wait;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_commands::{Call, Exec, Mode, Step};
+use flin_data::database::Database;
+use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::slot::partition_of_key;
+use flin_groups::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
+use flin_resp::{Protocol, Value};
+use flin_storage::ids::PartitionId;
+
+pub use wait::Deadline;
+
+use crate::part::request::{Content, PartRequest};
+use crate::part::typed::TypedRequest;
+use crate::part::{Answer, Part};
+use crate::transaction::submission::{Origin, Submission};
+use crate::Services;
+
+/// The keys of a cluster, wherever their partitions are led.
+#[derive(Clone, Copy)]
+pub struct Keyspace<'a> {
+    /// Those of this node.
+    pub services: &'a Arc<Services>,
+    /// The number of partitions.
+    pub partitions: u16,
+    /// Which node may execute the operations.
+    pub route: Route,
+    /// The only database that may be used; `None` if the caller has checked its keys.
+    pub database: Option<Database>,
+}
+
+/// Why an operation has no reply.
+#[derive(Clone, Debug)]
+pub enum OperationError {
+    /// The state machine refused it: nothing was changed, and trying again does not help.
+    Refused(Refusal),
+    /// The request failed on its way.
+    Failed {
+        /// How it failed.
+        error: RequestError,
+        /// Whether it would have changed something.
+        is_write: bool,
+    },
+}
+
+impl From<Refusal> for OperationError {
+    fn from(refusal: Refusal) -> Self {
+        OperationError::Refused(refusal)
+    }
+}
+
+impl OperationError {
+    /// The same error after an earlier step has changed something: it must not say that nothing was done.
+    pub fn after_a_change(self) -> Self {
+        let words = format!("a part of the request may be done: {}", self.reason());
+        OperationError::Failed { error: RequestError::Unknown(words), is_write: true }
+    }
+
+    /// What went wrong, in words.
+    pub fn reason(&self) -> String {
+        match self {
+            OperationError::Refused(refusal) => refusal.to_string(),
+            OperationError::Failed { error, .. } => error.to_string(),
+        }
+    }
+
+    /// Whether the operation has changed nothing and never will.
+    fn is_surely_undone(&self) -> bool {
+        !matches!(self, OperationError::Failed { error: RequestError::Unknown(_), is_write: true })
+    }
+}
+
+impl<'a> Keyspace<'a> {
+    /// The keyspace as a linearizable client sees it.
+    pub fn new(services: &'a Arc<Services>) -> Self {
+        let partitions = services.router.topology().partitions();
+        Keyspace { services, partitions, route: Route::LEADER, database: None }
+    }
+
+    /// Executes a write of keys.
+    pub async fn write(&self, write: Write) -> Result<Reply, OperationError> {
+        write.check()?;
+        only(self.run(Operations::Writes(vec![write])).await?)
+    }
+
+    /// Executes a read of keys.
+    pub async fn read(&self, read: Read) -> Result<Reply, OperationError> {
+        read.check()?;
+        only(self.run(Operations::Reads(vec![read])).await?)
+    }
+
+    /// Executes `operations` on keys at one moment. Their replies may be refusals.
+    pub async fn run(&self, operations: Operations) -> Result<Vec<Reply>, OperationError> {
+        self.run_each(vec![operations]).await.pop().ok_or_else(reply::unexpected)?
+    }
+
+    /// Executes several of those, independently of each other.
+    pub async fn run_each(&self, all: Vec<Operations>) -> Vec<Result<Vec<Reply>, OperationError>> {
+        let shapes = Vec::from_iter(all.iter().map(|it| (it.count(), it.are_writes())));
+        let results = match self.run_typed(all.into_iter().map(TypedRequest::from).collect()).await
+        {
+            Ok(results) => results,
+            Err(refusal) => return vec![Err(refusal.into()); shapes.len()],
+        };
+        let check = |(result, (count, is_write))| checked(result, count, is_write);
+        results.into_iter().zip(shapes).map(check).collect()
+    }
+
+    /// Applies writes of any partitions: those of one partition together, in their order. Returns
+    /// the replies in the order of the writes, whose limits the caller has checked.
+    pub async fn write_all(&self, writes: Vec<Write>) -> Result<Vec<Reply>, OperationError> {
+        let mut replies = vec![Reply::Nil; writes.len()];
+        let mut by_partition: BTreeMap<PartitionId, (Vec<usize>, Vec<Write>)> = BTreeMap::new();
+        for (position, write) in writes.into_iter().enumerate() {
+            let partition = self.partition_of(&write.keys()[0]);
+            let (positions, writes) = by_partition.entry(partition).or_default();
+            positions.push(position);
+            writes.push(write);
+        }
+
+        let (positions, writes): (Vec<_>, Vec<_>) = by_partition.into_values().unzip();
+        let found =
+            all_writes(self.run_each(writes.into_iter().map(Operations::Writes).collect()).await)?;
+        for (position, reply) in positions.into_iter().flatten().zip(found.into_iter().flatten()) {
+            replies[position] = reply;
+        }
+        Ok(replies)
+    }
+
+    /// Applies `writes` of any partitions as one transaction, if the reads of the `conditions` have
+    /// the expected replies. Otherwise it returns `None`.
+    pub async fn write_if(
+        &self,
+        conditions: Vec<(Read, Reply)>,
+        writes: Vec<Write>,
+    ) -> Result<Option<Vec<Reply>>, OperationError> {
+        let (count, has_conditions) = (writes.len(), !conditions.is_empty());
+        let request = TypedRequest { conditions, operations: Operations::Writes(writes) };
+        let mut result = self.run_typed(vec![request]).await?.remove(0);
+
+        if has_conditions && result.as_mut().is_ok_and(|replies| replies.pop().is_none()) {
+            return Ok(None);
+        }
+        checked(result, count, true).map(Some)
+    }
+
+    /// Runs a command without a connection, and returns its reply in the form of RESP2. `None` if
+    /// one of the `watched` keys has another version.
+    pub async fn call(&self, call: Call, watched: Vec<(Bytes, u64)>) -> Option<Value> {
+        let exec = Content::Exec(Exec { steps: vec![Step::Call(call)], watched });
+        match self.run_part(vec![exec]).await.remove(0).decoded(Protocol::Resp2)? {
+            Value::Array(mut replies) => replies.pop(),
+            error @ Value::Error(_) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// Executes a read that is no request on keys, such as a scan, or one that waits at the leader.
+    pub async fn read_partition(
+        &self,
+        partition: PartitionId,
+        read: Read,
+    ) -> Result<Reply, OperationError> {
+        read.check()?;
+        read.keys().iter().try_for_each(|key| self.check_database(key))?;
+        let reads = Operations::Reads(vec![read]);
+        only(checked(self.services.router.run(partition, reads, self.route).await, 1, false)?)
+    }
+
+    /// The partition that has `key`.
+    pub fn partition_of(&self, key: &[u8]) -> PartitionId {
+        partition_of_key(key, self.partitions)
+    }
+
+    fn check_database(&self, key: &[u8]) -> Result<(), Refusal> {
+        self.database.map_or(Ok(()), |database| database.check(key))
+    }
+
+    async fn run_typed(&self, requests: Vec<TypedRequest>) -> Result<Vec<BatchResult>, Refusal> {
+        let mut checked = Ok(());
+        for request in &requests {
+            request.each_key(&mut |key| checked = checked.and(self.check_database(key)));
+        }
+        checked?;
+
+        let answers = self.run_part(requests.into_iter().map(Content::Typed).collect()).await;
+        let result = |answer| match answer {
+            Answer::Typed(result) => result,
+            Answer::Value(_) | Answer::Encoded(_) => unreachable!("the request is typed"),
+        };
+        Ok(answers.into_iter().map(result).collect())
+    }
+
+    /// Returns the answers in the order of the requests.
+    async fn run_part(&self, contents: Vec<Content>) -> Vec<Answer> {
+        let (topology, Route { forward, stale_reads }) =
+            (self.services.router.topology(), self.route);
+        let request = |(place, content)| {
+            PartRequest::new(place, content, Protocol::Resp2, stale_reads, &topology)
+        };
+        let requests = contents.into_iter().enumerate().map(request).collect();
+        let mode = if forward { Mode::Proxy } else { Mode::Redirect };
+        let submission = Submission::new(self.services.clone(), Origin::Client(None), mode);
+
+        // The callers count the replies as the memory of their own clients.
+        let uncounted = self.services.memory.reservation_above(u64::MAX);
+        let part = Part::new(Arc::new(submission), topology, requests);
+        // Boxed, so that the loops over shards do not each carry its size.
+        let mut finished = Box::pin(part.run_all(&uncounted)).await;
+        finished.sort_unstable_by_key(|finished| finished.place);
+        finished.into_iter().map(|finished| finished.answer).collect()
+    }
+}
+
+/// The replies to `count` operations.
+pub fn checked(
+    result: Result<Vec<Reply>, RequestError>,
+    count: usize,
+    is_write: bool,
+) -> Result<Vec<Reply>, OperationError> {
+    match result {
+        Ok(replies) if replies.len() == count => Ok(replies),
+        Ok(replies) => {
+            let words = format!("{} replies came for {count} operations", replies.len());
+            Err(OperationError::Failed { error: RequestError::Unknown(words), is_write })
+        }
+        Err(error) => Err(OperationError::Failed { error, is_write }),
+    }
+}
+
+fn only(mut replies: Vec<Reply>) -> Result<Reply, OperationError> {
+    Ok(replies.pop().ok_or_else(reply::unexpected)?.accepted()?)
+}
+
+/// The replies to writes that are parts of one request, or the error of the whole request.
+///
+/// An error other than [`RequestError::Unknown`] promises that nothing was done, so it is only returned if that is true of
+/// every part. Otherwise a client that tries again would repeat what was done already.
+pub fn all_writes<T>(results: Vec<Result<T, OperationError>>) -> Result<Vec<T>, OperationError> {
+    let total = results.len();
+    let (mut done, mut errors) = (Vec::with_capacity(total), Vec::new());
+    for result in results {
+        match result {
+            Ok(reply) => done.push(reply),
+            Err(error) => errors.push(error),
+        }
+    }
+    if errors.is_empty() {
+        return Ok(done);
+    }
+    let unknown = errors.iter().position(|error| !error.is_surely_undone());
+    let error = errors.swap_remove(unknown.unwrap_or(0));
+    if done.is_empty() {
+        return Err(error);
+    }
+    let words = format!(
+        "{} of {total} partitions did their part, {} did not: {}; read before trying again",
+        done.len(),
+        total - done.len(),
+        error.reason()
+    );
+    Err(OperationError::Failed { error: RequestError::Unknown(words), is_write: true })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failed(error: RequestError) -> Result<(), OperationError> {
+        Err(OperationError::Failed { error, is_write: true })
+    }
+
+    fn error_of(results: Vec<Result<(), OperationError>>) -> RequestError {
+        match all_writes(results) {
+            Err(OperationError::Failed { error, .. }) => error,
+            other => panic!("{other:?} is no failed request"),
+        }
+    }
+
+    #[test]
+    fn request_that_is_partly_done_never_says_that_nothing_was_done() {
+        let busy = || failed(RequestError::TryLater("busy".into()));
+        let lost = || failed(RequestError::Unknown("lost".into()));
+        assert!(all_writes(vec![Ok(()), Ok(())]).is_ok());
+        assert_eq!(error_of(vec![busy(), busy()]), RequestError::TryLater("busy".into()));
+        assert_eq!(error_of(vec![lost()]), RequestError::Unknown("lost".into()));
+        for results in [
+            vec![Ok(()), busy()],
+            vec![busy(), lost()],
+            vec![Ok(()), Err(Refusal::WrongType.into())],
+        ] {
+            assert!(matches!(error_of(results), RequestError::Unknown(_)));
+        }
+        let refused = all_writes(vec![busy(), Err(Refusal::WrongType.into())]);
+        assert!(refused.is_err_and(|error| error.is_surely_undone()));
+    }
+}

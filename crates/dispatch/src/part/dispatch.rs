@@ -1,0 +1,173 @@
+//! The client's node brings each part to where it can run, and looks for the leader meanwhile.
+
+use std::collections::BTreeMap;
+
+use flin_commands::Mode;
+use flin_groups::routing::requests::{RequestError, Requests, Route};
+use flin_groups::routing::router::LeaderSearch;
+use flin_mutant::{Bug, is_active};
+use futures::future::join_all;
+
+use super::{Answer, Finished, Part, StepError};
+use crate::client_memory::MemoryReservation;
+use crate::errors;
+
+impl Part {
+    /// Runs the requests of a pipeline, which may be of any groups. `reservation` grows with their
+    /// replies, which are returned in any order.
+    pub(crate) async fn run_all(mut self, reservation: &MemoryReservation) -> Vec<Finished> {
+        while let Some(first) = self.requests.front().map(|request| request.location.group) {
+            // A request over several groups waits for all before it, and holds up all after it.
+            let groups = || self.requests.iter().map_while(|request| request.location.group);
+            let count = groups().count().max(1);
+
+            if groups().all(|group| Some(group) == first) && !(count > 1 && is_active(Bug::SplitPartsByPartition)) {
+                self.run_first(count, reservation).await;
+            } else {
+                let parts = self.split_front(count).into_parts().map(|mut part| async move {
+                    part.run_first(part.requests.len(), reservation).await;
+                    part.finished
+                });
+                self.finished.extend(join_all(parts).await.into_iter().flatten());
+            }
+        }
+        self.finished
+    }
+
+    /// One part for each group.
+    fn into_parts(self) -> impl Iterator<Item = Part> {
+        let mut parts = BTreeMap::new();
+        for request in self.requests {
+            let new = || Part::new(self.submission.clone(), self.topology.clone(), [].into());
+            let partition = request.location.partition.filter(|_| is_active(Bug::SplitPartsByPartition));
+            parts.entry((request.location.group, partition)).or_insert_with(new).requests.push_back(request);
+        }
+        parts.into_values()
+    }
+
+    /// Finishes at least the first `count` requests, in their order.
+    async fn run_first(&mut self, count: usize, reservation: &MemoryReservation) {
+        let later = self.requests.len() - count;
+        while self.requests.len() > later {
+            self.advance(reservation).await;
+        }
+    }
+
+    /// Finishes at least one request.
+    async fn advance(&mut self, reservation: &MemoryReservation) {
+        let (services, earlier) = (self.submission.services.clone(), self.finished.len());
+        let mut search = LeaderSearch::new(&services.router, self.submission.mode == Mode::Proxy);
+        while self.finished.len() == earlier {
+            self.locate(services.router.topology());
+            let reason = match self.step().await {
+                Ok(()) if self.finished.len() > earlier => break,
+                Ok(()) => "the leader has done nothing".to_owned(),
+                Err(StepError::Retry(reason)) => reason,
+                Err(StepError::Failed { count, error }) => {
+                    self.fail(count, &error);
+                    break;
+                }
+            };
+
+            let (location, seen) = (self.requests[0].location, self.topology.clone());
+            let partition = location.partition.unwrap_or_default();
+            if let Err(error) = search.pause(partition, &seen, &reason).await {
+                // The next requests of the group would only wait as long again.
+                let requests = self.requests.iter();
+                let count = match error {
+                    RequestError::TryLater(_) => requests
+                        .take_while(|request| request.location.group == location.group)
+                        .count(),
+                    _ => self.step_len(),
+                };
+                self.fail(count, &error);
+            }
+        }
+
+        self.deliver_messages().await;
+        reserve(&mut self.finished[earlier..], reservation);
+    }
+
+    /// Makes one attempt for the first requests, at the best place for them.
+    async fn step(&mut self) -> Result<(), StepError> {
+        let (services, count) = (self.submission.services.clone(), self.step_len());
+        let (location, stale_reads) = (self.requests[0].location, self.requests[0].stale_reads);
+        let is_forwarded = self.submission.mode == Mode::Proxy;
+        let failed = |error| StepError::Failed { count, error };
+        self.topology.serving.clone().map_err(|why| failed(RequestError::TryLater(why)))?;
+
+        let Some(partition) = location.partition.filter(|_| self.needs_leader(count)) else {
+            return Box::pin(self.run_optimistically(count)).await;
+        };
+        let leader = self.topology.leader_of(partition);
+        if leader == Some(self.topology.node) {
+            return self.run_as_leader(count).await;
+        }
+
+        if location.group.is_some() && self.only_reads(count) {
+            let route = Route { forward: is_forwarded, stale_reads };
+            if self.read_here(count, route).await?.done > 0 {
+                return Ok(());
+            }
+        }
+
+        let Some(leader) = leader else {
+            return Err(StepError::Retry("no leader is known".into()));
+        };
+        if !is_forwarded {
+            return Err(failed(RequestError::NotLeader { leader: Some(leader) }));
+        }
+        match self.forwardable(count) {
+            0 => Box::pin(self.run_optimistically(1)).await,
+            count if services.router.takes_parts(leader) => self.forward(leader, count).await,
+            count => Box::pin(self.forward_to_old_leader(leader, count)).await,
+        }
+    }
+
+    /// Whether the first `count` requests run on the leader of the first key.
+    ///
+    /// Requests over several groups stay, and share a commit with those of this node's other
+    /// clients: `MSET` is a quarter slower otherwise. But the scripts of a job queue begin with the
+    /// same key. So while transactions conflict here, scripts meet on one node, and stop conflicting.
+    fn needs_leader(&self, count: usize) -> bool {
+        let first = &self.requests[0];
+        first.location.group.is_some()
+            || (first.content.has_script()
+                && self.requests.iter().take(count).all(|request| request.location.keys > 0)
+                && self.submission.services.transactions.is_contended())
+    }
+
+    /// Ends the first `count` requests in `error`. If that leaves the outcome open, the reads behind
+    /// the last write are sent again. Earlier ones could see a write that follows them.
+    pub(super) fn fail(&mut self, count: usize, error: &RequestError) {
+        let last_write = self.requests.iter().take(count).rposition(|request| !request.only_reads);
+        let count = match (error, last_write) {
+            (RequestError::Unknown(_), Some(position)) => position + 1,
+            _ => count,
+        };
+        for _ in 0..count {
+            self.answer_first(self.error_reply(&self.requests[0], error));
+        }
+    }
+}
+
+/// Counts replies as memory of their client. Reads are refused if there is no room. The effects of
+/// writes are there, so their replies are sent whatever the memory.
+pub(super) fn reserve(finished: &mut [Finished], reservation: &MemoryReservation) {
+    for run in finished.chunk_by_mut(|one, next| one.only_reads == next.only_reads) {
+        let bytes = reservation.bytes() + run.iter().map(|it| it.bytes as u64).sum::<u64>();
+        if !run[0].only_reads {
+            reservation.resize(bytes);
+        } else if let Err(exhausted) = reservation.try_resize(bytes) {
+            for read in run {
+                read.bytes = 0;
+                read.answer = match read.answer {
+                    Answer::Typed(_) => {
+                        Answer::Typed(Err(RequestError::TryLater(exhausted.to_string())))
+                    }
+                    _ => Answer::Value(errors::exhausted(exhausted)),
+                };
+            }
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! What the commands of one run see of their client and of this node.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flin_commands::errors::NOAUTH;
+use flin_commands::redis::scripting::Scripting;
+use flin_commands::{Command, Environment, Flag, Messages, Mode, Scheduling};
+use flin_resp::Value;
+use flin_storage::ids::Timestamp;
+
+use crate::transaction::submission::{Origin, Submission};
+
+/// One run of a request.
+pub(super) struct RunEnvironment<'a> {
+    pub(super) submission: &'a Submission,
+    pub(super) scheduling: Scheduling,
+    /// Computes the request's [kind](flin_commands::Call::kind), which only transactions need.
+    pub(super) kind: &'a dyn Fn() -> u64,
+}
+
+impl Environment for RunEnvironment<'_> {
+    fn scheduling(&self) -> Scheduling {
+        self.scheduling
+    }
+
+    /// A kind that executors have declined lately makes no attempt there.
+    fn may_begin(&self) -> bool {
+        let services = &self.submission.services;
+        if self.scheduling == Scheduling::Executor && services.declined.skips((self.kind)()) {
+            return false;
+        }
+        services.metrics.runs.inc();
+        true
+    }
+
+    fn mode(&self) -> Mode {
+        self.submission.mode
+    }
+
+    fn is_forwarded(&self) -> bool {
+        self.submission.is_forwarded()
+    }
+
+    fn has_flushed_scripts(&self) -> bool {
+        matches!(self.submission.origin, Origin::Peer { has_flushed_scripts: true, .. })
+    }
+
+    fn received_us(&self) -> u64 {
+        self.submission.received_us
+    }
+
+    fn now(&self) -> Timestamp {
+        self.submission.services.clock.now()
+    }
+
+    fn scripting(&self) -> &Arc<Scripting> {
+        &self.submission.services.scripting
+    }
+
+    fn messages(&self) -> &Arc<dyn Messages> {
+        &self.submission.services.messages
+    }
+
+    fn allows(&self, request: &[Bytes]) -> bool {
+        self.submission.user().is_some_and(|user| user.check(request).is_ok())
+    }
+
+    fn sees_key(&self, name: &[u8]) -> bool {
+        self.submission.user().is_some_and(|user| user.sees_key(name))
+    }
+
+    fn reads_everything(&self) -> bool {
+        self.submission.user().is_some_and(|it| it.reads_all_under(b"") && it.sees_all_channels())
+    }
+
+    fn authorize(&self, command: &'static Command, request: &[Bytes]) -> Option<Result<(), Value>> {
+        let denied = |why| Value::error(format!("ERR ACL failure in script: {why}"));
+        match &self.submission.origin {
+            Origin::Client(None) => Some(Err(NOAUTH)),
+            Origin::Client(Some(caller)) => Some(caller.authorize_call(command, request).map_err(denied)),
+            // The client's node has the logs of refusals and of administration.
+            Origin::Peer { .. } => {
+                let is_logged = command.innermost(request).is_none_or(|it| it.has(Flag::Admin));
+                (self.allows(request) && !is_logged).then_some(Ok(()))
+            }
+        }
+    }
+
+    fn touch(&self, command: &Command, key: &[u8]) {
+        let now_s = (self.submission.received_us / 1_000_000) as u32;
+        self.submission.services.usage.touch(command, key, now_s);
+    }
+
+    fn ask_node(&self, name: &'static str, rest: &[Bytes]) -> Option<Value> {
+        let Origin::Client(Some(caller)) = &self.submission.origin else { return None };
+        caller.ask_node(Command::find(name.as_bytes())?, rest).map(pollster::block_on)
+    }
+}

@@ -1,0 +1,155 @@
+//! The steps that run on this node: on a snapshot, in the executor, or as an optimistic transaction.
+
+use std::mem;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use flin_commands::{Interrupt, Scheduling};
+use flin_data::transaction::{Abort, Transaction};
+use flin_groups::routing::requests::{RequestError, Route};
+use flin_groups::routing::router::Attempt;
+use flin_groups::{Job, JobProgress, STEP_BYTES_MAX, SharedJob};
+
+use super::{OPTIMISTIC_REQUESTS_MAX, Part, StepError};
+use crate::part::request::PartRequest;
+
+impl Part {
+    /// Runs some of the first `count` requests. This node leads the partition of their first key.
+    pub(super) async fn run_as_leader(&mut self, count: usize) -> Result<(), StepError> {
+        if self.requests[0].location.group.is_none() {
+            return Box::pin(self.run_optimistically(count)).await;
+        }
+
+        let reads = self.requests.iter().take(count).take_while(|it| it.only_reads).count();
+        let mut progress = JobProgress::default();
+        if reads > 0 {
+            progress = self.read_here(reads, Route::LOCAL).await?;
+        }
+        if progress == JobProgress::default() && !self.submission.is_handed_back() {
+            progress = self.execute(count).await?;
+        }
+
+        if progress.is_declined && !self.submission.is_handed_back() {
+            return Box::pin(self.run_declined(count - progress.done)).await;
+        }
+        Ok(())
+    }
+
+    /// Runs some of the first `count` requests, which only read, on this node's replica.
+    pub(super) async fn read_here(
+        &mut self,
+        count: usize,
+        route: Route,
+    ) -> Result<JobProgress, StepError> {
+        let (services, topology) = (self.submission.services.clone(), self.topology.clone());
+        let attempt = services.router.read_here(&topology, self, count, route).await;
+        StepError::of(attempt, count).inspect(|progress| self.finish_first(progress.done))
+    }
+
+    /// Runs some of the first `count` requests in this node's executor.
+    async fn execute(&mut self, count: usize) -> Result<JobProgress, StepError> {
+        let job = Arc::new(Mutex::new(self.split_front(count)));
+        let shared: SharedJob = job.clone();
+        let attempt = self.submission.services.router.execute_job(&shared).await;
+
+        self.take_back(&job, matches!(attempt, Attempt::Done(Err(RequestError::Unknown(_)))));
+        StepError::of(attempt, count).inspect(|progress| self.finish_first(progress.done))
+    }
+
+    /// Runs the first request, which a leader would not, as an optimistic transaction. The next
+    /// ones of its kind among the first `count` would fare no better, and share its commit.
+    pub(super) async fn run_declined(&mut self, count: usize) -> Result<(), StepError> {
+        let kind = self.requests[0].content.kind();
+        let next = self.requests.iter().take(count.min(OPTIMISTIC_REQUESTS_MAX));
+        let count = next.take_while(|request| request.content.kind() == kind).count();
+        self.run_optimistically(count).await
+    }
+
+    /// Runs some of the first `count` requests as one optimistic transaction.
+    pub(super) async fn run_optimistically(&mut self, mut count: usize) -> Result<(), StepError> {
+        let done = loop {
+            match self.commit_together(count).await {
+                Ok(done) => break done,
+                // They may be too large together.
+                Err(RequestError::Refused(_)) if count > 1 => count /= 2,
+                Err(error) => return Err(StepError::Failed { count, error }),
+            }
+        };
+
+        let locations = self.requests.iter().take(done).map(|request| request.location);
+        let spanning = locations.filter(|it| it.keys > 0 && it.group.is_none()).count();
+        self.submission.services.metrics.spanning.inc_by(spanning as u64);
+        self.finish_first(done);
+        Ok(())
+    }
+
+    /// Returns how many of the first `count` requests have committed.
+    async fn commit_together(&mut self, count: usize) -> Result<usize, RequestError> {
+        let mut keys = Vec::new();
+        (0..count)
+            .for_each(|position| self.each_key(position, &mut |_, key| keys.push(key.clone())));
+        let job = Arc::new(Mutex::new(self.split_front(count)));
+
+        let (running, committed) = (job.clone(), job.clone());
+        let body = move |transaction: &mut Transaction<'_>, scheduling| {
+            lock(&running).run_in_workspace(transaction, scheduling)
+        };
+        // Not here afterwards: the node that has forwarded them may leave, which drops this future.
+        let notify = move |done: &usize| lock(&committed).committed(*done);
+        let services = self.submission.services.clone();
+        let result = services.transactions.run(keys, body, notify).await;
+
+        self.take_back(&job, matches!(result, Err(RequestError::Unknown(_))));
+        result
+    }
+
+    /// The body of an optimistic transaction. Returns how many requests it has run.
+    fn run_in_workspace(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        scheduling: Scheduling,
+    ) -> Result<usize, Interrupt> {
+        let submission = &*self.submission;
+        if submission.is_handed_back() {
+            return Ok(0);
+        }
+
+        // What takes long commits by itself, and the others return to the executor.
+        let count = if scheduling == Scheduling::Alone { 1 } else { self.requests.len() };
+        let (mut done, mut reply_bytes) = (0, 0);
+        let result = self.requests.iter_mut().take(count).try_for_each(|request| {
+            // All replies have to fit into one message.
+            if submission.is_forwarded() && reply_bytes >= STEP_BYTES_MAX {
+                return Ok(());
+            }
+            reply_bytes += request.run(transaction, scheduling, submission)?;
+            done += 1;
+            match transaction.has_paged_copy() {
+                // A large copy may take longer than the sender of a part waits.
+                true if submission.is_forwarded() => Err(submission.hand_back()),
+                true if scheduling == Scheduling::Batched => Err(Interrupt::Slow),
+                _ => Ok(()),
+            }
+        });
+        match submission.is_handed_back() {
+            // The others of the batch go on without them.
+            true => Err(Abort::Restart.into()),
+            false => result.map(|()| done),
+        }
+    }
+
+    /// Puts the requests of a `job` in front again. If it `may_still_commit`, it keeps them too,
+    /// because their effects follow the commit.
+    fn take_back(&mut self, job: &Mutex<Part>, may_still_commit: bool) {
+        let requests = &mut lock(job).requests;
+        let mut front = match may_still_commit {
+            true => requests.iter().map(PartRequest::duplicate).collect(),
+            false => mem::take(requests),
+        };
+        front.append(&mut self.requests);
+        self.requests = front;
+    }
+}
+
+fn lock(job: &Mutex<Part>) -> MutexGuard<'_, Part> {
+    job.lock().unwrap_or_else(PoisonError::into_inner)
+}

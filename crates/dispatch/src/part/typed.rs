@@ -1,0 +1,103 @@
+//! Requests that are operations in place of commands: those of gRPC, of the console, and of the
+//! loops over shards.
+
+use bytes::Bytes;
+use flin_commands::{Operation, Stop, Tx};
+use flin_data::operation::{Read, Reply, Write};
+use flin_groups::routing::requests::Operations;
+use flin_proto::peer;
+use flin_proto::peer::typed_request::Operations as Encoded;
+
+/// Operations on any keys that run at one moment. One that is refused does not undo the others.
+#[derive(Clone)]
+pub(crate) struct TypedRequest {
+    /// The operations run only if these reads have these replies.
+    pub(crate) conditions: Vec<(Read, Reply)>,
+    pub(crate) operations: Operations,
+}
+
+impl From<Operations> for TypedRequest {
+    fn from(operations: Operations) -> Self {
+        TypedRequest { conditions: Vec::new(), operations }
+    }
+}
+
+impl TypedRequest {
+    pub(crate) fn each_key(&self, visit: &mut dyn FnMut(&Bytes)) {
+        self.conditions.iter().flat_map(|(read, _)| read.keys()).for_each(&mut *visit);
+        match &self.operations {
+            Operations::Writes(writes) => writes.iter().for_each(|write| write.each_key(visit)),
+            Operations::Reads(reads) => reads.iter().flat_map(Read::keys).for_each(visit),
+        }
+    }
+
+    pub(super) fn size_bytes(&self) -> usize {
+        let expected: usize = self.conditions.iter().map(|(_, reply)| reply.value_bytes()).sum();
+        match &self.operations {
+            Operations::Writes(writes) => {
+                expected + writes.iter().map(Write::size_bytes).sum::<usize>()
+            }
+            Operations::Reads(reads) => reads.iter().flat_map(Read::keys).map(Bytes::len).sum(),
+        }
+    }
+
+    /// Returns one reply for each operation, and none if a condition does not hold. With conditions,
+    /// [`Reply::Ok`] comes last.
+    pub(super) fn run(&self, tx: &mut Tx<'_, '_>) -> Result<Vec<Reply>, Stop> {
+        for (read, expected) in &self.conditions {
+            if tx.transaction()?.read(read.clone())? != *expected {
+                return Ok(Vec::new());
+            }
+        }
+
+        let mut replies = Vec::with_capacity(self.operations.count());
+        match &self.operations {
+            Operations::Writes(writes) => {
+                for write in writes {
+                    replies.push(tx.apply(write.clone())?);
+                }
+            }
+            Operations::Reads(reads) => {
+                for read in reads {
+                    replies.push(tx.transaction()?.read(read.clone())?);
+                }
+            }
+        }
+        replies.extend((!self.conditions.is_empty()).then_some(Reply::Ok));
+        Ok(replies)
+    }
+
+    pub(super) fn encode(&self) -> peer::TypedRequest {
+        let (conditions, expected): (Vec<_>, Vec<_>) = self.conditions.iter().cloned().unzip();
+        let operations = match &self.operations {
+            Operations::Writes(writes) => Encoded::Writes(Write::encode_all(writes)),
+            Operations::Reads(reads) => Encoded::Reads(Read::encode_all(reads)),
+        };
+        peer::TypedRequest {
+            operations: Some(operations),
+            conditions: Read::encode_all(&conditions),
+            expected: Reply::encode_all(&expected),
+        }
+    }
+
+    pub(super) fn decode(message: peer::TypedRequest) -> Option<Self> {
+        let conditions = Read::decode_all(message.conditions).ok()?;
+        let expected = Reply::decode_all(message.expected).ok()?;
+        let operations = match message.operations? {
+            Encoded::Writes(bytes) => Operations::Writes(Write::decode_all(bytes).ok()?),
+            Encoded::Reads(bytes) => Operations::Reads(Read::decode_all(bytes).ok()?),
+        };
+        Some(TypedRequest {
+            conditions: conditions.into_iter().zip(expected).collect(),
+            operations,
+        })
+    }
+}
+
+/// A batch of one `operation`.
+pub(crate) fn batch_of(operation: Operation) -> Operations {
+    match operation {
+        Operation::Read(read) => Operations::Reads(vec![read]),
+        Operation::Write(write) => Operations::Writes(vec![write]),
+    }
+}

@@ -1,0 +1,127 @@
+//! The keys of a pipeline that has not run yet.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use flin_commands::{Call, Command, Flag, Group, Operation, Procedure, Scope};
+use flin_data::keys::hash_of;
+use flin_data::operation::{Read, WaitFor, WaiterId, WaiterRequest, WaiterStep};
+use flin_groups::routing::requests::Requests;
+use flin_storage::ids::Timestamp;
+use futures::future::join_all;
+
+use super::{LastRequest, Pipeline};
+use crate::part::request::{Content, PartRequest};
+
+/// The most keys of its transactions that a connection remembers.
+const REMEMBERED_KEYS_MAX: usize = 256;
+
+impl Pipeline {
+    /// The keys of its plain writes, once for each write; and the keys that its other requests may change.
+    pub fn written_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
+        let (mut plain, mut others) = (Vec::new(), Vec::new());
+        for request in self.requests.iter().filter(|request| !request.only_reads) {
+            match self.plain_operations(request) {
+                Some(operations) => plain.extend(operations.iter().flat_map(written_by)),
+                None => request.content.each_key(&mut |key| others.push(key.clone())),
+            }
+        }
+
+        if let Some(LastRequest::Procedure { procedure: Procedure::Operations(all), .. }) = self.last_request.as_deref() {
+            plain.extend(all.iter().flat_map(written_by));
+        }
+        (plain, others)
+    }
+
+    /// The operations of `request`; `None` if it is a transaction.
+    fn plain_operations(&self, request: &PartRequest) -> Option<Vec<Operation>> {
+        let is_split = |call: &Call| call.command.scope == Scope::PartitionEach;
+        if request.location.spans_partitions && !matches!(&request.content, Content::Call(it) if is_split(it)) {
+            return None;
+        }
+
+        let mut operations = Vec::new();
+        for call in request.content.calls() {
+            match call.procedure(self.topology.partitions()) {
+                Ok(Some(Procedure::Operations(all))) => operations.extend(all),
+                Ok(procedure) => operations.push(procedure?.into_operation()?),
+                Err(_invalid) => {}
+            }
+        }
+        Some(operations)
+    }
+
+    /// Whether `command` has to begin another pipeline, so that it does not take what a transaction
+    /// of this one pushes to blocked clients.
+    pub fn would_overtake(&self, command: &Command) -> bool {
+        self.may_push_unawaited && is_awaitable(command) && command.has(Flag::Write)
+    }
+
+    /// Lets blocked clients take what the connection's last transactions have pushed, before this
+    /// pipeline can (ADR 38). `remembered` has the hashes of their keys.
+    pub async fn yield_to_waiters(&mut self, remembered: &mut BTreeSet<u64>) {
+        let (router, mut yields) = (&self.services.router, Vec::new());
+        let id = WaiterId { since: Timestamp(0), node: self.topology.node, sequence: 0 };
+        let remembers = !remembered.is_empty();
+        for request in self.requests.iter().filter(|request| remembers && may_pop(request)) {
+            request.content.each_key(&mut |key| {
+                if let Some(partition) = request.location.partition
+                    && remembered.remove(&hash_of(key))
+                {
+                    let (key, step) = (key.clone(), WaiterStep::Yield);
+                    let request = WaiterRequest { key, id, what: WaitFor::Value, step };
+                    yields.push(router.read(partition, vec![Read::Waiter(request.into())]));
+                }
+            });
+        }
+        if !yields.is_empty() {
+            join_all(yields).await;
+        }
+
+        if self.may_push_unawaited {
+            remembered.clear();
+            for request in self.requests.iter().filter(|request| may_push_unawaited(request)) {
+                request.content.each_key(&mut |key| {
+                    if remembered.len() < REMEMBERED_KEYS_MAX {
+                        remembered.insert(hash_of(key));
+                    }
+                });
+            }
+        }
+    }
+}
+
+fn written_by(operation: &Operation) -> Vec<Bytes> {
+    match operation {
+        Operation::Write(write) => write.keys(),
+        Operation::Read(_) => Vec::new(),
+    }
+}
+
+/// Whether it is a plain write to a data type that clients block on.
+fn may_pop(request: &PartRequest) -> bool {
+    !request.only_reads
+        && !request.location.spans_partitions
+        && !request.content.has_script()
+        && request.content.calls().any(|call| is_awaitable(call.command))
+}
+
+fn is_awaitable(command: &Command) -> bool {
+    matches!(command.group, Group::List | Group::SortedSet | Group::Stream)
+}
+
+/// Whether it may be a transaction that pushes, and so does not wait for blocked clients.
+pub(super) fn may_push_unawaited(request: &PartRequest) -> bool {
+    match &request.content {
+        _ if request.only_reads => false,
+        Content::Typed(_) => false,
+        Content::Exec(_) => request.location.spans_partitions || request.content.has_script(),
+        Content::Call(call) => {
+            let Command { group, scope, .. } = *call.command;
+            let is_plain = group == Group::String
+                || scope == Scope::PartitionEach
+                || (group == Group::List && !request.location.spans_partitions);
+            group == Group::Scripting || (request.location.keys > 1 && !is_plain)
+        }
+    }
+}

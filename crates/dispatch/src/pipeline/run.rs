@@ -1,0 +1,111 @@
+//! Runs a pipeline: its parts, and then the procedure at its end.
+
+use std::mem;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use flin_commands::Lookups;
+use flin_resp::{Protocol, Value};
+
+use super::{LastRequest, PendingReply, Pipeline};
+use crate::Client;
+use crate::client_memory::MemoryReservation;
+use crate::keyspace::Keyspace;
+use crate::part::{Answer, Part};
+use crate::procedure::{Context, statistics};
+use crate::transaction::submission::{Origin, Submission};
+
+/// A reply that can be sent.
+pub struct FinishedReply {
+    /// The position that its request was appended with.
+    pub command: Option<usize>,
+    /// The versions of keys that the connection watches from now on.
+    pub watched: Vec<(Bytes, u64)>,
+    protocol: Protocol,
+    answer: Answer,
+}
+
+impl Pipeline {
+    /// Executes everything and returns the replies in the order of the requests. `reservation` grows with them.
+    pub async fn run(
+        mut self,
+        reservation: &MemoryReservation,
+        client: &dyn Client,
+    ) -> impl Iterator<Item = FinishedReply> + use<> {
+        if !self.requests.is_empty() {
+            let origin = Origin::Client(client.caller());
+            let submission = Arc::new(Submission::new(self.services.clone(), origin, self.mode));
+            let part = Part::new(submission, self.topology.clone(), mem::take(&mut self.requests));
+            for finished in part.run_all(reservation).await {
+                self.replies[finished.place].answer = finished.answer;
+            }
+        }
+
+        let (last, mut watched) = (self.len().saturating_sub(1), Vec::new());
+        if let Some(last_request) = self.last_request.take() {
+            // Boxed, so that the usual pipeline does not pay for its size.
+            let value = Box::pin(self.run_last(*last_request, client, &mut watched)).await;
+            // Its effects are there, so the reply is sent whatever the memory.
+            reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
+            self.replies[last].answer = Answer::Value(value);
+        }
+
+        self.replies.into_iter().enumerate().map(move |(place, reply)| {
+            let PendingReply { command, protocol, answer } = reply;
+            let watched = if place == last { mem::take(&mut watched) } else { Vec::new() };
+            FinishedReply { command, watched, protocol, answer }
+        })
+    }
+
+    async fn run_last(
+        &mut self,
+        last_request: LastRequest,
+        client: &dyn Client,
+        watched: &mut Vec<(Bytes, u64)>,
+    ) -> Value {
+        let context = |command, stale_reads| Context {
+            command,
+            keyspace: Keyspace::new(&self.services),
+            client,
+            caller: client.caller(),
+            mode: self.mode,
+            stale_reads,
+            topology: &self.topology,
+        };
+
+        match last_request {
+            LastRequest::Future(reply) => reply.await,
+            LastRequest::Info(command, sections) => statistics::info(&context(command, false), &sections).await,
+            LastRequest::Procedure { call, procedure, stale_reads } => {
+                let reply = context(call.command, stale_reads).run(&call, procedure, watched).await;
+                let mut lookups = Lookups::default();
+                lookups.count(call.command, &reply);
+                self.services.usage.add(lookups);
+                reply
+            }
+        }
+    }
+}
+
+impl FinishedReply {
+    /// The reply, unless another node has encoded it.
+    #[inline]
+    pub fn value(&mut self) -> Option<&mut Value> {
+        if let Answer::Value(value) = &mut self.answer { Some(value) } else { None }
+    }
+
+    /// Its text, if it is an error.
+    #[inline]
+    pub fn error(&self) -> Option<&[u8]> {
+        match &self.answer {
+            Answer::Encoded(bytes) => bytes.strip_prefix(b"-"),
+            Answer::Value(Value::Error(text)) => Some(text.as_bytes()),
+            _ => None,
+        }
+    }
+
+    /// Appends it to `out`, in the protocol of its request.
+    pub fn encode(&self, out: &mut BytesMut) {
+        self.answer.encode(self.protocol, out);
+    }
+}

@@ -1,0 +1,295 @@
+//! Commands that wait until there is something to take or to read: BLPOP and its kin, XREAD, XREADGROUP, T.READ.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use flin_commands::procedure::{LAST_ENTRY, Source, Wait};
+use flin_commands::{Mode, Operation};
+use flin_data::operation::{
+    ConsumerGroupWrite, EntryId, ListWrite, Read, Refusal, Reply, SortedSetWrite, StreamRead, StreamWrite, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
+};
+use flin_groups::clock::{Clock, within};
+use flin_groups::routing::requests::RequestError;
+use flin_resp::Value;
+use futures::future::{FutureExt as _, join_all, try_join_all};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+
+use super::Context;
+use crate::keyspace::{Deadline, Keyspace, OperationError};
+
+/// How long other keys are waited for once one has something to read.
+const GRACE: Duration = Duration::from_millis(100);
+
+/// The pause before a leader is asked again that could not wait.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// A running command.
+struct Run<'a> {
+    keyspace: Keyspace<'a>,
+    context: &'a Context<'a>,
+    /// Whether it has found nothing at first, and waits.
+    is_blocked: bool,
+    /// Its place in the wait queues of its keys.
+    waiter: Option<WaiterId>,
+    /// The key that the reply is from.
+    served_by: Option<Bytes>,
+}
+
+/// Returns one reply for each source, or else the reply of the command: its time is over, or it has failed.
+pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Reply>, Value> {
+    let keyspace = context.redirecting();
+    let mut run = Run { keyspace, context, is_blocked: false, waiter: None, served_by: None };
+    let result = run.run(&mut wait).await;
+
+    run.leave(&wait.sources).await;
+    result.map_err(|(key, error)| context.error(Some(&key), &error))?.ok_or(Value::NullArray)
+}
+
+fn takes_several(source: &Source) -> bool {
+    matches!(
+        source.operation,
+        Operation::Write(
+            Write::List { write: ListWrite::Pop { count: 2.., .. }, .. }
+                | Write::SortedSet { write: SortedSetWrite::Pop { count: 2.., .. }, .. }
+        )
+    )
+}
+
+/// One reply for each source; `None` if none has anything.
+type Found = Option<Vec<Reply>>;
+
+/// An error with the key of the operation that failed.
+type KeyError = (Bytes, OperationError);
+
+impl Run<'_> {
+    async fn run(&mut self, wait: &mut Wait) -> Result<Found, KeyError> {
+        let limit = wait.timeout.unwrap_or(Duration::MAX);
+        let deadline = Deadline::after(&self.keyspace.services.clock, limit);
+        self.resolve_last_entries(&mut wait.sources).await?;
+        loop {
+            if let found @ Some(_) = self.try_all(wait).await? {
+                return Ok(found);
+            }
+            if deadline.has_passed() {
+                return Ok(None);
+            }
+            self.is_blocked = true;
+            self.waiter = self.waiter.or_else(|| self.new_waiter(&wait.sources));
+            tokio::select! {
+                biased;
+                () = self.context.client.gone() => return Ok(None),
+                () = self.wait(&wait.sources, &deadline) => {}
+            }
+        }
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        &*self.keyspace.services.clock
+    }
+
+    /// A place behind all that wait already. Clients that only read need none.
+    fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
+        static SEQUENCE: AtomicU64 = AtomicU64::new(0);
+        let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
+        let (since, node) = (self.clock().now(), self.context.topology.node);
+        let several = sources.iter().any(takes_several);
+        takes.then(|| {
+            WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), takes_several)
+        })
+    }
+
+    /// Leaves the wait queues. A leader that does not hear of it removes the waiter later.
+    async fn leave(&self, sources: &[Source]) {
+        let Some(id) = self.waiter else { return };
+        let mut requests = Vec::new();
+        for Source { key, awaited, .. } in sources {
+            let step = WaiterStep::Leave { has_taken: self.served_by.as_ref() == Some(key) };
+            let request = WaiterRequest { key: key.clone(), id, what: awaited.clone(), step };
+            requests.push(
+                self.keyspace.read_partition(
+                    self.keyspace.partition_of(key),
+                    Read::Waiter(Box::new(request)),
+                ),
+            );
+        }
+        let _ = within(self.clock(), GRACE, join_all(requests)).await;
+    }
+
+    /// Returns when the sources are worth another try.
+    async fn wait(&self, sources: &[Source], deadline: &Deadline) {
+        let mut slice = deadline.next_slice();
+        for source in sources {
+            if let Ok(Some(time)) = self.time_until_claim(source).await {
+                slice = slice.min(time.max(RETRY_PAUSE));
+            }
+        }
+        let awaited: Vec<_> =
+            sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
+        if self.keyspace.wait_as(self.waiter, awaited, slice).await.is_err() {
+            self.clock().sleep(RETRY_PAUSE.min(deadline.next_slice())).await;
+        }
+    }
+
+    /// Tries every source once.
+    async fn try_all(&mut self, wait: &Wait) -> Result<Found, KeyError> {
+        if wait.uses_all {
+            return self.collect(wait).await;
+        }
+        for (position, source) in wait.sources.iter().enumerate() {
+            if let Some(reply) = self.try_source(source).await? {
+                self.served_by = Some(source.key.clone());
+                let mut replies = vec![Reply::Nil; wait.sources.len()];
+                replies[position] = reply;
+                return Ok(Some(replies));
+            }
+        }
+        Ok(None)
+    }
+
+    /// What all sources have. One whose partition cannot be reached does not hold up the others.
+    async fn collect(&self, wait: &Wait) -> Result<Found, KeyError> {
+        let sources = &wait.sources;
+        let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
+        if takes && sources.len() > 1 {
+            // The reply has no room for an error beside what was taken, so nothing is taken before all can be reached.
+            try_join_all(sources.iter().map(|source| self.has_something(source))).await?;
+        }
+        let try_source =
+            |(position, source)| async move { (position, self.try_source(source).await) };
+        let mut replies: FuturesUnordered<_> = sources.iter().enumerate().map(try_source).collect();
+        let (mut found, mut unreachable): (Found, _) = (None, None);
+        loop {
+            // What was taken has to be delivered, however long that takes.
+            let next = match takes || found.is_none() {
+                true => replies.next().await,
+                false => within(self.clock(), GRACE, replies.next()).await.flatten(),
+            };
+            let Some((position, reply)) = next else { break };
+            match reply {
+                Ok(Some(reply)) => found.get_or_insert_with(|| vec![Reply::Nil; sources.len()])[position] = reply,
+                Ok(None) => {}
+                Err(error) if self.is_unreachable(&error.1) => unreachable = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        match unreachable {
+            Some(error) if found.is_none() => Err(error),
+            _ => Ok(found),
+        }
+    }
+
+    /// Takes or reads what a source has now; `None` if it has nothing.
+    async fn try_source(&self, source: &Source) -> Result<Option<Reply>, KeyError> {
+        // An operation that finds nothing to take would be an entry in the log for nothing.
+        if matches!(source.operation, Operation::Write(_))
+            && !self.has_something(source).await?
+            && !source.replies_always
+        {
+            return Ok(None);
+        }
+        // Looking takes seconds during a failover. What is taken for a client that has left meanwhile would be lost.
+        if self.is_blocked && self.context.client.gone().now_or_never().is_some() {
+            return Ok(None);
+        }
+        let error = match self.execute(source).await {
+            // It has nothing if another client was faster.
+            Ok(reply) => return Ok(Some(reply).filter(|reply| source.is_something(reply))),
+            Err(error) => error,
+        };
+        // If the source of a move has a value, the refusal is about the destination.
+        let is_refused_move = matches!(error, OperationError::Refused(_))
+            && matches!(&source.operation, Operation::Write(write) if write.keys().len() > 1);
+        if !self.outlasts(source, &error) || (is_refused_move && self.has_something(source).await?)
+        {
+            return Err((source.key.clone(), error));
+        }
+        if matches!(error, OperationError::Failed { .. }) {
+            self.clock().sleep(RETRY_PAUSE).await;
+        }
+        Ok(None)
+    }
+
+    async fn execute(&self, source: &Source) -> Result<Reply, OperationError> {
+        match source.operation.clone() {
+            Operation::Write(write) => self.keyspace.write(write).await,
+            Operation::Read(read) => self.keyspace.read(read).await,
+        }
+    }
+
+    /// The least time until `XREADGROUP CLAIM` finds an idle entry; `None` for other commands.
+    async fn time_until_claim(&self, source: &Source) -> Result<Option<Duration>, OperationError> {
+        let Operation::Write(Write::Stream { key, write: StreamWrite::Group { name, write } }) =
+            &source.operation
+        else {
+            return Ok(None);
+        };
+        let ConsumerGroupWrite::ClaimAndDeliver { idle_ms, .. } = *write else { return Ok(None) };
+        let read = StreamRead::LongestIdle { group: name.clone() };
+        let ms = match self.keyspace.read(Read::Stream { key: key.clone(), read }).await? {
+            Reply::Int(longest_ms) => idle_ms.saturating_sub(longest_ms.cast_unsigned()),
+            _ => idle_ms.max(1),
+        };
+        Ok(Some(Duration::from_millis(ms)))
+    }
+
+    async fn has_something(&self, source: &Source) -> Result<bool, KeyError> {
+        let (key, what) = (source.key.clone(), source.awaited.clone());
+        let wait_ms = match self.time_until_claim(source).await {
+            Ok(Some(Duration::ZERO)) => return Ok(true),
+            Ok(_) => self.keyspace.read(Read::Await { key, what, ms: 0 }).await,
+            Err(error) => Err(error),
+        };
+        match wait_ms {
+            Ok(reply) => Ok(reply == Reply::Int(0)),
+            Err(error) if self.outlasts(source, &error) => Ok(false),
+            Err(error) => Err((source.key.clone(), error)),
+        }
+    }
+
+    /// Whether the client goes on waiting after an error: nothing was taken, and the cause may pass.
+    fn outlasts(&self, source: &Source, error: &OperationError) -> bool {
+        self.is_blocked
+            && match error {
+                OperationError::Refused(Refusal::WrongType) => {
+                    source.awaited.outlasts_other_types()
+                }
+                OperationError::Failed {
+                    error: RequestError::TryLater(_) | RequestError::NotLeader { leader: None },
+                    ..
+                } => self.context.mode == Mode::Proxy,
+                _ => false,
+            }
+    }
+
+    /// Replaces [`LAST_ENTRY`] by the id of the last entry now.
+    async fn resolve_last_entries(&self, sources: &mut [Source]) -> Result<(), KeyError> {
+        for source in sources {
+            if let WaitFor::Entry { after } = &mut source.awaited
+                && *after == LAST_ENTRY
+                && let Operation::Read(Read::Stream {
+                    read: StreamRead::After { id, .. } | StreamRead::Batches { id, .. },
+                    ..
+                }) = &mut source.operation
+            {
+                let read = Read::Stream { key: source.key.clone(), read: StreamRead::Last };
+                let last = self.keyspace.read(read).await;
+                if let Reply::Bytes(last) = last.map_err(|error| (source.key.clone(), error))? {
+                    *id = EntryId::parse(&last, 0).unwrap_or_default();
+                    *after = *id;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the partition could not be reached, so that other keys may still have something.
+    fn is_unreachable(&self, error: &OperationError) -> bool {
+        let is_request_wrong = matches!(
+            error,
+            OperationError::Refused(_)
+                | OperationError::Failed { error: RequestError::Refused(_), .. }
+        );
+        self.context.mode == Mode::Proxy && !is_request_wrong
+    }
+}

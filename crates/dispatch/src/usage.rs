@@ -1,0 +1,61 @@
+//! What a node notes about the use of keys: hits and misses for INFO, and idle times for OBJECT IDLETIME.
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+
+use flin_data::keys::hash_of;
+use flin_groups::clock::Clock;
+use flin_commands::{Command, Flag, Group, Lookups};
+
+/// Keys share so many times of last use by their hashes, which takes 1 MiB.
+const BUCKETS: usize = 1 << 18;
+
+/// The counters and times of one node. Times are seconds of the monotonic clock.
+pub(crate) struct KeyUsage {
+    hits: AtomicU64,
+    misses: AtomicU64,
+    used_s: Box<[AtomicU32]>,
+}
+
+impl KeyUsage {
+    /// Any key may have been used until now.
+    pub(crate) fn new(now_s: u32) -> Self {
+        let used_s = (0..BUCKETS).map(|_| AtomicU32::new(now_s)).collect();
+        KeyUsage { hits: AtomicU64::new(0), misses: AtomicU64::new(0), used_s }
+    }
+
+    #[inline]
+    pub(crate) fn add(&self, lookups: Lookups) {
+        if lookups.hits > 0 {
+            self.hits.fetch_add(lookups.hits, Relaxed);
+        }
+        if lookups.misses > 0 {
+            self.misses.fetch_add(lookups.misses, Relaxed);
+        }
+    }
+
+    pub(crate) fn lookups(&self) -> Lookups {
+        Lookups { hits: self.hits.load(Relaxed), misses: self.misses.load(Relaxed) }
+    }
+
+    /// Notes that `command` uses `key`. As in Redis, asking about a key is no use of it.
+    pub(crate) fn touch(&self, command: &Command, key: &[u8], now_s: u32) {
+        let only_asks = matches!(command.group, Group::Generic | Group::Server)
+            && command.has(Flag::ReadOnly)
+            && !matches!(command.name, "dump" | "sort_ro" | "touch");
+        if !only_asks {
+            self.bucket(key).store(now_s, Relaxed);
+        }
+    }
+
+    pub(crate) fn idle_s(&self, key: &[u8], now_s: u32) -> u32 {
+        now_s.saturating_sub(self.bucket(key).load(Relaxed))
+    }
+
+    fn bucket(&self, key: &[u8]) -> &AtomicU32 {
+        &self.used_s[hash_of(key) as usize % BUCKETS]
+    }
+}
+
+pub(crate) fn now_s(clock: &dyn Clock) -> u32 {
+    (clock.monotonic_us() / 1_000_000) as u32
+}
