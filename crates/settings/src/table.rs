@@ -215,7 +215,7 @@ settings! {
     disk_reserve_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: TIB };
     /// How fast the node reads all its data in the background, again and again, to find damaged
     /// files before a client or a repair needs them. The default reads 50GiB in seven hours.
-    scrub_bytes_per_second: u64 = Some("2MiB"), Kind::Bytes { min: 64 << 10, max: GIB };
+    scrub_bytes_per_second: u64 = Some("2MiB"), Kind::Bytes { min: 1 << 10, max: GIB };
     /// For caches: the size of the live data of the whole cluster, keys and values counted once,
     /// above which keys are evicted. If it is not set, nothing is evicted. It must be the same on
     /// all nodes.

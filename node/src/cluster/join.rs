@@ -100,9 +100,7 @@ impl JoiningNode {
     /// What they lack.
     pub(crate) async fn ask_for_quorum(&self, credentials: &Credentials) -> Result<(), String> {
         let ResolvedSeeds { addresses, .. } = self.seeds.resolve().await;
-        let request = JoinRequest { probe: true, checks_quorum: true, ..Default::default() };
-        let probes =
-            addresses.iter().map(|it| ask(credentials, it, request.clone(), PROBE_TIMEOUT));
+        let probes = addresses.iter().map(|it| ask(credentials, it, quorum_probe(), PROBE_TIMEOUT));
         let probes = join_all(probes).await;
         match probes.into_iter().filter_map(|answer| answer.ok()?.lacking_quorum).min() {
             Some(lacking) if lacking.is_empty() => Ok(()),
@@ -131,8 +129,7 @@ impl JoiningNode {
             let ResolvedSeeds { addresses, lookup_error } = self.seeds.resolve().await;
             let mut refusals: Vec<String> = lookup_error.into_iter().collect();
             for address in &addresses {
-                let answer = ask(credentials, address, request.clone(), JOIN_TIMEOUT).await;
-                match answer.and_then(Joined::from_answer) {
+                match join_at(credentials, address, request.clone()).await {
                     Ok(joined) => {
                         info!(node = %joined.node, at = %address, "joined the cluster");
                         return joined;
@@ -146,6 +143,37 @@ impl JoiningNode {
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
+}
+
+/// Asks the node at `address` for a membership, unless this node could not run in its cluster.
+async fn join_at(
+    credentials: &Credentials,
+    address: &str,
+    request: JoinRequest,
+) -> Result<Joined, Status> {
+    let probed = ask(credentials, address, quorum_probe(), JOIN_TIMEOUT).await?;
+    let Some(state) = read_state(&probed)?.filter(|state| state.formed) else {
+        return Err(Status::unavailable("the cluster is still forming"));
+    };
+
+    // Versions before 0.4.0 say nothing about the quorum. They would admit this node at any level,
+    // and it would then exit and leave a dead member behind (ADR 58).
+    let is_older = probed.lacking_quorum.is_none();
+    if is_older && !state.allows(FeatureLevel::OLDEST_SERVED) {
+        let level = state.feature_level;
+        return Err(Status::failed_precondition(format!(
+            "it runs a version before 0.4.0, and the cluster has feature level {level}. Start this \
+             node with the version of the others. To use this version, upgrade all nodes to 0.3.0 \
+             and run `flin cluster finalize`, or stop all nodes and start them all with this version"
+        )));
+    }
+
+    Joined::from_answer(ask(credentials, address, request, JOIN_TIMEOUT).await?)
+}
+
+/// A probe that also asks whether every group has a healthy majority.
+fn quorum_probe() -> JoinRequest {
+    JoinRequest { probe: true, checks_quorum: true, ..Default::default() }
 }
 
 /// Logs why the node has not joined yet, at most once in [`LOG_INTERVAL`].

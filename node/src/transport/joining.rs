@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_groups::membership::feature_level::check_versions;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::requests::RequestError;
 use flin_groups::routing::router::Router;
@@ -43,10 +44,17 @@ pub(super) async fn admit(
     router: &Router,
     cluster_view: &ClusterView,
     request: JoinRequest,
+    now_ms: u64,
 ) -> Result<JoinResponse, Status> {
     let Some(state) = cluster_view.topology().cluster.clone().filter(|state| state.formed) else {
         return Err(Status::unavailable("the cluster is still forming"));
     };
+    // Beside an older version the new member would exit at once (ADR 58).
+    if !state.allows(FeatureLevel::OLDEST_SERVED) {
+        check_versions(cluster_view, &state, now_ms)
+            .map_err(|unsupported| Status::failed_precondition(unsupported.to_string()))?;
+    }
+
     let JoinRequest { nonce, name, peer_address, client_address, zone, feature_level, .. } =
         request;
     let change = Change::Join {

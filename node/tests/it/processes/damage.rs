@@ -240,6 +240,8 @@ async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_r
     write(&cluster, leader, "old").await;
     cluster.terminate(leader).await;
     damage(&cluster.data(leader), Path::new(""), BLOBS, Damage::Flipped);
+    // The snapshot has to find the damage. At this rate the scrub first reads after 17 minutes.
+    cluster.set(leader, "scrub-bytes-per-second", "1KiB".into());
     cluster.launch(leader);
     cluster.ask(intact, |answer| answer.raft_groups[0].leader == leader as u64 + 1).await;
 

@@ -98,24 +98,28 @@ async fn retried<T, F: Future<Output = redis::RedisResult<T>>>(ask: impl Fn() ->
 /// So many keys have to be written for a test to say something about them.
 const KEYS_WRITTEN_MIN: usize = 100;
 
-/// Writes one key after the other until told to stop, and until there are enough; returns how often each was acknowledged
-/// last.
+/// Overwrites keys in turn until it is told to stop and has written enough of them.
+///
+/// A write that fails may still take effect at any later time, even after the next write of its
+/// key. So a new key takes the place of that key, and the check knows exactly what each may hold.
 async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) -> Recorded {
     let mut recorded = Recorded::default();
-    let mut number = 0_u64;
+    let mut keys: Vec<String> = (0..200).map(|slot| format!("live-{slot}")).collect();
+    let mut number = 0_usize;
     let begun = std::time::Instant::now();
     while !stop.load(Ordering::Relaxed)
         || (recorded.acknowledged.len() < KEYS_WRITTEN_MIN && begun.elapsed() < TIMEOUT)
     {
         number += 1;
-        let key = format!("live-{}", number % 200);
+        let slot = number % keys.len();
+        let key = keys[slot].clone();
         match redis.set::<_, _, ()>(&key, number).await {
             Ok(()) => {
-                recorded.acknowledged.insert(key.clone(), number);
-                recorded.maybe.remove(&key);
+                recorded.acknowledged.insert(key, number);
             }
             Err(_) => {
-                recorded.maybe.entry(key).or_default().push(number);
+                recorded.maybe.insert(key, number);
+                keys[slot] = format!("live-after-{number}");
                 // A connection that is gone fails at once, and a loop that never rests cannot be cancelled.
                 tokio::task::yield_now().await;
             }
@@ -126,23 +130,24 @@ async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) ->
 
 #[derive(Default)]
 struct Recorded {
-    acknowledged: BTreeMap<String, u64>,
-    /// Writes after the last acknowledged one whose outcome is unknown.
-    maybe: BTreeMap<String, Vec<u64>>,
+    /// The last acknowledged value of each key.
+    acknowledged: BTreeMap<String, usize>,
+    /// Every write whose outcome is unknown. Each is the last one of its key.
+    maybe: BTreeMap<String, usize>,
 }
 
 impl Recorded {
     async fn check(&self, redis: &MultiplexedConnection) {
         assert!(self.acknowledged.len() >= KEYS_WRITTEN_MIN, "the writer wrote");
         for (key, acknowledged) in &self.acknowledged {
-            let found: Option<u64> = retried(|| {
+            let found: Option<usize> = retried(|| {
                 let (mut redis, key) = (redis.clone(), key.clone());
                 async move { redis.get(key).await }
             })
             .await;
-            let maybe = self.maybe.get(key).map_or(&[][..], Vec::as_slice);
-            let possible = found == Some(*acknowledged) || maybe.iter().any(|m| found == Some(*m));
-            assert!(possible, "{key}: {found:?} is neither {acknowledged} nor one of {maybe:?}");
+            let maybe = self.maybe.get(key);
+            let possible = found.is_some_and(|it| it == *acknowledged || Some(&it) == maybe);
+            assert!(possible, "{key}: {found:?} is neither {acknowledged} nor {maybe:?}");
         }
     }
 }

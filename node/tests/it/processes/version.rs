@@ -36,14 +36,6 @@ impl Version {
             Version::Released(release) => release.program(),
         }
     }
-
-    /// Whether this is a release before `version`.
-    pub fn is_before(self, version: &str) -> bool {
-        let numbers = |version: &str| -> Vec<u32> {
-            version.split('.').map(|part| part.parse().expect("a number")).collect()
-        };
-        matches!(self, Version::Released(release) if numbers(&release.version) < numbers(version))
-    }
 }
 
 impl fmt::Display for Version {

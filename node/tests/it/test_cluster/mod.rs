@@ -10,6 +10,7 @@ mod layout;
 mod network;
 mod node;
 
+use std::any::type_name_of_val;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ use node::TestNode;
 pub const PARTITIONS: u16 = 8;
 
 /// How long anything may take on a machine that is busy with other tests.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Dropping it ends the threads of its nodes.
 pub struct TestCluster {
@@ -161,10 +162,12 @@ pub fn partition(key: &str) -> PartitionId {
 
 /// Waits for a condition that nothing announces.
 pub async fn wait_until(mut holds: impl AsyncFnMut() -> bool) {
+    // The type of a closure names the function that has it, which tells the waits apart.
+    let condition = type_name_of_val(&holds);
     let polling = async {
         while !holds().await {
-            sleep(Duration::from_millis(1)).await;
+            sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(TIMEOUT, polling).await.expect("the condition holds in time");
+    assert!(timeout(TIMEOUT, polling).await.is_ok(), "{condition} does not hold in time");
 }

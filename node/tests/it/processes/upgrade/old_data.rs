@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{Cluster as Answer, GetClusterRequest, GetNodeRequest};
@@ -13,12 +12,13 @@ use flin_tls::{Connector, grpc_endpoint};
 use tokio::sync::MutexGuard;
 use tonic::transport::Channel;
 
-use crate::processes::cluster::{ANSWER_TIME, TIMEOUT, wait_for_exit};
+use crate::processes::cluster::{ANSWER_TIME, wait_for_exit};
 use crate::processes::settled;
 use crate::processes::stored_data::dev_cluster::PORTS;
 use crate::processes::stored_data::{FOLDER, assert_all_there, extract, format_of};
 use crate::processes::version::{Release, Version};
 use crate::resp::wire::Wire;
+use crate::test_cluster::wait_until;
 
 const NODES: usize = 3;
 /// The settings for the addresses of a node, in the order of their ports.
@@ -39,7 +39,7 @@ impl StoredNodes {
         let ports = PORTS.lock().await;
         // The same test in another checkout may have them.
         let is_free = |node| TcpListener::bind(address(node, 0)).is_ok();
-        wait_until("the ports are free", async || (0..NODES).all(is_free)).await;
+        wait_until(async || (0..NODES).all(is_free)).await;
         StoredNodes { data: directory.join(FOLDER), processes: Default::default(), _ports: ports }
     }
 
@@ -112,27 +112,24 @@ async fn is_ready(node: usize) -> bool {
     admin(node).get_node(GetNodeRequest {}).await.is_ok_and(|answer| answer.get_ref().ready)
 }
 
-async fn wait_until(what: &str, is_true: impl AsyncFn() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !is_true().await {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 async fn wait_until_all_are_ready() {
     for node in 0..NODES {
-        wait_until(&format!("node {node} is ready"), async || is_ready(node).await).await;
+        wait_until(async || is_ready(node).await).await;
     }
 }
 
 /// Waits until the cluster is as wanted, as the first node knows it.
-async fn wait_for_cluster(what: &str, is_wanted: impl Fn(&Answer) -> bool) {
+async fn wait_for_cluster(is_wanted: impl Fn(&Answer) -> bool) {
     let is_true = async || {
         let answer = admin(0).get_cluster(GetClusterRequest {}).await;
         answer.is_ok_and(|answer| is_wanted(answer.get_ref()))
     };
-    wait_until(what, is_true).await;
+    wait_until(is_true).await;
+}
+
+/// Whether every group has a leader.
+fn is_led(answer: &Answer) -> bool {
+    answer.formed && answer.meta_led && answer.leaderless == 0
 }
 
 /// The reply of the first node.
@@ -148,8 +145,7 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
         fs::remove_dir_all(nodes.data.join("node-2")).expect("the data directory");
         (0..2).for_each(|node| nodes.launch(node, Version::Current));
 
-        let is_led = |answer: &Answer| answer.formed && answer.meta_led && answer.leaderless == 0;
-        wait_for_cluster("every group has a leader", is_led).await;
+        wait_for_cluster(is_led).await;
         let reply = ask("SET early 1").await;
         assert!(reply.starts_with("-LOADING"), "{reply}");
         assert!(!is_ready(0).await);
@@ -162,7 +158,7 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
                 && answer.members.iter().all(|member| member.node_id != 3)
                 && settled(answer, NODES)
         };
-        wait_for_cluster("the member is replaced and the level raised", is_repaired).await;
+        wait_for_cluster(is_repaired).await;
         wait_until_all_are_ready().await;
 
         drop(nodes);
@@ -188,9 +184,27 @@ async fn node_refuses_a_rolling_upgrade_below_level_3_and_the_release_comes_back
     nodes.launch(0, released);
     wait_until_all_are_ready().await;
     let is_whole = |answer: &Answer| answer.feature_level == 2 && settled(answer, NODES);
-    wait_for_cluster("every partition has all its replicas", is_whole).await;
+    wait_for_cluster(is_whole).await;
 
     // The other remedy: all nodes stop, and start with this version.
     drop(nodes);
     assert_all_there(&directory, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_node_does_not_become_a_member_beside_a_release_below_level_3() {
+    let (directory, released) = (extract(2, false), Version::Released(Release::last()));
+    let mut nodes = StoredNodes::new(directory.path()).await;
+    fs::remove_dir_all(nodes.data.join("node-2")).expect("the data directory");
+    (0..2).for_each(|node| nodes.launch(node, released));
+    wait_for_cluster(is_led).await;
+
+    nodes.launch(2, Version::Current);
+    let reason = "it runs a version before 0.4.0, and the cluster has feature level 2. Start this \
+                  node with the version of the others";
+    wait_until(async || nodes.log(2).contains(reason)).await;
+
+    let answer = admin(0).get_cluster(GetClusterRequest {}).await.expect("an answer").into_inner();
+    let members: Vec<u64> = answer.members.iter().map(|member| member.node_id).collect();
+    assert_eq!(members, [1, 2, 3]);
 }

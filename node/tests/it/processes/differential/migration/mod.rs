@@ -9,7 +9,7 @@ mod writes;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use flin_migrate::{
@@ -23,8 +23,9 @@ use flin_tls::Connector;
 use super::connection::Connection;
 use super::server::RedisServer;
 use super::{Request, shown};
-use crate::processes::cluster::{Cluster, TIMEOUT};
+use crate::processes::cluster::Cluster;
 use crate::processes::place::free_ports;
+use crate::test_cluster::wait_until;
 
 /// Every type, in small and large encodings. `xN` is a string of N bytes.
 const DATA: &str = "
@@ -243,13 +244,5 @@ impl Migration {
 
     async fn complete(self) {
         assert_eq!(self.result().await.unwrap(), [""; 0]);
-    }
-}
-
-async fn wait_until(mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + 3 * TIMEOUT;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "the condition does not come true");
-        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
