@@ -4,6 +4,7 @@ mod clocks;
 mod codec;
 mod costs;
 mod data_size;
+mod encodings;
 mod envelope;
 mod field_expiry;
 mod flush;

@@ -1,0 +1,125 @@
+//! The bytes of every variant of every operation and reply, as the releases wrote them. Logs and
+//! other nodes have these bytes, so a line here never changes, and a new variant gets a new line.
+//!
+//! Fields of the same type have different values, so that a change of their order is noticed.
+
+mod reads;
+mod records;
+mod writes;
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use flin_data::Malformed;
+use flin_data::operation::{EntryId, KeyPage, Kind, PairPage, Read, Refusal, Reply, Write};
+
+/// The version of a list, and the number of its items.
+const LIST_OF_ONE: [u8; 2] = [1, 1];
+
+/// Checks that `value` is encoded as `head` and `hex`, and decoded from exactly these bytes.
+#[track_caller]
+fn pin<T: Debug + PartialEq>(
+    value: T,
+    (head, hex): (&[u8], &str),
+    encode: impl Fn(&T) -> Bytes,
+    decode: impl Fn(Bytes) -> Result<T, Malformed>,
+) {
+    let bytes = encode(&value);
+    assert_eq!(hex::encode(&bytes), hex::encode(head) + hex, "{value:?}");
+    for length in 0..bytes.len() {
+        assert_ne!(decode(bytes.slice(..length)).as_ref(), Ok(&value));
+    }
+    assert_eq!(decode(bytes), Ok(value));
+}
+
+#[track_caller]
+fn pin_write(write: Write, hex: &str) {
+    pin(vec![write], (&LIST_OF_ONE, hex), |writes| Write::encode_all(writes), Write::decode_all);
+}
+
+#[track_caller]
+fn pin_read(read: Read, hex: &str) {
+    pin(vec![read], (&LIST_OF_ONE, hex), |reads| Read::encode_all(reads), Read::decode_all);
+}
+
+#[track_caller]
+fn pin_reply(reply: Reply, hex: &str) {
+    pin(vec![reply], (&LIST_OF_ONE, hex), |replies| Reply::encode_all(replies), Reply::decode_all);
+}
+
+/// The bytes of `hex`, which may have spaces between its fields.
+fn unhex(hex: &str) -> Bytes {
+    hex::decode(hex.replace(' ', "")).expect("hexadecimal").into()
+}
+
+fn list_of_one(hex: &str) -> Bytes {
+    [&LIST_OF_ONE[..], &unhex(hex)].concat().into()
+}
+
+fn k() -> Bytes {
+    "k".into()
+}
+
+fn a() -> Bytes {
+    "a".into()
+}
+
+fn b() -> Bytes {
+    "b".into()
+}
+
+fn id(ms: u64) -> EntryId {
+    EntryId { ms, sequence: ms + 1 }
+}
+
+#[test]
+fn replies_keep_their_bytes() {
+    use Reply::*;
+    pin_reply(Ok, "01");
+    pin_reply(Nil, "02");
+    pin_reply(Int(-300), "03d704");
+    pin_reply(Bytes(a()), "040161");
+    pin_reply(Array(vec![Nil, Array(vec![Ok])]), "050202050101");
+    pin_reply(Type(None), "0600");
+    pin_reply(
+        Array(Kind::ALL.map(|kind| Type(Some(kind))).into()),
+        "050806010602060306040605060606070608",
+    );
+    pin_reply(Keys(KeyPage { keys: vec![a(), b()], next: Some(300) }), "07020161016201ac02");
+    pin_reply(Keys(KeyPage::default()), "070000");
+    pin_reply(Pairs(PairPage { pairs: vec![(a(), b())], next: Some(k()) }), "08010161016201016b");
+    pin_reply(Refused(Refusal::Restoring), "0950");
+}
+
+#[test]
+fn lists_that_are_nested_too_deeply_are_replaced() {
+    let array = (0..7).fold(Reply::Ok, |reply, _| Reply::Array(vec![reply]));
+    assert_eq!(Reply::encode_all(&[array]), list_of_one("0501 0501 0501 0501 0501 090a"));
+
+    let batch = |writes, _| vec![Write::IfUnchanged { marks: Vec::new(), writes }];
+    let writes = (0..6).fold(vec![Write::Flush], batch);
+    assert_eq!(Write::encode_all(&writes), list_of_one("130001 130001 130001 130001 130001 0500"));
+}
+
+#[test]
+fn fields_with_values_that_no_encoder_writes_are_malformed() {
+    for (hex, problem) in [
+        ("01 016b 0161 00 03", "no such condition"),
+        ("01 016b 0161 00 83", "no such condition beside the flag"),
+        ("0e 8080808010", "a limit of more than 32 bits"),
+        ("0f 016b 04 02 00", "members of a list"),
+        ("10 016b 02 01 02", "no such end"),
+        ("12 016b 07 00 0161 00 00", "a batch without entries"),
+        ("17 016b 02 0161 fff003 00000000", "a score that is no number"),
+        ("18 016b 03 01 40 00 00 01", "64 bits without a sign"),
+        ("1b 02 10", "no such database"),
+        ("16 0102 02 00 00 00 01 016b 01 00 00 00 00 00", "an empty record"),
+        ("16 0102 02 00 00 00 01 016b 01 0103 00 00 00 00", "a hash without an extent"),
+        ("130001 130001 130001 130001 130001 130000", "too many batches"),
+        ("05 ffffffff0f", "more keys than bytes"),
+    ] {
+        assert!(Write::decode_all(list_of_one(hex)).is_err(), "{problem}");
+    }
+    assert!(Read::decode_all(list_of_one("0d 016b 04 01")).is_err(), "members of a list");
+    assert!(Read::decode_all(list_of_one("10 016b 01 00")).is_err(), "waiting for a string");
+}
