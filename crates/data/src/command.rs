@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, Wire, put_all, put_varint};
+use crate::codec::{Decoder, Malformed, Wire, put_varint};
 use crate::operation::Write;
 use flin_storage::ids::{LogIndex, Term, Timestamp};
 use flin_storage::membership::Configuration;
@@ -28,7 +28,7 @@ impl Command {
         let mut out = Vec::with_capacity(HEAD_BYTES_MAX + write_bytes);
         out.push(VERSION);
         put_varint(&mut out, self.stamp.0);
-        put_all(&mut out, &self.writes, 0);
+        self.writes.append_to(&mut out);
         out.into()
     }
 
@@ -41,9 +41,7 @@ impl Command {
     pub fn decode(bytes: Bytes) -> Result<Command, Malformed> {
         let mut input = Decoder::new(bytes);
         input.version(VERSION)?;
-        let stamp = Timestamp(input.varint()?);
-        let writes = input.list(0)?;
-        input.end()?;
+        let (stamp, writes) = input.take_last()?;
         Ok(Command { stamp, writes })
     }
 }
@@ -77,7 +75,7 @@ impl CommandEncoder {
     }
 
     pub fn push(&mut self, write: &Write) {
-        write.put(&mut self.out, 1);
+        write.append_to(&mut self.out);
         self.count += 1;
     }
 
@@ -111,7 +109,7 @@ impl CommandEncoder {
 pub(crate) fn decode_writes(bytes: Bytes) -> Result<Vec<Write>, Malformed> {
     let (mut input, mut writes) = (Decoder::new(bytes), Vec::new());
     while !input.is_at_end() {
-        writes.push(Write::take(&mut input, 1)?);
+        writes.push(input.take()?);
     }
     Ok(writes)
 }

@@ -13,11 +13,11 @@
 use bytes::Bytes;
 
 use crate::apply::Digest;
-use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::command::{CommandEncoder, VERSION, decode_writes};
 use crate::handover::HandoverStep;
 use crate::operation::Write;
-use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, LogIndex, PARTITIONS_MAX, PartitionId, Timestamp};
 
 /// The most bytes before the first section, and before the writes of a section.
 const HEAD_BYTES_MAX: usize = 41;
@@ -36,6 +36,7 @@ pub struct Envelope {
 }
 
 /// The part of an entry that belongs to one partition.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Section {
     /// The partition.
@@ -82,16 +83,9 @@ impl Envelope {
         let sizes = self.sections.iter().map(|section| HEAD_BYTES_MAX + section.writes.len());
         let mut out = Vec::with_capacity(HEAD_BYTES_MAX + sizes.sum::<usize>());
         out.push(u8::try_from(self.level.0).expect("there are fewer than 256 levels"));
-        put_varint(&mut out, self.stamp.0);
-        put_varint(&mut out, self.sections.len() as u64);
-        for Section { partition, index, link, digest, writes } in &self.sections {
-            [partition.0.into(), index.0, *link]
-                .into_iter()
-                .for_each(|number| put_varint(&mut out, number));
-            out.extend_from_slice(&digest.0.to_le_bytes());
-            put_bytes(&mut out, writes);
-        }
-        self.step.iter().for_each(|step| step.put(&mut out));
+        self.stamp.append_to(&mut out);
+        self.sections.append_to(&mut out);
+        self.step.iter().for_each(|step| step.append_to(&mut out));
         out.into()
     }
 
@@ -106,9 +100,11 @@ impl Envelope {
         if !(FeatureLevel::THIRD..=FeatureLevel::NEWEST_OF_DATA).contains(&level) {
             return Err(unknown);
         }
-        let stamp = Timestamp(input.varint()?);
+        let stamp: Timestamp = input.take()?;
         let unordered = input.expected("order of sections");
-        let sections = input.items(Section::take)?;
+        let sections = input.take_as("partition of a section", |sections: Vec<Section>| {
+            sections.iter().all(|section| section.partition.0 < PARTITIONS_MAX).then_some(sections)
+        })?;
         let has_step = stamp == Timestamp(0) && sections.is_empty();
         let step = has_step.then(|| HandoverStep::take(&mut input)).transpose()?;
         input.end()?;
@@ -145,20 +141,15 @@ impl Section {
     pub fn writes(&self) -> Result<Vec<Write>, Malformed> {
         decode_writes(self.writes.clone())
     }
+}
 
-    fn take(input: &mut Decoder) -> Result<Section, Malformed> {
-        let (partition, index, link) =
-            (input.partition()?, LogIndex(input.varint()?), input.varint()?);
-        let mut digest = [0; 8];
-        for byte in &mut digest {
-            *byte = input.byte()?;
-        }
-        Ok(Section {
-            partition,
-            index,
-            link,
-            digest: Digest(u64::from_le_bytes(digest)),
-            writes: input.bytes()?,
-        })
+/// A hash would be longer as a varint, so it has eight bytes.
+impl Wire for Digest {
+    fn put(&self, out: &mut impl Encoder) {
+        self.0.to_le_bytes().put(out);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        Ok(Digest(u64::from_le_bytes(input.take()?)))
     }
 }

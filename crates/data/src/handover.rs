@@ -2,26 +2,30 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{GroupId, HandoverId, PARTITIONS_MAX, PartitionId, ReplicaId};
 use flin_storage::membership::Configuration;
 
-use crate::codec::{Decoder, Malformed, put_replicas, put_varint};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 
 /// The partitions of a group, and how far its hand-overs are.
+#[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ownership {
     /// Those that it serves.
+    #[wire(Bitmap)]
     pub partitions: BTreeSet<PartitionId>,
-    /// Those that it offers to another group.
-    pub frozen: Option<Frozen>,
     /// Its last hand-over as the source.
     pub resolved: Outcome,
     /// Its last hand-over as the target.
     pub decided: Outcome,
+    /// The partitions that it offers to another group.
+    pub frozen: Option<Frozen>,
 }
 
 /// Partitions that wait for the decision of a hand-over.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frozen {
     /// The hand-over.
@@ -29,12 +33,14 @@ pub struct Frozen {
     /// The group that decides.
     pub target: GroupId,
     /// The partitions.
+    #[wire(Bitmap)]
     pub partitions: BTreeSet<PartitionId>,
     /// The members of the source at the freeze.
     pub replicas: BTreeSet<ReplicaId>,
 }
 
 /// How a hand-over has ended.
+#[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// The hand-over; zero for none.
@@ -102,48 +108,6 @@ impl Ownership {
         }
         next
     }
-
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        put_partitions(out, &self.partitions);
-        self.resolved.put(out);
-        self.decided.put(out);
-        out.push(self.frozen.is_some().into());
-        if let Some(Frozen { id, target, partitions, replicas }) = &self.frozen {
-            put_varint(out, id.0);
-            put_varint(out, target.0.into());
-            put_partitions(out, partitions);
-            put_replicas(out, replicas);
-        }
-    }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let frozen = |input: &mut Decoder| {
-            let (id, target) = (HandoverId(input.varint()?), input.group()?);
-            Ok(Frozen {
-                id,
-                target,
-                partitions: take_partitions(input)?,
-                replicas: input.replicas()?,
-            })
-        };
-        Ok(Ownership {
-            partitions: take_partitions(input)?,
-            resolved: Outcome::take(input)?,
-            decided: Outcome::take(input)?,
-            frozen: input.flag()?.then(|| frozen(input)).transpose()?,
-        })
-    }
-}
-
-impl Outcome {
-    fn put(self, out: &mut Vec<u8>) {
-        put_varint(out, self.id.0);
-        out.push(self.is_taken.into());
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        Ok(Outcome { id: HandoverId(input.varint()?), is_taken: input.flag()? })
-    }
 }
 
 impl HandoverStep {
@@ -155,61 +119,61 @@ impl HandoverStep {
         | HandoverStep::Resolve(Outcome { id, .. })) = self;
         *id
     }
+}
 
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.id().0);
+/// The id comes before the number of the variant.
+impl Wire for HandoverStep {
+    fn put(&self, out: &mut impl Encoder) {
+        self.id().put(out);
         match self {
             HandoverStep::Freeze { target, partitions, .. } => {
-                out.push(1);
-                put_varint(out, target.0.into());
-                put_partitions(out, partitions);
+                (1_u8, *target).put(out);
+                Bitmap::put(partitions, out);
             }
             HandoverStep::TakeOver { partitions, confirmed, .. } => {
-                out.push(2);
-                put_partitions(out, partitions);
-                put_replicas(out, confirmed);
+                2_u8.put(out);
+                Bitmap::put(partitions, out);
+                confirmed.put(out);
             }
-            HandoverStep::CallOff { .. } => out.push(3),
-            HandoverStep::Resolve(outcome) => out.extend([4, outcome.is_taken.into()]),
+            HandoverStep::CallOff { .. } => 3_u8.put(out),
+            HandoverStep::Resolve(outcome) => (4_u8, outcome.is_taken).put(out),
         }
     }
 
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let id = HandoverId(input.varint()?);
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let id = input.take()?;
         let error = input.expected("step of a hand-over");
         Ok(match input.byte()? {
-            1 => HandoverStep::Freeze {
-                id,
-                target: input.group()?,
-                partitions: take_partitions(input)?,
-            },
-            2 => HandoverStep::TakeOver {
-                id,
-                partitions: take_partitions(input)?,
-                confirmed: input.replicas()?,
-            },
-            3 => HandoverStep::CallOff { id },
-            4 => HandoverStep::Resolve(Outcome { id, is_taken: input.flag()? }),
+            1 => Self::Freeze { id, target: input.take()?, partitions: Bitmap::take(input)? },
+            2 => Self::TakeOver { id, partitions: Bitmap::take(input)?, confirmed: input.take()? },
+            3 => Self::CallOff { id },
+            4 => Self::Resolve(Outcome { id, is_taken: input.take()? }),
             _ => return Err(error),
         })
     }
 }
 
-/// A bitmap, because a group's record is written with every batch of entries.
-fn put_partitions(out: &mut Vec<u8>, partitions: &BTreeSet<PartitionId>) {
-    let length = partitions.last().map_or(0, |last| usize::from(last.0 / 8) + 1);
-    put_varint(out, length as u64);
-    let start = out.len();
-    out.resize(start + length, 0);
-    for PartitionId(number) in partitions {
-        out[start + usize::from(number / 8)] |= 1 << (number % 8);
-    }
-}
+/// The form of a set of partitions. It is small, because a group's record is written with every
+/// batch of entries.
+struct Bitmap;
 
-fn take_partitions(input: &mut Decoder) -> Result<BTreeSet<PartitionId>, Malformed> {
-    let error = input.expected("set of partitions");
-    let bitmap = input.bytes()?;
-    let count = u16::try_from(bitmap.len() * 8).ok().filter(|count| *count <= PARTITIONS_MAX);
-    let is_set = |number: &u16| bitmap[usize::from(number / 8)] >> (number % 8) & 1 == 1;
-    Ok((0..count.ok_or(error)?).filter(is_set).map(PartitionId).collect())
+impl Bitmap {
+    fn put(partitions: &BTreeSet<PartitionId>, out: &mut impl Encoder) {
+        let length = partitions.last().map_or(0, |last| usize::from(last.0 / 8) + 1);
+        out.byte_string(length, |bytes| {
+            let start = bytes.len();
+            bytes.resize(start + length, 0);
+            for PartitionId(number) in partitions {
+                bytes[start + usize::from(number / 8)] |= 1 << (number % 8);
+            }
+        });
+    }
+
+    fn take(input: &mut Decoder) -> Result<BTreeSet<PartitionId>, Malformed> {
+        let error = input.expected("set of partitions");
+        let bitmap: Bytes = input.take()?;
+        let count = u16::try_from(bitmap.len() * 8).ok().filter(|count| *count <= PARTITIONS_MAX);
+        let is_set = |number: &u16| bitmap[usize::from(number / 8)] >> (number % 8) & 1 == 1;
+        Ok((0..count.ok_or(error)?).filter(is_set).map(PartitionId).collect())
+    }
 }

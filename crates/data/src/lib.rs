@@ -5,9 +5,10 @@
 //! entry of the replicated log ([`envelope`]). [`apply`] turns committed commands into one engine batch and one reply per
 //! write, [`read`] serves [`operation::Read`] from the engine, and [`keys`] defines the layout of engine keys.
 //!
-//! Each data type has a folder: `string`, `members` (hashes and sets), `sorted_set`, `list`, `queue`, `stream` and `topic`. Its `operation` holds
-//! the reads and writes with their binary form, `layout` (or a more telling name) the persisted elements, `apply` and `read` what
-//! the operations do.
+//! Each data type has a folder: `string`, `members` (hashes and sets), `sorted_set`, `list`,
+//! `queue`, `stream` and `topic`. Its `operation` declares the reads and writes, and thereby their
+//! binary form. `layout` (or a more telling name) has the persisted elements, and `apply` and
+//! `read` what the operations do.
 
 pub mod apply;
 mod codec;

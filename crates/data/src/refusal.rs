@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed};
+use crate::codec::wire;
 use crate::limits::{
     COMMAND_BYTES_MAX, GROUPS_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, PATTERN_BYTES_MAX,
     REPLY_BYTES_MAX, SESSION_MS, SHARDS_MAX, VALUE_BYTES_MAX,
@@ -11,6 +11,7 @@ use crate::limits::{
 /// Why an operation is refused: every replica decides alike, and nothing is changed.
 ///
 /// The message is that of Redis without the error code, where Redis has one. The numbers are sent between nodes.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum_macros::FromRepr, thiserror::Error)]
 #[repr(u8)]
 pub enum Refusal {
@@ -203,11 +204,6 @@ impl Refusal {
     pub(crate) fn number(self) -> u8 {
         self as u8
     }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("refusal");
-        Refusal::from_repr(input.byte()?).ok_or(error)
-    }
 }
 
 pub(crate) fn check_key(key: &Bytes) -> Result<(), Refusal> {
@@ -216,6 +212,10 @@ pub(crate) fn check_key(key: &Bytes) -> Result<(), Refusal> {
 
 pub(crate) fn check_name(name: &Bytes) -> Result<(), Refusal> {
     if name.len() > NAME_BYTES_MAX { Err(Refusal::NameTooLong) } else { Ok(()) }
+}
+
+pub(crate) fn check_pattern(pattern: &Bytes) -> Result<(), Refusal> {
+    if pattern.len() > PATTERN_BYTES_MAX { Err(Refusal::PatternTooLong) } else { Ok(()) }
 }
 
 pub(crate) fn check_value(value: &Bytes) -> Result<(), Refusal> {

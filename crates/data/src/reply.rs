@@ -2,37 +2,36 @@
 
 use bytes::Bytes;
 
-use crate::codec::{
-    self, DEPTH_MAX, Decoder, Malformed, Wire, put_all, put_byte_strings, put_bytes, put_optional,
-    put_signed, put_varint,
-};
+use crate::codec::{self, Malformed, Nested, Nesting, ZeroIsNone, wire};
 use crate::keys::Kind;
 use crate::refusal::Refusal;
 
 /// The reply to one operation. The documentation of the operation says which one it returns.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// Done.
-    Ok,
+    Ok = 1,
     /// Not found, or a condition did not hold.
-    Nil,
+    Nil = 2,
     /// A number.
-    Int(i64),
+    Int(i64) = 3,
     /// A value.
-    Bytes(Bytes),
+    Bytes(Bytes) = 4,
     /// Several replies.
-    Array(Vec<Reply>),
+    Array(#[wire(Nested)] Vec<Reply>) = 5,
     /// The data type of a key; `None`: there is no such key.
-    Type(Option<Kind>),
+    Type(#[wire(ZeroIsNone)] Option<Kind>) = 6,
     /// A page of keys in hash order.
-    Keys(KeyPage),
+    Keys(KeyPage) = 7,
     /// A page of pairs in key order.
-    Pairs(PairPage),
+    Pairs(PairPage) = 8,
     /// The operation was refused and changed nothing.
-    Refused(Refusal),
+    Refused(Refusal) = 9,
 }
 
 /// A page of a scan in hash order.
+#[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyPage {
     /// The matching keys, or members and values in turn; a page can be empty even if more pages follow.
@@ -42,6 +41,7 @@ pub struct KeyPage {
 }
 
 /// A page of a scan in key order.
+#[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PairPage {
     /// Keys and values; a page can be empty even if more pages follow.
@@ -151,85 +151,10 @@ impl From<Refusal> for Reply {
     }
 }
 
-impl Wire for Reply {
-    const VERSION: u8 = 1;
-
-    fn put(&self, out: &mut Vec<u8>, depth: u8) {
-        match self {
-            Reply::Ok => out.push(1),
-            Reply::Nil => out.push(2),
-            Reply::Int(number) => {
-                out.push(3);
-                put_signed(out, *number);
-            }
-            Reply::Bytes(bytes) => {
-                out.push(4);
-                put_bytes(out, bytes);
-            }
-            // No operation has such a reply.
-            Reply::Array(_) if depth >= DEPTH_MAX => {
-                Reply::Refused(Refusal::ReplyTooLarge).put(out, depth);
-            }
-            Reply::Array(replies) => {
-                out.push(5);
-                put_all(out, replies, depth);
-            }
-            Reply::Type(kind) => out.extend_from_slice(&[6, kind.map_or(0, |kind| kind as u8)]),
-            Reply::Keys(page) => {
-                out.push(7);
-                put_byte_strings(out, &page.keys);
-                out.push(u8::from(page.next.is_some()));
-                if let Some(next) = page.next {
-                    put_varint(out, next);
-                }
-            }
-            Reply::Pairs(page) => {
-                out.push(8);
-                put_varint(out, page.pairs.len() as u64);
-                for (key, value) in &page.pairs {
-                    put_bytes(out, key);
-                    put_bytes(out, value);
-                }
-                put_optional(out, page.next.as_ref());
-            }
-            Reply::Refused(refusal) => out.extend_from_slice(&[9, refusal.number()]),
-        }
-    }
-
-    fn take(input: &mut Decoder, depth: u8) -> Result<Self, Malformed> {
-        let error = input.expected("reply");
-        Ok(match input.byte()? {
-            1 => Reply::Ok,
-            2 => Reply::Nil,
-            3 => Reply::Int(input.signed()?),
-            4 => Reply::Bytes(input.bytes()?),
-            5 => Reply::Array(input.list(depth)?),
-            6 => match input.byte()? {
-                0 => Reply::Type(None),
-                number => Reply::Type(Some(Kind::of(number).ok_or(error)?)),
-            },
-            7 => {
-                let keys = input.byte_strings()?;
-                let next = if input.flag()? { Some(input.varint()?) } else { None };
-                Reply::Keys(KeyPage { keys, next })
-            }
-            8 => {
-                let pairs = input.items(|input| Ok((input.bytes()?, input.bytes()?)))?;
-                Reply::Pairs(PairPage { pairs, next: input.optional()? })
-            }
-            9 => Reply::Refused(Refusal::take(input)?),
-            _ => return Err(error),
-        })
-    }
-
-    fn size_hint(&self) -> usize {
-        16 + match self {
-            Reply::Bytes(bytes) => bytes.len(),
-            Reply::Array(replies) => replies.iter().map(Reply::size_hint).sum(),
-            Reply::Keys(page) => page.keys.iter().map(|key| key.len() + 4).sum(),
-            Reply::Pairs(page) => page.pairs.iter().map(|(k, v)| k.len() + v.len() + 8).sum(),
-            Reply::Ok | Reply::Nil | Reply::Int(_) | Reply::Type(_) | Reply::Refused(_) => 0,
-        }
+impl Nesting for Reply {
+    /// No operation has so deep a reply.
+    fn stand_in(&self) -> Option<Reply> {
+        matches!(self, Reply::Array(_)).then(|| Refusal::ReplyTooLarge.into())
     }
 }
 

@@ -19,9 +19,6 @@ const BYTES_PER_BYTE: usize = 512;
 /// Lists reserve capacity for some items before the first is decoded, on every level of nesting.
 const BYTES_ALWAYS: usize = 256 << 10;
 
-/// How much larger than its estimated size a write may be, for every 16 bytes beside keys and values.
-const WRITE_BYTES_BEYOND_ESTIMATE: usize = 16;
-
 fuzz_target!(|data: &[u8]| {
     let [kind, bytes @ ..] = data else { return };
     let bytes = Bytes::copy_from_slice(bytes);
@@ -80,18 +77,12 @@ fn check_section(section: &Section) {
     );
 }
 
-/// Limits on proposals use estimated sizes, which must not be much too low.
+/// Limits on proposals use the sizes of writes, which must be exact.
 fn check(writes: &[Write]) {
-    let estimate: usize = writes.iter().map(estimated_bytes).sum();
-    assert!(Write::encode_all(writes).len() <= estimate + 16);
+    for write in writes {
+        // The version and the count of the list take a byte each.
+        assert_eq!(Write::encode_all(std::slice::from_ref(write)).len(), 2 + write.size_bytes());
+    }
     let refused = writes.iter().filter_map(|write| write.check().err());
     refused.for_each(|refusal| assert!(!refusal.error_for("set").is_empty()));
-}
-
-fn estimated_bytes(write: &Write) -> usize {
-    let inside = match write {
-        Write::Atomic(writes) => writes.len() * WRITE_BYTES_BEYOND_ESTIMATE,
-        _ => 0,
-    };
-    write.size_bytes() + inside + WRITE_BYTES_BEYOND_ESTIMATE
 }

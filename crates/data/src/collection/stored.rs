@@ -2,27 +2,22 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed};
+use crate::codec::{self, Wire};
 use crate::collection::Elements;
 use flin_storage::engine::{EngineError, Result};
 
 /// A value that is persisted in a collection's record or in an element.
-pub(crate) trait Stored: Sized {
-    fn put(&self, out: &mut Vec<u8>);
-    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed>;
-
+pub(crate) trait Stored: Wire {
     fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(32);
-        self.put(&mut out);
-        Bytes::from(out)
+        codec::encode(self)
     }
 
     fn decode(bytes: Bytes) -> Result<Self> {
-        let mut input = Decoder::new(bytes);
-        let value = Self::take(&mut input).and_then(|value| input.end().map(|()| value));
-        value.map_err(|error| EngineError::new("read a collection", error))
+        codec::decode(bytes).map_err(|error| EngineError::new("read a collection", error))
     }
 }
+
+impl<T: Wire> Stored for T {}
 
 /// The decoded value of an element; `None` if there is no such element.
 pub(crate) fn load<S: Stored>(collection: &dyn Elements, element: &[u8]) -> Result<Option<S>> {

@@ -4,7 +4,7 @@ pub(crate) mod operation;
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed};
+use crate::codec::{Decoder, Encoder, Malformed, Wire};
 use crate::refusal::Refusal;
 
 /// What the stored keys of databases from 1 on begin with, before the number. The bytes are random, so that no key of database 0
@@ -87,21 +87,17 @@ impl Database {
         numbers.map(|range| range.map(|number| Database(number).key(&Bytes::new())))
     }
 
-    pub(crate) fn take(input: &mut Decoder) -> Result<Database, Malformed> {
-        let error = input.expected("database");
-        Database::stored(input.byte()?).ok_or(error)
-    }
-
-    pub(crate) fn put_optional(out: &mut Vec<u8>, database: Option<Database>) {
-        out.push(database.is_some().into());
-        out.extend(database.map(Database::number));
-    }
-
-    pub(crate) fn take_optional(input: &mut Decoder) -> Result<Option<Database>, Malformed> {
-        input.flag()?.then(|| Database::take(input)).transpose()
-    }
-
     fn stored(number: u8) -> Option<Database> {
         (number < Self::COUNT || number == Self::SYSTEM.0).then_some(Database(number))
+    }
+}
+
+impl Wire for Database {
+    fn put(&self, out: &mut impl Encoder) {
+        self.0.put(out);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        input.take_as("database", Database::stored)
     }
 }

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_varint};
+use crate::codec::wire;
 use crate::reply::Reply;
 use flin_storage::ids::LogIndex;
 
 /// A request for [`Changes`].
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangesRequest {
     /// The last entry that the node knows of.
@@ -22,17 +23,6 @@ pub struct Changes {
     pub applied: LogIndex,
     /// The keys of each write, with its entry; `None` if any key may have changed.
     pub keys: Option<Vec<(LogIndex, Bytes)>>,
-}
-
-impl ChangesRequest {
-    pub(crate) fn put(self, out: &mut Vec<u8>) {
-        put_varint(out, self.after.0);
-        put_varint(out, self.wait_ms.into());
-    }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        Ok(ChangesRequest { after: LogIndex(input.varint()?), wait_ms: input.small()? })
-    }
 }
 
 impl Changes {

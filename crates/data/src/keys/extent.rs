@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_varint};
+use crate::codec::{Decoder, Malformed, Wire, wire};
 use crate::keys::Record;
 
 impl Record {
@@ -19,6 +19,7 @@ impl Record {
 }
 
 /// The size of a collection.
+#[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
     /// The number of its elements.
@@ -35,9 +36,7 @@ impl Extent {
     /// The persisted form: three varints, then the metadata of the data type.
     pub fn encode(self, metadata: &[u8]) -> Bytes {
         let mut out = Vec::with_capacity(16 + metadata.len());
-        for number in [self.count, self.bytes, self.first] {
-            put_varint(&mut out, number);
-        }
+        self.append_to(&mut out);
         out.extend_from_slice(metadata);
         Bytes::from(out)
     }
@@ -48,8 +47,6 @@ impl Extent {
     /// [`Malformed`] for anything that it does not produce.
     pub fn decode(bytes: Bytes) -> Result<(Extent, Bytes), Malformed> {
         let mut input = Decoder::new(bytes);
-        let extent =
-            Extent { count: input.varint()?, bytes: input.varint()?, first: input.varint()? };
-        Ok((extent, input.rest()))
+        Ok((input.take()?, input.rest()))
     }
 }

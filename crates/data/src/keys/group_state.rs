@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_configuration, put_varint};
+use crate::codec::{Decoder, Malformed, Wire};
 use crate::handover::Ownership;
 use crate::keys::{Owner, PartitionState, group_key, group_range};
 use flin_storage::engine::{Edit, Engine, EngineError, Reader, Result, WriteBatch};
@@ -149,15 +149,10 @@ impl GroupState {
                 .encode();
         }
         let mut out = Vec::with_capacity(64);
-        out.push(VERSION);
-        put_varint(&mut out, applied.0);
-        put_varint(&mut out, applied_term.0);
-        put_configuration(&mut out, &self.configuration);
-        self.ownership.put(&mut out);
-        if let Some((index, term)) = self.needed_snapshot {
-            put_varint(&mut out, index.0);
-            put_varint(&mut out, term.0);
-        }
+        (VERSION, applied, applied_term).append_to(&mut out);
+        self.configuration.append_to(&mut out);
+        self.ownership.append_to(&mut out);
+        self.needed_snapshot.iter().for_each(|needed| needed.append_to(&mut out));
         out.into()
     }
 
@@ -171,15 +166,12 @@ impl GroupState {
             return GroupState::within(PartitionState::decode(bytes)?).ok_or(error);
         }
         let state = GroupState {
-            applied: LogIndex(input.varint()?),
-            applied_term: Term(input.varint()?),
-            configuration: input.configuration()?,
-            ownership: Ownership::take(&mut input)?,
+            applied: input.take()?,
+            applied_term: input.take()?,
+            configuration: input.take()?,
+            ownership: input.take()?,
             is_separate: true,
-            needed_snapshot: match input.is_at_end() {
-                true => None,
-                false => Some((LogIndex(input.varint()?), Term(input.varint()?))),
-            },
+            needed_snapshot: input.take_unless_at_end()?,
         };
         input.end().map(|()| state)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_configuration, put_varint};
+use crate::codec::{Decoder, Malformed, Wire};
 use crate::database::Database;
 use crate::keys::{DataSize, EngineKey};
 use crate::restore::state::RestoreState;
@@ -178,33 +178,23 @@ impl PartitionState {
             false if is_first_level => 2,
             false => 3,
         };
+
         out.push(version);
-        for number in [self.applied.0, self.applied_term.0, self.last_time.0, self.keys] {
-            put_varint(&mut out, number);
-        }
+        (self.applied, self.applied_term, self.last_time, self.keys).append_to(&mut out);
         match self.owner {
-            Owner::FirstGroup(ref configuration) => put_configuration(&mut out, configuration),
-            Owner::Listed { epoch } => {
-                [epoch.0, 0].into_iter().for_each(|it| put_varint(&mut out, it))
-            }
-            Owner::Frozen { epoch, target } => {
-                [epoch.0, target.0.into()].into_iter().for_each(|it| put_varint(&mut out, it))
-            }
+            Owner::FirstGroup(ref configuration) => configuration.append_to(&mut out),
+            Owner::Listed { epoch } => (epoch, GroupId::META).append_to(&mut out),
+            Owner::Frozen { epoch, target } => (epoch, target).append_to(&mut out),
         }
-        put_varint(&mut out, self.due_from.0);
+        self.due_from.append_to(&mut out);
         if version >= 3 {
-            self.transactions.put(&mut out);
-            put_varint(&mut out, self.database_keys.len() as u64);
-            for (database, keys) in &self.database_keys {
-                out.push(database.number());
-                put_varint(&mut out, *keys);
-            }
-            self.restore.put(&mut out);
+            self.transactions.append_to(&mut out);
+            self.database_keys.append_to(&mut out);
+            self.restore.append_to(&mut out);
         }
         if version >= 4 {
-            put_varint(&mut out, self.size.bytes);
-            // The usual value then takes one byte.
-            put_varint(&mut out, self.size.counted_until.wrapping_add(1));
+            // The usual value of `counted_until` then takes one byte.
+            (self.size.bytes, self.size.counted_until.wrapping_add(1)).append_to(&mut out);
         }
         Bytes::from(out)
     }
@@ -220,26 +210,18 @@ impl PartitionState {
         if !(1..=VERSION).contains(&version) {
             return Err(error);
         }
-        let applied = LogIndex(input.varint()?);
-        let applied_term = Term(input.varint()?);
-        let last_time = Timestamp(input.varint()?);
-        let keys = input.varint()?;
+
+        let (applied, applied_term, last_time, keys) = input.take()?;
         let owner = match version {
-            VERSION => match (HandoverId(input.varint()?), input.group()?) {
+            VERSION => match input.take::<(HandoverId, GroupId)>()? {
                 (epoch, GroupId::META) => Owner::Listed { epoch },
                 (epoch, target) => Owner::Frozen { epoch, target },
             },
-            _ => Owner::FirstGroup(input.configuration()?),
+            _ => Owner::FirstGroup(input.take()?),
         };
-        let due_from = Timestamp(if version >= 2 { input.varint()? } else { 0 });
-        let (transactions, database_keys) = if version >= 3 {
-            let count = |input: &mut Decoder| Ok((Database::take(input)?, input.varint()?));
-            (TransactionTable::take(&mut input)?, input.items(count)?.into_iter().collect())
-        } else {
-            Default::default()
-        };
-        let restore =
-            if version >= 3 { RestoreState::take(&mut input)? } else { Default::default() };
+        let due_from = if version >= 2 { input.take()? } else { Timestamp(0) };
+        let (transactions, database_keys, restore) =
+            if version >= 3 { input.take()? } else { Default::default() };
         let size = match version {
             4.. => {
                 DataSize { bytes: input.varint()?, counted_until: input.varint()?.wrapping_sub(1) }

@@ -5,12 +5,13 @@ use std::fmt;
 use bytes::{Buf, BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::codec::{Decoder, Malformed};
+use crate::codec::wire;
 use crate::database::Database;
 use flin_storage::engine::EngineError;
 use flin_storage::ids::{PartitionId, Timestamp};
 
 /// The data type of a user key's value. The numbers are persisted.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Kind {
@@ -78,24 +79,6 @@ impl Kind {
     /// Whether the value consists of elements, each with an engine key of its own.
     pub fn is_collection(self) -> bool {
         self != Kind::String
-    }
-}
-
-impl Kind {
-    pub(crate) fn put(self, out: &mut Vec<u8>) {
-        out.push(self as u8);
-    }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Kind, Malformed> {
-        let error = input.expected("kind of a key");
-        Kind::of(input.byte()?).ok_or(error)
-    }
-
-    /// As [`Kind::take`], but only for a hash or a set.
-    pub(crate) fn take_with_members(input: &mut Decoder) -> Result<Kind, Malformed> {
-        let error = input.expected("hash or set");
-        let kind = Kind::take(input)?;
-        if kind.has_members() { Ok(kind) } else { Err(error) }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_bytes};
+use crate::codec::{Decoder, Encoder, Malformed, Wire};
 use crate::keys::Kind;
 use crate::stream::operation::EntryId;
 
@@ -42,30 +42,30 @@ impl WaitFor {
     pub fn outlasts_other_types(&self) -> bool {
         !matches!(self, WaitFor::Message | WaitFor::Delivery { .. })
     }
+}
 
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
-        out.push(self.kind() as u8);
+/// The form begins with the data type. For a stream, a flag then tells the two variants apart.
+impl Wire for WaitFor {
+    fn put(&self, out: &mut impl Encoder) {
+        self.kind().put(out);
         match self {
             WaitFor::Value | WaitFor::Member | WaitFor::Message => {}
-            WaitFor::Entry { after } => {
-                out.push(0);
-                after.put(out);
-            }
+            WaitFor::Entry { after } => (false, *after).put(out),
             WaitFor::Delivery { group } => {
-                out.push(1);
-                put_bytes(out, group);
+                true.put(out);
+                group.put(out);
             }
         }
     }
 
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
         let error = input.expected("something to wait for");
-        Ok(match Kind::of(input.byte()?) {
-            Some(Kind::List) => WaitFor::Value,
-            Some(Kind::SortedSet) => WaitFor::Member,
-            Some(Kind::Queue) => WaitFor::Message,
-            Some(Kind::Stream) if input.flag()? => WaitFor::Delivery { group: input.bytes()? },
-            Some(Kind::Stream) => WaitFor::Entry { after: EntryId::take(input)? },
+        Ok(match Kind::take(input)? {
+            Kind::List => WaitFor::Value,
+            Kind::SortedSet => WaitFor::Member,
+            Kind::Queue => WaitFor::Message,
+            Kind::Stream if input.take()? => WaitFor::Delivery { group: input.take()? },
+            Kind::Stream => WaitFor::Entry { after: input.take()? },
             _ => return Err(error),
         })
     }

@@ -1,13 +1,13 @@
 //! The reads and writes of a partition and their replies, typed, with a versioned binary form.
 //!
 //! Operations carry no clock: a relative time to live stays relative until apply adds the command's timestamp.
-//! Everything here is persisted in logs and sent between nodes: numbers of variants are never reused.
+//! Everything here is persisted in logs and sent between nodes: numbers of variants are never
+//! reused, and fields keep their order. The module `codec` says how a declaration becomes bytes.
 
 mod awaited;
 mod keys;
 mod read;
 mod waiter;
-mod wire;
 mod write;
 
 pub use awaited::WaitFor;

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 
 use super::awaited::WaitFor;
-use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use crate::codec::wire;
 use flin_storage::ids::{NodeId, Timestamp};
 
 /// A blocked client. The one that has waited longest has the least id.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WaiterId {
     /// When it began to wait, by the clock of its node.
@@ -31,6 +32,7 @@ impl WaiterId {
 }
 
 /// A request to the wait queue of a key.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaiterRequest {
     /// The key.
@@ -44,54 +46,14 @@ pub struct WaiterRequest {
 }
 
 /// What a client does in a wait queue.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaiterStep {
-    /// Joins it, or stays in it. Returns `Int` 0 once there is something to take, else `Nil`.
-    Wait {
-        /// How long the leader may wait before it replies, in milliseconds.
-        ms: u32,
-    },
-    /// Leaves it. The reply means nothing.
-    Leave {
-        /// Whether it has taken something from this key.
-        has_taken: bool,
-    },
+    /// Joins it, or stays in it. Returns `Int` 0 once there is something to take, else `Nil`. The
+    /// leader may wait for `ms` milliseconds before it replies.
+    Wait { ms: u32 } = 0,
+    /// Leaves it, and says whether it has taken something from this key. The reply means nothing.
+    Leave { has_taken: bool } = 1,
     /// Does not join it, but waits until the waiters have used the turns that they have now. The reply means nothing.
-    Yield,
-}
-
-impl WaiterRequest {
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
-        put_bytes(out, &self.key);
-        for number in [self.id.since.0, self.id.node.0, self.id.sequence] {
-            put_varint(out, number);
-        }
-        self.what.put(out);
-        match self.step {
-            WaiterStep::Wait { ms } => {
-                out.push(0);
-                put_varint(out, ms.into());
-            }
-            WaiterStep::Leave { has_taken } => out.extend([1, u8::from(has_taken)]),
-            WaiterStep::Yield => out.push(2),
-        }
-    }
-
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        Ok(WaiterRequest {
-            key: input.bytes()?,
-            id: WaiterId {
-                since: Timestamp(input.varint()?),
-                node: NodeId(input.varint()?),
-                sequence: input.varint()?,
-            },
-            what: WaitFor::take(input)?,
-            step: match input.byte()? {
-                0 => WaiterStep::Wait { ms: input.small()? },
-                1 => WaiterStep::Leave { has_taken: input.flag()? },
-                2 => WaiterStep::Yield,
-                _ => return Err(input.expected("step of a waiter")),
-            },
-        })
-    }
+    Yield = 2,
 }

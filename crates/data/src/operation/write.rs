@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
-use crate::codec::{self, Malformed, Wire};
+use crate::codec::{self, Malformed, Nested, Nesting, Wire, wire};
 use crate::database::operation::DatabaseWrite;
 use crate::keys::Kind;
 use crate::list::operation::ListWrite;
-use crate::members::operation::MembersWrite;
+use crate::members::operation::{HashOrSet, MembersWrite};
 use crate::operation::Read;
 use crate::queue::operation::QueueWrite;
 use crate::refusal::{Refusal, check_key, check_pair};
@@ -14,193 +14,101 @@ use crate::restore::operation::RestoreWrite;
 use crate::sorted_set::operation::SortedSetWrite;
 use crate::stream::operation::StreamWrite;
 use crate::string::content::StringWrite;
-use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
+use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry, SetFlags};
 use crate::topic::operation::TopicWrite;
 use crate::transaction::operation::TransactionWrite;
 use crate::transaction::table::TransactionId;
 
 /// A write of a partition. Expired keys are absent to all of them. Writes that depend on the value of a string
-/// are refused if the key holds another data type.
+/// are refused if the key holds another data type. Where a variant has a `write`, that defines the
+/// reply.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     /// Sets a key. Returns `Ok`, or `Nil` if the condition did not hold; with `return_old` always the old
     /// value, or `Nil` if there was none.
     Set {
-        /// The key.
         key: Bytes,
-        /// Its new value.
         value: Bytes,
-        /// Its new time to live.
         expiry: Expiry,
-        /// The condition for the write.
+        #[wire(SetFlags)]
         condition: Condition,
-        /// Whether to return the old value.
+        #[wire(joined)]
         return_old: bool,
-    },
+    } = 1,
     /// Sets all of the keys or none, without an expiry; the last pair of a key counts. Returns `Ok`.
-    SetMany {
-        /// Keys and values.
-        pairs: Vec<(Bytes, Bytes)>,
-    },
+    SetMany { pairs: Vec<(Bytes, Bytes)> } = 2,
     /// Removes a key. Returns its value, or `Nil`.
-    GetDel {
-        /// The key.
-        key: Bytes,
-    },
+    GetDel { key: Bytes } = 3,
     /// Changes the expiry of a key. Returns its value, or `Nil`. [`Expiry::None`] removes the expiry,
     /// [`Expiry::Keep`] changes nothing.
-    GetEx {
-        /// The key.
-        key: Bytes,
-        /// Its new time to live.
-        expiry: Expiry,
-    },
+    GetEx { key: Bytes, expiry: Expiry } = 4,
     /// Removes keys. Returns `Int`: how many existed.
-    Delete {
-        /// The keys.
-        keys: Vec<Bytes>,
-    },
+    Delete { keys: Vec<Bytes> } = 5,
     /// Adds to a decimal counter, which begins at zero, and keeps its expiry. Returns `Int`: the sum.
-    Increment {
-        /// The key.
-        key: Bytes,
-        /// What to add.
-        by: i64,
-    },
+    Increment { key: Bytes, by: i64 } = 6,
     /// Appends to a value, which begins empty, and keeps its expiry. Returns `Int`: the length.
-    Append {
-        /// The key.
-        key: Bytes,
-        /// What to append.
-        value: Bytes,
-    },
-    /// Overwrites a part of a value, padded with zero bytes, and keeps its expiry. Returns `Int`: the
-    /// length. An empty `value` changes nothing.
-    SetRange {
-        /// The key.
-        key: Bytes,
-        /// The offset of the part; not negative.
-        offset: i64,
-        /// The part.
-        value: Bytes,
-    },
+    Append { key: Bytes, value: Bytes } = 7,
+    /// Overwrites a part of a value, padded with zero bytes, and keeps its expiry. Returns `Int`:
+    /// the length. An empty `value` changes nothing, and `offset` must not be negative.
+    SetRange { key: Bytes, offset: i64, value: Bytes } = 8,
     /// Sets the expiry of a key. Returns `Int`: 1, or 0 if the key is absent or the condition did not hold.
-    Expire {
-        /// The key.
-        key: Bytes,
-        /// When it expires.
-        at: ExpireTime,
-        /// The condition for the write.
-        condition: ExpireCondition,
-    },
+    Expire { key: Bytes, at: ExpireTime, condition: ExpireCondition } = 9,
     /// Removes the expiry of a key. Returns `Int`: 1 if there was one, else 0.
-    Persist {
-        /// The key.
-        key: Bytes,
-    },
-    /// Gives a value and its expiry another key, in place of whatever that holds. Neither may be a queue or a topic. Returns `Ok`.
-    Rename {
-        /// The key.
-        key: Bytes,
-        /// The other key, in the same partition.
-        to: Bytes,
-    },
+    Persist { key: Bytes } = 10,
+    /// Gives a value and its expiry another key in the same partition, in place of whatever that
+    /// holds. Neither may be a queue or a topic. Returns `Ok`.
+    Rename { key: Bytes, to: Bytes } = 41,
     /// Replaces the value and removes the expiry, but only if the value is the expected one. Returns `Ok`, or
     /// the actual value: `Bytes` or `Nil`.
     CompareAndSet {
-        /// The key.
         key: Bytes,
         /// The value that the key must have; `None`: the key must be absent.
         expected: Option<Bytes>,
         /// The new value; `None` removes the key.
         value: Option<Bytes>,
-    },
+    } = 11,
     /// A batch of writes that are applied one after the other, with no other write in between. Returns an `Array` of
     /// their replies; a refused write does not undo the others. A batch cannot contain another batch.
-    Atomic(Vec<Write>),
+    Atomic(#[wire(Nested)] Vec<Write>) = 12,
     /// As `Atomic`, but only if none of the keys has changed; otherwise returns `Nil` and does nothing.
     IfUnchanged {
         /// Keys with the replies to [`Read::Mark`].
         marks: Vec<(Bytes, u64)>,
-        /// The writes.
+        #[wire(Nested)]
         writes: Vec<Write>,
-    },
+    } = 19,
     /// A read inside a transaction, which sees the writes before it. It must name its keys.
-    Ask(Read),
+    Ask(Read) = 20,
     /// A write that depends on the content of a string.
-    String {
-        /// The key.
-        key: Bytes,
-        /// The write, which defines the reply.
-        write: StringWrite,
-    },
+    String { key: Bytes, write: StringWrite } = 24,
     /// A write of the hash or the set at a key.
     Members {
-        /// The key.
         key: Bytes,
-        /// [`Kind::Hash`] or [`Kind::Set`].
+        #[wire(HashOrSet)]
         kind: Kind,
-        /// The write, which defines the reply.
         write: MembersWrite,
-    },
+    } = 15,
     /// A write of the list at a key.
-    List {
-        /// The key.
-        key: Bytes,
-        /// The write, which defines the reply.
-        write: ListWrite,
-    },
+    List { key: Bytes, write: ListWrite } = 16,
     /// A write of the sorted set at a key.
-    SortedSet {
-        /// The key.
-        key: Bytes,
-        /// The write, which defines the reply.
-        write: SortedSetWrite,
-    },
+    SortedSet { key: Bytes, write: SortedSetWrite } = 23,
     /// A write of the queue at a key.
-    Queue {
-        /// The key.
-        key: Bytes,
-        /// The write, which defines the reply.
-        write: QueueWrite,
-    },
+    Queue { key: Bytes, write: QueueWrite } = 17,
     /// A write of the stream at a key.
-    Stream {
-        /// The key.
-        key: Bytes,
-        /// The write, which defines the reply.
-        write: StreamWrite,
-    },
+    Stream { key: Bytes, write: StreamWrite } = 18,
     /// A write of the topic at a key.
-    Topic {
-        /// The key.
-        key: Bytes,
-        /// The write, which defines the reply.
-        write: TopicWrite,
-    },
+    Topic { key: Bytes, write: TopicWrite } = 21,
     /// A step of a transaction's commit.
-    Transaction {
-        /// The transaction.
-        id: TransactionId,
-        /// The step, which defines the reply.
-        write: TransactionWrite,
-    },
-    /// A step of a restore.
-    Restore {
-        /// Identifies the restored data; not 0.
-        id: u64,
-        /// The step, which defines the reply.
-        write: RestoreWrite,
-    },
+    Transaction { id: TransactionId, write: TransactionWrite } = 22,
+    /// A step of a restore. `id` identifies the restored data, and is not 0.
+    Restore { id: u64, write: RestoreWrite } = 40,
     /// A write of whole databases.
-    Database(DatabaseWrite),
+    Database(DatabaseWrite) = 27,
     /// Removes every key. Returns `Ok`.
-    Flush,
-    /// Removes expired keys, the earliest first. Returns `Int`: how many.
-    ExpireDue {
-        /// The most keys to remove.
-        limit: u32,
-    },
+    Flush = 13,
+    /// Removes at most `limit` expired keys, the earliest first. Returns `Int`: how many.
+    ExpireDue { limit: u32 } = 14,
 }
 
 impl Write {
@@ -228,9 +136,9 @@ impl Write {
         codec::decode_all(bytes)
     }
 
-    /// About how many bytes this write takes in a command, for limits on what is proposed.
+    /// How many bytes this write takes in a command, for limits on what is proposed.
     pub fn size_bytes(&self) -> usize {
-        self.size_hint()
+        self.encoded_len()
     }
 
     /// The key that has to hold a string, because this write depends on its value.
@@ -362,5 +270,13 @@ impl Write {
 
     fn check_in_batch(&self) -> Result<(), Refusal> {
         if self.is_batch() { Err(Refusal::NestedBatch) } else { self.check() }
+    }
+}
+
+impl Nesting for Write {
+    /// A batch inside a batch is refused, whatever it holds.
+    fn stand_in(&self) -> Option<Write> {
+        let has_list = matches!(self, Write::Atomic(_) | Write::IfUnchanged { .. });
+        has_list.then(|| Write::Delete { keys: Vec::new() })
     }
 }

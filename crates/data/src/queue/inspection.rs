@@ -4,10 +4,11 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use crate::codec::wire;
 use crate::refusal::{Refusal, check_name};
 
 /// The state of a message. The numbers are persisted.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum MessageState {
@@ -23,6 +24,7 @@ pub enum MessageState {
 
 /// A place among the messages of one state. Ready ones are ordered by priority, delayed and leased ones by the end of their wait,
 /// and dead ones by id alone.
+#[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessagePosition {
     /// The rank of the priority, or the time.
@@ -35,6 +37,7 @@ pub struct MessagePosition {
 ///
 /// A *description* is an `Array` of a message's id, state, priority, deliveries, the end of its delay or lease, its expiry and
 /// its size (all `Int`), its reason (`Bytes`, or `Nil` unless it is dead), its payload (`Bytes` or `Nil`) and its headers (`Array`).
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Inspection {
     /// Returns an `Array` of the position of the next page (an `Array` of two `Int`s, or `Nil`) and an `Array` of descriptions.
@@ -49,18 +52,13 @@ pub enum Inspection {
         count: u32,
         /// Only dead messages whose reason contains this.
         reason: Bytes,
-    },
+    } = 1,
     /// Returns the whole description of a message, or `Nil`.
-    Message {
-        /// The message.
-        id: u64,
-    },
-    /// Counts among the oldest dead messages. Returns an `Array` of whether that were all of them and how many match (`Int`s), and
-    /// an `Array` of some of their reasons, each an `Array` of its beginning (`Bytes`) and its count (`Int`).
-    Reasons {
-        /// Only reasons that contain this.
-        containing: Bytes,
-    },
+    Message { id: u64 } = 2,
+    /// Counts among the oldest dead messages. Returns an `Array` of whether that were all of them
+    /// and how many match (`Int`s), and an `Array` of some of their reasons, each an `Array` of its
+    /// beginning (`Bytes`) and its count (`Int`). Only reasons that contain `containing` match.
+    Reasons { containing: Bytes } = 3,
 }
 
 impl MessageState {
@@ -77,11 +75,6 @@ impl MessageState {
             MessageState::Dead => "dead",
         }
     }
-
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("state of a message");
-        MessageState::ALL.get(usize::from(input.byte()?)).copied().ok_or(error)
-    }
 }
 
 impl Inspection {
@@ -92,40 +85,5 @@ impl Inspection {
             }
             Inspection::Message { .. } => Ok(()),
         }
-    }
-
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Inspection::List { state, from, count, reason } => {
-                out.extend([1, *state as u8]);
-                for number in [from.order, from.id, u64::from(*count)] {
-                    put_varint(out, number);
-                }
-                put_bytes(out, reason);
-            }
-            Inspection::Message { id } => {
-                out.push(2);
-                put_varint(out, *id);
-            }
-            Inspection::Reasons { containing } => {
-                out.push(3);
-                put_bytes(out, containing);
-            }
-        }
-    }
-
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("inspection of a queue");
-        Ok(match input.byte()? {
-            1 => Inspection::List {
-                state: MessageState::take(input)?,
-                from: MessagePosition { order: input.varint()?, id: input.varint()? },
-                count: input.small()?,
-                reason: input.bytes()?,
-            },
-            2 => Inspection::Message { id: input.varint()? },
-            3 => Inspection::Reasons { containing: input.bytes()? },
-            _ => return Err(error),
-        })
     }
 }

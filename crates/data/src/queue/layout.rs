@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 
 use bytes::{BufMut, Bytes};
 
-use crate::codec::{Decoder, Malformed, put_byte_strings, put_bytes, put_varint};
+use crate::codec::{self, Decoder, Wire, wire};
 use crate::collection::Elements;
 use crate::queue::inspection::MessageState;
 use crate::queue::operation::{MESSAGES_MAX, Message, PRIORITY_MAX, Receipt};
@@ -25,6 +25,7 @@ use flin_storage::engine::{EngineError, Result};
 pub(super) const DEAD_EXAMINED_MAX: u32 = 10_000;
 
 /// Everything about a message that changes while it is in a queue.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Status {
     pub priority: u8,
@@ -42,24 +43,11 @@ pub(super) struct Status {
 
 impl Status {
     pub fn encode(self) -> Bytes {
-        let mut out = vec![self.priority, self.state as u8];
-        let deliveries = [self.deliveries, self.forgiven].map(u64::from);
-        for number in deliveries.into_iter().chain([self.until, self.expires, self.bytes]) {
-            put_varint(&mut out, number);
-        }
-        Bytes::from(out)
+        codec::encode(&self)
     }
 
     fn decode(bytes: Bytes) -> Result<Self> {
-        Self::take(Decoder::new(bytes)).map_err(|e| EngineError::new("read a message's status", e))
-    }
-
-    fn take(mut input: Decoder) -> std::result::Result<Self, Malformed> {
-        let priority = input.byte()?;
-        let state = MessageState::take(&mut input)?;
-        let (deliveries, forgiven) = (input.small()?, input.small()?);
-        let (until, expires, bytes) = (input.varint()?, input.varint()?, input.varint()?);
-        Ok(Status { priority, state, deliveries, forgiven, until, expires, bytes })
+        Decoder::new(bytes).take().map_err(|e| EngineError::new("read a message's status", e))
     }
 
     pub fn has_expired(self, now: u64) -> bool {
@@ -152,23 +140,16 @@ pub(super) fn id_of(element: &[u8]) -> u64 {
 
 /// The persisted form of headers and payload.
 pub(super) fn encode_body(message: &Message) -> Bytes {
-    let mut out = Vec::with_capacity(message.payload.len() + 8);
-    put_byte_strings(&mut out, &message.headers);
-    put_bytes(&mut out, &message.payload);
+    let mut out = Vec::with_capacity(message.headers.encoded_len() + message.payload.encoded_len());
+    message.headers.append_to(&mut out);
+    message.payload.append_to(&mut out);
     Bytes::from(out)
-}
-
-fn decode_body(bytes: Bytes) -> std::result::Result<(Vec<Bytes>, Bytes), Malformed> {
-    let mut input = Decoder::new(bytes);
-    let body = (input.byte_strings()?, input.bytes()?);
-    input.end()?;
-    Ok(body)
 }
 
 /// The headers and the payload of a message.
 pub(super) fn load_body(queue: &dyn Elements, id: u64) -> Result<(Vec<Bytes>, Bytes)> {
     let body = queue.get(&body(id))?.unwrap_or_default();
-    decode_body(body).map_err(|error| EngineError::new("read a message", error))
+    codec::decode(body).map_err(|error| EngineError::new("read a message", error))
 }
 
 /// Whether `part` is in the reason of a dead message. Every reason contains the empty text.

@@ -1,6 +1,6 @@
 //! The settings of a queue, and their limits.
 
-use crate::codec::{Decoder, Malformed, put_varint};
+use crate::codec::{Decoder, Malformed, put_varint, wire};
 
 /// The longest time that a message can be delayed, leased or kept, in milliseconds: ten years.
 pub const QUEUE_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1000;
@@ -9,6 +9,7 @@ pub const QUEUE_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1000;
 pub const QUEUE_SHARDS_MAX: u32 = 32;
 
 /// A setting of a queue. The numbers are persisted.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum QueueSetting {

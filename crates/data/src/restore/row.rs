@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_bytes};
+use crate::codec::{Decoder, Malformed, put_bytes, wire};
 use crate::keys::{
     EngineKey, PartitionState, Record, RecordHeader, Space, element_of, element_range, space_range,
     unreadable_record, user_key_of_data,
@@ -15,6 +15,7 @@ use flin_storage::engine::{self, KeyRange, Reader};
 use flin_storage::ids::PartitionId;
 
 /// A key of the engine with its value.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     /// The whole engine key, with the partition that it was read from.
@@ -44,18 +45,9 @@ impl Row {
     pub fn decode_page(page: Bytes) -> Result<Vec<Row>, Malformed> {
         let (mut input, mut rows) = (Decoder::new(page), Vec::new());
         while !input.is_at_end() {
-            rows.push(Row::take(&mut input)?);
+            rows.push(input.take()?);
         }
         Ok(rows)
-    }
-
-    pub(super) fn put(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
-        put_bytes(out, key);
-        put_bytes(out, value);
-    }
-
-    pub(super) fn take(input: &mut Decoder) -> Result<Row, Malformed> {
-        Ok(Row { key: input.bytes()?, value: input.bytes()? })
     }
 }
 
@@ -96,7 +88,9 @@ struct Pages<'a, T, E> {
 
 impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
     fn add(&mut self, key: &[u8], value: &[u8]) -> ControlFlow<()> {
-        Row::put(&mut self.page, key, value);
+        // This is the form of a `Row`, without the copies that making one would take.
+        put_bytes(&mut self.page, key);
+        put_bytes(&mut self.page, value);
         if self.page.len() >= PAGE_BYTES_MAX && self.taken.is_ok() {
             let next = Vec::with_capacity(PAGE_BYTES_MAX + PAGE_BYTES_MAX / 16);
             self.taken = (self.take)(mem::replace(&mut self.page, next).into());

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_varint};
+use crate::codec::{Decoder, Encoder, Malformed, Wire};
 use crate::reply::Reply;
 
 /// A floating point number other than NaN and -0.
@@ -28,15 +28,16 @@ impl Score {
     pub fn from_reply(reply: &Reply) -> Option<Score> {
         Score::new(Score(reply.to_integer().ok()?).get())
     }
+}
 
-    pub(super) fn put(self, out: &mut Vec<u8>) {
+impl Wire for Score {
+    fn put(&self, out: &mut impl Encoder) {
         // Round numbers end with zero bytes, which a varint leaves out if they come first.
-        put_varint(out, self.get().to_bits().swap_bytes());
+        self.get().to_bits().swap_bytes().put(out);
     }
 
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("score");
-        Score::new(f64::from_bits(input.varint()?.swap_bytes())).ok_or(error)
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        input.take_as("score", |bits: u64| Score::new(f64::from_bits(bits.swap_bytes())))
     }
 }
 

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use flin_batch::{BATCH_ENTRIES_MAX, Batch};
 
-use crate::codec::{Decoder, Malformed, put_byte_strings, put_bytes, put_varint};
+use crate::codec::{Decoder, Encoder, Malformed, Wire};
 use crate::collection::{Elements, Stored, load};
 use crate::limits::RUN_REPLY_BYTES;
 use crate::reply::Reply;
@@ -40,32 +40,26 @@ pub(super) struct IdRange {
     pub number: u64,
 }
 
-impl Stored for StoredEntries {
-    fn put(&self, out: &mut Vec<u8>) {
+impl Wire for StoredEntries {
+    fn put(&self, out: &mut impl Encoder) {
         match self {
             StoredEntries::Entry(Entry { number, fields }) => {
-                put_varint(out, *number);
-                put_byte_strings(out, fields);
+                number.put(out);
+                fields.put(out);
             }
             StoredEntries::Batch(number, batch) => {
                 // Entry numbers begin at 1, so 0 marks a batch.
-                put_varint(out, 0);
-                put_varint(out, *number);
-                put_varint(out, u64::from(batch.count().get()));
-                put_bytes(out, batch.frame());
+                [0, *number].put(out);
+                batch.put(out);
             }
         }
     }
 
     fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
-        match input.varint()? {
-            0 => {
-                let (number, error) = (input.varint()?, input.expected("number of entries"));
-                let count = input.small()?.try_into().map_err(|_| error)?;
-                Ok(StoredEntries::Batch(number, Batch::known(count, input.bytes()?)))
-            }
-            number => Ok(StoredEntries::Entry(Entry { number, fields: input.byte_strings()? })),
-        }
+        Ok(match input.varint()? {
+            0 => StoredEntries::Batch(input.take()?, input.take()?),
+            number => StoredEntries::Entry(Entry { number, fields: input.take()? }),
+        })
     }
 }
 

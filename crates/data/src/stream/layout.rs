@@ -18,8 +18,8 @@ use std::ops::ControlFlow;
 
 use bytes::{BufMut, Bytes};
 
-use crate::codec::{Decoder, Malformed, put_bytes, put_signed, put_varint};
-use crate::collection::{Elements, Stored};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
+use crate::collection::Elements;
 use crate::reply::Reply;
 use crate::stream::operation::{EntryId, STREAM_LIMITS};
 use flin_storage::engine::Result;
@@ -69,6 +69,7 @@ pub(super) struct Group {
     pub tombstones: u64,
 }
 
+#[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Consumer {
     /// When it last asked for entries.
@@ -77,6 +78,7 @@ pub(super) struct Consumer {
 }
 
 /// An idempotent producer.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProducerState {
     /// The greatest sequence number that it has sent.
@@ -86,6 +88,7 @@ pub(super) struct ProducerState {
 }
 
 /// An entry that was delivered and not acknowledged.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pending {
     pub delivered_ms: u64,
@@ -114,55 +117,35 @@ impl StreamState {
     }
 }
 
-impl Stored for StreamState {
-    fn put(&self, out: &mut Vec<u8>) {
-        [self.last, self.deleted, self.first].iter().for_each(|id| id.put(out));
-        let numbers = [self.added, self.entries, self.bytes, self.groups, self.keys];
-        numbers.iter().chain(&self.limits).for_each(|number| put_varint(out, *number));
+impl Wire for StreamState {
+    fn put(&self, out: &mut impl Encoder) {
+        [self.last, self.deleted, self.first].put(out);
+        [self.added, self.entries, self.bytes, self.groups, self.keys].put(out);
+        self.limits.put(out);
+
         // Streams without batches keep the form from before there were any.
         if self.last_batched != EntryId::default() || self.added_offset != 0 {
             self.last_batched.put(out);
         }
         if self.added_offset != 0 {
-            put_signed(out, self.added_offset);
+            self.added_offset.put(out);
         }
     }
 
     fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
-        let mut id = || EntryId::take(input);
-        let (last, deleted, first) = (id()?, id()?, id()?);
-        let (added, entries) = (input.varint()?, input.varint()?);
-        let (bytes, groups, keys) = (input.varint()?, input.varint()?, input.varint()?);
-        let mut limits = [0; STREAM_LIMITS.len()];
-        for limit in &mut limits {
-            *limit = input.varint()?;
-        }
-        let last_batched =
-            if input.is_at_end() { EntryId::default() } else { EntryId::take(input)? };
         Ok(StreamState {
-            last,
-            deleted,
-            first,
-            added,
-            entries,
-            bytes,
-            groups,
-            keys,
-            limits,
-            last_batched,
-            added_offset: if input.is_at_end() { 0 } else { input.signed()? },
+            last: input.take()?,
+            deleted: input.take()?,
+            first: input.take()?,
+            added: input.take()?,
+            entries: input.take()?,
+            bytes: input.take()?,
+            groups: input.take()?,
+            keys: input.take()?,
+            limits: input.take()?,
+            last_batched: input.take_unless_at_end()?.unwrap_or_default(),
+            added_offset: input.take_unless_at_end()?.unwrap_or_default(),
         })
-    }
-}
-
-impl Stored for ProducerState {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.sequence);
-        put_varint(out, self.seen_ms);
-    }
-
-    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
-        Ok(ProducerState { sequence: input.varint()?, seen_ms: input.varint()? })
     }
 }
 
@@ -184,54 +167,24 @@ impl Group {
     }
 }
 
-impl Stored for Group {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.last.put(out);
-        put_varint(out, self.consumers);
-        put_varint(out, self.pending);
+impl Wire for Group {
+    fn put(&self, out: &mut impl Encoder) {
+        (self.last, self.consumers, self.pending).put(out);
+
         let has_first = self.first_pending != EntryId::default() || self.tombstones != 0;
         if self.read_offset != 0 || has_first {
-            put_signed(out, self.read_offset);
+            self.read_offset.put(out);
         }
         if has_first {
-            self.first_pending.put(out);
-            put_varint(out, self.tombstones);
+            (self.first_pending, self.tombstones).put(out);
         }
     }
 
     fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
-        let last = EntryId::take(input)?;
-        let (consumers, pending) = (input.varint()?, input.varint()?);
-        let read_offset = if input.is_at_end() { 0 } else { input.signed()? };
-        let (first_pending, tombstones) = match input.is_at_end() {
-            true => Default::default(),
-            false => (EntryId::take(input)?, input.varint()?),
-        };
+        let (last, consumers, pending) = input.take()?;
+        let read_offset = input.take_unless_at_end()?.unwrap_or_default();
+        let (first_pending, tombstones) = input.take_unless_at_end()?.unwrap_or_default();
         Ok(Group { last, consumers, pending, read_offset, first_pending, tombstones })
-    }
-}
-
-impl Stored for Consumer {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.seen_ms);
-        put_varint(out, self.pending);
-    }
-
-    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
-        Ok(Consumer { seen_ms: input.varint()?, pending: input.varint()? })
-    }
-}
-
-impl Stored for Pending {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.delivered_ms);
-        put_varint(out, self.deliveries);
-        put_bytes(out, &self.consumer);
-    }
-
-    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
-        let (delivered_ms, deliveries) = (input.varint()?, input.varint()?);
-        Ok(Pending { delivered_ms, deliveries, consumer: input.bytes()? })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::ops::{ControlFlow, Range};
 
-use crate::codec::{Decoder, Malformed, put_signed, put_varint};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::string::chunks::StringValue;
 use flin_storage::engine;
 
@@ -15,19 +15,20 @@ pub struct BitField {
 }
 
 /// What is done with a [`BitField`].
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BitFieldAction {
     /// Returns its value.
-    Get,
+    Get = 1,
     /// Sets it, and returns the old value.
-    Set(i64, Overflow),
+    Set(i64, Overflow) = 2,
     /// Adds to it, and returns the sum.
-    Increment(i64, Overflow),
+    Increment(i64, Overflow) = 3,
 }
 
 /// What happens to a number that does not fit into its field. The numbers are persisted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum_macros::FromRepr)]
-#[repr(u8)]
+#[wire]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overflow {
     /// Its low bits are stored.
     Wrap = 0,
@@ -38,6 +39,7 @@ pub enum Overflow {
 }
 
 /// A part of a bitmap. Negative positions count from the end.
+#[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BitRange {
     /// The first position.
@@ -125,39 +127,16 @@ impl BitField {
             Overflow::Fail => values.contains(&number).then_some(number as i64),
         }
     }
-
-    pub(super) fn put(self, out: &mut Vec<u8>) {
-        out.extend([self.bits, u8::from(self.signed)]);
-        put_varint(out, self.offset.into());
-    }
-
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("bit field");
-        Ok(BitField::new(input.byte()?, input.flag()?).ok_or(error)?.at(input.small()?))
-    }
 }
 
-impl BitFieldAction {
-    pub(super) fn put(self, out: &mut Vec<u8>) {
-        let (tag, number, overflow) = match self {
-            BitFieldAction::Get => return out.push(1),
-            BitFieldAction::Set(number, overflow) => (2, number, overflow),
-            BitFieldAction::Increment(number, overflow) => (3, number, overflow),
-        };
-        out.push(tag);
-        put_signed(out, number);
-        out.push(overflow as u8);
+impl Wire for BitField {
+    fn put(&self, out: &mut impl Encoder) {
+        (self.bits, self.signed, self.offset).put(out);
     }
 
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("action on a bit field");
-        let action = match input.byte()? {
-            1 => return Ok(BitFieldAction::Get),
-            2 => BitFieldAction::Set,
-            3 => BitFieldAction::Increment,
-            _ => return Err(error),
-        };
-        Ok(action(input.signed()?, Overflow::from_repr(input.byte()?).ok_or(error)?))
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        let field = input.take_as("bit field", |(bits, signed)| BitField::new(bits, signed))?;
+        Ok(field.at(input.take()?))
     }
 }
 
@@ -209,19 +188,6 @@ impl BitRange {
         let from_front = |at: i64| if at < 0 { (at + length).max(0) } else { at.min(length) };
         let end = (from_front(self.end.unwrap_or(-1)) + 1).min(length);
         from_front(self.start) as usize * unit..end as usize * unit
-    }
-
-    pub(super) fn put(self, out: &mut Vec<u8>) {
-        put_signed(out, self.start);
-        out.push(u8::from(self.end.is_some()));
-        self.end.iter().for_each(|end| put_signed(out, *end));
-        out.push(u8::from(self.in_bits));
-    }
-
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let start = input.signed()?;
-        let end = if input.flag()? { Some(input.signed()?) } else { None };
-        Ok(BitRange { start, end, in_bits: input.flag()? })
     }
 }
 

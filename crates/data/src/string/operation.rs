@@ -1,146 +1,79 @@
 //! The options of SET and EXPIRE: expiry and conditions.
 
-use crate::codec::{Decoder, Malformed, put_signed};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 
 /// The expiry of a key after a write of its value, in milliseconds.
+#[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Expiry {
     /// No expiry.
     #[default]
-    None,
+    None = 0,
     /// The old expiry (KEEPTTL).
-    Keep,
+    Keep = 1,
     /// This long after the command's timestamp; must be positive.
-    In(i64),
+    In(i64) = 2,
     /// At this time since the Unix epoch; must be positive. If it has passed, the key is removed.
-    At(i64),
+    At(i64) = 3,
 }
 
 /// When a key expires, in milliseconds. A time that has passed removes the key at once.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpireTime {
     /// This long after the command's timestamp; may be negative.
-    In(i64),
+    In(i64) = 2,
     /// At this time since the Unix epoch; may be negative.
-    At(i64),
+    At(i64) = 3,
 }
 
-/// The condition of a `Set`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The condition of a `Set`. The numbers are persisted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum_macros::FromRepr)]
+#[repr(u8)]
 pub enum Condition {
     /// None.
     #[default]
-    Always,
+    Always = 0,
     /// Only if the key does not exist (NX).
-    IfAbsent,
+    IfAbsent = 1,
     /// Only if the key exists (XX).
-    IfPresent,
+    IfPresent = 2,
 }
 
 /// The condition of an `Expire`. A key without an expiry counts as one that expires later than any other.
+#[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ExpireCondition {
     /// None.
     #[default]
-    Always,
+    Always = 0,
     /// Only if the key has no expiry.
-    Nx,
+    Nx = 1,
     /// Only if the key has an expiry.
-    Xx,
+    Xx = 2,
     /// Only if the new expiry is later than the old one. XX and GT together mean the same.
-    Gt,
+    Gt = 3,
     /// Only if the new expiry is earlier than the old one.
-    Lt,
+    Lt = 4,
     /// XX and LT together: only if the key has an expiry and the new one is earlier.
-    XxLt,
+    XxLt = 5,
 }
 
-impl Expiry {
-    pub(crate) fn put(self, out: &mut Vec<u8>) {
-        match self {
-            Expiry::None => out.push(0),
-            Expiry::Keep => out.push(1),
-            Expiry::In(ms) => {
-                out.push(2);
-                put_signed(out, ms);
-            }
-            Expiry::At(ms) => {
-                out.push(3);
-                put_signed(out, ms);
-            }
-        }
+/// The form of the condition of a `Set` and its flag `return_old`, which share one byte.
+pub(crate) struct SetFlags;
+
+impl SetFlags {
+    const RETURN_OLD: u8 = 0x80;
+
+    pub fn put(condition: &Condition, return_old: &bool, out: &mut impl Encoder) {
+        let flag = if *return_old { Self::RETURN_OLD } else { 0 };
+        (*condition as u8 | flag).put(out);
     }
 
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("expiry");
-        Ok(match input.byte()? {
-            0 => Expiry::None,
-            1 => Expiry::Keep,
-            2 => Expiry::In(input.signed()?),
-            3 => Expiry::At(input.signed()?),
-            _ => return Err(error),
+    pub fn take(input: &mut Decoder) -> Result<(Condition, bool), Malformed> {
+        input.take_as("condition", |byte: u8| {
+            let condition = Condition::from_repr(byte & !Self::RETURN_OLD)?;
+            Some((condition, byte & Self::RETURN_OLD != 0))
         })
-    }
-}
-
-impl ExpireTime {
-    pub(crate) fn put(self, out: &mut Vec<u8>) {
-        let (number, ms) = match self {
-            ExpireTime::In(ms) => (2, ms),
-            ExpireTime::At(ms) => (3, ms),
-        };
-        out.push(number);
-        put_signed(out, ms);
-    }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("expiry time");
-        Ok(match input.byte()? {
-            2 => ExpireTime::In(input.signed()?),
-            3 => ExpireTime::At(input.signed()?),
-            _ => return Err(error),
-        })
-    }
-}
-
-impl Condition {
-    pub(crate) fn number(self) -> u8 {
-        match self {
-            Condition::Always => 0,
-            Condition::IfAbsent => 1,
-            Condition::IfPresent => 2,
-        }
-    }
-
-    pub(crate) fn of(number: u8) -> Option<Self> {
-        [Condition::Always, Condition::IfAbsent, Condition::IfPresent]
-            .get(usize::from(number))
-            .copied()
-    }
-}
-
-impl ExpireCondition {
-    const ALL: [ExpireCondition; 6] = [
-        ExpireCondition::Always,
-        ExpireCondition::Nx,
-        ExpireCondition::Xx,
-        ExpireCondition::Gt,
-        ExpireCondition::Lt,
-        ExpireCondition::XxLt,
-    ];
-
-    pub(crate) fn number(self) -> u8 {
-        match self {
-            ExpireCondition::Always => 0,
-            ExpireCondition::Nx => 1,
-            ExpireCondition::Xx => 2,
-            ExpireCondition::Gt => 3,
-            ExpireCondition::Lt => 4,
-            ExpireCondition::XxLt => 5,
-        }
-    }
-
-    pub(crate) fn of(number: u8) -> Option<Self> {
-        Self::ALL.get(usize::from(number)).copied()
     }
 }

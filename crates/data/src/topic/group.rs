@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::collection::{Elements, Stored};
 use crate::limits::SHARDS_MAX;
 use crate::reply::Reply;
@@ -19,6 +19,7 @@ use crate::topic::operation::{Start, shard_key};
 use flin_storage::engine::Result;
 
 /// What a topic keeps in its record, behind the extent.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TopicState {
     pub shards: u32,
@@ -35,6 +36,7 @@ pub(super) struct Group {
     shards: Vec<ShardAssignment>,
 }
 
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Member {
     name: Bytes,
@@ -224,47 +226,30 @@ pub(super) fn groups(topic: &dyn Elements) -> Result<Vec<(Bytes, Group)>> {
     found.into_iter().map(|(name, value)| Ok((name, Group::decode(value)?))).collect()
 }
 
-impl Stored for TopicState {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, u64::from(self.shards));
-        put_varint(out, self.last_change);
+impl Wire for Group {
+    fn put(&self, out: &mut impl Encoder) {
+        self.members.put(out);
+        self.shards.put(out);
     }
 
     fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
-        Ok(TopicState { shards: input.small()?, last_change: input.varint()? })
+        let members: Vec<Member> = input.take()?;
+        let shards = input.take_as("owner of a shard", |shards: Vec<ShardAssignment>| {
+            let mut owners = shards.iter().filter_map(|shard| shard.owner);
+            owners.all(|owner| owner < members.len()).then_some(shards)
+        })?;
+        Ok(Group { members, shards })
     }
 }
 
-impl Stored for Group {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.members.len() as u64);
-        for member in &self.members {
-            put_bytes(out, &member.name);
-            put_varint(out, member.session_ms);
-            put_varint(out, member.seen_ms);
-        }
-        put_varint(out, self.shards.len() as u64);
-        for shard in &self.shards {
-            put_varint(out, shard.owner.map_or(0, |owner| owner as u64 + 1));
-            put_varint(out, shard.generation);
-            shard.committed.put(out);
-        }
+impl Wire for ShardAssignment {
+    fn put(&self, out: &mut impl Encoder) {
+        let owner = self.owner.map_or(0, |owner| owner as u32 + 1);
+        (owner, self.generation, self.committed).put(out);
     }
 
     fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
-        let members = input.items(|input| {
-            let (name, session_ms) = (input.bytes()?, input.varint()?);
-            Ok(Member { name, session_ms, seen_ms: input.varint()? })
-        })?;
-        let shards = input.items(|input| {
-            let error = input.expected("index of a member");
-            let owner = (input.small()? as usize).checked_sub(1);
-            if owner.is_some_and(|owner| owner >= members.len()) {
-                return Err(error);
-            }
-            let generation = input.varint()?;
-            Ok(ShardAssignment { owner, generation, committed: EntryId::take(input)? })
-        })?;
-        Ok(Group { members, shards })
+        let (owner, generation, committed): (u32, _, _) = input.take()?;
+        Ok(ShardAssignment { owner: (owner as usize).checked_sub(1), generation, committed })
     }
 }

@@ -5,10 +5,10 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use crate::codec::wire;
 use crate::limits::{SESSION_MS, SHARDS_MAX};
 use crate::refusal::{Refusal, check_key, check_name};
-use crate::stream::operation::{EntryId, ID_BYTES, put_ids, take_ids};
+use crate::stream::operation::EntryId;
 
 /// The key of the stream that is this shard of a topic: `orders[0]` for the first one of `orders`.
 pub fn shard_key(topic: &[u8], shard: u32) -> Bytes {
@@ -16,64 +16,51 @@ pub fn shard_key(topic: &[u8], shard: u32) -> Bytes {
 }
 
 /// A write of a topic.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicWrite {
-    /// Creates the topic. Returns `Int`: 1, or 0 if it exists with as many shards.
-    Create {
-        /// From 1 to [`SHARDS_MAX`].
-        shards: u32,
-    },
-    /// A write of a group.
-    Group {
-        /// Its name.
-        name: Bytes,
-        /// The write, which defines the reply.
-        write: TopicGroupWrite,
-    },
+    /// Creates the topic with 1 to [`SHARDS_MAX`] shards. Returns `Int`: 1, or 0 if it exists with
+    /// as many shards.
+    Create { shards: u32 } = 1,
+    /// A write of the group `name`, which defines the reply.
+    Group { name: Bytes, write: TopicGroupWrite } = 2,
 }
 
 /// Where a group begins to read.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     /// After this id in every shard.
-    After(EntryId),
+    After(EntryId) = 1,
     /// After one id for each shard; a shard without one is read from the beginning.
-    AfterEach(Vec<EntryId>),
+    AfterEach(Vec<EntryId>) = 2,
 }
 
 /// A write of a group, which is created with its first member.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicGroupWrite {
     /// Adds a member, or renews its session. Returns an `Array` of its shards, each an `Array` of the fields in
     /// [`TopicGroupWrite::SHARE`].
     Join {
-        /// The name of the member.
         member: Bytes,
         /// The session timeout in milliseconds, within [`SESSION_MS`].
         session_ms: u64,
         /// Where a new group begins to read; `None`: the group must exist.
         start: Option<Start>,
-    },
+    } = 1,
     /// Removes a member. Returns `Int`: 1, or 0 if there was none.
-    Leave {
-        /// The name of the member.
-        member: Bytes,
-    },
+    Leave { member: Bytes } = 2,
     /// Commits how far shards have been read. Returns an `Array` of `Int`: 1, or 0 for a shard that has another owner by now.
-    Commit {
-        /// The committed position of each shard.
-        positions: Vec<Position>,
-    },
+    Commit { positions: Vec<Position> } = 3,
     /// Changes the position of the group, or creates it. Returns `Ok`; refused while the group has members.
-    Seek {
-        /// Where it continues to read.
-        start: Start,
-    },
+    Seek { start: Start } = 4,
     /// Removes the group. Returns `Int`: 1, or 0 if there was none.
-    Delete,
+    Delete = 5,
 }
 
 /// How far a member has read a shard.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The number of the shard.
@@ -87,18 +74,16 @@ pub struct Position {
 }
 
 /// A read of a topic.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicRead {
     /// Returns `Int`: the number of shards; `Nil` if the key does not hold a topic.
-    Shards,
+    Shards = 1,
     /// Returns an `Array` of groups by name, each an `Array` of its name, its members and its shards. Those are an `Array` each of the
     /// fields in [`TopicRead::MEMBER`] and [`TopicRead::SHARD`].
-    Groups,
+    Groups = 2,
     /// Returns one group.
-    Group {
-        /// Its name.
-        name: Bytes,
-    },
+    Group { name: Bytes } = 3,
 }
 
 impl TopicGroupWrite {
@@ -117,27 +102,6 @@ impl TopicRead {
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         if let TopicRead::Group { name } = self { check_name(name) } else { Ok(()) }
     }
-
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            TopicRead::Shards => out.push(1),
-            TopicRead::Groups => out.push(2),
-            TopicRead::Group { name } => {
-                out.push(3);
-                put_bytes(out, name);
-            }
-        }
-    }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("read of a topic");
-        Ok(match input.byte()? {
-            1 => TopicRead::Shards,
-            2 => TopicRead::Groups,
-            3 => TopicRead::Group { name: input.bytes()? },
-            _ => return Err(error),
-        })
-    }
 }
 
 impl TopicWrite {
@@ -155,51 +119,7 @@ impl TopicWrite {
             TopicWrite::Group { name, write } => check_name(name).and_then(|()| write.check()),
         }
     }
-
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            TopicWrite::Create { shards } => {
-                out.push(1);
-                put_varint(out, u64::from(*shards));
-            }
-            TopicWrite::Group { name, write } => {
-                out.push(2);
-                put_bytes(out, name);
-                write.put(out);
-            }
-        }
-    }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("write of a topic");
-        Ok(match input.byte()? {
-            1 => TopicWrite::Create { shards: input.small()? },
-            2 => TopicWrite::Group { name: input.bytes()?, write: TopicGroupWrite::take(input)? },
-            _ => return Err(error),
-        })
-    }
-
-    pub(crate) fn size_hint(&self) -> usize {
-        40 + match self {
-            TopicWrite::Create { .. } => 0,
-            TopicWrite::Group { name, write } => {
-                name.len()
-                    + match write {
-                        TopicGroupWrite::Join { member, start, .. } => {
-                            member.len() + start.as_ref().map_or(0, Start::size_hint)
-                        }
-                        TopicGroupWrite::Leave { member } => member.len(),
-                        TopicGroupWrite::Commit { positions } => positions.len() * POSITION_BYTES,
-                        TopicGroupWrite::Seek { start } => start.size_hint(),
-                        TopicGroupWrite::Delete => 0,
-                    }
-            }
-        }
-    }
 }
-
-/// The most bytes that a position takes in a command.
-const POSITION_BYTES: usize = 16 + ID_BYTES;
 
 impl TopicGroupWrite {
     fn check(&self) -> Result<(), Refusal> {
@@ -214,92 +134,5 @@ impl TopicGroupWrite {
             | TopicGroupWrite::Seek { .. }
             | TopicGroupWrite::Delete => Ok(()),
         }
-    }
-
-    fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            TopicGroupWrite::Join { member, session_ms, start } => {
-                out.push(1);
-                put_bytes(out, member);
-                put_varint(out, *session_ms);
-                out.push(u8::from(start.is_some()));
-                start.iter().for_each(|start| start.put(out));
-            }
-            TopicGroupWrite::Leave { member } => {
-                out.push(2);
-                put_bytes(out, member);
-            }
-            TopicGroupWrite::Commit { positions } => {
-                out.push(3);
-                put_varint(out, positions.len() as u64);
-                positions.iter().for_each(|position| position.put(out));
-            }
-            TopicGroupWrite::Seek { start } => {
-                out.push(4);
-                start.put(out);
-            }
-            TopicGroupWrite::Delete => out.push(5),
-        }
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("write of a topic's group");
-        Ok(match input.byte()? {
-            1 => {
-                let (member, session_ms) = (input.bytes()?, input.varint()?);
-                let start = if input.flag()? { Some(Start::take(input)?) } else { None };
-                TopicGroupWrite::Join { member, session_ms, start }
-            }
-            2 => TopicGroupWrite::Leave { member: input.bytes()? },
-            3 => TopicGroupWrite::Commit { positions: input.items(Position::take)? },
-            4 => TopicGroupWrite::Seek { start: Start::take(input)? },
-            5 => TopicGroupWrite::Delete,
-            _ => return Err(error),
-        })
-    }
-}
-
-impl Start {
-    fn size_hint(&self) -> usize {
-        match self {
-            Start::After(_) => ID_BYTES,
-            Start::AfterEach(ids) => ids.len() * ID_BYTES,
-        }
-    }
-
-    fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Start::After(id) => {
-                out.push(1);
-                id.put(out);
-            }
-            Start::AfterEach(ids) => {
-                out.push(2);
-                put_ids(out, ids);
-            }
-        }
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("start of a group");
-        Ok(match input.byte()? {
-            1 => Start::After(EntryId::take(input)?),
-            2 => Start::AfterEach(take_ids(input)?),
-            _ => return Err(error),
-        })
-    }
-}
-
-impl Position {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, u64::from(self.shard));
-        put_varint(out, self.generation);
-        self.id.put(out);
-        out.push(u8::from(self.release));
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let (shard, generation) = (input.small()?, input.varint()?);
-        Ok(Position { shard, generation, id: EntryId::take(input)?, release: input.flag()? })
     }
 }

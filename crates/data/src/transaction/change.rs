@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_bytes, put_optional, put_varint};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::keys::{Extent, Record};
 
 /// What a transaction does to one key.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyChange {
     /// The key.
@@ -26,6 +27,7 @@ impl KeyChange {
         Some(record.extent().count).filter(|count| *count > 0)
     }
 
+    /// About how much memory its rows take in a write buffer.
     pub(crate) fn size_bytes(&self) -> usize {
         let element = |(element, value): &(Bytes, Option<Bytes>)| {
             8 + element.len() + value.as_ref().map_or(0, Bytes::len)
@@ -34,39 +36,21 @@ impl KeyChange {
             + self.record.as_ref().map_or(0, Record::size_bytes)
             + self.elements.iter().map(element).sum::<usize>()
     }
-
-    pub(super) fn put_all(out: &mut Vec<u8>, changes: &[KeyChange]) {
-        put_varint(out, changes.len() as u64);
-        for KeyChange { key, record, clears, elements } in changes {
-            put_bytes(out, key);
-            put_optional(out, record.as_ref().map(Record::encode).as_ref());
-            out.push(u8::from(*clears));
-            put_varint(out, elements.len() as u64);
-            for (element, value) in elements {
-                put_bytes(out, element);
-                put_optional(out, value.as_ref());
-            }
-        }
-    }
-
-    pub(super) fn take_all(input: &mut Decoder) -> Result<Vec<KeyChange>, Malformed> {
-        input.items(|input| {
-            Ok(KeyChange {
-                key: input.bytes()?,
-                record: take_record(input)?,
-                clears: input.flag()?,
-                elements: input.items(|input| Ok((input.bytes()?, input.optional()?)))?,
-            })
-        })
-    }
 }
 
-fn take_record(input: &mut Decoder) -> Result<Option<Record>, Malformed> {
-    let error = input.expected("record");
-    let Some(bytes) = input.optional()? else { return Ok(None) };
-    let record = Record::parse(&bytes).ok_or(error)?;
-    if record.header().has_elements() {
-        Extent::decode(record.value.clone()).map_err(|_| error)?;
+/// In a change, a record is a byte string with its persisted form.
+impl Wire for Record {
+    fn put(&self, out: &mut impl Encoder) {
+        out.byte_string(self.size_bytes(), |bytes| self.write(bytes));
     }
-    Ok(Some(record))
+
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
+        input.take_as("record", |bytes: Bytes| {
+            let record = Record::parse(&bytes)?;
+            if record.header().has_elements() {
+                Extent::decode(record.value.clone()).ok()?;
+            }
+            Some(record)
+        })
+    }
 }

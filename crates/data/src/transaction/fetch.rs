@@ -2,30 +2,23 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_bytes, put_optional, put_varint};
+use crate::codec::wire;
 use crate::keys::Record;
 use crate::reply::{PairPage, Reply};
 use flin_storage::ids::{LogIndex, Timestamp};
 use flin_storage::merge::Direction;
 
 /// Which rows of a key are wanted besides its record.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fetch {
     /// None.
-    Record,
+    Record = 1,
     /// This element.
-    Element(Bytes),
-    /// A page of the elements with `from <= element < to`.
-    Range {
-        /// The start of the range.
-        from: Bytes,
-        /// Its end; `None`: to the last element.
-        to: Option<Bytes>,
-        /// At which end the page begins.
-        direction: Direction,
-        /// The most elements of the page.
-        limit: u32,
-    },
+    Element(Bytes) = 2,
+    /// A page of at most `limit` elements with `from <= element < to`, or without `to` up to the
+    /// last one. `direction` says at which end the page begins.
+    Range { from: Bytes, to: Option<Bytes>, direction: Direction, limit: u32 } = 3,
 }
 
 /// The reply to a [`Fetch`], all of one moment.
@@ -40,40 +33,6 @@ pub struct Rows {
     pub(super) page: PairPage,
     /// Only from a partition whose entries are all of feature level 3 from now on: the mark of the key if it is absent, else 0.
     pub(super) absent_mark: Option<u64>,
-}
-
-impl Fetch {
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Fetch::Record => out.push(1),
-            Fetch::Element(element) => {
-                out.push(2);
-                put_bytes(out, element);
-            }
-            Fetch::Range { from, to, direction, limit } => {
-                out.push(3);
-                put_bytes(out, from);
-                put_optional(out, to.as_ref());
-                out.push(u8::from(*direction == Direction::Descending));
-                put_varint(out, u64::from(*limit));
-            }
-        }
-    }
-
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("rows to fetch");
-        Ok(match input.byte()? {
-            1 => Fetch::Record,
-            2 => Fetch::Element(input.bytes()?),
-            3 => Fetch::Range {
-                from: input.bytes()?,
-                to: input.optional()?,
-                direction: if input.flag()? { Direction::Descending } else { Direction::Ascending },
-                limit: input.small()?,
-            },
-            _ => return Err(error),
-        })
-    }
 }
 
 impl Rows {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, put_varint};
+use crate::codec::{self, Decoder, Wire};
 use crate::keys::{EngineKey, unreadable_record};
 use crate::transaction::change::KeyChange;
 use crate::transaction::table::TransactionId;
@@ -28,13 +28,11 @@ impl<'a> Intents<'a> {
     }
 
     /// Stores the changes of a transaction; returns the number of rows.
-    pub fn store(&mut self, id: TransactionId, changes: &[KeyChange]) -> u32 {
+    pub fn store(&mut self, id: TransactionId, changes: &Vec<KeyChange>) -> u32 {
         if changes.is_empty() {
             return 0;
         }
-        let mut bytes = Vec::with_capacity(changes.iter().map(KeyChange::size_bytes).sum());
-        KeyChange::put_all(&mut bytes, changes);
-        let (bytes, mut rows) = (Bytes::from(bytes), 0);
+        let (bytes, mut rows) = (codec::encode(changes), 0);
         for row in bytes.chunks(ROW_BYTES_MAX) {
             self.changed.insert(self.key(id, rows), Some(bytes.slice_ref(row)));
             rows += 1;
@@ -56,8 +54,7 @@ impl<'a> Intents<'a> {
             };
             bytes.extend_from_slice(&value.ok_or_else(|| unreadable_record(self.partition))?);
         }
-        KeyChange::take_all(&mut Decoder::new(bytes.into()))
-            .map_err(|_| unreadable_record(self.partition))
+        Decoder::new(bytes.into()).take().map_err(|_| unreadable_record(self.partition))
     }
 
     /// Adds the edits that bring the engine up to date.
@@ -67,8 +64,7 @@ impl<'a> Intents<'a> {
 
     fn key(&self, id: TransactionId, row: u32) -> Bytes {
         let mut name = Vec::new();
-        id.put(&mut name);
-        put_varint(&mut name, row.into());
+        (id, row).append_to(&mut name);
         EngineKey::Intent(&name).to_bytes(self.partition)
     }
 }

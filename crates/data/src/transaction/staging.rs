@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::apply::context::ApplyContext;
+use crate::codec::Wire;
 use crate::database::Database;
 use crate::keys::{Kind, unreadable_record};
 use crate::transaction::change::KeyChange;
@@ -70,6 +71,6 @@ pub(super) fn discard(context: &mut ApplyContext<'_>, id: TransactionId) -> Resu
 
 fn key_of(id: TransactionId) -> Bytes {
     let mut name = Vec::new();
-    id.put(&mut name);
+    id.append_to(&mut name);
     Database::staging_key(&name)
 }

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::codec::{Decoder, Malformed, put_bytes, put_varint};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::database::Database;
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 /// One attempt to commit a transaction. The older transaction has the lesser id, and precedence for locks.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TransactionId {
     /// When the first attempt began.
@@ -19,6 +20,7 @@ pub struct TransactionId {
 }
 
 /// The transactions of a partition.
+#[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionTable {
     /// Transactions that read the partition before this index cannot prepare. 0 until its first transaction.
@@ -32,10 +34,19 @@ pub struct TransactionTable {
 }
 
 /// What a partition knows of a transaction.
+#[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Participation {
     /// How far it is.
+    #[wire(TaggedPhase)]
     pub phase: Phase,
+    /// What it empties, if it is a prepared flush. Reads and writes of those keys wait.
+    #[wire(joined)]
+    pub(crate) flush: Option<Flush>,
+    /// The entry of its last [`Stage`](super::TransactionWrite::Stage). Only with one it may have
+    /// a staging key.
+    #[wire(joined)]
+    pub last_page: Option<LogIndex>,
     /// All its partitions; none before it is prepared.
     pub participants: Vec<PartitionId>,
     /// The entry that took its locks.
@@ -46,13 +57,10 @@ pub struct Participation {
     pub(crate) changed: KeySet,
     /// The number of rows in which its changes are stored.
     pub(crate) intent_rows: u32,
-    /// What it empties, if it is a prepared flush. Reads and writes of those keys wait.
-    pub(crate) flush: Option<Flush>,
-    /// The entry of its last [`Stage`](super::TransactionWrite::Stage). Only with one it may have a staging key.
-    pub last_page: Option<LogIndex>,
 }
 
 /// The work of a flush in one partition.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Flush {
     /// `None`: all databases of clients.
@@ -61,12 +69,8 @@ pub(crate) struct Flush {
     pub next: (Database, u64),
 }
 
-/// Stands in place of the phase of a prepared flush. It belongs to feature level 3.
-const FLUSH_TAG: u8 = 3;
-/// Precedes the phase of a transaction that has staged a page, with the index of that. It belongs to the same level.
-const STAGING_TAG: u8 = 4;
-
 /// How far a transaction is in one partition. The numbers are persisted.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     /// It has locked keys before it reads them.
@@ -78,6 +82,7 @@ pub enum Phase {
 }
 
 /// Keys as their sorted hashes. A collision only makes somebody wait who need not.
+#[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeySet(Bytes);
 
@@ -115,28 +120,6 @@ impl Flush {
         let of_key = Database::of(key);
         self.database.map_or(of_key != Database::SYSTEM, |database| database == of_key)
     }
-
-    fn put(self, out: &mut Vec<u8>) {
-        Database::put_optional(out, self.database);
-        out.push(self.next.0.number());
-        put_varint(out, self.next.1);
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let database = Database::take_optional(input)?;
-        Ok(Flush { database, next: (Database::take(input)?, input.varint()?) })
-    }
-}
-
-impl TransactionId {
-    pub(crate) fn put(self, out: &mut Vec<u8>) {
-        put_varint(out, self.started.0);
-        put_varint(out, self.nonce);
-    }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        Ok(TransactionId { started: Timestamp(input.varint()?), nonce: input.varint()? })
-    }
 }
 
 impl Participation {
@@ -155,43 +138,6 @@ impl Participation {
     /// Whether it is a prepared flush of the database of `key`.
     pub(crate) fn flushes(&self, key: &[u8]) -> bool {
         self.flush.is_some_and(|flush| flush.covers(key))
-    }
-
-    fn put(&self, out: &mut Vec<u8>) {
-        if let Some(index) = self.last_page {
-            out.push(STAGING_TAG);
-            put_varint(out, index.0);
-        }
-        out.push(if self.is_flush() { FLUSH_TAG } else { self.phase as u8 });
-        self.flush.iter().for_each(|flush| flush.put(out));
-        put_partitions(out, &self.participants);
-        put_varint(out, self.since.0);
-        put_bytes(out, &self.locked.0);
-        put_bytes(out, &self.changed.0);
-        put_varint(out, self.intent_rows.into());
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("phase of a transaction");
-        let phases = [Phase::Running, Phase::Prepared, Phase::Committed];
-        let (last_page, tag) = match input.byte()? {
-            STAGING_TAG => (Some(LogIndex(input.varint()?)), input.byte()?),
-            tag => (None, tag),
-        };
-        let (phase, flush) = match tag {
-            FLUSH_TAG => (Phase::Prepared, Some(Flush::take(input)?)),
-            number => (*phases.get(usize::from(number)).ok_or(error)?, None),
-        };
-        Ok(Participation {
-            phase,
-            flush,
-            last_page,
-            participants: take_partitions(input)?,
-            since: LogIndex(input.varint()?),
-            locked: KeySet(input.bytes()?),
-            changed: KeySet(input.bytes()?),
-            intent_rows: input.small()?,
-        })
     }
 }
 
@@ -215,36 +161,33 @@ impl TransactionTable {
     pub fn is_locked(&self, key: &[u8]) -> bool {
         self.entries.values().any(|entry| entry.locked.contains(key) || entry.flushes(key))
     }
+}
 
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        for number in [self.fence.0, self.expired.0, self.commits, self.entries.len() as u64] {
-            put_varint(out, number);
+/// Stands in place of the phase of a prepared flush. It belongs to feature level 3.
+const FLUSH_TAG: u8 = 3;
+/// Precedes the phase of a transaction that has staged a page, with the index of that. It belongs
+/// to the same level.
+const STAGING_TAG: u8 = 4;
+
+/// The form of a phase, with the two fields that feature level 3 has added around it.
+struct TaggedPhase;
+
+impl TaggedPhase {
+    fn put(phase: &Phase, flush: &Option<Flush>, page: &Option<LogIndex>, out: &mut impl Encoder) {
+        if let Some(index) = page {
+            (STAGING_TAG, *index).put(out);
         }
-        for (id, entry) in &self.entries {
-            id.put(out);
-            entry.put(out);
+        match flush {
+            Some(flush) => (FLUSH_TAG, *flush).put(out),
+            None => phase.put(out),
         }
     }
 
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let entry = |input: &mut _| Ok((TransactionId::take(input)?, Participation::take(input)?));
-        Ok(TransactionTable {
-            fence: LogIndex(input.varint()?),
-            expired: LogIndex(input.varint()?),
-            commits: input.varint()?,
-            entries: input.items(entry)?.into_iter().collect(),
-        })
+    fn take(input: &mut Decoder) -> Result<(Phase, Option<Flush>, Option<LogIndex>), Malformed> {
+        let page = if input.skip(STAGING_TAG) { Some(input.take()?) } else { None };
+        if input.skip(FLUSH_TAG) {
+            return Ok((Phase::Prepared, Some(input.take()?), page));
+        }
+        Ok((input.take()?, None, page))
     }
-}
-
-pub(super) fn put_partitions(out: &mut Vec<u8>, partitions: &[PartitionId]) {
-    put_varint(out, partitions.len() as u64);
-    partitions.iter().for_each(|partition| put_varint(out, partition.0.into()));
-}
-
-pub(super) fn take_partitions(input: &mut Decoder) -> Result<Vec<PartitionId>, Malformed> {
-    input.items(|input| {
-        let error = input.expected("partition");
-        u16::try_from(input.varint()?).map(PartitionId).map_err(|_| error)
-    })
 }

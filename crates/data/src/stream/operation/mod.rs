@@ -14,16 +14,14 @@ pub use write::{Producer, STREAM_LIMITS, StreamWrite};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::codec::{Decoder, Malformed, put_varint};
+use crate::codec::{ZeroIsNone, wire};
 use crate::refusal::Refusal;
 
 /// The most entries that one operation delivers, claims or trims, whatever count it has.
 pub const ENTRIES_MAX: u32 = 100_000;
 
-/// The most bytes that an entry id takes in a command.
-pub(crate) const ID_BYTES: usize = 20;
-
 /// The id of an entry. Entries are ordered by it.
+#[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId {
     /// When the entry was added, in milliseconds since 1970, unless the producer chose another id.
@@ -33,17 +31,19 @@ pub struct EntryId {
 }
 
 /// How the id of a new entry is chosen.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewEntryId {
     /// The current time, or the id after the last one if that is greater.
-    Now,
+    Now = 0,
     /// In this millisecond, after the last entry in it.
-    In(u64),
+    In(u64) = 1,
     /// This id, which must be greater than the last one.
-    Exactly(EntryId),
+    Exactly(EntryId) = 2,
 }
 
 /// Removes the oldest entries.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
     /// Which entries stay.
@@ -55,24 +55,27 @@ pub struct Trim {
 }
 
 /// Which entries of a trimmed stream stay.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrimStrategy {
     /// This many of the newest entries (MAXLEN).
-    Length(u64),
+    Length(u64) = 0,
     /// The entries from this id on (MINID).
-    From(EntryId),
+    From(EntryId) = 1,
 }
 
 /// Where a consumer group begins to read.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartPosition {
     /// After the last entry that exists now (`$`).
-    Now,
+    Now = 0,
     /// After this id.
-    After(EntryId),
+    After(EntryId) = 1,
 }
 
 /// The options of XCLAIM and XAUTOCLAIM.
+#[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
     /// Only entries that were delivered at least this many milliseconds ago.
@@ -80,6 +83,7 @@ pub struct Claim {
     /// Return only ids, and do not count this as a delivery (JUSTID).
     pub names_only: bool,
     /// The new delivery time; `None`: now.
+    #[wire(ZeroIsNone)]
     pub delivered: Option<Delivered>,
     /// The new number of deliveries; `None`: one more.
     pub deliveries: Option<u64>,
@@ -88,12 +92,13 @@ pub struct Claim {
 }
 
 /// A delivery time in the past. One in the future or before 1970 means now.
+#[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivered {
     /// This many milliseconds ago.
-    Ago(u64),
+    Ago(u64) = 1,
     /// This many milliseconds after 1970.
-    At(u64),
+    At(u64) = 2,
 }
 
 impl Delivered {
@@ -138,15 +143,6 @@ impl EntryId {
             Some((ms, sequence)) => EntryId { ms: number(ms)?, sequence: number(sequence)? },
         })
     }
-
-    pub(crate) fn put(self, out: &mut Vec<u8>) {
-        put_varint(out, self.ms);
-        put_varint(out, self.sequence);
-    }
-
-    pub(crate) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        Ok(EntryId { ms: input.varint()?, sequence: input.varint()? })
-    }
 }
 
 impl fmt::Display for EntryId {
@@ -163,121 +159,7 @@ impl FromStr for EntryId {
     }
 }
 
-pub(crate) fn put_ids(out: &mut Vec<u8>, ids: &[EntryId]) {
-    put_varint(out, ids.len() as u64);
-    ids.iter().for_each(|id| id.put(out));
-}
-
-pub(crate) fn take_ids(input: &mut Decoder) -> Result<Vec<EntryId>, Malformed> {
-    input.items(EntryId::take)
-}
-
-/// An optional number.
-fn put_optional_number(out: &mut Vec<u8>, number: Option<u64>) {
-    out.push(u8::from(number.is_some()));
-    number.iter().for_each(|number| put_varint(out, *number));
-}
-
-impl NewEntryId {
-    fn put(self, out: &mut Vec<u8>) {
-        match self {
-            NewEntryId::Now => out.push(0),
-            NewEntryId::In(ms) => {
-                out.push(1);
-                put_varint(out, ms);
-            }
-            NewEntryId::Exactly(id) => {
-                out.push(2);
-                id.put(out);
-            }
-        }
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let error = input.expected("id of an entry");
-        Ok(match input.byte()? {
-            0 => NewEntryId::Now,
-            1 => NewEntryId::In(input.varint()?),
-            2 => NewEntryId::Exactly(EntryId::take(input)?),
-            _ => return Err(error),
-        })
-    }
-}
-
 impl Trim {
     /// An approximate trim to a length removes a multiple of this many entries.
     pub const ROUGH_STEP: u64 = 100;
-
-    fn put(&self, out: &mut Vec<u8>) {
-        match self.keep {
-            TrimStrategy::Length(length) => {
-                out.push(0);
-                put_varint(out, length);
-            }
-            TrimStrategy::From(id) => {
-                out.push(1);
-                id.put(out);
-            }
-        }
-        out.push(u8::from(self.roughly));
-        put_varint(out, self.most);
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let keep = match input.flag()? {
-            false => TrimStrategy::Length(input.varint()?),
-            true => TrimStrategy::From(EntryId::take(input)?),
-        };
-        Ok(Trim { keep, roughly: input.flag()?, most: input.varint()? })
-    }
-}
-
-impl StartPosition {
-    pub(super) fn put(self, out: &mut Vec<u8>) {
-        out.push(u8::from(self != StartPosition::Now));
-        if let StartPosition::After(id) = self {
-            id.put(out);
-        }
-    }
-
-    pub(super) fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        if input.flag()? {
-            EntryId::take(input).map(StartPosition::After)
-        } else {
-            Ok(StartPosition::Now)
-        }
-    }
-}
-
-impl Claim {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.idle_ms);
-        out.push(u8::from(self.names_only));
-        match self.delivered {
-            None => out.push(0),
-            Some(Delivered::Ago(ms)) => {
-                out.push(1);
-                put_varint(out, ms);
-            }
-            Some(Delivered::At(ms)) => {
-                out.push(2);
-                put_varint(out, ms);
-            }
-        }
-        put_optional_number(out, self.deliveries);
-        out.push(u8::from(self.force));
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
-        let (idle_ms, names_only) = (input.varint()?, input.flag()?);
-        let error = input.expected("time of a delivery");
-        let delivered = match input.byte()? {
-            0 => None,
-            1 => Some(Delivered::Ago(input.varint()?)),
-            2 => Some(Delivered::At(input.varint()?)),
-            _ => return Err(error),
-        };
-        let deliveries = if input.flag()? { Some(input.varint()?) } else { None };
-        Ok(Claim { idle_ms, names_only, delivered, deliveries, force: input.flag()? })
-    }
 }

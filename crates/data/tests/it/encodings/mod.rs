@@ -34,6 +34,7 @@ fn pin<T: Debug + PartialEq>(
 
 #[track_caller]
 fn pin_write(write: Write, hex: &str) {
+    assert_eq!(write.size_bytes(), hex.len() / 2, "the size of {write:?}");
     pin(vec![write], (&LIST_OF_ONE, hex), |writes| Write::encode_all(writes), Write::decode_all);
 }
 

@@ -1,0 +1,306 @@
+//! The binary form of operations, replies and records. No input makes decoding panic.
+//!
+//! A type gets its form from its declaration, by the attribute `#[wire]`:
+//!
+//! ```text
+//! #[wire]
+//! pub enum ListWrite {
+//!     Pop { count: u32, end: End } = 2,
+//! }
+//! ```
+//!
+//! The form of a struct is its fields, and that of an enum is the number of the variant (one byte)
+//! and then its fields. **Numbers, and the order and the types of fields, are persisted.** The same
+//! code that writes a value also counts its bytes, so a size is always exact.
+//!
+//! | type | form |
+//! |---|---|
+//! | `u8`, `bool` | one byte |
+//! | other integers, ids | a LEB128 varint, in zigzag if it is signed |
+//! | `Bytes`, `Vec`, sets, maps | the length, then the content |
+//! | `Option` | a `bool`, then the value if there is one |
+//! | tuples, arrays | the parts |
+//!
+//! A few released layouts differ from these rules, and say so in their declaration:
+//!
+//! - `#[wire(Form)]` on a field: the functions `put` and `take` of the type `Form` encode it.
+//! - `#[wire(joined)]` on a field: the form of the field before it encodes this one too.
+//! - `= 1 | 9`: the variant has the second number if its last field is `true` or `Some`. That field
+//!   then has no flag of its own.
+//!
+//! A type whose values have to be validated implements [`Wire`] by hand.
+//!
+//! Decoded byte strings share the input's memory. Decoded values never take more memory than a
+//! small multiple of the input.
+
+mod fields;
+
+use bytes::Bytes;
+pub(crate) use flin_data_macros::wire;
+
+pub(crate) use fields::{Nested, Nesting, ZeroIsNone};
+
+/// The first byte of a list of writes, reads or replies.
+const LIST_VERSION: u8 = 1;
+
+/// Bytes that do not follow the codec, or were written by a newer version. In a committed entry
+/// they stop the node; a request of a client or a peer with them is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("malformed {what} at byte {offset}")]
+pub struct Malformed {
+    /// What was expected there.
+    pub what: &'static str,
+    /// Where it was expected.
+    pub offset: usize,
+}
+
+/// A type with a binary form.
+pub(crate) trait Wire: Sized {
+    /// Gives the form to `out`.
+    fn put(&self, out: &mut impl Encoder);
+
+    /// The inverse of [`Wire::put`].
+    fn take(input: &mut Decoder) -> Result<Self, Malformed>;
+
+    /// Appends the form to `bytes`.
+    fn append_to(&self, bytes: &mut Vec<u8>) {
+        self.put(&mut Writer { bytes, depth: 0 });
+    }
+
+    /// The length of the form.
+    fn encoded_len(&self) -> usize {
+        let mut counter = Counter { length: 0, depth: 0 };
+        self.put(&mut counter);
+        counter.length
+    }
+}
+
+/// The form of one value, in an allocation of its size.
+pub(crate) fn encode(value: &impl Wire) -> Bytes {
+    let mut bytes = Vec::with_capacity(value.encoded_len());
+    value.append_to(&mut bytes);
+    bytes.into()
+}
+
+/// The inverse of [`encode`]; nothing may follow the value.
+pub(crate) fn decode<T: Wire>(bytes: Bytes) -> Result<T, Malformed> {
+    Decoder::new(bytes).take_last()
+}
+
+/// A version byte, the number of items, the items.
+pub(crate) fn encode_all<T: Wire>(items: &[T]) -> Bytes {
+    let head = (LIST_VERSION, items.len() as u64);
+    let item_bytes: usize = items.iter().map(T::encoded_len).sum();
+
+    let mut bytes = Vec::with_capacity(head.encoded_len() + item_bytes);
+    head.append_to(&mut bytes);
+    items.iter().for_each(|item| item.append_to(&mut bytes));
+    bytes.into()
+}
+
+/// The inverse of [`encode_all`]; nothing may follow the last item.
+pub(crate) fn decode_all<T: Wire>(bytes: Bytes) -> Result<Vec<T>, Malformed> {
+    let mut input = Decoder::new(bytes);
+    input.version(LIST_VERSION)?;
+    input.take_last()
+}
+
+pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        out.push((value as u8) | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
+
+pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_varint(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+/// Takes the output of [`put_bytes`] from the front of `rest`, if it begins with one.
+pub(crate) fn split_bytes<'b>(rest: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let (number, tail) = rest.split_at(1 + rest.iter().take(5).position(|byte| *byte < 0x80)?);
+    let length = number.iter().rev().fold(0, |high, byte| high << 7 | usize::from(byte & 0x7F));
+    let (bytes, tail) = tail.split_at_checked(length)?;
+    *rest = tail;
+    Some(bytes)
+}
+
+/// Receives a binary form, and either writes it or counts its bytes.
+pub(crate) trait Encoder: Sized {
+    /// Adds `length` bytes, which `write` appends if they are wanted.
+    fn append(&mut self, length: usize, write: impl FnOnce(&mut Vec<u8>));
+
+    /// How many [`Nested`] lists are open.
+    fn depth(&mut self) -> &mut u8;
+
+    /// As [`Encoder::append`], with the length in front. It is decoded as `Bytes`.
+    fn byte_string(&mut self, length: usize, write: impl FnOnce(&mut Vec<u8>)) {
+        (length as u64).put(self);
+        self.append(length, write);
+    }
+}
+
+struct Writer<'a> {
+    bytes: &'a mut Vec<u8>,
+    depth: u8,
+}
+
+impl Encoder for Writer<'_> {
+    fn append(&mut self, length: usize, write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.bytes.len();
+        write(self.bytes);
+        debug_assert_eq!(self.bytes.len() - start, length, "the counted size would be wrong");
+    }
+
+    fn depth(&mut self) -> &mut u8 {
+        &mut self.depth
+    }
+}
+
+struct Counter {
+    length: usize,
+    depth: u8,
+}
+
+impl Encoder for Counter {
+    fn append(&mut self, length: usize, _: impl FnOnce(&mut Vec<u8>)) {
+        self.length += length;
+    }
+
+    fn depth(&mut self) -> &mut u8 {
+        &mut self.depth
+    }
+}
+
+/// Reads binary forms from front to back.
+pub(crate) struct Decoder {
+    bytes: Bytes,
+    offset: usize,
+    /// How many [`Nested`] lists are open.
+    depth: u8,
+}
+
+impl Decoder {
+    pub(crate) fn new(bytes: Bytes) -> Self {
+        Decoder { bytes, offset: 0, depth: 0 }
+    }
+
+    /// The error that `what` is not here.
+    pub(crate) fn expected(&self, what: &'static str) -> Malformed {
+        Malformed { what, offset: self.offset }
+    }
+
+    /// Reads the next value.
+    pub(crate) fn take<T: Wire>(&mut self) -> Result<T, Malformed> {
+        T::take(self)
+    }
+
+    /// Reads a value that nothing may follow.
+    pub(crate) fn take_last<T: Wire>(&mut self) -> Result<T, Malformed> {
+        let value = self.take()?;
+        self.end()?;
+        Ok(value)
+    }
+
+    /// Reads a value that older layouts end without.
+    pub(crate) fn take_unless_at_end<T: Wire>(&mut self) -> Result<Option<T>, Malformed> {
+        if self.is_at_end() { Ok(None) } else { self.take().map(Some) }
+    }
+
+    /// Reads a `T` and converts it. If `convert` rejects it, `what` is malformed.
+    pub(crate) fn take_as<T: Wire, U>(
+        &mut self,
+        what: &'static str,
+        convert: impl FnOnce(T) -> Option<U>,
+    ) -> Result<U, Malformed> {
+        let error = self.expected(what);
+        convert(self.take()?).ok_or(error)
+    }
+
+    /// Skips the next byte if it is `byte`, and returns whether it was.
+    pub(crate) fn skip(&mut self, byte: u8) -> bool {
+        let is_next = self.bytes.get(self.offset) == Some(&byte);
+        self.offset += usize::from(is_next);
+        is_next
+    }
+
+    pub(crate) fn version(&mut self, version: u8) -> Result<(), Malformed> {
+        if self.skip(version) { Ok(()) } else { Err(self.expected("version")) }
+    }
+
+    pub(crate) fn byte(&mut self) -> Result<u8, Malformed> {
+        let byte = *self.bytes.get(self.offset).ok_or_else(|| self.expected("byte"))?;
+        self.offset += 1;
+        Ok(byte)
+    }
+
+    pub(crate) fn varint(&mut self) -> Result<u64, Malformed> {
+        let error = self.expected("number");
+        let mut value = 0_u64;
+        for shift in (0..64).step_by(7) {
+            let byte = self.byte()?;
+            let bits = u64::from(byte & 0x7F);
+            if shift == 63 && bits > 1 {
+                return Err(error);
+            }
+            value |= bits << shift;
+            if byte & 0x80 == 0 {
+                return Ok(value);
+            }
+        }
+        Err(error)
+    }
+
+    /// Reads the length of a byte string or a list. Each byte or item takes at least one byte of
+    /// the remaining input, which bounds the length.
+    fn length(&mut self) -> Result<usize, Malformed> {
+        let error = self.expected("length");
+        let length = usize::try_from(self.varint()?).map_err(|_| error)?;
+        if length > self.bytes.len() - self.offset { Err(error) } else { Ok(length) }
+    }
+
+    /// The remaining input.
+    pub(crate) fn rest(self) -> Bytes {
+        self.bytes.slice(self.offset..)
+    }
+
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.offset == self.bytes.len()
+    }
+
+    pub(crate) fn end(&self) -> Result<(), Malformed> {
+        if self.is_at_end() { Ok(()) } else { Err(self.expected("end")) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_at_the_edges_round_trip() {
+        for value in (0..64).flat_map(|bit| [(1_u64 << bit) - 1, 1 << bit]).chain([u64::MAX]) {
+            assert_eq!(encode(&value).len(), value.encoded_len());
+            assert_eq!(decode(encode(&value)), Ok(value));
+        }
+        for value in [0, -1, 1, 63, -64, i64::MIN, i64::MAX] {
+            assert_eq!(decode(encode(&value)), Ok(value));
+        }
+    }
+
+    #[test]
+    fn a_number_of_more_than_64_bits_is_malformed() {
+        let eleven = [0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x02];
+        assert!(Decoder::new(Bytes::copy_from_slice(&eleven)).varint().is_err());
+        assert!(Decoder::new(Bytes::from_static(&[0x80; 20])).varint().is_err());
+    }
+
+    #[test]
+    fn a_length_beyond_the_input_is_malformed() {
+        let bytes = encode(&(u64::MAX, 1_u8));
+        assert!(Decoder::new(bytes.clone()).take::<Bytes>().is_err());
+        assert!(Decoder::new(bytes).take::<Vec<Bytes>>().is_err());
+    }
+}
