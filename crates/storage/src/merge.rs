@@ -1,8 +1,6 @@
 //! Scans that merge changes in memory with what an engine holds.
 
-use std::ops::{ControlFlow, Range};
-
-use bytes::Bytes;
+use std::ops::ControlFlow;
 
 use crate::engine::{Reader, Result, Visit};
 
@@ -48,9 +46,9 @@ impl Direction {
 ///
 /// # Errors
 /// Those of `scan_stored`.
-pub fn merge<B: AsRef<[u8]>>(
+pub fn merge<K: AsRef<[u8]>, V: AsRef<[u8]>>(
     direction: Direction,
-    changes: impl Iterator<Item = (B, Option<B>)>,
+    changes: impl Iterator<Item = (K, Option<V>)>,
     scan_stored: impl FnOnce(Visit<'_>) -> Result<()>,
     visit: Visit<'_>,
 ) -> Result<()> {
@@ -73,41 +71,9 @@ pub fn merge<B: AsRef<[u8]>>(
     Ok(())
 }
 
-fn visit_change<B: AsRef<[u8]>>((key, value): (B, Option<B>), visit: Visit<'_>) -> ControlFlow<()> {
-    value.map_or(ControlFlow::Continue(()), |value| visit(key.as_ref(), value.as_ref()))
-}
-
-/// Scans `reader` without the `deleted` ranges. Each may have millions of keys, so the scan does not enter them.
-///
-/// # Errors
-/// Those of the reader.
-pub fn scan_around<'a>(
-    direction: Direction,
-    reader: &dyn Reader,
-    (mut from, to): (&'a [u8], &'a [u8]),
-    deleted: &'a mut [Range<Bytes>],
+fn visit_change(
+    (key, value): (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>),
     visit: Visit<'_>,
-) -> Result<()> {
-    if deleted.is_empty() {
-        return direction.scan(reader, from, to, visit);
-    }
-    deleted.sort_unstable_by(|one, other| one.start.cmp(&other.start));
-    let mut parts = Vec::new();
-    for range in &*deleted {
-        parts.push((from, to.min(&range.start[..])));
-        from = from.max(&range.end[..]);
-    }
-    parts.push((from, to));
-
-    let mut flow = ControlFlow::Continue(());
-    for (from, to) in direction.order(parts.into_iter().filter(|(from, to)| from < to)) {
-        direction.scan(reader, from, to, &mut |key, value| {
-            flow = visit(key, value);
-            flow
-        })?;
-        if flow.is_break() {
-            break;
-        }
-    }
-    Ok(())
+) -> ControlFlow<()> {
+    value.map_or(ControlFlow::Continue(()), |value| visit(key.as_ref(), value.as_ref()))
 }

@@ -40,7 +40,6 @@ mod drain;
 mod generations;
 mod index;
 mod order;
-mod overlay;
 mod row;
 mod shared;
 mod snapshot;

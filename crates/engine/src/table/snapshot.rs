@@ -1,12 +1,15 @@
 //! Reads of the table as of one moment.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use flin_data::keys::indexes::is_index_row;
 use flin_storage::engine::{Reader, Result, Visit};
+use flin_storage::merge::Direction;
+use flin_storage::overlay::{Changes, Overlay};
 
 use super::dirty::DirtyRows;
 use super::index::{Epoch, Index};
-use super::overlay::Overlay;
 use super::row::Sequence;
 
 /// The dirty rows on top of a snapshot of the engine.
@@ -24,12 +27,12 @@ impl Snapshot<'_> {
     /// Calls `read` with a reader that does without the index.
     fn merged<T>(&self, read: impl FnOnce(&dyn Reader) -> T) -> T {
         let Snapshot { active, sealed, engine, as_of, .. } = *self;
-        let older = sealed.map(|rows| Overlay { rows, as_of, below: engine });
+        let older = sealed.map(|rows| Overlay { changes: RowsAsOf { rows, as_of }, below: engine });
         let below = older.as_ref().map_or(engine, |older| older);
         if active.read().is_empty() {
             read(below)
         } else {
-            read(&Overlay { rows: active, as_of, below })
+            read(&Overlay { changes: RowsAsOf { rows: active, as_of }, below })
         }
     }
 
@@ -70,5 +73,30 @@ impl Reader for Snapshot<'_> {
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
         self.merged(|rows| rows.scan_back(from, to, visit))
+    }
+}
+
+/// The edits of some dirty rows up to one moment.
+struct RowsAsOf<'a> {
+    rows: &'a DirtyRows,
+    as_of: Sequence,
+}
+
+impl Changes for RowsAsOf<'_> {
+    fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.rows.read().search(key, self.as_of)
+    }
+
+    fn range<'a>(
+        &'a self,
+        from: &'a [u8],
+        to: &'a [u8],
+        direction: Direction,
+    ) -> impl Iterator<Item = (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>)> {
+        self.rows.changes((from, to), direction, self.as_of)
+    }
+
+    fn deleted_ranges(&self) -> Vec<Range<Bytes>> {
+        self.rows.read().range_tombstones(self.as_of).cloned().collect()
     }
 }

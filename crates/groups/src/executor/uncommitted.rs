@@ -2,6 +2,7 @@
 //!
 //! The rows lie above the engine, where only the executor sees them. At the commit they move into the engine as they are.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::{Bound, Range};
 
@@ -9,9 +10,10 @@ use bytes::Bytes;
 use flin_data::apply::ExecutedSection;
 use flin_data::keys::{PartitionState, holds_only_elements, indexes, is_user_record};
 use flin_mutant::{Bug, is_active};
-use flin_storage::engine::{Edit, Reader, Result, RowEdit, Visit, WriteBatch};
+use flin_storage::engine::{Edit, Reader, RowEdit, WriteBatch};
 use flin_storage::ids::{LogIndex, PartitionId, Term};
-use flin_storage::merge::{Direction, merge, scan_around};
+use flin_storage::merge::Direction;
+use flin_storage::overlay::{Changes, Overlay};
 
 /// A group stops executing when its uncommitted writes, rows and replies reach this size.
 const BYTES_MAX: usize = 8 << 20;
@@ -46,12 +48,6 @@ pub(super) struct UncommittedEntry {
     pub(super) held_bytes: usize,
     /// Whether its sections know what has expired, as change feeds need it.
     pub(super) has_events: bool,
-}
-
-/// The uncommitted rows on top of the engine.
-pub(super) struct Overlay<'a> {
-    uncommitted: &'a Uncommitted,
-    engine: &'a dyn Reader,
 }
 
 impl UncommittedEntry {
@@ -153,12 +149,33 @@ impl Uncommitted {
     }
 
     /// What `engine` holds after the entries that are [indexed](Uncommitted::index).
-    pub(super) fn over<'a>(&'a self, engine: &'a dyn Reader) -> Overlay<'a> {
-        Overlay { uncommitted: self, engine }
+    pub(super) fn over<'a>(&'a self, engine: &'a dyn Reader) -> Overlay<'a, &'a Self> {
+        Overlay { changes: self, below: engine }
     }
 
-    /// The value of `key`, which may be none; the outer `None` if no entry has changed it.
-    fn find(&self, key: &[u8]) -> Option<Option<Bytes>> {
+    /// The changes of all rows with `from <= key < to`, those of the indexes included. This goes
+    /// through all edits.
+    fn changes_in(&self, from: &[u8], to: &[u8]) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
+        let mut changes = BTreeMap::<Vec<u8>, _>::new();
+        let edits = self.entries.range(..self.indexed).flat_map(|entry| &entry.batch.edits);
+        indexes::for_each_row(edits, &mut |edit| {
+            let (key, value) = match edit {
+                RowEdit::Put { key, value } => (key, Some(value)),
+                RowEdit::Delete { key } => (key, None),
+                RowEdit::DeleteRange { from, to } => {
+                    return changes.retain(|key, _| !(from..to).contains(&&key[..]));
+                }
+            };
+            if (from..to).contains(&key) {
+                changes.insert(key.to_vec(), value.map(<[u8]>::to_vec));
+            }
+        });
+        changes
+    }
+}
+
+impl Changes for &Uncommitted {
+    fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let covers =
             |(_, range): &(_, Range<Bytes>)| range.start[..] <= *key && *key < range.end[..];
         let found = if is_user_record(key) {
@@ -172,59 +189,26 @@ impl Uncommitted {
         found.or_else(|| self.deleted.iter().any(covers).then_some(None))
     }
 
-    /// The changes of all rows with `from <= key < to`, those of the indexes included. This goes through all edits.
-    fn changes_in(&self, from: &[u8], to: &[u8]) -> BTreeMap<Bytes, Option<Bytes>> {
-        let (mut changes, copy) = (BTreeMap::<Bytes, _>::new(), Bytes::copy_from_slice);
-        let edits = self.entries.range(..self.indexed).flat_map(|entry| &entry.batch.edits);
-        indexes::for_each_row(edits, &mut |edit| {
-            let (key, value) = match edit {
-                RowEdit::Put { key, value } => (key, Some(value)),
-                RowEdit::Delete { key } => (key, None),
-                RowEdit::DeleteRange { from, to } => {
-                    return changes.retain(|key, _| !(from..to).contains(&&key[..]));
-                }
-            };
-            if (from..to).contains(&key) {
-                changes.insert(copy(key), value.map(copy));
-            }
-        });
-        changes
-    }
-}
+    fn range<'a>(
+        &'a self,
+        from: &'a [u8],
+        to: &'a [u8],
+        direction: Direction,
+    ) -> impl Iterator<Item = (impl AsRef<[u8]>, Option<impl AsRef<[u8]>>)> {
+        // Elements are sorted already. Other rows are rarely scanned, and are collected for that.
+        let bounds = (Bound::Included(from), Bound::Excluded(to));
+        let (elements, others) = match holds_only_elements(from, to) {
+            true => (self.rows.range::<[u8], _>(bounds), BTreeMap::new()),
+            false => (Default::default(), self.changes_in(from, to)),
+        };
 
-impl Overlay<'_> {
-    fn visit(&self, direction: Direction, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        if from >= to {
-            return Ok(());
-        }
-        let Uncommitted { rows, deleted, .. } = self.uncommitted;
-        let mut deleted = Vec::from_iter(deleted.iter().map(|(_, range)| range.clone()));
-        let scan_engine =
-            |visit: Visit<'_>| scan_around(direction, self.engine, (from, to), &mut deleted, visit);
-        if !holds_only_elements(from, to) {
-            let changes = self.uncommitted.changes_in(from, to);
-            return merge(direction, direction.order(changes.into_iter()), scan_engine, visit);
-        }
-        let changes = rows.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
-        let changes = direction.order(changes).map(|(key, (_, value))| (key, value.as_ref()));
-        merge(direction, changes, scan_engine, visit)
-    }
-}
-
-impl Reader for Overlay<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.uncommitted.find(key).map_or_else(|| self.engine.get(key), Ok)
+        let elements = elements
+            .map(|(key, (_, value))| (Cow::from(&key[..]), value.as_deref().map(Cow::from)));
+        let others = others.into_iter().map(|(key, value)| (Cow::from(key), value.map(Cow::from)));
+        direction.order(elements.chain(others))
     }
 
-    fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        self.uncommitted.find(key).or_else(|| self.engine.peek(key))
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit(Direction::Ascending, from, to, visit)
-    }
-
-    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.visit(Direction::Descending, from, to, visit)
+    fn deleted_ranges(&self) -> Vec<Range<Bytes>> {
+        self.deleted.iter().map(|(_, range)| range.clone()).collect()
     }
 }
