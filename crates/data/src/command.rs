@@ -46,66 +46,7 @@ impl Command {
     }
 }
 
-/// Room for the writes that a section usually has. Growing costs more than the memory.
-const CAPACITY_BYTES_MIN: usize = 2 << 10;
-
-/// Encodes a [`Command`] write by write.
-#[derive(Default)]
-pub(crate) struct CommandEncoder {
-    out: Vec<u8>,
-    count: u64,
-}
-
-/// How far a [`CommandEncoder`] had got.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct EncoderPosition {
-    bytes: usize,
-    count: u64,
-}
-
-impl CommandEncoder {
-    /// Makes room for writes of so many bytes.
-    pub fn reserve(&mut self, bytes: usize) {
-        self.out.reserve(if self.count == 0 { bytes.max(CAPACITY_BYTES_MIN) } else { bytes });
-    }
-
-    /// The number of writes.
-    pub fn count(&self) -> usize {
-        self.count as usize
-    }
-
-    pub fn push(&mut self, write: &Write) {
-        write.append_to(&mut self.out);
-        self.count += 1;
-    }
-
-    pub fn size_bytes(&self) -> usize {
-        self.out.len()
-    }
-
-    pub fn position(&self) -> EncoderPosition {
-        EncoderPosition { bytes: self.out.len(), count: self.count }
-    }
-
-    /// Removes the writes after `position`.
-    pub fn truncate(&mut self, position: EncoderPosition) {
-        self.out.truncate(position.bytes);
-        self.count = position.count;
-    }
-
-    /// The writes before `position`.
-    pub fn writes_before(&self, position: EncoderPosition) -> Vec<Write> {
-        decode_writes(Bytes::copy_from_slice(&self.out[..position.bytes]))
-            .expect("they were encoded here")
-    }
-
-    /// The writes alone, as a section has them.
-    pub fn into_writes(self) -> Bytes {
-        self.out.into()
-    }
-}
-
-/// The writes that a [`CommandEncoder`] has put one after the other.
+/// The writes of a section, whose binary forms follow each other.
 pub(crate) fn decode_writes(bytes: Bytes) -> Result<Vec<Write>, Malformed> {
     let (mut input, mut writes) = (Decoder::new(bytes), Vec::new());
     while !input.is_at_end() {

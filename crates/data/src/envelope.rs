@@ -13,8 +13,8 @@
 use bytes::Bytes;
 
 use crate::apply::Digest;
-use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
-use crate::command::{CommandEncoder, VERSION, decode_writes};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, put_bytes, wire};
+use crate::command::{VERSION, decode_writes};
 use crate::handover::HandoverStep;
 use crate::operation::Write;
 use flin_storage::ids::{FeatureLevel, LogIndex, PARTITIONS_MAX, PartitionId, Timestamp};
@@ -79,12 +79,25 @@ impl Envelope {
 
     /// The binary form.
     pub fn encode(&self) -> Bytes {
+        let write_bytes = self.sections.iter().map(|section| section.writes.len()).sum();
+        self.encode_with(write_bytes, |section, out| put_bytes(out, &section.writes))
+    }
+
+    /// As [`Envelope::encode`], for `write_bytes` of writes that lie elsewhere. `put_writes`
+    /// appends those of a section behind their length.
+    pub(crate) fn encode_with(
+        &self,
+        write_bytes: usize,
+        put_writes: impl Fn(&Section, &mut Vec<u8>),
+    ) -> Bytes {
         debug_assert!(self.sections.is_sorted_by(|a, b| a.partition < b.partition));
-        let sizes = self.sections.iter().map(|section| HEAD_BYTES_MAX + section.writes.len());
-        let mut out = Vec::with_capacity(HEAD_BYTES_MAX + sizes.sum::<usize>());
+        let mut out = Vec::with_capacity(HEAD_BYTES_MAX * (1 + self.sections.len()) + write_bytes);
         out.push(u8::try_from(self.level.0).expect("there are fewer than 256 levels"));
-        self.stamp.append_to(&mut out);
-        self.sections.append_to(&mut out);
+        (self.stamp, self.sections.len() as u64).append_to(&mut out);
+        for section in &self.sections {
+            (section.partition, section.index, section.link, section.digest).append_to(&mut out);
+            put_writes(section, &mut out);
+        }
         self.step.iter().for_each(|step| step.append_to(&mut out));
         out.into()
     }
@@ -129,9 +142,9 @@ impl Section {
         digest: Digest,
         writes: &[Write],
     ) -> Section {
-        let mut encoder = CommandEncoder::default();
-        writes.iter().for_each(|write| encoder.push(write));
-        Section { partition, index, link: 0, digest, writes: encoder.into_writes() }
+        let mut encoded = Vec::new();
+        writes.iter().for_each(|write| write.append_to(&mut encoded));
+        Section { partition, index, link: 0, digest, writes: encoded.into() }
     }
 
     /// The writes, first to last.

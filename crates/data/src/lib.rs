@@ -26,7 +26,6 @@ mod limits;
 mod list;
 mod members;
 pub mod operation;
-mod partition_map;
 mod queue;
 pub mod read;
 mod refusal;

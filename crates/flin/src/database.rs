@@ -14,7 +14,7 @@ use flin_data::operation::{Read, Reply, Write};
 use flin_data::read::{ReadOutcome, has_due, read_partition};
 use flin_engine::data_dir::EmbeddedDir;
 use flin_storage::engine::{self, Engine, ReadView, Reader, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex, PartitionId, ReplicaId, Timestamp};
+use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, ReplicaId, Timestamp};
 use flin_storage::log::{Entry, EntryKind, INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError};
 
 use crate::clock::Clock;
@@ -292,14 +292,14 @@ fn apply(
     let (mut out, mut replies) = (WriteBatch::default(), Vec::new());
     let mut run = Apply::begin(engine, PARTITION, state.clone());
     for entry in entries {
-        replies.extend(run.entry(entry)?);
+        replies.extend(run.entry(PARTITION, FeatureLevel::FIRST, entry)?);
         if run.is_full() {
-            let state = run.finish(&mut out)?;
+            run.finish(&mut out, |_, after| *state = after)?;
             engine.write(mem::take(&mut out))?;
-            run = Apply::begin(engine, PARTITION, state);
+            run = Apply::begin(engine, PARTITION, state.clone());
         }
     }
-    *state = run.finish(&mut out)?;
+    run.finish(&mut out, |_, after| *state = after)?;
     engine.write(out)?;
     Ok(replies)
 }

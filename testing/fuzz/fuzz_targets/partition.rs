@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use flin_data::apply::{Apply, apply_partition};
+use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::keys::{EngineKey, Extent, PartitionState, Record, hash_of, partition_range};
 use flin_data::operation::{
@@ -18,7 +18,7 @@ use flin_data::read::{ReadOutcome, read_partition};
 use flin_engine::memory::MemoryEngine;
 use flin_fuzz::input::Input;
 use flin_storage::engine::{Engine, Reader, WriteBatch};
-use flin_storage::ids::{PartitionId, Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};
 use libfuzzer_sys::fuzz_target;
 
 const PARTITION: PartitionId = PartitionId(7);
@@ -73,9 +73,11 @@ impl Partition {
                 next = next.next();
                 let content = Content::Command(command);
                 let entry = Committed { index: next, term: Term(6), content };
-                replies.push(run.entry(entry).expect("memory does not fail"));
+                replies.push(
+                    run.entry(PARTITION, FeatureLevel::FIRST, entry).expect("memory does not fail"),
+                );
             }
-            self.state = run.finish(&mut batch).expect("the store does not fail");
+            run.finish(&mut batch, |_, after| self.state = after).expect("the store does not fail");
             self.engine.write(batch).expect("memory does not fail");
         }
         replies
@@ -188,14 +190,7 @@ impl Partition {
             return reply;
         }
         let writes = vec![Write::ExpireDue { limit: 1_000 }];
-        let command = Content::Command(Command { stamp: now, writes });
-        let index = self.state.applied.next();
-        let entry = Committed { index, term: Term(6), content: command };
-        let mut batch = WriteBatch::default();
-        let (state, engine) = (&mut self.state, &self.engine);
-        apply_partition(engine, PARTITION, state, [entry], &mut batch)
-            .expect("memory does not fail");
-        self.engine.write(batch).expect("memory does not fail");
+        self.apply_all(&[Command { stamp: now, writes }]);
         match answer(self) {
             ReadOutcome::Reply(reply) => reply,
             ReadOutcome::ExpireFirst => panic!("{read:?} is not answered after the expiry"),

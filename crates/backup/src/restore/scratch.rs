@@ -84,21 +84,21 @@ impl<'a> Scratch<'a> {
         let mut run = Apply::begin(&self.engine, partition, state.clone());
         for ReplayEntry { level, command, digest } in entries {
             if run.is_full() {
-                let state = run.finish(&mut batch)?;
+                run.finish(&mut batch, |_, after| *state = after)?;
                 self.engine.write(mem::take(&mut batch))?;
-                run = Apply::begin(&self.engine, partition, state);
+                run = Apply::begin(&self.engine, partition, state.clone());
             }
 
             index = index.next();
             let stamp = command.as_ref().map_or(Timestamp(0), |command| command.stamp);
             let content = command.map_or(Content::Nothing, Content::Command);
-            run.entry_at(level, Committed { index, term, content })?;
-            if digest.is_some_and(|digest| digest != run.digest()) {
+            run.entry(partition, level, Committed { index, term, content })?;
+            if digest.is_some_and(|digest| digest != run.digest(partition)) {
                 return Err(replay_differs(partition, index, stamp));
             }
         }
 
-        *state = run.finish(&mut batch)?;
+        run.finish(&mut batch, |_, after| *state = after)?;
         Ok(self.engine.write(batch)?)
     }
 }

@@ -112,16 +112,18 @@ impl Cluster {
 
         let (index, content) = (group.applied.next(), Content::Command(command.clone()));
         let mut run = Apply::begin(&self.engine, partition, group.clone());
-        let mut replies = run.entry_at(level, Committed { index, term: Term(0), content }).unwrap();
+        let entry = Committed { index, term: Term(0), content };
+        let mut replies = run.entry(partition, level, entry).unwrap();
         log.push(if level >= FeatureLevel::THIRD {
-            let sections = vec![Section::new(partition, index, run.digest(), &command.writes)];
+            let sections =
+                vec![Section::new(partition, index, run.digest(partition), &command.writes)];
             Envelope { level, stamp: command.stamp, sections, step: None }.encode()
         } else {
             command.encode()
         });
 
         let mut batch = WriteBatch::default();
-        *group = run.finish(&mut batch).unwrap();
+        run.finish(&mut batch, |_, after| *group = after).unwrap();
         self.engine.write(batch).unwrap();
         replies.remove(0)
     }

@@ -4,7 +4,7 @@ use crate::apply::element_changes::ElementChanges;
 use crate::apply::ledger::Ledger;
 use crate::apply::record_edits::RecordEdits;
 use crate::keys::{EngineKey, Kind, Record, RecordHeader, indexes};
-use flin_storage::ids::{LogIndex, Timestamp};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 pub(super) struct BufferedKey {
     /// The header of the engine's record; `None` if it has none.
@@ -91,7 +91,7 @@ impl BufferedKey {
     }
 
     /// Adds the edits of the record, and of its row in the index of fields.
-    pub fn write(&self, key: &[u8], edits: &mut RecordEdits<'_>) {
+    pub fn write(&self, partition: PartitionId, key: &[u8], edits: &mut RecordEdits<'_>) {
         if self.stored.is_none() && self.current.is_none() {
             return;
         }
@@ -100,13 +100,16 @@ impl BufferedKey {
             .filter(|(record, _)| record.extent().count > 0)
             .map(|(record, it)| Record { namespace: Some(it.clone()), ..record.clone() });
         let replaced = self.stored.map(|it| indexes::entry_of_header(it, self.stored_length));
-        edits.record(key, placed.as_ref().or(self.current.as_ref()), replaced.unwrap_or_default());
+        let record = placed.as_ref().or(self.current.as_ref());
+        edits.record(partition, key, record, replaced.unwrap_or_default());
 
         let field_expiry = self.current.as_ref().and_then(Record::first_field_expiry);
         if field_expiry != self.stored_field_expiry {
-            let row = |expires| EngineKey::FieldExpiry(expires, key);
-            self.stored_field_expiry.iter().for_each(|expires| edits.index(&row(*expires), false));
-            field_expiry.iter().for_each(|expires| edits.index(&row(*expires), true));
+            let mut index = |expires, exists| {
+                edits.index(partition, &EngineKey::FieldExpiry(expires, key), exists);
+            };
+            self.stored_field_expiry.into_iter().for_each(|expires| index(expires, false));
+            field_expiry.into_iter().for_each(|expires| index(expires, true));
         }
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::apply::buffered_key::KeyEntry;
 use crate::apply::element_changes::MergedElements;
-use crate::apply::write_buffer::WriteBuffer;
+use crate::apply::write_buffer::PartitionBuffer;
 use crate::codec::put_varint;
 use crate::collection::Elements;
 use crate::keys::{Extent, FieldExpiries, Kind, Layout, Record, unreadable_record};
@@ -43,7 +43,7 @@ fn keeps_last_change(kind: Kind) -> bool {
     matches!(kind, Kind::Hash | Kind::Set | Kind::List)
 }
 
-impl WriteBuffer<'_> {
+impl PartitionBuffer<'_> {
     /// The collection at `key`, empty if there is none; `None` if the key holds another data type.
     pub fn collection(
         &mut self,
@@ -51,7 +51,7 @@ impl WriteBuffer<'_> {
         kind: Kind,
         now: Timestamp,
     ) -> Result<Option<Collection<'_>>> {
-        let (reader, partition, version) = (self.reader(), self.partition(), self.version_of(kind));
+        let (reader, partition, version) = (self.reader, self.partition(), self.version_of(kind));
         let entry = self.entry(key, now)?;
         let (extent, metadata) = match entry.record() {
             None => Default::default(),

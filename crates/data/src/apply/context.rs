@@ -4,98 +4,143 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::apply::Digest;
 use crate::apply::collection::Collection;
+use crate::apply::digest::Digest;
+use crate::apply::ledger::Ledger;
 use crate::apply::unique_ids::UniqueIds;
-use crate::apply::write_buffer::WriteBuffer;
+use crate::apply::write_buffer::{PartitionBuffer, PartitionKeys, WriteBuffer};
+use crate::event::{EventLog, KeyEvent};
 use crate::keys::removals::absent_mark;
 use crate::keys::{Kind, PartitionState, Record};
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::queue::state::has_several_shards;
 use crate::transaction::intents::Intents;
-use flin_storage::engine::{Reader, Result};
+use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
-/// The partition while a run of entries is applied.
+/// One partition of a run, while a write is applied to it.
 pub(crate) struct ApplyContext<'a> {
     pub partition: PartitionId,
+    pub state: &'a mut PartitionState,
+    pub buffer: PartitionBuffer<'a>,
+    pub intents: &'a mut Intents,
+    pub command: &'a mut CommandState,
+}
+
+/// What a run keeps for each of its partitions, beside the write buffer that they share.
+pub(crate) struct PartitionRun {
+    pub partition: PartitionId,
     pub state: PartitionState,
-    pub buffer: WriteBuffer<'a>,
-    pub intents: Intents<'a>,
+    pub command: CommandState,
+    keys: PartitionKeys,
+    ledger: Ledger,
+    intents: Intents,
+}
+
+/// What a partition counts anew in each command.
+#[derive(Default)]
+pub(crate) struct CommandState {
+    /// The command's timestamp, which may be behind the partition's time.
+    stamp: Timestamp,
+    /// Bytes of values that it keeps in memory beyond its own size.
+    value_bytes: usize,
+    /// The values among them that are counted once for each key.
+    replaced_bytes: BTreeMap<Bytes, usize>,
+    /// How many ids it has given.
+    pub ids_given: u64,
+    /// Whether one of its writes has met a lock.
+    pub has_met_lock: bool,
+    /// The digest of its replies.
+    pub replies: Digest,
+    pub effects: CommandEffects,
+}
+
+/// What a command does in its partition that blocked clients and client caches have to learn.
+#[derive(Default)]
+pub struct CommandEffects {
+    /// The keys at which blocked clients may find something, with how many can be served.
+    pub filled: Vec<(Bytes, usize)>,
     /// The keys that transactions have changed.
     pub installed: Vec<Bytes>,
     /// Whether a transaction has removed keys that `installed` does not name.
     pub has_flushed: bool,
-    /// The timestamp of the current command, which may be behind the partition's time.
-    stamp: Timestamp,
-    /// Bytes of values that the current command keeps in memory beyond its own size.
-    command_bytes: usize,
-    /// The values among them that are counted once for each key.
-    replaced_bytes: BTreeMap<Bytes, usize>,
-    /// How many ids the current command has given.
-    pub ids_given: u64,
-    /// Whether a write of the current command has met a lock.
-    pub has_met_lock: bool,
-    /// The digest of the replies of the current command.
-    pub replies: Digest,
+    /// What has expired, if events were recorded.
+    pub expirations: Vec<KeyEvent>,
+    /// How many keys have expired.
+    pub expired_keys: u64,
 }
 
-impl<'a> ApplyContext<'a> {
-    pub fn new(reader: &'a dyn Reader, partition: PartitionId, state: PartitionState) -> Self {
-        let buffer = WriteBuffer::new(reader, partition, &state);
-        let (intents, installed) = (Intents::new(reader, partition), Vec::new());
-        ApplyContext {
+impl PartitionRun {
+    pub fn new(partition: PartitionId, state: PartitionState) -> Self {
+        PartitionRun {
             partition,
+            command: CommandState::default(),
+            keys: PartitionKeys::new(partition, &state),
+            ledger: Ledger::new(state.size),
+            intents: Intents::new(partition),
             state,
-            buffer,
-            intents,
-            installed,
-            has_flushed: false,
-            stamp: Timestamp(0),
-            command_bytes: 0,
-            replaced_bytes: BTreeMap::new(),
-            ids_given: 0,
-            has_met_lock: false,
-            replies: Digest::default(),
         }
     }
 
-    /// Drops all changes, and begins again from `state`.
-    pub fn reset(&mut self, state: &PartitionState) {
-        self.state.clone_from(state);
-        let reader = self.buffer.reader();
-        self.buffer = WriteBuffer::new(reader, self.partition, state);
-        self.intents = Intents::new(reader, self.partition);
-        self.installed.clear();
-        self.has_flushed = false;
+    /// The partition with its keys in `shared`, on top of what `reader` holds.
+    pub fn context<'a>(
+        &'a mut self,
+        reader: &'a dyn Reader,
+        shared: &'a mut WriteBuffer,
+        event_log: &'a mut EventLog,
+    ) -> ApplyContext<'a> {
+        let PartitionRun { partition, state, command, keys, ledger, intents } = self;
+        let buffer = PartitionBuffer { reader, shared, own: keys, ledger, event_log };
+        ApplyContext { partition: *partition, state, buffer, intents, command }
     }
 
-    /// Begins a command: the entry of `level` at `index`, proposed at `timestamp`.
-    pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, timestamp: Timestamp) {
-        (self.command_bytes, self.ids_given, self.has_met_lock) = (0, 0, false);
-        self.replaced_bytes.clear();
-        self.replies = Digest::default();
-        self.stamp = timestamp;
-        self.state.last_time = self.state.last_time.max(timestamp);
-        self.buffer.begin_command(level, index, &self.state);
+    /// Adds the edits that belong to no key of the write buffer, without the partition's record.
+    pub fn finish(&mut self, out: &mut WriteBatch) {
+        self.keys.finish(out);
+        self.ledger.finish(self.partition, out);
+        self.intents.finish(out);
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Drops all changes of the partition, and begins again from `state`.
+    pub fn reset(&mut self, state: &PartitionState) {
+        self.state.clone_from(state);
+        self.buffer.reset(state);
+        *self.intents = Intents::new(self.partition);
+    }
+
+    /// Begins a command: the entry of `level` at `index`, proposed at `stamp`.
+    pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, stamp: Timestamp) {
+        *self.command = CommandState { stamp, ..CommandState::default() };
+        self.state.last_time = self.state.last_time.max(stamp);
+        self.buffer.begin_command(level, index, self.state);
+    }
+
+    /// The digest of the last command.
+    pub fn digest(&self) -> Digest {
+        let changed = self.buffer.changed_by_entry();
+        let records = changed.map(|(key, record)| Digest::of_record(key, record));
+        self.command.replies.with_rows(records, self.buffer.key_count())
     }
 
     /// Sets the time back to that of the current command, if it is more than `tolerance_ms` ahead. Returns by how much.
     pub fn reset_time(&mut self, tolerance_ms: u64) -> u64 {
-        let ahead_ms = self.state.last_time.0.saturating_sub(self.stamp.0);
+        let ahead_ms = self.state.last_time.0.saturating_sub(self.command.stamp.0);
         if ahead_ms <= tolerance_ms {
             return 0;
         }
-        self.state.last_time = self.stamp;
-        self.state.due_from = self.state.due_from.min(self.stamp);
-        self.buffer.ledger.set_time(self.stamp);
+        self.state.last_time = self.command.stamp;
+        self.state.due_from = self.state.due_from.min(self.command.stamp);
+        self.buffer.ledger.set_time(self.command.stamp);
         ahead_ms
     }
 
     /// The [mark](crate::operation::Read::Mark) of `key`.
     pub fn mark(&mut self, key: &Bytes) -> Result<u64> {
         let mark = self.buffer.entry(key, self.state.last_time)?.record().map(Record::mark);
-        mark.map_or_else(|| absent_mark(&self.buffer, self.partition, key, None), Ok)
+        let (reader, buffered) = (self.buffer.reader, &self.buffer.ledger.removals);
+        mark.map_or_else(|| absent_mark(reader, buffered, self.partition, key, None), Ok)
     }
 
     /// The partition's time: the latest timestamp of a command.
@@ -105,24 +150,24 @@ impl<'a> ApplyContext<'a> {
 
     /// Counts a value of `bytes` bytes that stays in memory until the run is finished or its replies are sent.
     pub fn count_value_bytes(&mut self, bytes: usize) {
-        self.command_bytes = self.command_bytes.saturating_add(bytes);
+        self.command.value_bytes = self.command.value_bytes.saturating_add(bytes);
     }
 
     /// Counts the new value of `key` in place of the one before, so that a command may change one large value many times.
     pub fn count_replaced_value(&mut self, key: &Bytes, bytes: usize) {
-        let before = self.replaced_bytes.insert(key.clone(), bytes).unwrap_or(0);
+        let before = self.command.replaced_bytes.insert(key.clone(), bytes).unwrap_or(0);
         self.count_value_bytes(bytes.saturating_sub(before));
     }
 
     /// Counts `bytes` that were rewritten in the value of `key`, but no more than its `total_bytes` in all.
     pub fn count_replaced_part(&mut self, key: &Bytes, bytes: usize, total_bytes: usize) {
-        let before = self.replaced_bytes.get(key).copied().unwrap_or(0);
+        let before = self.command.replaced_bytes.get(key).copied().unwrap_or(0);
         self.count_replaced_value(key, total_bytes.min(before + bytes));
     }
 
     /// Whether the command keeps more than [`COMMAND_BYTES_MAX`] in memory.
     pub fn is_command_too_large(&self) -> bool {
-        self.command_bytes > COMMAND_BYTES_MAX
+        self.command.value_bytes > COMMAND_BYTES_MAX
     }
 
     /// The collection at `key`, empty if there is none; `None` if the key holds another data type.
@@ -136,7 +181,7 @@ impl<'a> ApplyContext<'a> {
         key: &Bytes,
         kind: Kind,
     ) -> Result<Option<(Collection<'_>, UniqueIds<'_>)>> {
-        let ids = UniqueIds::new(self.buffer.offset_index(), &mut self.ids_given);
+        let ids = UniqueIds::new(self.buffer.offset_index(), &mut self.command.ids_given);
         let collection = self.buffer.collection(key, kind, self.state.last_time)?;
         Ok(collection.map(|collection| (collection, ids)))
     }

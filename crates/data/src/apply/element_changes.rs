@@ -67,12 +67,8 @@ impl ElementChanges {
         partition: PartitionId,
         key: &'a [u8],
     ) -> MergedElements<'a> {
-        MergedElements {
-            reader,
-            partition,
-            namespace: self.namespace.as_deref().unwrap_or(key),
-            changes: self,
-        }
+        let (namespace, has_stored) = (self.namespace.as_deref().unwrap_or(key), self.has_stored());
+        MergedElements { reader, partition, namespace, has_stored, changed: &self.changed }
     }
 
     fn has_stored(&self) -> bool {
@@ -148,14 +144,27 @@ pub(crate) struct MergedElements<'a> {
     reader: &'a dyn Reader,
     partition: PartitionId,
     namespace: &'a [u8],
-    changes: &'a ElementChanges,
+    /// Whether the engine has elements there that are not removed as a whole.
+    has_stored: bool,
+    changed: &'a BTreeMap<Bytes, Option<Bytes>>,
 }
 
-impl MergedElements<'_> {
+impl<'a> MergedElements<'a> {
+    /// The `count` elements that the engine holds in `namespace`, without changes.
+    pub fn stored(
+        reader: &'a dyn Reader,
+        partition: PartitionId,
+        namespace: &'a [u8],
+        count: u64,
+    ) -> Self {
+        static NONE: BTreeMap<Bytes, Option<Bytes>> = BTreeMap::new();
+        MergedElements { reader, partition, namespace, has_stored: count > 0, changed: &NONE }
+    }
+
     pub fn get(&self, element: &[u8]) -> Result<Option<Bytes>> {
-        match self.changes.changed.get(element) {
+        match self.changed.get(element) {
             Some(changed) => Ok(changed.clone()),
-            None if !self.changes.has_stored() => Ok(None),
+            None if !self.has_stored => Ok(None),
             None => self
                 .reader
                 .get(&EngineKey::Element(self.namespace, element).to_bytes(self.partition)),
@@ -173,10 +182,9 @@ impl MergedElements<'_> {
         if to.is_some_and(|to| to <= from) {
             return Ok(());
         }
-        let range = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
-        let changed = direction.order(self.changes.changed.range::<[u8], _>(range));
+
         let scan_stored = |visit: Visit<'_>| {
-            if !self.changes.has_stored() {
+            if !self.has_stored {
                 return Ok(());
             }
             let engine_key =
@@ -187,11 +195,13 @@ impl MergedElements<'_> {
                 visit(element_of(key, self.namespace), value)
             })
         };
-        merge(
-            direction,
-            changed.map(|(element, value)| (element, value.as_ref())),
-            scan_stored,
-            visit,
-        )
+        if self.changed.is_empty() {
+            return scan_stored(visit);
+        }
+
+        let range = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
+        let changed = direction.order(self.changed.range::<[u8], _>(range));
+        let changed = changed.map(|(element, value)| (element, value.as_ref()));
+        merge(direction, changed, scan_stored, visit)
     }
 }

@@ -4,12 +4,12 @@ use std::mem;
 
 use bytes::Bytes;
 
-use crate::apply::write_buffer::WriteBuffer;
+use crate::apply::write_buffer::PartitionBuffer;
 use crate::transaction::change::KeyChange;
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
-impl WriteBuffer<'_> {
+impl PartitionBuffer<'_> {
     /// Changes a key that is as the transaction has read it.
     pub fn install(&mut self, change: KeyChange, now: Timestamp) -> Result<()> {
         let bytes = change.size_bytes();

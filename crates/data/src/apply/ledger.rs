@@ -23,7 +23,7 @@ pub(crate) struct Ledger {
     namespaces: (LogIndex, u32),
     now: Timestamp,
     /// The stamps that the run has left, by bucket.
-    removals: BTreeMap<u16, u64>,
+    pub removals: BTreeMap<u16, u64>,
 }
 
 impl Ledger {
@@ -91,16 +91,11 @@ impl Ledger {
         }
     }
 
-    /// The row of a bucket, if the run has changed it.
-    pub fn removal(&self, bucket: u16) -> Option<Bytes> {
-        self.removals.get(&bucket).map(|stamp| Bytes::copy_from_slice(&stamp.to_be_bytes()))
-    }
-
     /// Adds the edits that bring the engine up to date.
     pub fn finish(&self, partition: PartitionId, out: &mut WriteBatch) {
-        let edit = |bucket: &u16| {
-            Edit::of(EngineKey::Removal(*bucket).to_bytes(partition), self.removal(*bucket))
-        };
-        out.edits.extend(self.removals.keys().map(edit));
+        for (bucket, stamp) in &self.removals {
+            let key = EngineKey::Removal(*bucket).to_bytes(partition);
+            out.edits.push(Edit::Put { key, value: Bytes::copy_from_slice(&stamp.to_be_bytes()) });
+        }
     }
 }

@@ -1,9 +1,15 @@
-//! Applies committed commands to a partition, alike on every replica.
+//! Applies commands to partitions, alike on every replica.
 //!
-//! A run of entries is applied to a write buffer over the engine: later writes see what earlier ones did, and
-//! at the end each key that changed is written once, in the same batch as the [`PartitionState`]. Nothing
-//! depends on where a run begins or ends, on the engine or on the machine: the same entries give the same
-//! state and the same replies everywhere. If the engine fails there is no deterministic reply; the node stops.
+//! A *run* of entries is applied to one write buffer over the engine: later writes see what earlier
+//! ones did, and at the end each key that changed is written once, in the same batch as the
+//! [`PartitionState`] of each partition. A leader's [`OpenEntry`] is a run of one entry, and a
+//! follower's run has many. Nothing depends on where a run begins or ends, on the engine or on the
+//! machine: the same entries give the same state and the same replies everywhere. If the engine
+//! fails there is no deterministic reply; the node stops.
+//!
+//! Nor does a partition depend on the others of its run. A leader mixes their writes, a follower
+//! applies one section after the other, and a restore applies one partition alone. So versions,
+//! namespaces, ids, counts, limits and digests are kept for each partition.
 //!
 //! Time is data: a command is applied at its timestamp, or at that of the command before it if that is
 //! later. An expired key is absent, and whoever finds it removes it.
@@ -19,23 +25,24 @@ mod keys;
 mod ledger;
 pub(crate) mod meter;
 mod open_entry;
-mod open_section;
 mod record_edits;
 mod removal_size;
 pub(crate) mod unique_ids;
 pub(crate) mod write_buffer;
 
-use bytes::Bytes;
+use std::mem;
+
 use flin_mutant::{Bug, is_active};
 
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, PartitionRun};
+use crate::apply::write_buffer::WriteBuffer;
 use crate::command::{Command, Committed, Content};
 use crate::database::operation::DatabaseWrite;
 use crate::envelope::Section;
 use crate::event::{EventLog, of_write};
 use crate::keys::{Owner, PartitionState};
-use crate::operation::{Read, Write};
-use crate::read::{ReadOutcome, read_partition};
+use crate::operation::Write;
+use crate::read::read_buffered;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore;
@@ -43,9 +50,9 @@ use crate::{list, members, queue, sorted_set, stream, string, topic, transaction
 use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
+pub use context::CommandEffects;
 pub use digest::Digest;
 pub use meter::MeteredReader;
-pub(crate) use open_entry::Savepoints;
 pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
 
 /// A run that keeps more than this in memory is full: finish it and begin another.
@@ -54,78 +61,78 @@ pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The most keys that one `ExpireDue` removes, whatever limit it has.
 pub const EXPIRE_DUE_MAX: u32 = 10_000;
 
-/// Applies all of `entries`, which follow [`PartitionState::applied`] without a gap, and adds what makes them
-/// durable to `out`. Returns one reply per write for each entry, none for an entry without a command.
-///
-/// The memory it takes grows with the entries; [`Apply`] lets the caller stop when a run is full.
-///
-/// # Errors
-/// Those of the engine. `state` and `out` are then of no use, and the node stops.
-pub fn apply_partition(
-    reader: &dyn Reader,
-    partition: PartitionId,
-    state: &mut PartitionState,
-    entries: impl IntoIterator<Item = Committed<Command>>,
-    out: &mut WriteBatch,
-) -> Result<Vec<Vec<Reply>>> {
-    let mut apply = Apply::begin(reader, partition, state.clone());
-    let replies = entries.into_iter().map(|entry| apply.entry(entry)).collect();
-    *state = apply.finish(out)?;
-    replies
-}
-
 /// A run of entries being applied. Nothing is visible before the batch of [`Apply::finish`] is
-/// written, and `reader` must not change until then.
+/// written, and `reader` must not change until then. Its methods panic for a partition that was not
+/// [added](Apply::add).
 pub struct Apply<'a> {
-    pub(crate) context: ApplyContext<'a>,
+    reader: &'a dyn Reader,
+    buffer: WriteBuffer,
+    /// By the number of the partition, so that a lookup is one load.
+    partitions: Vec<Option<Box<PartitionRun>>>,
+    /// The keyspace events of the run.
+    pub event_log: EventLog,
 }
 
 impl<'a> Apply<'a> {
-    /// Begins a run on what `reader` holds, of which `state` is the record.
+    /// Begins a run on what `reader` holds.
+    pub fn new(reader: &'a dyn Reader) -> Self {
+        let (buffer, partitions, event_log) = Default::default();
+        Apply { reader, buffer, partitions, event_log }
+    }
+
+    /// Begins a run with one partition, of which `state` is the record.
     pub fn begin(reader: &'a dyn Reader, partition: PartitionId, state: PartitionState) -> Self {
-        Apply { context: ApplyContext::new(reader, partition, state) }
+        let mut run = Apply::new(reader);
+        run.add(partition, state);
+        run
     }
 
-    /// Applies an entry without sections, the one after [`PartitionState::applied`], and returns one reply per write of it.
+    /// Adds a partition that the run does not have yet, of which `state` is the record.
+    pub fn add(&mut self, partition: PartitionId, state: PartitionState) {
+        let position = usize::from(partition.0);
+        if position >= self.partitions.len() {
+            self.partitions.resize_with((position + 1).next_multiple_of(64), || None);
+        }
+        self.partitions[position] = Some(Box::new(PartitionRun::new(partition, state)));
+    }
+
+    /// The record of `partition` after the entries so far; `None` if it was not added.
+    pub fn state(&self, partition: PartitionId) -> Option<&PartitionState> {
+        Some(&self.partitions.get(usize::from(partition.0))?.as_ref()?.state)
+    }
+
+    /// Applies the share that `partition` has in an entry of `level`, which is the one after
+    /// [`PartitionState::applied`]. Returns one reply per write.
     ///
     /// # Errors
     /// Those of the engine; the run is then of no use.
-    pub fn entry(&mut self, entry: Committed<Command>) -> Result<Vec<Reply>> {
-        self.entry_at(FeatureLevel::FIRST, entry)
-    }
-
-    /// As [`Apply::entry`], for the partition's share of an entry of any `level`.
-    ///
-    /// # Errors
-    /// Those of the engine; the run is then of no use.
-    pub fn entry_at(
+    pub fn entry(
         &mut self,
+        partition: PartitionId,
         level: FeatureLevel,
         entry: Committed<Command>,
     ) -> Result<Vec<Reply>> {
+        let mut context = self.context(partition);
         if level >= FeatureLevel::THIRD {
-            self.context.state.separate();
+            context.state.separate();
         }
-        let replies = match entry.content {
-            Content::Nothing => Vec::new(),
-            Content::Configuration(configuration) => {
-                self.context.state.owner = Owner::FirstGroup(configuration);
-                Vec::new()
+
+        let mut replies = Vec::new();
+        match entry.content {
+            Content::Nothing => {}
+            Content::Configuration(members) => context.state.owner = Owner::FirstGroup(members),
+            Content::Command(Command { stamp, writes }) => {
+                context.begin_command(level, entry.index, stamp);
+                for write in writes {
+                    replies.push(context.next_write(write)?);
+                }
             }
-            Content::Command(command) => {
-                self.context.begin_command(level, entry.index, command.stamp);
-                command
-                    .writes
-                    .into_iter()
-                    .map(|write| self.next_write(write))
-                    .collect::<Result<_>>()?
-            }
-        };
-        self.end_entry(entry.index, entry.term);
+        }
+        context.end_entry(entry.index, entry.term);
         Ok(replies)
     }
 
-    /// Applies the partition's next section of an envelope with the time `stamp`.
+    /// Applies the next section of a partition, from an envelope with the time `stamp`.
     ///
     /// # Errors
     /// Those of the engine; the run is then of no use.
@@ -135,111 +142,111 @@ impl<'a> Apply<'a> {
         stamp: Timestamp,
         writes: Vec<Write>,
     ) -> Result<()> {
-        self.context.begin_command(FeatureLevel::THIRD, section.index, stamp);
-        writes.into_iter().try_for_each(|write| self.next_write(write).map(drop))?;
-        self.end_section(section.link != 0);
+        let mut context = self.context(section.partition);
+        context.begin_command(FeatureLevel::THIRD, section.index, stamp);
+        writes.into_iter().try_for_each(|write| context.next_write(write).map(drop))?;
+        context.end_section(section.link != 0);
         Ok(())
     }
 
-    /// The partition's record after the entries so far.
-    pub fn state(&self) -> &PartitionState {
-        &self.context.state
+    /// The digest of the last command of `partition`.
+    pub fn digest(&mut self, partition: PartitionId) -> Digest {
+        self.context(partition).digest()
     }
 
-    /// About the memory that the run takes.
-    pub fn memory_bytes(&self) -> usize {
-        self.context.buffer.memory_bytes()
+    /// Takes the effects of the last command of `partition`.
+    pub fn take_effects(&mut self, partition: PartitionId) -> CommandEffects {
+        mem::take(&mut self.context(partition).command.effects)
     }
 
-    /// The digest of the last command.
-    pub fn digest(&self) -> Digest {
-        let ApplyContext { buffer, replies, .. } = &self.context;
-        let records = buffer.changed_by_entry().map(|(key, record)| Digest::of_record(key, record));
-        replies.with_rows(records, buffer.key_count())
-    }
-
-    /// The keys that transactions have changed since the last call.
-    pub fn take_installed(&mut self) -> Vec<Bytes> {
-        std::mem::take(&mut self.context.installed)
-    }
-
-    /// Whether a transaction has emptied a database, or a part of one, since the last call.
-    pub fn take_flushed(&mut self) -> bool {
-        std::mem::take(&mut self.context.has_flushed)
-    }
-
-    /// The keyspace events of the run.
-    pub fn event_log(&mut self) -> &mut EventLog {
-        &mut self.context.buffer.event_log
-    }
-
-    /// Whether the run has to be finished before the next entry: it keeps more than [`RUN_BYTES_MAX`] in memory, or has restored
-    /// rows, which later entries find only in the engine.
+    /// Whether the run has to be finished before the next entry: it keeps more than
+    /// [`RUN_BYTES_MAX`] in memory, or has restored rows, which later entries find only in the
+    /// engine.
     pub fn is_full(&self) -> bool {
-        self.context.buffer.memory_bytes() > RUN_BYTES_MAX || self.context.buffer.ends_run
+        self.buffer.memory_bytes() > RUN_BYTES_MAX || self.buffer.has_restored
     }
 
-    /// Adds every effect of the run and the partition's record to `out`, and returns that record.
+    /// Adds the rows of the run and the records of its partitions to `out`, and passes each record
+    /// to `keep`.
     ///
     /// # Errors
     /// Those of the engine; `out` is then of no use.
-    pub fn finish(self, out: &mut WriteBatch) -> Result<PartitionState> {
-        let ApplyContext { partition, state, buffer, intents, .. } = self.context;
-        buffer.finish(out)?;
-        intents.finish(out);
-        if !(is_active(Bug::LoseAppliedIndex) && state.applied.0.is_multiple_of(2)) {
-            state.save(partition, out);
+    pub fn finish(
+        self,
+        out: &mut WriteBatch,
+        mut keep: impl FnMut(PartitionId, PartitionState),
+    ) -> Result<()> {
+        for run in self.finish_rows(out)?.into_iter().flatten() {
+            if !(is_active(Bug::LoseAppliedIndex) && run.state.applied.0.is_multiple_of(2)) {
+                run.state.save(run.partition, out);
+            }
+            keep(run.partition, run.state);
         }
-        Ok(state)
+        Ok(())
     }
 
+    /// Adds the rows of the run to `out`, and returns its partitions.
+    fn finish_rows(mut self, out: &mut WriteBatch) -> Result<Vec<Option<Box<PartitionRun>>>> {
+        self.partitions.iter_mut().flatten().for_each(|run| run.finish(out));
+        self.buffer.finish(self.reader, out)?;
+        Ok(self.partitions)
+    }
+
+    fn context(&mut self, partition: PartitionId) -> ApplyContext<'_> {
+        let run = self.partitions[usize::from(partition.0)].as_mut().expect("it was added");
+        run.context(self.reader, &mut self.buffer, &mut self.event_log)
+    }
+}
+
+impl ApplyContext<'_> {
     fn end_section(&mut self, is_linked: bool) {
-        let state = &mut self.context.state;
-        state.separate();
-        // A reader of several partitions learns from this count that it may have seen half of a transaction.
-        state.transactions.commits += u64::from(is_linked && !is_active(Bug::HideLinkedSections));
-        let (index, term) = (state.applied.next(), state.applied_term);
-        self.end_entry(index, term);
+        self.state.separate();
+        // A reader of several partitions learns from this count that it may have seen half of a
+        // transaction.
+        let is_counted = is_linked && !is_active(Bug::HideLinkedSections);
+        self.state.transactions.commits += u64::from(is_counted);
+        self.end_entry(self.state.applied.next(), self.state.applied_term);
     }
 
     fn end_entry(&mut self, index: LogIndex, term: Term) {
-        let ApplyContext { state, buffer, .. } = &mut self.context;
-        (state.applied, state.applied_term) = (index, term);
-        buffer.save_key_counts(state);
+        (self.state.applied, self.state.applied_term) = (index, term);
+        self.buffer.save_key_counts(self.state);
     }
 
-    /// Applies the next write of a command. After one that meets a lock the others are refused too: they may be of the same
-    /// client, and must not overtake it. Only leaders of 0.2.0 log such writes.
+    /// Applies the next write of a command. After one that meets a lock the others are refused too:
+    /// they may be of the same client, and must not overtake it. Only leaders of 0.2.0 log such
+    /// writes.
     fn next_write(&mut self, write: Write) -> Result<Reply> {
         if obeys_locks(&write) {
-            self.context.has_met_lock = self.context.has_met_lock || self.is_locked(&write);
-            if self.context.has_met_lock {
+            self.command.has_met_lock = self.command.has_met_lock || is_locked(self.state, &write);
+            if self.command.has_met_lock {
                 return Ok(Refusal::Locked.into());
             }
         }
-        self.write(write)
-    }
 
-    fn is_locked(&self, write: &Write) -> bool {
-        let table = &self.context.state.transactions;
-        if !table.has_locks() || !obeys_locks(write) || is_active(Bug::WriteThroughLocks) {
-            return false;
-        }
-        let keys = write.keys();
-        keys.is_empty() || keys.iter().any(|key| table.is_locked(key))
+        let filled = &mut self.command.effects.filled;
+        write.each_filled(&mut |key, count| filled.push((key.clone(), count)));
+        let earlier = self.buffer.event_log.events.len();
+        let reply = self.write(write)?;
+
+        let (log, effects) = (&mut *self.buffer.event_log, &mut self.command.effects);
+        let expirations = log.events[earlier..].iter().filter(|event| event.is_expiration());
+        effects.expirations.extend(expirations.cloned());
+        effects.expired_keys += mem::take(&mut log.expired_keys);
+        Ok(reply)
     }
 
     pub(crate) fn write(&mut self, write: Write) -> Result<Reply> {
         match write {
             Write::Transaction { id, write } => {
-                self.context.buffer.ledger.begin_write();
-                let reply = transaction::apply::apply(&mut self.context, id, write)?;
+                self.buffer.ledger.begin_write();
+                let reply = transaction::apply::apply(self, id, write)?;
                 Ok(self.digested(reply))
             }
             Write::Atomic(writes) => self.batch(writes),
             Write::IfUnchanged { marks, writes } => {
                 for (key, mark) in marks {
-                    if self.context.mark(&key)? != mark {
+                    if self.mark(&key)? != mark {
                         return Ok(Reply::Nil);
                     }
                 }
@@ -259,34 +266,34 @@ impl<'a> Apply<'a> {
 
     /// Applies any write but a batch.
     fn single(&mut self, write: Write) -> Result<Reply> {
-        self.context.buffer.ledger.begin_write();
+        self.buffer.ledger.begin_write();
         let is_read = matches!(write, Write::Ask(_));
         let reply = self.execute_with_events(write)?;
         Ok(if is_read { reply } else { self.digested(reply) })
     }
 
     fn digested(&mut self, reply: Reply) -> Reply {
-        self.context.replies = self.context.replies.with_reply(&reply);
+        self.command.replies = self.command.replies.with_reply(&reply);
         reply
     }
 
     fn execute_with_events(&mut self, write: Write) -> Result<Reply> {
-        if !self.event_log().is_enabled {
+        if !self.buffer.event_log.is_enabled {
             return self.execute(write);
         }
-        let keys_before = self.context.buffer.key_count();
+        let keys_before = self.buffer.key_count();
         let reply = self.execute(write.clone())?;
-        let buffer = &mut self.context.buffer;
+        let buffer = &mut self.buffer;
         let is_absent = write.keys().first().is_some_and(|key| buffer.is_absent(key));
         // An `Ok` for a key that was absent all along, as from LTRIM, is no event.
         if !(is_absent && reply == Reply::Ok && buffer.key_count() == keys_before) {
-            of_write::record(&mut buffer.event_log, &write, &reply, is_absent);
+            of_write::record(buffer.event_log, &write, &reply, is_absent);
         }
         Ok(reply)
     }
 
     fn execute(&mut self, write: Write) -> Result<Reply> {
-        let context = &mut self.context;
+        let context = self;
         if let Err(refusal) = write.check() {
             return Ok(refusal.into());
         }
@@ -333,7 +340,11 @@ impl<'a> Apply<'a> {
             Write::Expire { key, at, condition } => keys::expire(context, &key, at, condition),
             Write::Rename { key, to } => keys::rename(context, &key, &to),
             Write::Persist { key } => keys::persist(context, &key),
-            Write::Ask(read) => read_in_transaction(context, &read),
+            Write::Ask(read) => {
+                let reply = read_buffered(&context.buffer, context.state, &read)?;
+                context.count_value_bytes(reply.value_bytes());
+                Ok(reply)
+            }
             Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. } => {
                 Ok(Refusal::NestedBatch.into())
             }
@@ -365,14 +376,12 @@ fn obeys_locks(write: &Write) -> bool {
     )
 }
 
-fn read_in_transaction(context: &mut ApplyContext<'_>, read: &Read) -> Result<Reply> {
-    let now = context.now();
-    match read_partition(&context.buffer, context.partition, &context.state, now, read)? {
-        ReadOutcome::Reply(reply) => {
-            context.count_value_bytes(reply.value_bytes());
-            Ok(reply)
-        }
-        // A key that has expired by the partition's own time is absent, so there is never one to expire first.
-        ReadOutcome::ExpireFirst => Ok(Reply::Nil),
+/// Whether `write` has to wait for a transaction in the partition with this `state`.
+fn is_locked(state: &PartitionState, write: &Write) -> bool {
+    let table = &state.transactions;
+    if !table.has_locks() || !obeys_locks(write) || is_active(Bug::WriteThroughLocks) {
+        return false;
     }
+    let keys = write.keys();
+    keys.is_empty() || keys.iter().any(|key| table.is_locked(key))
 }

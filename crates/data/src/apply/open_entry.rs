@@ -1,19 +1,25 @@
-//! The log entry that a leader fills while it executes requests. It gets a section for each partition that they write.
+//! The log entry that a leader fills while it executes requests. It gets a section for each
+//! partition that they write.
+//!
+//! Each write is encoded for the log, and then takes the way that it takes on a follower which
+//! applies the entry. So both compute the same rows. Reads change nothing and are not logged.
 
-use std::mem;
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
-use crate::apply::RUN_BYTES_MAX;
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, CommandEffects};
 use crate::apply::meter::{MeteredReader, STEP_BYTES};
-use crate::apply::open_section::{OpenSection, Savepoint};
+use crate::apply::{Apply, RUN_BYTES_MAX, is_locked};
+use crate::codec::{Wire, put_varint};
+use crate::command::decode_writes;
 use crate::envelope::{Envelope, Section};
-use crate::event::{EventLog, KeyEvent};
+use crate::event::EventLog;
 use crate::keys::PartitionState;
 use crate::operation::{Read, Write};
-use crate::partition_map::PartitionMap;
+use crate::read::{ReadOutcome, read_buffered, read_partition};
 use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
@@ -23,6 +29,8 @@ const STEPS_MAX: usize = 2_000;
 /// It is also full with so many bytes of writes, or of rows. A request is never split.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const ROW_BYTES_MAX: usize = 4 << 20;
+/// Room for the writes that an entry usually has. Growing costs more than the memory.
+const ENCODED_BYTES_MIN: usize = 2 << 10;
 
 /// The record of a partition before an entry; `None` unless the entry's group serves it.
 pub type PartitionStates<'a> = &'a dyn Fn(PartitionId) -> Option<&'a PartitionState>;
@@ -32,19 +40,26 @@ pub struct OpenEntry<'a> {
     pub(crate) reader: &'a MeteredReader<'a>,
     before: PartitionStates<'a>,
     stamp: Timestamp,
-    sections: PartitionMap<OpenSection<'a>>,
-    event_log: EventLog,
-    /// Those of the last transaction, whose memory the next one uses.
-    pub(crate) savepoints: Savepoints,
-    write_bytes: usize,
-    row_bytes: usize,
+    /// It has the partitions that get a section. The others keep the time of their last one.
+    apply: Apply<'a>,
+    /// The writes of all partitions, in the order of their execution.
+    writes: Vec<LoggedWrite>,
+    encoded: Vec<u8>,
     /// Whether it takes no further request, for example because it was replayed, which costs as much as all its writes.
     is_closed: bool,
 }
 
-/// The partitions that a request has written, each with the moment before that.
-#[derive(Default)]
-pub(crate) struct Savepoints(Vec<(PartitionId, Savepoint)>);
+struct LoggedWrite {
+    partition: PartitionId,
+    /// Its place among the encoded writes.
+    bytes: Range<usize>,
+    /// Whether its transaction has also written another partition.
+    is_linked: bool,
+}
+
+/// A moment between two requests: the number of writes before it.
+#[derive(Clone, Copy)]
+pub(crate) struct Savepoint(usize);
 
 /// An entry that is ready to be proposed.
 pub struct ExecutedEntry {
@@ -62,16 +77,8 @@ pub struct ExecutedSection {
     pub partition: PartitionId,
     /// Its record after the entry.
     pub state: PartitionState,
-    /// The keys at which blocked clients may find something, see [`Write::each_filled`].
-    pub filled: Vec<(Bytes, usize)>,
-    /// See [`Apply::take_installed`](super::Apply::take_installed).
-    pub installed: Vec<Bytes>,
-    /// See [`Apply::take_flushed`](super::Apply::take_flushed).
-    pub has_flushed: bool,
-    /// What has expired, if events were recorded.
-    pub expirations: Vec<KeyEvent>,
-    /// How many keys have expired.
-    pub expired_keys: u64,
+    /// What others have to learn at the commit.
+    pub effects: CommandEffects,
 }
 
 impl<'a> OpenEntry<'a> {
@@ -85,11 +92,9 @@ impl<'a> OpenEntry<'a> {
             reader,
             before,
             stamp,
-            sections: PartitionMap::default(),
-            event_log: EventLog::default(),
-            savepoints: Savepoints::default(),
-            write_bytes: 0,
-            row_bytes: 0,
+            apply: Apply::new(reader),
+            writes: Vec::new(),
+            encoded: Vec::with_capacity(ENCODED_BYTES_MIN),
             is_closed: false,
         }
     }
@@ -102,8 +107,8 @@ impl<'a> OpenEntry<'a> {
     /// Whether the next request belongs into another entry.
     pub fn is_full(&self) -> bool {
         self.reader.steps() >= STEPS_MAX
-            || self.write_bytes >= WRITE_BYTES_MAX
-            || self.row_bytes >= ROW_BYTES_MAX
+            || self.encoded.len() >= WRITE_BYTES_MAX
+            || self.apply.buffer.memory_bytes() >= ROW_BYTES_MAX
             || self.is_closed
     }
 
@@ -111,19 +116,19 @@ impl<'a> OpenEntry<'a> {
     /// one, and has to wait for their commit then.
     pub fn is_exhausted(&self) -> bool {
         self.reader.steps() >= 8 * STEPS_MAX
-            || self.write_bytes >= 2 * WRITE_BYTES_MAX
-            || self.row_bytes >= 4 * ROW_BYTES_MAX
+            || self.encoded.len() >= 2 * WRITE_BYTES_MAX
+            || self.apply.buffer.memory_bytes() >= 4 * ROW_BYTES_MAX
             || self.is_closed
     }
 
     /// Whether not even the running request may go on.
     pub(crate) fn is_overfull(&self) -> bool {
-        self.reader.is_exceeded() || self.row_bytes > RUN_BYTES_MAX
+        self.reader.is_exceeded() || self.apply.buffer.memory_bytes() > RUN_BYTES_MAX
     }
 
     /// Whether its group serves `partition`, and `write` need not wait for a transaction there.
-    pub fn admits(&mut self, partition: PartitionId, write: &Write) -> bool {
-        self.has(partition) && !self.section(partition).0.apply.is_locked(write)
+    pub fn admits(&self, partition: PartitionId, write: &Write) -> bool {
+        self.state(partition).is_some_and(|state| !is_locked(state, write))
     }
 
     /// Whether a transaction has locked one of `keys`.
@@ -137,17 +142,21 @@ impl<'a> OpenEntry<'a> {
 
     /// The keyspace events of the writes.
     pub fn event_log(&mut self) -> &mut EventLog {
-        &mut self.event_log
+        &mut self.apply.event_log
     }
 
     /// Whether the entry has to be logged.
     pub fn is_required(&self) -> bool {
-        self.sections.values().any(|section| section.is_required)
+        !self.apply.partitions.is_empty()
     }
 
     /// Has the entry logged even without writes. Its commit proves the leadership, and moves the time of `partition` on.
     pub fn require(&mut self, partition: PartitionId) {
-        self.section(partition).0.require();
+        if self.apply.state(partition).is_none() {
+            let before = self.state_before(partition).clone();
+            self.apply.add(partition, before);
+            self.begin_section(partition);
+        }
     }
 
     /// Executes and logs `writes`, and returns one reply for each.
@@ -160,15 +169,39 @@ impl<'a> OpenEntry<'a> {
     }
 
     pub(crate) fn write(&mut self, partition: PartitionId, write: Write) -> Result<Reply> {
-        self.change(partition, |section, event_log| {
-            section.command.reserve(write.size_bytes());
-            section.write(write, event_log)
-        })
+        self.require(partition);
+        let mut context = self.apply.context(partition);
+
+        let start = self.encoded.len();
+        self.encoded.reserve(write.size_bytes());
+        write.append_to(&mut self.encoded);
+        let bytes = start..self.encoded.len();
+        self.writes.push(LoggedWrite { partition, bytes, is_linked: false });
+
+        let reply = context.next_write(write);
+        self.is_closed |= context.command.has_met_lock;
+        self.is_closed |= self.apply.is_full();
+        reply
     }
 
     /// Executes a read that names its keys.
     pub(crate) fn read(&mut self, partition: PartitionId, read: &Read) -> Result<Reply> {
-        let reply = self.section(partition).0.read(read)?;
+        let outcome = match self.apply.state(partition) {
+            Some(_) => None,
+            None => {
+                let before = self.state_before(partition);
+                Some(read_partition(self.reader, partition, before, self.stamp, read)?)
+            }
+        };
+        let reply = match outcome {
+            Some(ReadOutcome::Reply(reply)) => reply,
+            // A section moves the partition's time on, and then a key that has expired is absent.
+            Some(ReadOutcome::ExpireFirst) | None => {
+                self.require(partition);
+                let ApplyContext { buffer, state, .. } = self.apply.context(partition);
+                read_buffered(&buffer, state, read)?
+            }
+        };
         self.reader.count(reply.value_bytes() / STEP_BYTES);
         Ok(reply)
     }
@@ -178,100 +211,104 @@ impl<'a> OpenEntry<'a> {
         self.state(partition).map_or(self.stamp, |state| self.stamp.max(state.last_time))
     }
 
-    /// Notes that a request is about to write `partition`.
-    pub(crate) fn add_savepoint(&mut self, savepoints: &mut Savepoints, partition: PartitionId) {
-        if savepoints.0.iter().all(|(other, _)| *other != partition) {
-            savepoints.0.push((partition, self.section(partition).0.savepoint()));
+    pub(crate) fn savepoint(&self) -> Savepoint {
+        Savepoint(self.writes.len())
+    }
+
+    /// Notes that the writes since the savepoint are one transaction.
+    pub(crate) fn link(&mut self, Savepoint(first): Savepoint) {
+        let writes = &mut self.writes[first..];
+        if writes.iter().any(|write| write.partition != writes[0].partition) {
+            writes.iter_mut().for_each(|write| write.is_linked = true);
         }
     }
 
-    /// Notes that the writes since the savepoints are one transaction.
-    pub(crate) fn link(&mut self) {
-        if self.savepoints.0.len() > 1 {
-            for (partition, _) in mem::take(&mut self.savepoints.0) {
-                self.section(partition).0.is_linked = true;
+    /// Undoes the writes since the savepoint, and their events. Their partitions begin again, and
+    /// apply the earlier writes once more.
+    pub(crate) fn undo(&mut self, Savepoint(first): Savepoint) -> Result<()> {
+        let undone = BTreeSet::from_iter(self.writes[first..].iter().map(|write| write.partition));
+        self.is_closed |= !undone.is_empty();
+        for partition in undone {
+            let before = self.state_before(partition);
+            self.apply.context(partition).reset(before);
+            self.begin_section(partition);
+
+            let mut kept = Vec::new();
+            for write in self.writes[..first].iter().filter(|write| write.partition == partition) {
+                kept.extend_from_slice(&self.encoded[write.bytes.clone()]);
+            }
+            let mut context = self.apply.context(partition);
+            for write in decode_writes(kept.into()).expect("they were encoded here") {
+                context.next_write(write)?;
             }
         }
-        self.savepoints.0.clear();
-    }
 
-    /// Undoes the writes since the savepoints, and their events.
-    pub(crate) fn undo(&mut self) -> Result<()> {
-        self.event_log.events.clear();
-        self.is_closed |= !self.savepoints.0.is_empty();
-        let mut savepoints = mem::take(&mut self.savepoints.0).into_iter();
-        savepoints.try_for_each(|(partition, before)| self.section(partition).0.undo(before))
+        if !is_active(Bug::LogUndoneWrites) {
+            self.writes.truncate(first);
+            self.encoded.truncate(self.writes.last().map_or(0, |write| write.bytes.end));
+        }
+        self.apply.event_log.events.clear();
+        Ok(())
     }
 
     /// Closes the entry, which the leader of `group` proposes at `index`; `None` if there is nothing to log.
     ///
     /// # Errors
     /// Those of the engine.
-    pub fn finish(self, group: GroupId, index: LogIndex) -> Result<Option<ExecutedEntry>> {
-        let count = self.sections.len();
-        let (mut logged, mut sections) = (Vec::with_capacity(count), Vec::with_capacity(count));
-        let mut batch = WriteBatch::default();
-        batch.edits.reserve(self.sections.values().map(|it| it.command.count()).sum());
-        for (partition, section) in self.sections.into_sorted().filter(|(_, it)| it.is_required) {
-            let OpenSection { mut apply, command, is_linked, filled, expirations, .. } = *section;
-            apply.end_section(is_linked);
-            let link = if is_linked { index.0 << 16 | u64::from(group.0) } else { 0 };
-            let (index, digest) = (apply.state().applied, apply.digest());
-            logged.push(Section { partition, index, link, digest, writes: command.into_writes() });
+    pub fn finish(mut self, group: GroupId, index: LogIndex) -> Result<Option<ExecutedEntry>> {
+        if !self.is_required() {
+            return Ok(None);
+        }
 
-            let ApplyContext { state, buffer, intents, installed, has_flushed, .. } = apply.context;
-            let expired_keys = buffer.event_log.expired_keys;
-            buffer.finish(&mut batch)?;
-            intents.finish(&mut batch);
-            sections.push(ExecutedSection {
-                partition,
-                state,
-                filled,
-                installed,
-                has_flushed,
-                expirations,
-                expired_keys,
-            });
+        // The sort is stable, so the writes of each partition keep their order.
+        self.writes.sort_by_key(|write| write.partition);
+        let writes_of = |partition| {
+            let start = self.writes.partition_point(|write| write.partition < partition);
+            &self.writes[start..self.writes.partition_point(|write| write.partition <= partition)]
+        };
+
+        let Apply { reader, buffer, partitions, event_log } = &mut self.apply;
+        let mut sections = Vec::with_capacity(partitions.iter().flatten().count());
+        for run in partitions.iter_mut().flatten() {
+            let partition = run.partition;
+            let is_linked = writes_of(partition).iter().any(|write| write.is_linked);
+            let mut context = run.context(*reader, buffer, event_log);
+            context.end_section(is_linked);
+            let link = if is_linked { index.0 << 16 | u64::from(group.0) } else { 0 };
+            let (index, digest) = (context.state.applied, context.digest());
+            sections.push(Section { partition, index, link, digest, writes: Bytes::new() });
         }
 
         let level = FeatureLevel::NEWEST_OF_DATA;
-        let envelope = Envelope { level, stamp: self.stamp, sections: logged, step: None };
-        Ok((!sections.is_empty()).then(|| ExecutedEntry {
-            data: envelope.encode(),
-            batch,
-            sections,
-        }))
+        let envelope = Envelope { level, stamp: self.stamp, sections, step: None };
+        let data = envelope.encode_with(self.encoded.len(), |section, out| {
+            let writes = writes_of(section.partition);
+            put_varint(out, writes.iter().map(|write| write.bytes.len() as u64).sum());
+            for write in writes {
+                out.extend_from_slice(&self.encoded[write.bytes.clone()]);
+            }
+        });
+
+        let mut batch = WriteBatch::default();
+        let mut sections = Vec::with_capacity(envelope.sections.len());
+        for run in self.apply.finish_rows(&mut batch)?.into_iter().flatten() {
+            let (partition, state, effects) = (run.partition, run.state, run.command.effects);
+            sections.push(ExecutedSection { partition, state, effects });
+        }
+        Ok(Some(ExecutedEntry { data, batch, sections }))
     }
 
     fn state(&self, partition: PartitionId) -> Option<&PartitionState> {
-        self.sections.get(partition).map(|it| it.apply.state()).or_else(|| (self.before)(partition))
+        self.apply.state(partition).or_else(|| (self.before)(partition))
     }
 
-    fn section(&mut self, partition: PartitionId) -> (&mut OpenSection<'a>, &mut EventLog) {
-        let section = self.sections.get_or_insert_with(partition, || {
-            let before = (self.before)(partition).expect("the caller has checked the partition");
-            OpenSection::new(self.reader, partition, before, self.stamp)
-        });
-        (section, &mut self.event_log)
+    fn state_before(&self, partition: PartitionId) -> &'a PartitionState {
+        (self.before)(partition).expect("the caller has checked the partition")
     }
 
-    /// Counts what `work` adds to a section.
-    fn change<T>(
-        &mut self,
-        partition: PartitionId,
-        work: impl FnOnce(&mut OpenSection<'a>, &mut EventLog) -> T,
-    ) -> T {
-        let (section, event_log) = self.section(partition);
-        let sizes = |section: &OpenSection<'_>| {
-            (section.command.size_bytes(), section.apply.memory_bytes())
-        };
-        let before = sizes(section);
-        let result = work(section, event_log);
-        let (after, is_full) =
-            (sizes(section), section.apply.is_full() || section.apply.context.has_met_lock);
-        self.write_bytes += after.0 - before.0;
-        self.row_bytes += after.1.saturating_sub(before.1);
-        self.is_closed |= is_full;
-        result
+    fn begin_section(&mut self, partition: PartitionId) {
+        let mut context = self.apply.context(partition);
+        let index = context.state.applied.next();
+        context.begin_command(FeatureLevel::NEWEST_OF_DATA, index, self.stamp);
     }
 }

@@ -6,22 +6,31 @@ use crate::keys::{EngineKey, Record};
 use flin_storage::engine::{Edit, IndexEntry, WriteBatch};
 use flin_storage::ids::PartitionId;
 
-/// Adds edits whose keys and values share one allocation.
+/// The most bytes that short edits share. The engine may keep a long value, and with it all that
+/// shares its allocation.
+const BLOCK_BYTES_MAX: usize = 32 << 10;
+
+/// Adds edits whose keys and values share their allocations.
 pub(super) struct RecordEdits<'o> {
-    partition: PartitionId,
     buffer: BytesMut,
     out: &'o mut WriteBatch,
 }
 
 impl<'o> RecordEdits<'o> {
-    /// Reserves `bytes` for keys and values.
-    pub fn new(partition: PartitionId, bytes: usize, out: &'o mut WriteBatch) -> Self {
-        RecordEdits { partition, buffer: BytesMut::with_capacity(bytes), out }
+    /// Expects `bytes` of keys and values.
+    pub fn new(bytes: usize, out: &'o mut WriteBatch) -> Self {
+        RecordEdits { buffer: BytesMut::with_capacity(bytes.min(BLOCK_BYTES_MAX)), out }
     }
 
     /// Sets or removes the record of the user key `key`.
-    pub fn record(&mut self, key: &[u8], record: Option<&Record>, replaced: IndexEntry) {
-        let key = self.key(&EngineKey::Data(key));
+    pub fn record(
+        &mut self,
+        partition: PartitionId,
+        key: &[u8],
+        record: Option<&Record>,
+        replaced: IndexEntry,
+    ) {
+        let key = self.key(partition, &EngineKey::Data(key));
         let value = record.map(|record| {
             record.write(&mut self.buffer);
             self.buffer.split().freeze()
@@ -30,13 +39,13 @@ impl<'o> RecordEdits<'o> {
     }
 
     /// Adds or removes a row without a value.
-    pub fn index(&mut self, key: &EngineKey<'_>, exists: bool) {
-        let key = self.key(key);
+    pub fn index(&mut self, partition: PartitionId, key: &EngineKey<'_>, exists: bool) {
+        let key = self.key(partition, key);
         self.out.edits.push(Edit::of(key, exists.then(Bytes::new)));
     }
 
-    fn key(&mut self, key: &EngineKey<'_>) -> Bytes {
-        key.write(self.partition, &mut self.buffer);
+    fn key(&mut self, partition: PartitionId, key: &EngineKey<'_>) -> Bytes {
+        key.write(partition, &mut self.buffer);
         self.buffer.split().freeze()
     }
 }

@@ -1,26 +1,28 @@
-//! The writes of a run before they are in the engine. Reads see them merged with what the engine holds.
+//! The writes of a run before they are in the engine.
+//!
+//! All partitions of a run share one [`WriteBuffer`], so a partition with a single write costs
+//! little more than that write. Operations work on a [`PartitionBuffer`], which shows them only the
+//! keys of their partition.
 
-mod databases;
-mod reader;
+mod scans;
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use indexmap::map::Entry;
+use indexmap::{Equivalent, IndexMap};
 
 use crate::apply::buffered_key::{BufferedKey, KeyEntry, KeyEntryWithoutValue};
+use crate::apply::element_changes::ElementChanges;
 use crate::apply::ledger::Ledger;
 use crate::apply::record_edits::RecordEdits;
 use crate::database::Database;
 use crate::event::EventLog;
-use crate::key_map::KeyMap;
+use crate::key_map::SecretSeed;
 use crate::keys::{
-    EngineKey, Kind, PartitionState, Record, Space, expiry_range, field_expiry_range, hash_of,
-    space_range, unreadable_record,
+    EngineKey, Kind, PartitionState, Record, Space, hash_of, space_range, unreadable_record,
 };
 use crate::transaction::change::KeyChange;
-use crate::transaction::table::TransactionTable;
 use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 
@@ -31,11 +33,42 @@ const KEYS_MIN: usize = 7;
 /// Room for a usual engine key.
 const SCRATCH_BYTES: usize = 128;
 
-/// The keys that a run has read or written, each with what the engine holds and what the run makes of it.
-pub(crate) struct WriteBuffer<'a> {
-    reader: &'a dyn Reader,
+/// The keys that a run has read or written, each with what the engine holds and what the run makes
+/// of it.
+#[derive(Default)]
+pub(crate) struct WriteBuffer {
+    /// No key is ever removed, so positions in it stay valid.
+    keys: IndexMap<Name<Bytes>, BufferedKey, SecretSeed>,
+    memory_bytes: usize,
+    /// Reused for engine keys.
+    scratch: Vec<u8>,
+    /// Whether the run has restored rows, which later entries find only in the engine.
+    pub has_restored: bool,
+}
+
+/// What a key is found by in the buffer.
+#[derive(Hash, PartialEq, Eq)]
+struct Name<K> {
     partition: PartitionId,
-    keys: KeyMap<BufferedKey>,
+    generation: u32,
+    key: K,
+}
+
+impl Equivalent<Name<Bytes>> for Name<&[u8]> {
+    fn equivalent(&self, other: &Name<Bytes>) -> bool {
+        *self == Name { partition: other.partition, generation: other.generation, key: &other.key }
+    }
+}
+
+/// What a run knows of one partition's keys.
+pub(crate) struct PartitionKeys {
+    partition: PartitionId,
+    /// A flush or an undo begins the next generation, in which the buffer has none of its keys.
+    generation: u32,
+    /// The positions of its keys in the buffer.
+    positions: Vec<usize>,
+    /// Those of them that the current command has used.
+    used: Vec<usize>,
     /// The number of records of database 0, including this run's changes.
     default_keys: u64,
     /// The same for the other databases, which most partitions do not have.
@@ -44,39 +77,35 @@ pub(crate) struct WriteBuffer<'a> {
     has_stored_rows: bool,
     /// Whether everything that the engine holds is removed.
     flushed: bool,
-    memory_bytes: usize,
-    /// Reused for engine keys.
-    scratch: Vec<u8>,
-    /// The log entry that is being applied.
+    /// The partition's index in the current command.
     log_index: LogIndex,
-    /// The positions in `keys` of the keys that this entry has used.
-    used: Vec<usize>,
-    /// See [`Kind::is_always_versioned`]. Like `index_offset` it is a copy from the partition's record, made for each command.
+    /// See [`Kind::is_always_versioned`]. Like `index_offset` it is a copy from the partition's
+    /// record, made for each command.
     versions_all_kinds: bool,
     /// See [`crate::restore::RestoreState::index_offset`].
-    pub index_offset: u64,
+    index_offset: u64,
     /// Restored elements whose records come later. Reads of this run do not see them.
     orphans: Vec<Edit>,
-    /// Whether no further entry may be applied in this run.
-    pub ends_run: bool,
-    pub ledger: Ledger,
-    pub event_log: EventLog,
 }
 
-/// The content of a write buffer, which a transaction keeps between its operations.
-#[derive(Default)]
-pub(crate) struct BufferedKeys {
-    keys: KeyMap<BufferedKey>,
-    memory_bytes: usize,
+/// One partition in a write buffer.
+pub(crate) struct PartitionBuffer<'a> {
+    /// The engine, without the changes of the run.
+    pub reader: &'a dyn Reader,
+    pub(super) shared: &'a mut WriteBuffer,
+    pub(super) own: &'a mut PartitionKeys,
+    pub ledger: &'a mut Ledger,
+    pub event_log: &'a mut EventLog,
 }
 
-impl BufferedKeys {
-    pub fn contains(&self, key: &[u8]) -> bool {
-        self.keys.contains_key(key)
+impl WriteBuffer {
+    /// Whether it has `key`. That is for a workspace, which never flushes a partition.
+    pub fn contains(&self, partition: PartitionId, key: &[u8]) -> bool {
+        self.keys.contains_key(&Name { partition, generation: 0, key })
     }
 
     pub fn names(&self) -> impl Iterator<Item = &Bytes> {
-        self.keys.keys()
+        self.keys.keys().map(|name| &name.key)
     }
 
     pub fn memory_bytes(&self) -> usize {
@@ -84,299 +113,54 @@ impl BufferedKeys {
     }
 
     pub fn into_changes(self) -> Vec<KeyChange> {
-        let change = |(key, BufferedKey { current: record, changed, element_changes, .. })| {
+        let mut changes = Vec::new();
+        for (Name { key, .. }, BufferedKey { current, changed, element_changes, .. }) in self.keys {
             let (clears, elements) = (element_changes.is_cleared(), element_changes.into_changed());
-            (changed || !elements.is_empty()).then_some(KeyChange { key, record, clears, elements })
-        };
-        self.keys.into_iter().filter_map(change).collect()
+            if changed || !elements.is_empty() {
+                changes.push(KeyChange { key, record: current, clears, elements });
+            }
+        }
+        changes
+    }
+
+    /// Adds the edits of all keys. They have to follow those of [`PartitionKeys::finish`].
+    pub fn finish(self, reader: &dyn Reader, out: &mut WriteBatch) -> Result<()> {
+        let changed = || self.keys.iter().filter(|(_, buffered)| buffered.changed);
+        let bytes = changed().map(|(name, buffered)| buffered.edit_bytes_max(&name.key)).sum();
+        out.edits.reserve(self.keys.len() + 1);
+        let mut edits = RecordEdits::new(bytes, out);
+        for (name, buffered) in changed() {
+            buffered.write(name.partition, &name.key, &mut edits);
+        }
+
+        for (name, buffered) in self.keys {
+            buffered.element_changes.write(&name.key, reader, name.partition, out)?;
+        }
+        Ok(())
     }
 }
 
-impl<'a> WriteBuffer<'a> {
-    pub fn new(reader: &'a dyn Reader, partition: PartitionId, state: &PartitionState) -> Self {
-        WriteBuffer {
-            reader,
+impl PartitionKeys {
+    /// No changes of the partition that has this `state`.
+    pub fn new(partition: PartitionId, state: &PartitionState) -> Self {
+        PartitionKeys {
             partition,
-            keys: KeyMap::default(),
+            generation: 0,
+            positions: Vec::new(),
+            used: Vec::new(),
             default_keys: state.keys_in(Database::DEFAULT),
             database_keys: state.database_keys.clone(),
             has_stored_rows: state.keys > 0,
             flushed: false,
-            memory_bytes: 0,
-            scratch: Vec::new(),
             log_index: LogIndex(0),
-            used: Vec::new(),
             versions_all_kinds: false,
             index_offset: 0,
             orphans: Vec::new(),
-            ends_run: false,
-            ledger: Ledger::new(state.size),
-            event_log: EventLog::default(),
         }
     }
 
-    /// Exchanges the content with `other`.
-    pub fn swap_keys(&mut self, other: &mut BufferedKeys) {
-        std::mem::swap(&mut self.keys, &mut other.keys);
-        std::mem::swap(&mut self.memory_bytes, &mut other.memory_bytes);
-    }
-
-    /// In the rest of this command every change of a collection changes its record.
-    pub fn version_all_kinds(&mut self) {
-        self.versions_all_kinds = true;
-    }
-
-    /// The version of a collection that is changed now, if it has one.
-    pub fn version_of(&self, kind: Kind) -> Option<LogIndex> {
-        (self.versions_all_kinds || kind.is_always_versioned()).then_some(self.offset_index())
-    }
-
-    /// What ids and versions are made of: the log index, plus the offset of a restore.
-    pub fn offset_index(&self) -> LogIndex {
-        LogIndex(self.log_index.0.wrapping_add(self.index_offset))
-    }
-
-    /// Stores an element of a collection that has no record yet.
-    pub fn put_orphan(&mut self, element: &EngineKey<'_>, value: Bytes) {
-        self.orphans.push(Edit::Put { key: element.to_bytes(self.partition), value });
-    }
-
-    /// Removes every key, and also the elements without a record.
-    pub fn flush_with_orphans(&mut self) {
-        self.has_stored_rows = true;
-        self.flush();
-    }
-
-    /// Begins the command at `log_index`, in a partition with this `state`. The first command of a run is like any other.
-    pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, state: &PartitionState) {
-        self.log_index = index;
-        self.used.clear();
-        self.versions_all_kinds = state.transactions.is_used();
-        self.index_offset = state.restore.index_offset;
-        let (index, keys) = (self.offset_index(), self.key_count());
-        self.ledger.begin_command(level, index, state.last_time, keys);
-    }
-
-    /// The keys whose records the current log entry has changed, with those records.
-    pub fn changed_by_entry(&self) -> impl Iterator<Item = (&Bytes, Option<&Record>)> {
-        let used = self.used.iter().filter_map(|position| self.keys.get_index(*position));
-        used.filter(|(_, buffered)| buffered.changed_by_entry)
-            .map(|(key, buffered)| (key, buffered.current.as_ref()))
-    }
-
-    /// Whether `key` is known to be absent. Unlike [`WriteBuffer::entry`] it changes nothing.
-    pub fn is_absent(&self, key: &[u8]) -> bool {
-        self.keys.get(key).is_some_and(|buffered| buffered.current.is_none())
-    }
-
-    pub fn key_count(&self) -> u64 {
-        self.default_keys + self.database_keys.values().sum::<u64>()
-    }
-
-    pub fn log_index(&self) -> LogIndex {
-        self.log_index
-    }
-
-    /// Brings the numbers of records and bytes in `state` up to date.
-    pub fn save_key_counts(&self, state: &mut PartitionState) {
-        state.size = self.ledger.size;
-        state.keys = self.key_count();
-        if state.database_keys != self.database_keys {
-            state.database_keys =
-                self.key_counts().filter(|(database, _)| *database != Database::DEFAULT).collect();
-        }
-    }
-
-    pub fn memory_bytes(&self) -> usize {
-        self.memory_bytes
-    }
-
-    pub fn partition(&self) -> PartitionId {
-        self.partition
-    }
-
-    /// The engine, without the changes of the run.
-    pub fn reader(&self) -> &'a dyn Reader {
-        self.reader
-    }
-
-    /// The entry of `key`, read from the engine if necessary. A record that has expired at `now` is removed first.
-    pub fn entry(&mut self, key: &Bytes, now: Timestamp) -> Result<KeyEntry<'_>> {
-        self.find(key, now, true)
-    }
-
-    /// As [`WriteBuffer::entry`], but does not read the value.
-    pub fn entry_without_value(
-        &mut self,
-        key: &Bytes,
-        now: Timestamp,
-    ) -> Result<KeyEntryWithoutValue<'_>> {
-        self.find(key, now, false).map(KeyEntryWithoutValue)
-    }
-
-    fn find(&mut self, key: &Bytes, now: Timestamp, with_value: bool) -> Result<KeyEntry<'_>> {
-        if self.keys.capacity() == 0 {
-            self.keys.reserve(KEYS_MIN);
-            self.used.reserve(KEYS_MIN);
-            self.scratch.reserve(SCRATCH_BYTES);
-        }
-        let entry = self.keys.entry(key.clone());
-        let position = entry.index();
-        if let Entry::Vacant(entry) = entry {
-            let buffered = entry.insert(if self.flushed {
-                BufferedKey::new(None)
-            } else if with_value {
-                BufferedKey::new(load(self.reader, self.partition, key, &mut self.scratch)?)
-            } else {
-                load_header(self.reader, self.partition, key, &mut self.scratch)?
-            });
-            self.memory_bytes += KEY_OVERHEAD_BYTES + key.len() + buffered.value_bytes();
-        }
-        let (name, buffered) = self.keys.get_index_mut(position).expect("it was found or added");
-        let needs_size = self.ledger.is_kept() && buffered.stored_length.is_none();
-        if buffered.without_value && (with_value || needs_size) {
-            buffered.current = load(self.reader, self.partition, key, &mut self.scratch)?;
-            buffered.without_value = false;
-            self.memory_bytes += buffered.value_bytes();
-        }
-        if buffered.begin_use(self.log_index) {
-            self.used.push(position);
-        }
-        let mut entry = KeyEntry {
-            key: buffered,
-            name,
-            ledger: &mut self.ledger,
-            key_count: match Database::of(key) {
-                Database::DEFAULT => &mut self.default_keys,
-                database => self.database_keys.entry(database).or_default(),
-            },
-            memory_bytes: &mut self.memory_bytes,
-        };
-        if entry.record().is_some_and(|record| record.is_due(now)) {
-            entry.remove();
-            self.event_log.record(key, "expired");
-        }
-        Ok(entry)
-    }
-
-    /// Removes every key.
-    pub fn flush(&mut self) {
-        if self.key_count() > 0 {
-            self.ledger.note_flush();
-            // A run that began here would know of rows.
-            self.has_stored_rows = true;
-        }
-        self.keys.clear();
-        self.used.clear();
-        self.orphans.clear();
-        self.flushed = true;
-        self.default_keys = 0;
-        self.database_keys.clear();
-        self.memory_bytes = 0;
-    }
-
-    /// Removes at most `limit` of the records that have expired at `now`, the earliest first. No record expires before `from`.
-    /// Locked keys stay. Returns how many were removed, and the new value of `from`.
-    pub fn remove_due(
-        &mut self,
-        from: Timestamp,
-        now: Timestamp,
-        limit: usize,
-        transactions: &TransactionTable,
-    ) -> Result<(usize, Timestamp)> {
-        let mut due: Vec<(Timestamp, Bytes, Record)> = Vec::new();
-        for (key, buffered) in &self.keys {
-            let Some(record) = &buffered.current else { continue };
-            let expires = record.expires.filter(|expires| *expires <= now);
-            due.extend(expires.map(|expires| (expires, key.clone(), record.without_value())));
-        }
-        if !self.flushed {
-            self.due_in_engine(from, now, limit, &mut due)?;
-        }
-        due.sort_unstable_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
-        due.truncate(limit);
-        let next = match due.last() {
-            // Others may expire in the same millisecond.
-            last if due.len() == limit => last.map_or(from, |(expires, ..)| *expires),
-            // Whatever is written from now on expires later than now.
-            _ => Timestamp(now.0.saturating_add(1)),
-        };
-        let locked = due.extract_if(.., |(_, key, _)| transactions.is_locked(key));
-        let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
-        for (_, key, header) in &due {
-            // The expiry index spares a read, but says nothing of the size of a key or of its elements.
-            if !self.ledger.is_kept()
-                && !header.header().has_elements()
-                && let Entry::Vacant(entry) = self.keys.entry(key.clone())
-            {
-                self.memory_bytes += KEY_OVERHEAD_BYTES + key.len();
-                entry.insert(BufferedKey::of_index(header));
-            }
-            // Finding an expired key removes it.
-            self.entry_without_value(key, now)?;
-        }
-        Ok((due.len(), next))
-    }
-
-    /// Adds the first `limit` keys of the expiry index from `from` on that have expired at `now` and are not in the buffer.
-    fn due_in_engine(
-        &self,
-        from: Timestamp,
-        now: Timestamp,
-        limit: usize,
-        due: &mut Vec<(Timestamp, Bytes, Record)>,
-    ) -> Result<()> {
-        let (from, to) = expiry_range(self.partition, from, now);
-        let end = due.len().saturating_add(limit);
-        self.reader.scan(&from, &to, &mut |engine_key, header| {
-            if due.len() >= end {
-                return ControlFlow::Break(());
-            }
-            if let Some((_, EngineKey::Expiry(expires, key))) = EngineKey::parse(engine_key)
-                && !self.keys.contains_key(key)
-            {
-                // The index has no header for plain strings.
-                let header = Record::parse(&Bytes::copy_from_slice(header));
-                let header = header.unwrap_or_else(|| Record::string(Some(expires), Bytes::new()));
-                due.push((expires, Bytes::copy_from_slice(key), header));
-            }
-            ControlFlow::Continue(())
-        })
-    }
-
-    /// The first `limit` hashes with a field that has expired at `now`, each with its first expiry, which is not before `from`.
-    pub fn hashes_with_due_fields(
-        &self,
-        from: Timestamp,
-        now: Timestamp,
-        limit: usize,
-    ) -> Result<Vec<(Timestamp, Bytes)>> {
-        let mut due = Vec::new();
-        if !self.flushed && from <= now {
-            let (from, to) = field_expiry_range(self.partition, from, now);
-            self.reader.scan(&from, &to, &mut |row, _| {
-                if let Some((_, EngineKey::FieldExpiry(first, key))) = EngineKey::parse(row)
-                    && !self.keys.contains_key(key)
-                {
-                    due.push((first, Bytes::copy_from_slice(key)));
-                }
-                if due.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            })?;
-        }
-        due.extend(self.keys.iter().filter_map(|(key, buffered)| {
-            let first = buffered.current.as_ref()?.first_field_expiry()?;
-            (from..=now).contains(&first).then(|| (first, key.clone()))
-        }));
-        due.sort_unstable();
-        due.truncate(limit);
-        Ok(due)
-    }
-
-    /// Adds the edits that bring the engine up to date. The keys and records of all edits share one allocation.
-    ///
-    /// # Errors
-    /// Those of the engine.
-    pub fn finish(self, out: &mut WriteBatch) -> Result<()> {
+    /// Adds the edits of a flush, and of restored elements.
+    pub fn finish(&mut self, out: &mut WriteBatch) {
         if self.flushed && self.has_stored_rows {
             for space in [
                 Space::Data,
@@ -390,17 +174,220 @@ impl<'a> WriteBuffer<'a> {
                 out.edits.push(Edit::DeleteRange { from: from.into(), to: to.into() });
             }
         }
-        out.edits.extend(self.orphans);
-        self.ledger.finish(self.partition, out);
-        let changed = || self.keys.iter().filter(|(_, buffered)| buffered.changed);
-        let capacity = changed().map(|(key, buffered)| buffered.edit_bytes_max(key)).sum();
-        out.edits.reserve(changed().count() + 1);
-        let mut edits = RecordEdits::new(self.partition, capacity, out);
-        changed().for_each(|(key, buffered)| buffered.write(key, &mut edits));
-        for (key, buffered) in self.keys {
-            buffered.element_changes.write(&key, self.reader, self.partition, out)?;
+        out.edits.append(&mut self.orphans);
+    }
+
+    fn name<K>(&self, key: K) -> Name<K> {
+        Name { partition: self.partition, generation: self.generation, key }
+    }
+}
+
+impl PartitionBuffer<'_> {
+    /// Begins the command at `index`, in a partition with this `state`. The first command of a run
+    /// is like any other.
+    pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, state: &PartitionState) {
+        self.own.log_index = index;
+        self.own.used.clear();
+        self.own.versions_all_kinds = state.transactions.is_used();
+        self.own.index_offset = state.restore.index_offset;
+
+        let (index, keys) = (self.offset_index(), self.key_count());
+        self.ledger.begin_command(level, index, state.last_time, keys);
+    }
+
+    /// In the rest of this command every change of a collection changes its record.
+    pub fn version_all_kinds(&mut self) {
+        self.own.versions_all_kinds = true;
+    }
+
+    /// The version of a collection that is changed now, if it has one.
+    pub fn version_of(&self, kind: Kind) -> Option<LogIndex> {
+        (self.own.versions_all_kinds || kind.is_always_versioned()).then_some(self.offset_index())
+    }
+
+    pub fn partition(&self) -> PartitionId {
+        self.own.partition
+    }
+
+    pub fn log_index(&self) -> LogIndex {
+        self.own.log_index
+    }
+
+    /// What ids and versions are made of: the log index, plus the offset of a restore.
+    pub fn offset_index(&self) -> LogIndex {
+        LogIndex(self.own.log_index.0.wrapping_add(self.own.index_offset))
+    }
+
+    /// Begins a restore with this offset. It removes the elements that an earlier one has left.
+    pub fn begin_restore(&mut self, index_offset: u64) {
+        self.flush_with_orphans();
+        self.own.index_offset = index_offset;
+    }
+
+    /// Ends the run after this entry, which has restored rows.
+    pub fn note_restored(&mut self) {
+        self.shared.has_restored = true;
+    }
+
+    /// Stores an element of a collection that has no record yet.
+    pub fn put_orphan(&mut self, element: &EngineKey<'_>, value: Bytes) {
+        self.own.orphans.push(Edit::Put { key: element.to_bytes(self.own.partition), value });
+    }
+
+    /// Removes every key, and also the elements without a record.
+    pub fn flush_with_orphans(&mut self) {
+        self.own.has_stored_rows = true;
+        self.flush();
+    }
+
+    /// Removes every key.
+    pub fn flush(&mut self) {
+        if self.key_count() > 0 {
+            self.ledger.note_flush();
+            // A run that began here would know of rows.
+            self.own.has_stored_rows = true;
         }
-        Ok(())
+
+        self.forget_keys();
+        self.own.orphans.clear();
+        self.own.flushed = true;
+        self.own.default_keys = 0;
+        self.own.database_keys.clear();
+    }
+
+    /// Drops all changes of the partition, which had this `state` before them.
+    pub fn reset(&mut self, state: &PartitionState) {
+        self.forget_keys();
+        let (partition, generation) = (self.own.partition, self.own.generation);
+        *self.own = PartitionKeys { generation, ..PartitionKeys::new(partition, state) };
+        *self.ledger = Ledger::new(state.size);
+    }
+
+    /// Leaves the partition's keys in the buffer as absent and unchanged ones that no lookup finds.
+    fn forget_keys(&mut self) {
+        for position in self.own.positions.drain(..) {
+            self.shared.keys[position] = BufferedKey::new(None);
+        }
+        self.own.used.clear();
+        self.own.generation += 1;
+    }
+
+    pub fn key_count(&self) -> u64 {
+        self.own.default_keys + self.own.database_keys.values().sum::<u64>()
+    }
+
+    /// Brings the numbers of records and bytes in `state` up to date.
+    pub fn save_key_counts(&self, state: &mut PartitionState) {
+        state.size = self.ledger.size;
+        state.keys = self.key_count();
+        if state.database_keys != self.own.database_keys {
+            state.database_keys =
+                self.key_counts().filter(|(database, _)| *database != Database::DEFAULT).collect();
+        }
+    }
+
+    /// The keys whose records the current command has changed, with those records.
+    pub fn changed_by_entry(&self) -> impl Iterator<Item = (&Bytes, Option<&Record>)> {
+        let changed = self.keys_at(&self.own.used).filter(|(_, it)| it.changed_by_entry);
+        changed.map(|(key, buffered)| (key, buffered.current.as_ref()))
+    }
+
+    fn keys_at(&self, positions: &[usize]) -> impl Iterator<Item = (&Bytes, &BufferedKey)> {
+        let found = positions.iter().filter_map(|position| self.shared.keys.get_index(*position));
+        found.map(|(name, buffered)| (&name.key, buffered))
+    }
+
+    fn get(&self, key: &[u8]) -> Option<&BufferedKey> {
+        self.shared.keys.get(&self.own.name(key))
+    }
+
+    /// Whether `key` is known to be absent. Unlike [`PartitionBuffer::entry`] it changes nothing.
+    pub fn is_absent(&self, key: &[u8]) -> bool {
+        self.get(key).is_some_and(|buffered| buffered.current.is_none())
+    }
+
+    /// The record of `key` for a read, even if it has expired.
+    pub fn record(&self, key: &[u8]) -> Result<Option<Record>> {
+        match self.get(key) {
+            Some(buffered) if !buffered.without_value => Ok(buffered.current.clone()),
+            None if self.own.flushed => Ok(None),
+            _ => load(self.reader, self.own.partition, key, &mut Vec::new()),
+        }
+    }
+
+    /// What the run has changed about the elements at `key`, if it has used that key.
+    pub fn element_changes(&self, key: &[u8]) -> Option<&ElementChanges> {
+        self.get(key).map(|buffered| &buffered.element_changes)
+    }
+
+    /// The entry of `key`, read from the engine if necessary. A record that has expired at `now` is
+    /// removed first.
+    pub fn entry(&mut self, key: &Bytes, now: Timestamp) -> Result<KeyEntry<'_>> {
+        self.find(key, now, true)
+    }
+
+    /// As [`PartitionBuffer::entry`], but does not read the value.
+    pub fn entry_without_value(
+        &mut self,
+        key: &Bytes,
+        now: Timestamp,
+    ) -> Result<KeyEntryWithoutValue<'_>> {
+        self.find(key, now, false).map(KeyEntryWithoutValue)
+    }
+
+    fn find(&mut self, key: &Bytes, now: Timestamp, with_value: bool) -> Result<KeyEntry<'_>> {
+        let (reader, partition, flushed) = (self.reader, self.own.partition, self.own.flushed);
+        let position = self.position(key, |scratch| match (flushed, with_value) {
+            (true, _) => Ok(BufferedKey::new(None)),
+            (false, true) => load(reader, partition, key, scratch).map(BufferedKey::new),
+            (false, false) => load_header(reader, partition, key, scratch),
+        })?;
+
+        let WriteBuffer { keys, memory_bytes, scratch, .. } = &mut *self.shared;
+        let (name, buffered) = keys.get_index_mut(position).expect("it was found or added");
+        let needs_size = self.ledger.is_kept() && buffered.stored_length.is_none();
+        if buffered.without_value && (with_value || needs_size) {
+            buffered.current = load(reader, partition, key, scratch)?;
+            buffered.without_value = false;
+            *memory_bytes += buffered.value_bytes();
+        }
+        if buffered.begin_use(self.own.log_index) {
+            self.own.used.push(position);
+        }
+
+        let key_count = match Database::of(key) {
+            Database::DEFAULT => &mut self.own.default_keys,
+            database => self.own.database_keys.entry(database).or_default(),
+        };
+        let (name, ledger) = (&name.key, &mut *self.ledger);
+        let mut entry = KeyEntry { key: buffered, name, ledger, key_count, memory_bytes };
+        if entry.record().is_some_and(|record| record.is_due(now)) {
+            entry.remove();
+            self.event_log.record(key, "expired");
+        }
+        Ok(entry)
+    }
+
+    /// The position of `key` in the buffer, to which `load` adds it if necessary.
+    fn position(
+        &mut self,
+        key: &Bytes,
+        load: impl FnOnce(&mut Vec<u8>) -> Result<BufferedKey>,
+    ) -> Result<usize> {
+        let WriteBuffer { keys, memory_bytes, scratch, .. } = &mut *self.shared;
+        if keys.capacity() == 0 {
+            keys.reserve(KEYS_MIN);
+            scratch.reserve(SCRATCH_BYTES);
+        }
+
+        let entry = keys.entry(self.own.name(key.clone()));
+        let position = entry.index();
+        if let Entry::Vacant(entry) = entry {
+            let buffered = entry.insert(load(scratch)?);
+            *memory_bytes += KEY_OVERHEAD_BYTES + key.len() + buffered.value_bytes();
+            self.own.positions.push(position);
+        }
+        Ok(position)
     }
 }
 

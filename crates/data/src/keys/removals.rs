@@ -4,6 +4,8 @@
 //! level 3 on each removal leaves a new stamp in the row of its bucket. The mark of an absent key is made of that stamp and of the
 //! stamp of the last flush. It also changes when another key of the bucket is removed: one in 4,096 of the partition.
 
+use std::collections::BTreeMap;
+
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::keys::{EngineKey, Record, hash_of, unreadable_record};
@@ -25,18 +27,23 @@ pub(crate) fn stamp_of_expiry(key: &[u8], expires: Timestamp) -> u64 {
 }
 
 /// The mark of a key that has no record, or an `expired` one. It is 0 below feature level 3.
+/// `buffered` has the stamps that `reader` does not have yet.
 pub(crate) fn absent_mark(
     reader: &dyn Reader,
+    buffered: &BTreeMap<u16, u64>,
     partition: PartitionId,
     key: &[u8],
     expired: Option<&Record>,
 ) -> Result<u64> {
-    let stamp = |bucket| match reader.get(&EngineKey::Removal(bucket).to_bytes(partition))? {
-        Some(row) => {
-            row[..].try_into().map(u64::from_be_bytes).map_err(|_| unreadable_record(partition))
+    let stamp = |bucket| -> Result<u64> {
+        if let Some(stamp) = buffered.get(&bucket) {
+            return Ok(*stamp);
         }
-        None => Ok(0),
+        let row = reader.get(&EngineKey::Removal(bucket).to_bytes(partition))?;
+        let Some(row) = row else { return Ok(0) };
+        row[..].try_into().map(u64::from_be_bytes).map_err(|_| unreadable_record(partition))
     };
+
     let own = match expired {
         Some(Record { version: Some(_), expires: Some(at), .. }) => stamp_of_expiry(key, *at),
         _ => stamp(bucket_of(key))?,

@@ -1,14 +1,14 @@
-//! Collections as the engine holds them.
+//! Collections as reads see them.
 
 use bytes::Bytes;
 
+use crate::apply::element_changes::{ElementChanges, MergedElements};
 use crate::collection::Elements;
-use crate::keys::{
-    EngineKey, Extent, Kind, Layout, Record, element_of, element_range, unreadable_record,
-};
+use crate::keys::{Extent, Kind, Layout, Record, unreadable_record};
 use crate::read::view::{PartitionView, ReadResult};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::PartitionId;
+use flin_storage::merge::Direction;
 
 /// The collection at a key, to be read.
 pub(crate) struct StoredCollection<'a> {
@@ -16,6 +16,8 @@ pub(crate) struct StoredCollection<'a> {
     partition: PartitionId,
     key: &'a [u8],
     namespace: Option<Bytes>,
+    /// The changes of a run that has used the key.
+    buffered: Option<&'a ElementChanges>,
     extent: Extent,
     pub layout: Layout,
     /// What the data type keeps in the record, behind the extent.
@@ -46,6 +48,7 @@ impl PartitionView<'_> {
             reader: self.reader,
             partition: self.partition,
             key,
+            buffered: self.buffer.and_then(|buffer| buffer.element_changes(key)),
             namespace,
             layout,
             extent,
@@ -55,20 +58,19 @@ impl PartitionView<'_> {
 }
 
 impl StoredCollection<'_> {
-    fn namespace(&self) -> &[u8] {
-        self.namespace.as_deref().unwrap_or(self.key)
-    }
-
     /// Visits the elements with `from <= element <= to` and their values in descending order.
     pub fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        if self.extent.count == 0 {
-            return Ok(());
+        self.merged().visit(from, Some(&[to, b"\0"].concat()), Direction::Descending, visit)
+    }
+
+    fn merged(&self) -> MergedElements<'_> {
+        let StoredCollection { reader, partition, key, extent, .. } = *self;
+        // A key that has expired is empty, but keeps its elements until a write removes it.
+        if let Some(changes) = self.buffered.filter(|_| extent.count > 0) {
+            return changes.over(reader, partition, key);
         }
-        let key = |element| EngineKey::Element(self.namespace(), element).to_bytes(self.partition);
-        let end = [&key(to)[..], b"\0"].concat();
-        self.reader.scan_back(&key(from), &end, &mut |key, value| {
-            visit(element_of(key, self.namespace()), value)
-        })
+        let namespace = self.namespace.as_deref().unwrap_or(key);
+        MergedElements::stored(reader, partition, namespace, extent.count)
     }
 }
 
@@ -78,21 +80,10 @@ impl Elements for StoredCollection<'_> {
     }
 
     fn get(&self, element: &[u8]) -> Result<Option<Bytes>> {
-        if self.extent.count == 0 {
-            return Ok(None);
-        }
-        self.reader.get(&EngineKey::Element(self.namespace(), element).to_bytes(self.partition))
+        self.merged().get(element)
     }
 
     fn visit_range(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()> {
-        if self.extent.count == 0 {
-            return Ok(());
-        }
-        let engine_key =
-            |element| EngineKey::Element(self.namespace(), element).to_bytes(self.partition);
-        let end = || Bytes::from(element_range(self.partition, self.namespace()).1);
-        let (from, to) = (engine_key(from), to.map_or_else(end, engine_key));
-        self.reader
-            .scan(&from, &to, &mut |key, value| visit(element_of(key, self.namespace()), value))
+        self.merged().visit(from, to, Direction::Ascending, visit)
     }
 }

@@ -12,6 +12,7 @@ pub use scan::has_due;
 
 pub use crate::glob::{matches, matches_all_under};
 
+use crate::apply::write_buffer::PartitionBuffer;
 use crate::database::Database;
 use crate::event::Changes;
 use crate::keys::{Kind, PartitionState, Record};
@@ -73,6 +74,20 @@ pub fn read_all(
         Ok(reply)
     });
     outcome(replies.collect())
+}
+
+/// Serves a read that names its keys at the partition's own time, with the changes in `buffer`.
+pub(crate) fn read_buffered(
+    buffer: &PartitionBuffer<'_>,
+    state: &PartitionState,
+    read: &Read,
+) -> Result<Reply> {
+    let view = PartitionView::new(buffer.reader, buffer.partition(), state, state.last_time);
+    match outcome(reply_to(&PartitionView { buffer: Some(buffer), ..view }, read))? {
+        ReadOutcome::Reply(reply) => Ok(reply),
+        // A key that has expired by that time is absent, so there is never one to expire first.
+        ReadOutcome::ExpireFirst => Ok(Reply::Nil),
+    }
 }
 
 fn outcome<T>(result: ReadResult<T>) -> Result<ReadOutcome<T>> {

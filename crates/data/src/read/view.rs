@@ -1,5 +1,8 @@
 //! What the reads of every data type get to see of a partition.
 
+use std::collections::BTreeMap;
+
+use crate::apply::write_buffer::PartitionBuffer;
 use crate::keys::removals::absent_mark;
 use crate::keys::{EngineKey, Kind, PartitionState, Record, unreadable_record};
 use crate::refusal::Refusal;
@@ -31,6 +34,8 @@ pub(crate) type ReadResult<T> = Result<T, ReadError>;
 /// A partition at one moment.
 pub(crate) struct PartitionView<'a> {
     pub reader: &'a dyn Reader,
+    /// The changes that `reader` does not have yet. Only reads that name their keys see them.
+    pub buffer: Option<&'a PartitionBuffer<'a>>,
     pub partition: PartitionId,
     pub state: &'a PartitionState,
     /// The reader's clock, or the partition's time if that is later.
@@ -44,7 +49,7 @@ impl<'a> PartitionView<'a> {
         state: &'a PartitionState,
         now: Timestamp,
     ) -> Self {
-        PartitionView { reader, partition, state, now: now.max(state.last_time) }
+        PartitionView { reader, buffer: None, partition, state, now: now.max(state.last_time) }
     }
 
     /// The record of a key; `None` if there is none or it has expired.
@@ -59,11 +64,18 @@ impl<'a> PartitionView<'a> {
     pub fn mark(&self, key: &[u8]) -> ReadResult<u64> {
         match self.stored(key)? {
             Some(record) if !self.has_expired(record.expires)? => Ok(record.mark()),
-            expired => Ok(absent_mark(self.reader, self.partition, key, expired.as_ref())?),
+            expired => {
+                let none = BTreeMap::new();
+                let buffered = self.buffer.map_or(&none, |buffer| &buffer.ledger.removals);
+                Ok(absent_mark(self.reader, buffered, self.partition, key, expired.as_ref())?)
+            }
         }
     }
 
     fn stored(&self, key: &[u8]) -> Result<Option<Record>, EngineError> {
+        if let Some(buffer) = self.buffer {
+            return buffer.record(key);
+        }
         let row = self.reader.get(&EngineKey::Data(key).to_bytes(self.partition))?;
         row.map(|row| Record::parse(&row).ok_or_else(|| unreadable_record(self.partition)))
             .transpose()

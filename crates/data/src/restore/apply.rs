@@ -18,10 +18,9 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: RestoreWrite
             RestoreWrite::Begin { index_offset },
             RestoreStatus::Free | RestoreStatus::FinishedEmpty,
         ) => {
-            context.buffer.flush_with_orphans();
             let index_offset = index_offset.max(context.state.restore.index_offset);
             context.state.restore = RestoreState { id, is_running: true, index_offset };
-            context.buffer.index_offset = index_offset;
+            context.buffer.begin_restore(index_offset);
         }
         (RestoreWrite::Rows(rows), RestoreStatus::Running) => {
             rows.into_iter().try_for_each(|row| store(context, row))?;
@@ -62,7 +61,7 @@ fn status(context: &ApplyContext<'_>, id: u64) -> RestoreStatus {
 }
 
 fn store(context: &mut ApplyContext<'_>, row: Row) -> Result<()> {
-    context.buffer.ends_run = true;
+    context.buffer.note_restored();
     match (EngineKey::parse(&row.key), Record::parse(&row.value)) {
         (Some((_, element @ EngineKey::Element(..))), _) => {
             context.buffer.put_orphan(&element, row.value);

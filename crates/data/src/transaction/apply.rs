@@ -109,7 +109,7 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
     let index = context.buffer.log_index();
     let (status, entry) = if participants.len() == 1 {
         // The transaction may have made its ids of this entry's index.
-        context.ids_given = context.ids_given.max(ids_given.into());
+        context.command.ids_given = context.command.ids_given.max(ids_given.into());
         install(context, id, changes)?;
         (Status::Committed, Participation::new(Phase::Committed, participants, index))
     } else {
@@ -143,7 +143,7 @@ fn finish(context: &mut ApplyContext<'_>, id: TransactionId, commit: bool) -> Re
     let Some(entry) = context.state.transactions.entries.remove(&id) else {
         return Ok(Status::Forgotten);
     };
-    let changes = context.intents.remove(id, entry.intent_rows)?;
+    let changes = context.intents.remove(context.buffer.reader, id, entry.intent_rows)?;
     if !commit || entry.phase == Phase::Running {
         return Ok(Status::Aborted);
     }
@@ -169,7 +169,7 @@ fn install(
     let now = context.now();
     for change in changes {
         change.record.iter().for_each(|record| context.note_field_expiry(record));
-        context.installed.push(change.key.clone());
+        context.command.effects.installed.push(change.key.clone());
         let adopting = change.staged_elements().map(|_| change.key.clone());
         context.buffer.install(change, now)?;
         adopting.map_or(Ok(()), |key| staging::adopt(context, id, &key))?;

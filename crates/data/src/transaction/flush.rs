@@ -56,7 +56,7 @@ pub(super) fn step(
         return Ok(Status::Busy);
     }
     table.commits += 1;
-    context.has_flushed = true;
+    context.command.effects.has_flushed = true;
     if flush.database.is_none() {
         restore::apply::abandon(context);
     }

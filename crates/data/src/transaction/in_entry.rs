@@ -6,8 +6,8 @@ use bytes::Bytes;
 use flin_storage::engine::{self, EngineError};
 use flin_storage::ids::{PartitionId, Timestamp};
 
+use crate::apply::OpenEntry;
 use crate::apply::meter::STEP_BYTES;
-use crate::apply::{OpenEntry, Savepoints};
 use crate::key_map::KeyMap;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::operation::{Read, Write};
@@ -41,7 +41,6 @@ struct InEntry<'e, 'a> {
     is_sliced: bool,
     read_bytes: usize,
     used: KeyMap<PartitionId>,
-    savepoints: Savepoints,
     /// The engine has failed.
     failure: Option<EngineError>,
 }
@@ -60,9 +59,9 @@ impl OpenEntry<'_> {
         admission: &mut dyn Admission,
         body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
     ) -> engine::Result<Result<(), Abort>> {
+        let savepoint = self.savepoint();
         let mut scope = InEntry {
             now: self.now(partition),
-            savepoints: mem::take(&mut self.savepoints),
             entry: self,
             admission,
             partitions,
@@ -73,13 +72,12 @@ impl OpenEntry<'_> {
         };
         let result = body(&mut Transaction::new(&mut scope, source));
 
-        let InEntry { savepoints, failure, .. } = scope;
-        self.savepoints = savepoints;
+        let failure = scope.failure;
         self.reader.limit(usize::MAX);
         failure.map_or(Ok(()), Err)?;
         match result {
-            Ok(()) => self.link(),
-            Err(_) => self.undo()?,
+            Ok(()) => self.link(savepoint),
+            Err(_) => self.undo(savepoint)?,
         }
         Ok(result)
     }
@@ -158,7 +156,6 @@ impl Scope for InEntry<'_, '_> {
         };
         self.admission.admit_write(partition, &write, removed_rows, self.is_sliced)?;
         self.note_used(partition, keys);
-        self.entry.add_savepoint(&mut self.savepoints, partition);
 
         let log = self.entry.event_log();
         let (earlier, is_enabled) = (log.events.len(), log.is_enabled || call.event_log.is_enabled);

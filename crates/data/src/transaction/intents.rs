@@ -15,16 +15,15 @@ use flin_storage::ids::PartitionId;
 const ROW_BYTES_MAX: usize = 1 << 20;
 
 /// The intents of a partition while a run of entries is applied.
-pub(crate) struct Intents<'a> {
-    reader: &'a dyn Reader,
+pub(crate) struct Intents {
     partition: PartitionId,
     /// The rows that the run has put (`Some`) or removed (`None`).
     changed: BTreeMap<Bytes, Option<Bytes>>,
 }
 
-impl<'a> Intents<'a> {
-    pub fn new(reader: &'a dyn Reader, partition: PartitionId) -> Self {
-        Intents { reader, partition, changed: BTreeMap::new() }
+impl Intents {
+    pub fn new(partition: PartitionId) -> Self {
+        Intents { partition, changed: BTreeMap::new() }
     }
 
     /// Stores the changes of a transaction; returns the number of rows.
@@ -41,7 +40,12 @@ impl<'a> Intents<'a> {
     }
 
     /// Removes the changes of a transaction and returns them.
-    pub fn remove(&mut self, id: TransactionId, rows: u32) -> Result<Vec<KeyChange>> {
+    pub fn remove(
+        &mut self,
+        reader: &dyn Reader,
+        id: TransactionId,
+        rows: u32,
+    ) -> Result<Vec<KeyChange>> {
         if rows == 0 {
             return Ok(Vec::new());
         }
@@ -50,7 +54,7 @@ impl<'a> Intents<'a> {
             let key = self.key(id, row);
             let value = match self.changed.insert(key.clone(), None) {
                 Some(value) => value,
-                None => self.reader.get(&key)?,
+                None => reader.get(&key)?,
             };
             bytes.extend_from_slice(&value.ok_or_else(|| unreadable_record(self.partition))?);
         }
@@ -58,8 +62,9 @@ impl<'a> Intents<'a> {
     }
 
     /// Adds the edits that bring the engine up to date.
-    pub fn finish(self, out: &mut WriteBatch) {
-        out.edits.extend(self.changed.into_iter().map(|(key, value)| Edit::of(key, value)));
+    pub fn finish(&mut self, out: &mut WriteBatch) {
+        let changed = std::mem::take(&mut self.changed);
+        out.edits.extend(changed.into_iter().map(|(key, value)| Edit::of(key, value)));
     }
 
     fn key(&self, id: TransactionId, row: u32) -> Bytes {

@@ -5,11 +5,11 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::apply::Apply;
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, PartitionRun};
 use crate::apply::element_changes::ElementChanges;
-use crate::apply::write_buffer::BufferedKeys;
+use crate::apply::write_buffer::WriteBuffer;
 use crate::collection::Elements;
+use crate::event::EventLog;
 use crate::key_map::KeyMap;
 use crate::keys::{PartitionState, Record};
 use crate::limits::{PREPARE_BYTES_MAX, TRANSACTION_BYTES_MAX};
@@ -49,7 +49,7 @@ struct Share {
     /// It may have records that were fetched ahead and never used.
     read_set: ReadSet,
     /// The keys that were used.
-    buffered: BufferedKeys,
+    buffered: WriteBuffer,
     /// The absent keys whose marks it has read.
     watched: KeyMap<u64>,
     ids_given: u64,
@@ -89,7 +89,7 @@ impl Workspace {
         let share =
             self.shares.entry(partition_of_key(&key, self.partitions)).or_insert_with(|| Share {
                 read_set: ReadSet::new(&rows, self.now),
-                buffered: BufferedKeys::default(),
+                buffered: WriteBuffer::default(),
                 watched: KeyMap::default(),
                 ids_given: 0,
                 grows: false,
@@ -162,7 +162,7 @@ impl Scope for Workspace {
     }
 
     fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort> {
-        self.run(keys, write.grows(), call, |apply| apply.write(write))
+        self.run(keys, write.grows(), call, |context| context.write(write))
     }
 
     fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
@@ -183,8 +183,8 @@ impl Scope for Workspace {
     }
 
     fn has_used(&self, key: &[u8]) -> bool {
-        let share = self.shares.get(&partition_of_key(key, self.partitions));
-        share.is_some_and(|share| share.buffered.contains(key))
+        let partition = partition_of_key(key, self.partitions);
+        self.shares.get(&partition).is_some_and(|share| share.buffered.contains(partition, key))
     }
 
     fn used_keys(&self, partition: PartitionId) -> Vec<Bytes> {
@@ -200,17 +200,16 @@ impl Scope for Workspace {
     }
 
     fn has_expiring_fields(&mut self, key: &Bytes, call: Call<'_>) -> Result<bool, Abort> {
-        self.run(std::slice::from_ref(key), false, call, |Apply { context }| {
+        self.run(std::slice::from_ref(key), false, call, |context| {
             let entry = context.buffer.entry(key, context.state.last_time)?;
             Ok(entry.record().is_some_and(|record| record.first_field_expiry().is_some()))
         })
     }
 
     fn copy(&mut self, from: &Bytes, to: &Bytes, mut call: Call<'_>) -> Result<bool, Abort> {
-        let record =
-            self.run(std::slice::from_ref(from), false, call.again(), |Apply { context }| {
-                Ok(context.buffer.entry(from, context.state.last_time)?.record().cloned())
-            })?;
+        let record = self.run(std::slice::from_ref(from), false, call.again(), |context| {
+            Ok(context.buffer.entry(from, context.state.last_time)?.record().cloned())
+        })?;
         let Some(record) = record else { return Ok(false) };
         if let Some(copy) = self.plan_paged_copy(from, to, &record) {
             self.install(to, record, Vec::new(), call)?;
@@ -244,7 +243,7 @@ impl Workspace {
         // The transaction may have changed or removed the source since.
         let unchanged = ElementChanges::new(Some(&record));
         let elements = self.elements(&from, &record, call.again(), |context, visit| {
-            let stored = unchanged.over(context.buffer.reader(), context.partition, &from);
+            let stored = unchanged.over(context.buffer.reader, context.partition, &from);
             stored.visit(&[], None, Direction::Ascending, visit)
         })?;
         self.install(&to, record, elements, call)
@@ -263,7 +262,7 @@ impl Workspace {
             return Err(Abort::TooLarge);
         }
         if record.header().has_elements() {
-            self.run(std::slice::from_ref(key), false, call, |Apply { context }| {
+            self.run(std::slice::from_ref(key), false, call, |context| {
                 scan(context, &mut |element, value| {
                     let value = Bytes::copy_from_slice(value);
                     elements.push((Bytes::copy_from_slice(element), Some(value)));
@@ -283,13 +282,13 @@ impl Workspace {
         call: Call<'_>,
     ) -> Result<(), Abort> {
         let change = KeyChange { key: key.clone(), record: Some(record), clears: true, elements };
-        self.run(std::slice::from_ref(key), true, call, |Apply { context }| {
+        self.run(std::slice::from_ref(key), true, call, |context| {
             context.buffer.install(change, context.state.last_time)
         })
     }
 
     fn mark(&mut self, key: Bytes, call: Call<'_>) -> Result<u64, Abort> {
-        let existing = self.run(std::slice::from_ref(&key), false, call, |Apply { context }| {
+        let existing = self.run(std::slice::from_ref(&key), false, call, |context| {
             Ok(context.buffer.entry(&key, context.state.last_time)?.record().map(Record::mark))
         })?;
         let share = self
@@ -340,7 +339,7 @@ impl Workspace {
         keys: &[Bytes],
         grows: bool,
         Call { source, event_log }: Call<'_>,
-        work: impl FnOnce(&mut Apply<'_>) -> engine::Result<T>,
+        work: impl FnOnce(&mut ApplyContext<'_>) -> engine::Result<T>,
     ) -> Result<T, Abort> {
         if let Some(copy) = self.paged_copy.take_if(|copy| keys.contains(&copy.to)) {
             self.fetch_pages(copy, Call { source, event_log })?;
@@ -350,26 +349,27 @@ impl Workspace {
         let share = self.shares.get_mut(&partition).expect("a key of it was fetched");
         self.bytes -= share.bytes();
         share.grows |= grows;
+
         // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that these keys have.
         let (index, time) = (share.read_set.indexes.1.next(), share.read_set.time);
         let (level, mut state) = (share.read_set.level, PartitionState::blank());
         state.restore.index_offset = share.read_set.index_offset;
         let reader = RemoteReader::new(source, &mut share.read_set);
-        let mut apply = Apply::begin(&reader, partition, state);
-        let context = &mut apply.context;
+        let (mut run, mut events) = (PartitionRun::new(partition, state), EventLog::default());
+        let mut context = run.context(&reader, &mut share.buffered, &mut events);
         context.begin_command(level, index, time);
-        context.ids_given = share.ids_given;
+        context.command.ids_given = share.ids_given;
         context.buffer.ledger.is_workspace = true;
         context.buffer.version_all_kinds();
-        context.buffer.swap_keys(&mut share.buffered);
+
         // Keys that are only read are loaded as well: they are validated, and removed if they have expired.
         let loaded = keys.iter().try_for_each(|key| context.buffer.entry(key, time).map(drop));
         // Only from here on: the partition itself reports what has expired.
-        apply.event_log().is_enabled = event_log.is_enabled;
-        let result = loaded.and_then(|()| work(&mut apply)).map_err(|_| reader.abort.get());
-        apply.context.buffer.swap_keys(&mut share.buffered);
-        event_log.events.append(&mut apply.event_log().events);
-        share.ids_given = apply.context.ids_given;
+        context.buffer.event_log.is_enabled = event_log.is_enabled;
+        let result = loaded.and_then(|()| work(&mut context)).map_err(|_| reader.abort.get());
+
+        event_log.events.append(&mut events.events);
+        share.ids_given = run.command.ids_given;
         self.bytes += share.bytes();
         self.check_size().and(result)
     }

@@ -48,9 +48,10 @@ impl Metered {
         });
         let entry = Committed { index: state.applied.next(), term: Term(6), content };
         let (mut apply, mut batch) = (Apply::begin(self, PARTITION, state), WriteBatch::default());
-        let replies = apply.entry_at(FeatureLevel::THIRD, entry).expect("the store does not fail");
+        let replies =
+            apply.entry(PARTITION, FeatureLevel::THIRD, entry).expect("the store does not fail");
         assert!(!matches!(replies[0], Reply::Refused(_)), "{replies:?}");
-        apply.finish(&mut batch).expect("the store does not fail");
+        apply.finish(&mut batch, |_, _| {}).expect("the store does not fail");
         for edit in &batch.edits {
             self.count(edit.size_bytes());
             if let Edit::Delete { key } = edit {

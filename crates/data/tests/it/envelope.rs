@@ -90,10 +90,10 @@ fn follow(follower: &mut Partition, entries: &[Bytes]) -> Vec<bool> {
         let Envelope { stamp, sections, .. } = Envelope::decode(entry.clone()).expect("decodable");
         let writes = sections[0].writes().expect("decodable");
         apply.section(&sections[0], stamp, writes).expect("the store does not fail");
-        sections[0].digest == apply.digest()
+        sections[0].digest == apply.digest(PARTITION)
     });
     let (agrees, mut batch) = (agrees.collect(), Default::default());
-    follower.state = apply.finish(&mut batch).expect("the store does not fail");
+    apply.finish(&mut batch, |_, after| follower.state = after).expect("the store does not fail");
     follower.store.write(batch);
     agrees
 }
@@ -233,7 +233,7 @@ fn follower_with_other_rows_has_another_digest() {
     }
 }
 
-struct NoOtherPartition;
+pub struct NoOtherPartition;
 
 impl Source for NoOtherPartition {
     fn fetch(&self, _: &Bytes, _: Fetch) -> std::result::Result<Rows, Abort> {
@@ -245,7 +245,7 @@ impl Source for NoOtherPartition {
     }
 }
 
-struct AdmitAll;
+pub struct AdmitAll;
 
 impl Admission for AdmitAll {
     fn admit_keys(&mut self, _: &[Bytes], _: Option<&Write>) -> std::result::Result<(), Abort> {

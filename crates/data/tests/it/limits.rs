@@ -7,7 +7,7 @@ use flin_data::operation::{
     KEY_BYTES_MAX, PATTERN_BYTES_MAX, Read, Refusal, Reply, VALUE_BYTES_MAX, Write,
 };
 use flin_data::read::{ReadOutcome, read_all};
-use flin_storage::ids::{NodeId, ReplicaId, Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, NodeId, ReplicaId, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
 use crate::partition::{PARTITION, Partition};
@@ -85,7 +85,7 @@ fn a_run_says_when_it_is_full() {
         let write = Write::set(format!("k{}", index.0), largest_value());
         let command = Command { stamp: Timestamp(1), writes: vec![write] };
         let entry = Committed { index, term: Term(6), content: Content::Command(command) };
-        apply.entry(entry).expect("the store does not fail");
+        apply.entry(PARTITION, FeatureLevel::FIRST, entry).expect("the store does not fail");
         kept += VALUE_BYTES_MAX;
     }
     assert!(kept <= RUN_BYTES_MAX + VALUE_BYTES_MAX);

@@ -15,6 +15,7 @@ mod kept;
 mod limits;
 mod members;
 mod model;
+mod open_entry;
 mod paged_copy;
 mod partition;
 mod pending_entries;

@@ -111,11 +111,12 @@ impl Partition {
         for content in contents {
             index = index.next();
             let entry = Committed { index, term: Term(6), content };
-            let entry_replies = apply.entry_at(self.level, entry).expect("the store does not fail");
+            let entry_replies =
+                apply.entry(PARTITION, self.level, entry).expect("the store does not fail");
             replies.push(forwarded(entry_replies));
         }
         let mut batch = WriteBatch::default();
-        self.state = apply.finish(&mut batch).expect("the store does not fail");
+        apply.finish(&mut batch, |_, after| self.state = after).expect("the store does not fail");
         self.store.write(batch);
         assert_eq!(self.state.applied, index);
         let loaded = PartitionState::load(&self.store, PARTITION).expect("readable");

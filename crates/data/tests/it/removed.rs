@@ -15,7 +15,7 @@ use flin_data::operation::{
     Reply, StartPosition, StreamWrite, Write,
 };
 use flin_storage::engine::{Reader, Result, RowEdit, Visit, WriteBatch};
-use flin_storage::ids::{Term, Timestamp};
+use flin_storage::ids::{FeatureLevel, Term, Timestamp};
 
 use crate::partition::{PARTITION, Store};
 
@@ -75,17 +75,19 @@ fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
     for number in 1..=ROUNDS {
         engine.passed.set(0);
         let mut index = state.applied;
-        let mut apply = Apply::begin(&engine, PARTITION, state);
+        let mut apply = Apply::begin(&engine, PARTITION, state.clone());
         for write in round(index.next().0) {
             index = index.next();
             let command = Command { stamp: Timestamp(1_000 + number), writes: vec![write] };
             let entry = Committed { index, term: Term(6), content: Content::Command(command) };
-            let replies = apply.entry(entry).expect("the store does not fail");
+            let replies = apply
+                .entry(PARTITION, FeatureLevel::FIRST, entry)
+                .expect("the store does not fail");
             let is_done = !matches!(replies[0], Reply::Refused(_) | Reply::Int(0));
             assert!(is_done, "{replies:?} in round {number}");
         }
         let mut batch = WriteBatch::default();
-        state = apply.finish(&mut batch).expect("the store does not fail");
+        apply.finish(&mut batch, |_, after| state = after).expect("the store does not fail");
         let passed = engine.passed.get();
         engine.write(batch);
         assert!(passed <= PASSED_MAX, "{passed} marks in round {number}");

@@ -6,9 +6,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use flin_data::apply::ExecutedSection;
 use flin_data::command::{Committed, Content};
 use flin_data::envelope::Envelope;
 use flin_data::keys::GroupState;
+use flin_data::operation::Write;
 use flin_meta::{Change, ClusterState, apply_cluster};
 use flin_mutant::{Bug, is_active};
 use flin_storage::engine::WriteBatch;
@@ -17,8 +19,8 @@ use flin_storage::log::{Entry, EntryKind};
 use tracing::error;
 
 use super::change_feed::ChangeFeeds;
-use super::decoding::{AppliedConfigurations, Logged, decode_entry};
-use super::effects::Effects;
+use super::decoding::{AppliedConfigurations, decode_entry};
+use super::effects::{Effects, FeedRecord};
 use super::follower::Follower;
 use super::progress::GroupProgress;
 use super::task::ChangeSender;
@@ -28,7 +30,6 @@ use crate::clock::Clock;
 use crate::error::Fatal;
 use crate::mailbox::Input;
 use crate::routing::requests::RequestError;
-use crate::wait::queue::AddedItems;
 
 /// How often an executor logs that a replica differs from its leader, since every later entry may differ too.
 const MISMATCH_LOG_INTERVAL_MS: u64 = 60_000;
@@ -77,8 +78,9 @@ impl Executor {
             } else if machine.leader.uncommitted.len() == 0 {
                 let StateMachine { state, partitions, .. } = machine;
                 let (engine, readers) = (&*self.engine, &*self.worker.partitions);
-                let follower = Follower { engine, readers, feeds, group, state, partitions };
-                follower.apply(&commits.entries, &mut effects)?
+                let effects = &mut effects;
+                Follower { engine, readers, feeds, group, state, partitions, effects }
+                    .apply(commits.entries)?
             } else {
                 let expired_keys = machine.publish(group, commits.entries, feeds, &mut effects)?;
                 self.metrics.keys_expired.inc_by(expired_keys);
@@ -182,39 +184,27 @@ impl StateMachine {
                 (own.index, own.term, own.data_bytes, EntryKind::Command)
                     == (entry.index, entry.term, entry.data.len(), entry.kind)
             };
-            let Some(mut own) = self.leader.uncommitted.pop().filter(is_this) else {
+            let Some(own) = self.leader.uncommitted.pop().filter(is_this) else {
                 let what = "the leader has executed another one in its place".to_owned();
                 return Err(Fatal::Entry { group, index: entry.index, what });
             };
-            let logged = (own.has_events && feeds.is_used())
-                .then(|| Logged::decode(entry.data).ok())
-                .flatten();
-            for section in own.sections {
-                let partition = section.partition;
-                if let Some((logged, feed)) =
-                    logged.as_ref().and_then(|it| Some((it, feeds.get(partition, clock)?)))
-                {
-                    let written = logged.written_keys(partition).filter(|_| !section.has_flushed);
-                    feed.record(
-                        section.state.applied,
-                        written,
-                        &section.installed,
-                        &section.expirations,
-                    );
-                }
-                expired_keys += section.expired_keys;
-                let installed = section.installed.into_iter().map(|key| (key, usize::MAX));
-                let filled = section.filled.into_iter().chain(installed);
-                effects.added.extend(filled.map(|(key, count)| AddedItems {
-                    partition,
-                    key,
-                    count,
-                }));
-                self.state.is_separate = section.state.is_separate();
-                self.partitions.insert(partition, section.state);
+
+            let is_recorded = own.has_events && feeds.is_used();
+            let logged = is_recorded.then(|| Envelope::decode(entry.data).ok()).flatten();
+            for ExecutedSection { partition, state, effects: command } in own.sections {
+                let record = logged.as_ref().and_then(|logged| {
+                    let feed = feeds.get(partition, clock)?;
+                    let written = Write::written_keys(&logged.section(partition)?.writes().ok()?);
+                    Some(FeedRecord { feed, written })
+                });
+                expired_keys += command.expired_keys;
+                effects.add_command(partition, state.applied, command, record);
+
+                self.state.is_separate = state.is_separate();
+                self.partitions.insert(partition, state);
                 changed.push(partition);
             }
-            effects.batch.edits.append(&mut own.batch.edits);
+            effects.add_rows(own.batch);
             (self.state.applied, self.state.applied_term) = (own.index, own.term);
         }
         changed.sort_unstable();

@@ -4,9 +4,8 @@ use bytes::Bytes;
 use flin_data::Malformed;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::envelope::Envelope;
-use flin_data::operation::Write;
 use flin_replica::configuration_change;
-use flin_storage::ids::{GroupId, LogIndex, PartitionId};
+use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::{Entry, EntryKind};
 use flin_storage::membership::{Configuration, ConfigurationChange};
 
@@ -73,16 +72,6 @@ impl Logged {
         match Envelope::is_envelope(&data) {
             true => Envelope::decode(data).map(Logged::Envelope),
             false => Command::decode(data).map(Logged::Bare),
-        }
-    }
-
-    /// The keys that it names in `partition`; `None` if it may change any.
-    pub(super) fn written_keys(&self, partition: PartitionId) -> Option<Vec<Bytes>> {
-        match self {
-            Logged::Bare(command) => Write::written_keys(&command.writes),
-            Logged::Envelope(envelope) => {
-                Write::written_keys(&envelope.section(partition)?.writes().ok()?)
-            }
         }
     }
 }

@@ -1,36 +1,33 @@
-//! Computes the rows of committed entries that another executor has made, and compares the result with the leader's.
+//! Computes the rows of committed entries that another executor has made, and compares the result
+//! with the leader's.
 //!
-//! Partitions do not depend on each other, so a chunk of entries is applied [partition by partition](super::by_partition). One small
-//! write buffer is then in use at a time, and stays in the processor's cache.
-//!
-//! The engine gets only whole entries. So if a chunk turns out to need a write to the engine in its middle, for lack of memory or
-//! after the rows of a restore, its result is dropped, and half as many entries are tried.
+//! Many entries share a run, so a key that they all change is written once. A run ends only between
+//! two entries, because the engine must not get a part of one.
 
 use std::collections::BTreeMap;
-use std::mem;
-use std::sync::Arc;
 
-use bytes::Bytes;
-use flin_data::apply::{Apply, RUN_BYTES_MAX};
-use flin_data::event::KeyEvent;
+use flin_data::apply::Apply;
+use flin_data::command::{Committed, Content};
+use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{GroupState, PartitionState};
 use flin_data::operation::Write;
 use flin_storage::engine::{Engine, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex, PartitionId};
+use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId};
 use flin_storage::log::Entry;
 use flin_storage::membership::Configuration;
 
-use super::by_partition::{ByPartition, PartitionEntry, Payload};
-use super::change_feed::{ChangeFeed, ChangeFeeds};
-use super::decoding::AppliedConfigurations;
-use super::effects::Effects;
+use super::change_feed::ChangeFeeds;
+use super::decoding::{AppliedConfigurations, Logged, decode_entry};
+use super::effects::{Effects, FeedRecord};
+use super::prefetch::Prefetch;
 use crate::clock::Clock;
 use crate::error::Fatal;
 use crate::read::partitions::Partitions;
-use crate::wait::queue::AddedItems;
 
-/// A chunk ends with the entry that brings it to this size. The rows of so many short writes usually fit into [`RUN_BYTES_MAX`].
-const CHUNK_BYTES: usize = 2 << 20;
+/// A run ends with the entry that brings its part of the log to this size.
+const RUN_LOG_BYTES: usize = 2 << 20;
+/// The records of at least so many writes of an entry are prefetched at a time.
+const READ_AHEAD_WRITES: usize = 64;
 
 /// A group while its entries are applied.
 pub(super) struct Follower<'a> {
@@ -40,160 +37,151 @@ pub(super) struct Follower<'a> {
     pub group: GroupId,
     pub state: &'a mut GroupState,
     pub partitions: &'a mut BTreeMap<PartitionId, PartitionState>,
-}
-
-/// The result of a chunk of entries. Nothing of it has taken effect.
-#[derive(Default)]
-struct AppliedChunk {
-    state: GroupState,
-    partitions: Vec<(PartitionId, PartitionState)>,
-    configurations: Vec<(LogIndex, Configuration)>,
-    feed_records: Vec<FeedRecord>,
-    mismatches: Vec<(PartitionId, LogIndex)>,
-    added: Vec<AddedItems>,
-    batch: WriteBatch,
-    memory_bytes: usize,
-}
-
-/// See [`ChangeFeed::record`].
-struct FeedRecord {
-    feed: Arc<ChangeFeed>,
-    index: LogIndex,
-    written: Option<Vec<Bytes>>,
-    installed: Vec<Bytes>,
-    events: Vec<KeyEvent>,
+    pub effects: &'a mut Effects,
 }
 
 impl Follower<'_> {
-    /// Applies `entries`, none of which is a step of a hand-over, and returns the configurations that they lead to. The rows of the
-    /// last chunk are left in `effects`, unless they are large.
-    pub fn apply(
-        self,
-        mut entries: &[Entry],
-        effects: &mut Effects,
-    ) -> Result<Vec<(LogIndex, Configuration)>, Fatal> {
-        let (mut configurations, mut count_max) = (Vec::new(), entries.len());
-        while !entries.is_empty() {
-            let count = chunk_len(entries, count_max);
-            let Some(mut chunk) = self.apply_chunk(&entries[..count])? else {
-                assert!(count > 1, "an entry has at most one section for each partition");
-                count_max = count / 2;
-                continue;
-            };
-            entries = &entries[count..];
-            count_max = count_max.saturating_mul(2);
+    /// Applies `entries`, none of which is a step of a hand-over, and returns the configurations
+    /// that they lead to. The rows of the last run are left in the effects, unless it is full.
+    pub fn apply(mut self, entries: Vec<Entry>) -> Result<Vec<(LogIndex, Configuration)>, Fatal> {
+        let decode =
+            |data| Logged::decode(data).map(Content::Command).map_err(|error| error.to_string());
+        let mut configurations = AppliedConfigurations::after(&self.state.configuration);
+        let (mut entries, mut prefetch) = (entries.into_iter().peekable(), Prefetch::default());
 
-            for FeedRecord { feed, index, written, installed, events } in chunk.feed_records {
-                feed.record(index, written, &installed, &events);
+        while entries.peek().is_some() {
+            let (mut run, mut bytes) = (Apply::new(self.engine), 0);
+            while let Some(entry) = entries.next_if(|_| bytes < RUN_LOG_BYTES && !run.is_full()) {
+                bytes += entry.data.len();
+                let entry = decode_entry(self.group, entry, &mut configurations, decode)?;
+                self.apply_entry(&mut run, entry, &mut prefetch)?;
             }
-            // The next chunk reads these rows from the engine. They have their own applied index, and no reply was sent yet.
-            if !entries.is_empty() || chunk.memory_bytes > RUN_BYTES_MAX {
-                for (partition, state) in &chunk.partitions {
-                    self.readers.of(*partition).announce(state);
-                }
-                self.engine.write(mem::take(&mut chunk.batch))?;
-            }
-            match effects.batch.edits.is_empty() {
-                true => effects.batch = chunk.batch,
-                false => effects.batch.edits.extend(chunk.batch.edits),
-            }
-            effects.changed.extend(chunk.partitions.iter().map(|(it, _)| (self.group, *it)));
-            effects.mismatches.extend(chunk.mismatches);
-            effects.added.extend(chunk.added);
-            *self.state = chunk.state;
-            self.partitions.extend(chunk.partitions);
-            configurations.append(&mut chunk.configurations);
+            self.finish(run, entries.peek().is_none())?;
         }
-        Ok(configurations)
+        Ok(configurations.applied)
     }
 
-    /// Returns `None` if `entries` cannot be one chunk. A single entry always can.
-    fn apply_chunk(&self, entries: &[Entry]) -> Result<Option<AppliedChunk>, Fatal> {
-        let bytes_max = if entries.len() == 1 { usize::MAX } else { RUN_BYTES_MAX };
-        let mut state = self.state.clone();
-        let mut configurations = AppliedConfigurations::after(&state.configuration);
-        let mut entries = ByPartition::of(self.group, entries, &mut state, &mut configurations)?;
-        let configurations = configurations.applied;
-        let mut chunk = AppliedChunk { state, configurations, ..AppliedChunk::default() };
+    fn finish(&mut self, run: Apply<'_>, is_last: bool) -> Result<(), Fatal> {
+        // The next run reads these rows from the engine. They have their own applied index, and no
+        // reply was sent yet.
+        let writes_now = !is_last || run.is_full();
 
-        while let Some(first) = entries.peek() {
-            let (partition, mut run) = (first.partition, self.begin_run(first)?);
-            while let Some(entry) = entries.next_of(partition, self.engine)? {
-                if run.is_full() {
-                    return Ok(None);
-                }
-                self.apply_entry(&mut run, entry, &mut chunk)?;
-                if chunk.memory_bytes + run.memory_bytes() > bytes_max {
-                    return Ok(None);
-                }
+        let mut batch = WriteBatch::default();
+        run.finish(&mut batch, |partition, state| {
+            if writes_now {
+                self.readers.of(partition).announce(&state);
             }
-            chunk.memory_bytes += run.memory_bytes();
-            chunk.partitions.push((partition, run.finish(&mut chunk.batch)?));
-        }
-        chunk.state.save(self.group, &mut chunk.batch);
-        Ok(Some(chunk))
-    }
+            self.effects.changed.push((self.group, partition));
+            self.partitions.insert(partition, state);
+        })?;
+        self.state.save(self.group, &mut batch);
 
-    fn begin_run(&self, first: &PartitionEntry) -> Result<Apply<'_>, Fatal> {
-        let partition = first.partition;
-        let Some(state) = self.partitions.get(&partition) else {
-            let what =
-                format!("it has a section of partition {partition}, which its group does not own");
-            return Err(first.unreadable(self.group, what));
-        };
-        Ok(Apply::begin(self.engine, partition, state.clone()))
+        match writes_now {
+            true => self.engine.write(batch)?,
+            false => self.effects.add_rows(batch),
+        }
+        Ok(())
     }
 
     fn apply_entry(
-        &self,
+        &mut self,
         run: &mut Apply<'_>,
-        entry: PartitionEntry,
-        AppliedChunk { added, mismatches, feed_records, .. }: &mut AppliedChunk,
+        Committed { index, term, content }: Committed<Logged>,
+        prefetch: &mut Prefetch,
     ) -> Result<(), Fatal> {
-        let (partition, index, applied) = (entry.partition, entry.index(), run.state().applied);
-        if applied.next() != index {
-            let what =
-                format!("it has section {index} of partition {partition}, which is at {applied}");
-            return Err(entry.unreadable(self.group, what));
-        }
-        let mut note_added = |key: &Bytes, count| {
-            added.push(AddedItems { partition, key: key.clone(), count });
-        };
-        entry.writes().iter().for_each(|write| write.each_filled(&mut note_added));
-        let feed = self.feeds.0.get(partition, self.feeds.1);
-        let written = feed.as_ref().and_then(|_| Write::written_keys(entry.writes()));
-        run.event_log().is_enabled = feed.is_some();
-
-        match entry.payload {
-            Payload::Section { section, stamp, writes } => {
-                run.section(&section, stamp, writes)?;
-                let differs = run.digest() != section.digest;
-                mismatches.extend(differs.then_some((partition, index)));
+        (self.state.applied, self.state.applied_term) = (index, term);
+        let content = match content {
+            Content::Command(Logged::Envelope(envelope)) => {
+                return self.apply_sections(run, &envelope, prefetch);
             }
-            Payload::Bare(entry) => drop(run.entry(*entry)?),
-        }
+            Content::Command(Logged::Bare(command)) => Content::Command(command),
+            Content::Nothing => Content::Nothing,
+            Content::Configuration(configuration) => {
+                self.state.configuration.clone_from(&configuration);
+                Content::Configuration(configuration)
+            }
+        };
 
-        let (events, installed) = (mem::take(&mut run.event_log().events), run.take_installed());
-        installed.iter().for_each(|key| note_added(key, usize::MAX));
-        let written = if run.take_flushed() { None } else { written };
-        feed_records.extend(feed.map(|feed| FeedRecord {
-            feed,
-            index,
-            written,
-            installed,
-            events,
-        }));
+        // Below feature level 3 the whole entry belongs to the only partition of its group.
+        let partition = self.group.first_partition().filter(|_| !self.state.is_separate);
+        let (partition, writes) = match (partition, &content) {
+            (Some(partition), Content::Command(command)) => (partition, &command.writes[..]),
+            (Some(partition), _) => (partition, &[][..]),
+            (None, Content::Command(_)) => return Err(self.unreadable("it names no partition")),
+            (None, _) => return Ok(()),
+        };
+        let record = self.prepare(run, partition, index, writes)?;
+        run.entry(partition, FeatureLevel::FIRST, Committed { index, term, content })?;
+        let command = run.take_effects(partition);
+        self.effects.add_command(partition, index, command, record);
         Ok(())
     }
-}
 
-/// How many of `entries` are the next chunk.
-fn chunk_len(entries: &[Entry], count_max: usize) -> usize {
-    let mut bytes = 0;
-    let has_room = |entry: &&Entry| {
-        let before = bytes;
-        bytes += entry.data.len();
-        before < CHUNK_BYTES
-    };
-    entries.iter().take(count_max).take_while(has_room).count()
+    fn apply_sections(
+        &mut self,
+        run: &mut Apply<'_>,
+        envelope: &Envelope,
+        prefetch: &mut Prefetch,
+    ) -> Result<(), Fatal> {
+        self.state.is_separate |= !envelope.sections.is_empty();
+        let (mut sections, mut decoded) = (envelope.sections.iter(), Vec::new());
+        while sections.len() > 0 {
+            let mut count = 0;
+            while count < READ_AHEAD_WRITES
+                && let Some(section) = sections.next()
+            {
+                let writes = section.writes().map_err(|error| self.unreadable(error))?;
+                writes.iter().for_each(|write| prefetch.add_write(section.partition, write));
+                count += writes.len();
+                decoded.push((section, writes));
+            }
+            prefetch.run(self.engine);
+
+            for (section, writes) in decoded.drain(..) {
+                let Section { partition, index, digest, .. } = *section;
+                let record = self.prepare(run, partition, index, &writes)?;
+                run.section(section, envelope.stamp, writes)?;
+                if run.digest(partition) != digest {
+                    self.effects.mismatches.push((partition, index));
+                }
+                let command = run.take_effects(partition);
+                self.effects.add_command(partition, index, command, record);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes `run` ready for the `writes` at `index` of `partition`, which has to be its next one.
+    fn prepare(
+        &self,
+        run: &mut Apply<'_>,
+        partition: PartitionId,
+        index: LogIndex,
+        writes: &[Write],
+    ) -> Result<Option<FeedRecord>, Fatal> {
+        let Some(state) = run.state(partition).or_else(|| self.partitions.get(&partition)) else {
+            return Err(self.unreadable(format!(
+                "it has a section of partition {partition}, which its group does not own"
+            )));
+        };
+        let applied = state.applied;
+        if applied.next() != index {
+            return Err(self.unreadable(format!(
+                "it has section {index} of partition {partition}, which is at {applied}"
+            )));
+        }
+        if run.state(partition).is_none() {
+            run.add(partition, state.clone());
+        }
+
+        let feed = self.feeds.0.get(partition, self.feeds.1);
+        run.event_log.is_enabled = feed.is_some();
+        run.event_log.events.clear();
+        Ok(feed.map(|feed| FeedRecord { feed, written: Write::written_keys(writes) }))
+    }
+
+    /// The error for the entry that is being applied.
+    fn unreadable(&self, what: impl ToString) -> Fatal {
+        Fatal::Entry { group: self.group, index: self.state.applied, what: what.to_string() }
+    }
 }

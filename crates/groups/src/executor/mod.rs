@@ -59,7 +59,6 @@
 
 mod admission;
 pub(crate) mod apply;
-mod by_partition;
 pub(crate) mod change_feed;
 mod decoding;
 mod effects;

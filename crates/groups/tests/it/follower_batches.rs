@@ -1,4 +1,4 @@
-//! A follower applies entries partition by partition, and its engine gets only whole entries.
+//! A follower applies many entries in one run, and its engine gets only whole entries.
 
 use std::sync::Arc;
 
@@ -116,7 +116,7 @@ fn short_entries_that_rewrite_too_much_for_one_batch_are_applied_once() {
 
     let (at, condition) = (ExpireTime::In(60_000), ExpireCondition::Always);
     backlog.append(keys.map(|key| Write::Expire { key: key.into(), at, condition }));
-    assert_eq!((backlog.apply_and_crash(), backlog.applied()), (2, 6 + 3));
+    assert_eq!((backlog.apply_and_crash(), backlog.applied()), (2, 6 + 5));
     assert_eq!((backlog.apply(), backlog.applied()), (1, 6 + 6));
 }
 

@@ -26,7 +26,7 @@ use flin_data::command::{Command, Committed};
 use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{PartitionState, Space};
 use flin_storage::engine::WriteBatch;
-use flin_storage::ids::{LogIndex, PartitionId};
+use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId};
 use sha2::{Digest as _, Sha256};
 
 use crate::partition::Store;
@@ -113,14 +113,14 @@ impl Replica {
             let mut run = Apply::begin(&self.store, self.partition, self.state.clone());
             for _ in 0..run_entries_max {
                 let entry = self.entries.next().expect("the log has every applied entry");
-                apply(&mut run, entry, &self.name);
-                if run.is_full() || run.state().applied == last {
+                apply(&mut run, self.partition, entry, &self.name);
+                if run.is_full() || run.state(self.partition).is_some_and(|it| it.applied == last) {
                     break;
                 }
             }
 
             let mut batch = WriteBatch::default();
-            self.state = run.finish(&mut batch).expect("the store does not fail");
+            run.finish(&mut batch, |_, after| self.state = after).expect("the store does not fail");
             self.store.write(batch);
         }
     }
@@ -149,17 +149,23 @@ impl Replica {
     }
 }
 
-fn apply(run: &mut Apply<'_>, entry: PartitionEntry, name: &str) {
-    let (index, term) = (run.state().applied.next(), run.state().applied_term);
+fn apply(run: &mut Apply<'_>, partition: PartitionId, entry: PartitionEntry, name: &str) {
+    let state = run.state(partition).expect("the run has the partition");
+    let (index, term) = (state.applied.next(), state.applied_term);
     match entry {
         PartitionEntry::Bare(content) => {
-            run.entry(Committed { index, term, content }).expect("the store does not fail");
+            let entry = Committed { index, term, content };
+            run.entry(partition, FeatureLevel::FIRST, entry).expect("the store does not fail");
         }
         PartitionEntry::Section(section, stamp) => {
             assert_eq!(section.index, index, "{name}: the log has a gap");
             let writes = section.writes().expect("the writes can be decoded");
             run.section(&section, stamp, writes).expect("the store does not fail");
-            assert_eq!(run.digest(), section.digest, "{name}: the digest of section {index}");
+            assert_eq!(
+                run.digest(partition),
+                section.digest,
+                "{name}: the digest of section {index}"
+            );
         }
     }
 }

@@ -1,0 +1,208 @@
+//! Operations on many keys of a partition: whole databases, and what has expired. They combine the
+//! indexes of the engine with the keys in the buffer.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use super::PartitionBuffer;
+use crate::apply::buffered_key::BufferedKey;
+use crate::database::Database;
+use crate::keys::{
+    DataSize, EngineKey, HASH_BITS, Record, expiry_range, field_expiry_range, hash_of, hash_range,
+};
+use crate::transaction::table::TransactionTable;
+use flin_storage::engine::Result;
+use flin_storage::ids::Timestamp;
+
+/// One step of counting ends after so many keys, or bytes of values that it may have read.
+const COUNTED_KEYS_MAX: usize = 128;
+const COUNTED_BYTES_MAX: u64 = 4 << 20;
+
+impl PartitionBuffer<'_> {
+    /// The databases that have records, with their numbers.
+    pub fn key_counts(&self) -> impl Iterator<Item = (Database, u64)> {
+        let others = self.own.database_keys.iter().map(|(database, keys)| (*database, *keys));
+        [(Database::DEFAULT, self.own.default_keys)]
+            .into_iter()
+            .chain(others)
+            .filter(|(_, keys)| *keys > 0)
+    }
+
+    /// Removes all records at once if they are all in `selected`. Otherwise returns those of
+    /// `selected` that have records, ascending.
+    pub fn flush_unless_shared(&mut self, selected: &[Database]) -> Vec<Database> {
+        let databases = self.key_counts().map(|(database, _)| database);
+        let (mut remaining, others): (Vec<_>, Vec<_>) =
+            databases.partition(|database| selected.contains(database));
+        if others.is_empty() {
+            self.flush();
+            remaining.clear();
+        }
+        remaining
+    }
+
+    /// Counts the bytes of the next keys, see [`DataSize`].
+    pub fn count_bytes(&mut self) -> Result<()> {
+        let from = self.ledger.size.counted_until;
+        let end = |database| DataSize::position(database, 0) + (1 << HASH_BITS);
+        let Some((database, _)) = self.key_counts().find(|(database, _)| end(*database) > from)
+        else {
+            self.ledger.size.counted_until = u64::MAX;
+            return Ok(());
+        };
+
+        // Keys with the same hash are counted in one step, however many they are.
+        let (first, mut limit) =
+            (from.saturating_sub(DataSize::position(database, 0)), COUNTED_KEYS_MAX);
+        let mut keys = self.keys_by_hash(database, first, limit)?;
+        while keys.len() == limit && keys[0].0 == keys[limit - 1].0 {
+            limit *= 2;
+            keys = self.keys_by_hash(database, first, limit)?;
+        }
+        let incomplete = keys.get(limit - 1).map(|(hash, _)| *hash);
+
+        let (mut bytes, mut until) = (0, end(database));
+        for same in keys.chunk_by(|a, b| a.0 == b.0) {
+            if Some(same[0].0) == incomplete || bytes >= COUNTED_BYTES_MAX {
+                until = DataSize::position(database, same[0].0);
+                break;
+            }
+            for (_, key) in same.iter().filter(|(_, key)| !Database::is_staging_key(key)) {
+                let entry = self.find(key, Timestamp(0), false)?;
+                bytes += entry.key.data_bytes().map_or(0, |value| value + key.len() as u64);
+            }
+        }
+        let is_done = self.key_counts().all(|(database, _)| end(database) <= until);
+        self.ledger.size.bytes += bytes;
+        self.ledger.size.counted_until = if is_done { u64::MAX } else { until };
+        Ok(())
+    }
+
+    /// The first `limit` keys of `database` whose hashes are at least `position`, with their
+    /// hashes. Expired keys are included.
+    pub fn keys_by_hash(
+        &self,
+        database: Database,
+        position: u64,
+        limit: usize,
+    ) -> Result<Vec<(u64, Bytes)>> {
+        let mut found = Vec::new();
+        if !self.own.flushed {
+            let (from, to) = hash_range(self.own.partition, database, position);
+            self.reader.scan(&from, &to, &mut |row, _| {
+                if let Some((_, EngineKey::Hash(hash, key))) = EngineKey::parse(row)
+                    && self.get(key).is_none()
+                {
+                    found.push((hash, Bytes::copy_from_slice(key)));
+                }
+                if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+        }
+        let buffered = self
+            .keys_at(&self.own.positions)
+            .filter(|(key, buffered)| buffered.current.is_some() && Database::of(key) == database)
+            .map(|(key, _)| (hash_of(key), key.clone()));
+        found.extend(buffered.filter(|(hash, _)| *hash >= position));
+        found.sort_unstable();
+        found.truncate(limit);
+        Ok(found)
+    }
+
+    /// Removes at most `limit` of the records that have expired at `now`, the earliest first. No
+    /// record expires before `from`. Locked keys stay. Returns how many were removed, and the new
+    /// value of `from`.
+    pub fn remove_due(
+        &mut self,
+        from: Timestamp,
+        now: Timestamp,
+        limit: usize,
+        transactions: &TransactionTable,
+    ) -> Result<(usize, Timestamp)> {
+        let mut due: Vec<(Timestamp, Bytes, Record)> = Vec::new();
+        for (key, buffered) in self.keys_at(&self.own.positions) {
+            let Some(record) = &buffered.current else { continue };
+            let expires = record.expires.filter(|expires| *expires <= now);
+            due.extend(expires.map(|expires| (expires, key.clone(), record.without_value())));
+        }
+        if !self.own.flushed {
+            self.due_in_engine(from, now, limit, &mut due)?;
+        }
+        due.sort_unstable_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
+        due.truncate(limit);
+        let next = match due.last() {
+            // Others may expire in the same millisecond.
+            last if due.len() == limit => last.map_or(from, |(expires, ..)| *expires),
+            // Whatever is written from now on expires later than now.
+            _ => Timestamp(now.0.saturating_add(1)),
+        };
+        let locked = due.extract_if(.., |(_, key, _)| transactions.is_locked(key));
+        let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
+        for (_, key, header) in &due {
+            // The expiry index spares a read, but says nothing of the size of a key or of its
+            // elements.
+            if !self.ledger.is_kept() && !header.header().has_elements() {
+                self.position(key, |_| Ok(BufferedKey::of_index(header)))?;
+            }
+            // Finding an expired key removes it.
+            self.entry_without_value(key, now)?;
+        }
+        Ok((due.len(), next))
+    }
+
+    /// Adds the first `limit` keys of the expiry index from `from` on that have expired at `now`
+    /// and are not in the buffer.
+    fn due_in_engine(
+        &self,
+        from: Timestamp,
+        now: Timestamp,
+        limit: usize,
+        due: &mut Vec<(Timestamp, Bytes, Record)>,
+    ) -> Result<()> {
+        let (from, to) = expiry_range(self.own.partition, from, now);
+        let end = due.len().saturating_add(limit);
+        self.reader.scan(&from, &to, &mut |engine_key, header| {
+            if due.len() >= end {
+                return ControlFlow::Break(());
+            }
+            if let Some((_, EngineKey::Expiry(expires, key))) = EngineKey::parse(engine_key)
+                && self.get(key).is_none()
+            {
+                // The index has no header for plain strings.
+                let header = Record::parse(&Bytes::copy_from_slice(header));
+                let header = header.unwrap_or_else(|| Record::string(Some(expires), Bytes::new()));
+                due.push((expires, Bytes::copy_from_slice(key), header));
+            }
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// The first `limit` hashes with a field that has expired at `now`, each with its first expiry,
+    /// which is not before `from`.
+    pub fn hashes_with_due_fields(
+        &self,
+        from: Timestamp,
+        now: Timestamp,
+        limit: usize,
+    ) -> Result<Vec<(Timestamp, Bytes)>> {
+        let mut due = Vec::new();
+        if !self.own.flushed && from <= now {
+            let (from, to) = field_expiry_range(self.own.partition, from, now);
+            self.reader.scan(&from, &to, &mut |row, _| {
+                if let Some((_, EngineKey::FieldExpiry(first, key))) = EngineKey::parse(row)
+                    && self.get(key).is_none()
+                {
+                    due.push((first, Bytes::copy_from_slice(key)));
+                }
+                if due.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+        }
+        due.extend(self.keys_at(&self.own.positions).filter_map(|(key, buffered)| {
+            let first = buffered.current.as_ref()?.first_field_expiry()?;
+            (from..=now).contains(&first).then(|| (first, key.clone()))
+        }));
+        due.sort_unstable();
+        due.truncate(limit);
+        Ok(due)
+    }
+}
