@@ -27,6 +27,7 @@ pub(crate) mod meter;
 mod open_entry;
 mod record_edits;
 mod removal_size;
+mod unchanged;
 pub(crate) mod unique_ids;
 pub(crate) mod write_buffer;
 

@@ -168,9 +168,12 @@ impl<'a> OpenEntry<'a> {
         writes.into_iter().map(|write| self.write(partition, write)).collect()
     }
 
-    pub(crate) fn write(&mut self, partition: PartitionId, write: Write) -> Result<Reply> {
+    pub(crate) fn write(&mut self, partition: PartitionId, mut write: Write) -> Result<Reply> {
         self.require(partition);
         let mut context = self.apply.context(partition);
+        if let Some(reply) = context.skip_if_unchanged(&mut write)? {
+            return Ok(reply);
+        }
 
         let start = self.encoded.len();
         self.encoded.reserve(write.size_bytes());

@@ -85,9 +85,10 @@ fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> Result<Reply> {
         MembersWrite::Put { members, if_absent } => {
             let mut new = 0;
             for (member, value) in members {
-                if !(if_absent && table.get(&member)?.is_some()) {
-                    new += usize::from(table.put(&member, value)?);
-                }
+                new += usize::from(match if_absent {
+                    true => table.put_if_absent(&member, value)?,
+                    false => table.put(&member, value)?,
+                });
             }
             Ok(Reply::of_size(new))
         }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
+use crate::collection::Elements;
 use crate::keys::{Extent, Layout};
 use crate::members::expiry::apply::ExpiringHash;
 use crate::members::layout::{decode, element_of, encode, value_of};
@@ -48,6 +49,19 @@ impl<'o> MemberTable<'o> {
         self.rows.collection.is_changed = true;
         if !packed.fits() {
             self.unpack();
+        }
+        Ok(is_new)
+    }
+
+    /// As [`MemberTable::put`], but changes nothing if the member is there.
+    pub fn put_if_absent(&mut self, member: &[u8], value: Bytes) -> Result<bool> {
+        if let Some(packed) = &self.packed {
+            return Ok(packed.get(member).is_none() && self.put(member, value)?);
+        }
+        let element = element_of(member);
+        let is_new = self.rows.collection.get(&element)?.is_none();
+        if is_new {
+            self.rows.collection.insert_new(element, encode(member, value));
         }
         Ok(is_new)
     }

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use crate::apply::buffered_key::KeyEntry;
 use crate::apply::context::ApplyContext;
 use crate::apply::expiry::resolve_expiry;
-use crate::keys::Record;
+use crate::keys::{Kind, Layout, Record};
 use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::string::bitmap::{BitField, BitFieldAction};
-use crate::string::chunks::{CHUNK_BYTES, change_in_place, whole_value};
+use crate::string::chunks::{CHUNK_BYTES, StringValue, change_in_place, length_of, whole_value};
 use crate::string::content::StringWrite;
 use crate::string::float::LongDouble;
 use crate::string::hyperloglog::HyperLogLog;
@@ -83,6 +83,40 @@ fn written(actions: &[(BitField, BitFieldAction)]) -> impl Iterator<Item = Range
         .iter()
         .filter(|(_, action)| *action != BitFieldAction::Get)
         .map(|(field, _)| field.bytes())
+}
+
+/// The reply to `actions` if they neither change a bit of the string with this `record` nor make it
+/// longer.
+pub(crate) fn reply_if_unchanged(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    record: Record,
+    actions: &[(BitField, BitFieldAction)],
+) -> engine::Result<Option<Reply>> {
+    let length = length_of(&record)?;
+    if written(actions).any(|bytes| bytes.end > length) {
+        return Ok(None);
+    }
+    let chunks = match record.layout {
+        Layout::Plain => None,
+        Layout::Blocks => context.collection(key, Kind::String)?,
+    };
+    let bitmap = match &chunks {
+        None => StringValue::Whole(record.value),
+        Some(chunks) => StringValue::Chunked { chunks, length },
+    };
+
+    let mut replies = Vec::new();
+    for (field, action) in actions {
+        let old = bitmap.slice(field.bytes())?;
+        let mut new = old.to_vec();
+        let result = field.in_its_bytes().apply(*action, &mut new);
+        if new != old {
+            return Ok(None);
+        }
+        replies.push(result.map_or(Reply::Nil, Reply::Int));
+    }
+    Ok(Some(Reply::Array(replies)))
 }
 
 /// `None` if the bitmap stays in its record.

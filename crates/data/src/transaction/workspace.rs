@@ -161,8 +161,13 @@ impl Scope for Workspace {
         self.now
     }
 
-    fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort> {
-        self.run(keys, write.grows(), call, |context| context.write(write))
+    fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
+        self.run(keys, write.grows(), call, |context| {
+            match context.skip_if_unchanged(&mut write)? {
+                Some(reply) => Ok(reply),
+                None => context.write(write),
+            }
+        })
     }
 
     fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort> {

@@ -32,4 +32,5 @@ mod stream_writes;
 mod streams;
 mod topics;
 mod transactions;
+mod unchanged;
 mod watch;

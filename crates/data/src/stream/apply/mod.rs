@@ -68,6 +68,17 @@ pub(crate) fn apply(
     Ok(reply)
 }
 
+/// Whether the existing stream at `key` has an entry before `id`.
+pub(crate) fn has_entry_before(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    id: EntryId,
+) -> Result<bool> {
+    let Some(stream) = context.collection(key, Kind::Stream)? else { return Ok(false) };
+    let state = StreamState::decode(stream.metadata.clone())?;
+    Ok(first_ids(&stream, state.first)?.is_some_and(|ids| ids.first < id))
+}
+
 impl Stream<'_> {
     fn change(&mut self, write: StreamWrite) -> WriteResult {
         match write {

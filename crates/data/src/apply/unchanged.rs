@@ -1,0 +1,61 @@
+//! Keeps a write that changes no value from changing the version of its key.
+//!
+//! `WATCH` aborts for a new version, and Redis only for a change. Most operations leave a record
+//! alone if they have nothing to do. A few give it a new version all the same, and must go on doing
+//! so: followers of 0.3.0 and archived logs rely on their rows. So the node that executes such a
+//! write first finds out whether it has anything to do, and otherwise neither logs nor applies it.
+
+use bytes::Bytes;
+
+use crate::apply::context::ApplyContext;
+use crate::apply::is_locked;
+use crate::keys::{Kind, Record};
+use crate::operation::{MembersWrite, StreamWrite, StringWrite, Trim, TrimStrategy, Write};
+use crate::reply::Reply;
+use crate::{stream, string};
+use flin_storage::engine::Result;
+use flin_storage::ids::Timestamp;
+
+impl ApplyContext<'_> {
+    /// Returns the reply of `write` if it must not be applied, because it would change nothing but
+    /// a version. This changes no row and no count, so followers need not know of it.
+    pub(crate) fn skip_if_unchanged(&mut self, write: &mut Write) -> Result<Option<Reply>> {
+        // Members of a set have no values. So this form has the same result, and needs no look.
+        if let Write::Members { kind: Kind::Set, write, .. } = write
+            && let MembersWrite::Put { if_absent, .. } = write
+        {
+            *if_absent = true;
+        }
+
+        match &*write {
+            Write::String { key, write: StringWrite::BitFields(actions) } => {
+                let Some(record) = self.target(write, key, Kind::String)? else { return Ok(None) };
+                string::update::reply_if_unchanged(self, key, record, actions)
+            }
+            Write::Stream {
+                key,
+                write: StreamWrite::Trim(Trim { keep: TrimStrategy::From(first), .. }),
+            } => {
+                let is_unchanged = self.target(write, key, Kind::Stream)?.is_some()
+                    && !stream::apply::has_entry_before(self, key, *first)?;
+                Ok(is_unchanged.then_some(Reply::Int(0)))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// The record at `key` if it is of `kind` and alive, and the partition accepts `write`.
+    fn target(&mut self, write: &Write, key: &Bytes, kind: Kind) -> Result<Option<Record>> {
+        if self.state.restore.is_running
+            || self.command.has_met_lock
+            || is_locked(self.state, write)
+        {
+            return Ok(None);
+        }
+
+        // Only a logged write may remove a record that has expired.
+        let now = self.now();
+        let entry = self.buffer.entry(key, Timestamp(0))?;
+        Ok(entry.record().filter(|record| record.kind == kind && !record.is_due(now)).cloned())
+    }
+}

@@ -1,0 +1,167 @@
+//! WATCH aborts for the writes that Redis counts as changes, and for no others.
+
+use bytes::Bytes;
+use flin_data::operation::{
+    AddCondition, BitField, BitFieldAction, End, EntryId, ExpireCondition, ExpireTime, Kind,
+    ListWrite, MembersWrite, NewEntryId, Overflow, Read, Reply, Score, SortedRange, SortedSetWrite,
+    StreamWrite, StringWrite, Trim, TrimStrategy, Write,
+};
+use flin_data::transaction::TransactionWrite;
+use flin_storage::ids::PartitionId;
+
+use crate::open_entry::{Replica, run};
+use crate::partition::Partition;
+use crate::transactions::{self, NOW};
+
+const KEY: Bytes = Bytes::from_static(b"k");
+/// A bitmap with this bit is stored in chunks.
+const FAR_BIT: u32 = 1 << 20;
+
+fn names(count: usize) -> impl Iterator<Item = Bytes> {
+    (0..count).map(|number| number.to_string().into())
+}
+
+fn put(kind: Kind, count: usize, if_absent: bool) -> Write {
+    let members = names(count).map(|member| (member, Bytes::new())).collect();
+    Write::Members { key: KEY, kind, write: MembersWrite::Put { members, if_absent } }
+}
+
+fn remove_absent(kind: Kind) -> Write {
+    Write::Members { key: KEY, kind, write: MembersWrite::Remove { members: vec!["x".into()] } }
+}
+
+fn set_bit(offset: u32, value: i64) -> Write {
+    let action = (BitField::bit(offset), BitFieldAction::Set(value, Overflow::Wrap));
+    Write::String { key: KEY, write: StringWrite::BitFields(vec![action]) }
+}
+
+fn sorted_set(write: SortedSetWrite) -> Write {
+    Write::SortedSet { key: KEY, write }
+}
+
+fn add_scored(count: usize) -> Write {
+    let members = names(count).map(|member| (member, Score::default())).collect();
+    sorted_set(SortedSetWrite::Add { members, condition: AddCondition::default() })
+}
+
+fn list(write: ListWrite) -> Write {
+    Write::List { key: KEY, write }
+}
+
+fn push(count: usize) -> Write {
+    list(ListWrite::Push { values: names(count).collect(), end: End::Back, if_present: false })
+}
+
+fn stream(write: StreamWrite) -> Write {
+    Write::Stream { key: KEY, write }
+}
+
+fn add_entry() -> Write {
+    let (id, fields) = (NewEntryId::In(5), names(2).collect());
+    stream(StreamWrite::Add { id, fields, trim: None, if_present: false })
+}
+
+fn trim(keep: TrimStrategy) -> Write {
+    stream(StreamWrite::Trim(Trim { keep, roughly: false, most: 0 }))
+}
+
+fn trim_before(ms: u64) -> Write {
+    trim(TrimStrategy::From(EntryId { ms, sequence: 0 }))
+}
+
+/// Pairs of a write that creates the key, and one that leaves it as it is.
+fn without_change() -> Vec<(Write, Write)> {
+    let count_one =
+        || Write::String { key: KEY, write: StringWrite::AddToHyperLogLog { hashes: vec![7] } };
+    let mut pairs = vec![
+        (set_bit(9, 1), set_bit(9, 1)),
+        (set_bit(9, 1), set_bit(8, 0)),
+        (set_bit(FAR_BIT, 1), set_bit(FAR_BIT, 1)),
+        (set_bit(FAR_BIT, 1), set_bit(9, 0)),
+        (count_one(), count_one()),
+        (Write::set(KEY, "1"), Write::Persist { key: KEY }),
+        (Write::set(KEY, "1"), Write::SetRange { key: KEY, offset: 5, value: Bytes::new() }),
+        (add_entry(), trim_before(5)),
+        (add_entry(), trim(TrimStrategy::Length(1))),
+        (add_entry(), stream(StreamWrite::Delete { ids: vec![EntryId { ms: 6, sequence: 0 }] })),
+    ];
+
+    // Small collections are in their records, and large ones in rows.
+    for count in [3, 1_000] {
+        let (pivot, value) = ("x".into(), "y".into());
+        let range = SortedRange::Rank(2_000, 3_000);
+        pairs.extend([
+            (put(Kind::Set, count, false), put(Kind::Set, 2, false)),
+            (put(Kind::Set, count, false), remove_absent(Kind::Set)),
+            (put(Kind::Hash, count, false), put(Kind::Hash, 2, true)),
+            (put(Kind::Hash, count, false), remove_absent(Kind::Hash)),
+            (add_scored(count), add_scored(2)),
+            (add_scored(count), sorted_set(SortedSetWrite::Remove { members: vec!["x".into()] })),
+            (add_scored(count), sorted_set(SortedSetWrite::RemoveRange { range })),
+            (push(count), list(ListWrite::Remove { count: 0, value: "x".into() })),
+            (push(count), list(ListWrite::Insert { pivot, value, before: true })),
+            (push(count), list(ListWrite::Pop { count: 0, end: End::Back })),
+        ]);
+    }
+    pairs
+}
+
+/// Lets a leader execute each of `writes` in an entry, and a follower apply them. Returns whether
+/// the last one has changed the mark of the key, and its reply.
+fn lead(writes: &[Write]) -> (bool, Reply) {
+    let (mut leader, mut follower) = (Replica::new(), Replica::new());
+    let (mut has_changed, mut reply) = (false, Reply::Nil);
+    for (write, stamp) in writes.iter().zip((NOW..).step_by(10)) {
+        let mark = leader.read(&Read::Mark { key: KEY });
+        let entry = leader.lead(stamp, |entry| {
+            run(entry, |transaction| transaction.write(write.clone()).map(|it| reply = it));
+        });
+        has_changed = leader.read(&Read::Mark { key: KEY }) != mark;
+
+        follower.follow(&[entry], &[PartitionId(0), PartitionId(1)]);
+        assert_eq!(follower, leader);
+    }
+    (has_changed, reply)
+}
+
+#[test]
+fn write_without_a_change_keeps_the_mark_and_has_its_usual_reply() {
+    for (create, write) in without_change() {
+        let mut partition = Partition::of_format_3();
+        partition.write(NOW, create.clone());
+        let usual = partition.write(NOW, write.clone());
+        assert_eq!(lead(&[create, write.clone()]), (false, usual), "{write:?}");
+    }
+}
+
+#[test]
+fn write_without_a_change_is_no_change_of_an_optimistic_transaction() {
+    for (create, write) in without_change() {
+        let mut partition = Partition::of_format_3();
+        partition.write(NOW, create);
+        let (_, TransactionWrite::Prepare(prepare)) =
+            transactions::run(&partition, vec![write.clone()])
+        else {
+            panic!("a transaction ends with its Prepare")
+        };
+        assert!(prepare.changes.is_empty(), "{write:?}");
+    }
+}
+
+#[test]
+fn what_redis_counts_as_a_change_gives_a_new_mark() {
+    let (at, condition) = (ExpireTime::In(1), ExpireCondition::Always);
+    for writes in [
+        vec![set_bit(9, 0)],
+        vec![set_bit(9, 1), set_bit(9, 0)],
+        vec![set_bit(9, 1), set_bit(16, 0)],
+        vec![set_bit(FAR_BIT, 1), set_bit(9, 1)],
+        vec![set_bit(9, 1), Write::Expire { key: KEY, at, condition }, set_bit(9, 1)],
+        vec![put(Kind::Set, 2, false), put(Kind::Set, 3, false)],
+        vec![put(Kind::Hash, 2, false), put(Kind::Hash, 2, false)],
+        vec![Write::set(KEY, "1"), Write::set(KEY, "1")],
+        vec![add_entry(), trim_before(6)],
+    ] {
+        assert!(lead(&writes).0, "{writes:?}");
+    }
+}
