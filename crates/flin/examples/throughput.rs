@@ -15,7 +15,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use flin::{Batch, Durability, Flin, Options};
-use flin_engine::baseline::RocksBaseline;
+use flin_baseline::RocksBaseline;
 use flin_engine::rocks::RocksOptions;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngCore, SeedableRng};

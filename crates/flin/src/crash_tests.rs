@@ -7,10 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use flin_data::operation::{Condition, Read, Reply, Write};
-use flin_engine::disk::{Crash, MemoryDisk};
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::memory::MemoryEngine;
 use flin_engine::table::{Table, TableOptions};
+use flin_fakes::{Crash, MemoryDisk, MemoryEngine};
 use flin_storage::engine::Reader as _;
 use flin_storage::ids::Timestamp;
 use proptest::prelude::*;

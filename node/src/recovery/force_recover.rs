@@ -228,9 +228,8 @@ mod tests {
 
     use flin_data::command::Command;
     use flin_data::operation::Write;
-    use flin_engine::disk::MemoryDisk;
     use flin_engine::log::{LogOptions, SharedLog};
-    use flin_engine::memory::MemoryEngine;
+    use flin_fakes::{MemoryDisk, MemoryEngine};
     use flin_groups::membership::hosting::{NewReplica, create_replicas};
     use flin_meta::{Genesis, GenesisMember};
     use flin_replica::{Options, Replica};

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use flin_engine::disk::{Crash, Disk, MemoryDisk};
+use flin_fakes::{Crash, MemoryDisk};
 use flin_fuzz::input::Input;
 use flin_fuzz::log::{Model, SEGMENT_BYTES, log_dir, open, segment_path};
+use flin_storage::disk::Disk;
 use flin_storage::log::{Log, LogError};
 use libfuzzer_sys::fuzz_target;
 

@@ -15,7 +15,7 @@ use flin_data::operation::{
     QueueWrite, Read, Refusal, Reply, TtlUnit, Write,
 };
 use flin_data::read::{ReadOutcome, read_partition};
-use flin_engine::memory::MemoryEngine;
+use flin_fakes::MemoryEngine;
 use flin_fuzz::input::Input;
 use flin_storage::engine::{Engine, Reader, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_engine::disk::{Crash, MemoryDisk};
+use flin_fakes::{Crash, MemoryDisk};
 use flin_fuzz::input::Input;
 use flin_fuzz::log::open;
 use flin_fuzz::raft::{RaftEntry, RaftMessage, configuration_change, kind};

@@ -6,10 +6,11 @@
 use std::path::Path;
 
 use bytes::{BufMut, Bytes};
-use flin_engine::disk::{Crash, Disk, DiskFile, MemoryDisk};
+use flin_fakes::{Crash, MemoryDisk};
 use flin_fuzz::input::Input;
 use flin_fuzz::log::{Model, SEGMENT_BYTES, log_dir, open, segment_path};
 use flin_fuzz::memory;
+use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::{LogIndex, Term};
 use flin_storage::log::{Entry, EntryKind, GroupRecord, Log, LogEdit, LogError};
 use libfuzzer_sys::fuzz_target;

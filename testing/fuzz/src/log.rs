@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
+use flin_fakes::MemoryDisk;
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 use flin_storage::log::{Entry, EntryKind, GroupRecord, HardState, Log, LogEdit, LogError};
 

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use flin_engine::disk::{Disk, MemoryDisk};
 use flin_engine::log::records_end;
+use flin_fakes::MemoryDisk;
+use flin_storage::disk::Disk;
 
 use crate::prng::Prng;
 

@@ -2,7 +2,7 @@
 //!
 //! The code under test is the code that ships: raft worker, executor, log, router, balancer, state machines and snapshot
 //! frames, with their dependencies replaced by simulated ones: time and tasks ([`runtime`]), disks that lose unsynced data
-//! ([`flin_engine::disk::MemoryDisk`]), clocks with errors ([`clock`]), and a network that drops, duplicates, delays and
+//! ([`flin_fakes::MemoryDisk`]), clocks with errors ([`clock`]), and a network that drops, duplicates, delays and
 //! reorders packets ([`network`]).
 //!
 //! A seed determines a [`plan::Plan`]: a cluster, its clients and the faults. [`run::run`] executes it. After every event

@@ -5,10 +5,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::memory::MemoryEngine;
 use flin_engine::table::{Table, TableOptions};
+use flin_fakes::{MemoryDisk, MemoryEngine};
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock;
 use flin_groups::membership::hosting::{NewReplica, create_replicas};

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use flin_engine::disk::Crash;
+use flin_fakes::Crash;
 use flin_groups::Input;
 use flin_storage::feature_level::FeatureLevel;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use flin_engine::disk::Crash;
+use flin_fakes::Crash;
 use flin_groups::Fatal;
 use flin_groups::clock::Clock;
 use flin_groups::membership::form::form;

@@ -1,7 +1,7 @@
 //! Delivers packets to processes, and publishes their state to each other, as the transport of the product does.
 
 use flin_dispatch::part::serve_part;
-use flin_engine::disk::Crash;
+use flin_fakes::Crash;
 use flin_groups::Input;
 use flin_groups::clock::Clock;
 use flin_groups::routing::forward::{self, Lost};

@@ -14,6 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("storage", &[]),
     ("data-macros", &[]),
     ("data", &["storage", "mutant", "batch", "data-macros"]),
+    ("fakes", &["storage", "data"]),
     ("shares", &[]),
     ("meta", &["storage", "data", "shares", "mutant"]),
     ("resp", &[]),
@@ -33,29 +34,33 @@ const LAYERS: &[(&str, &[&str])] = &[
         "fuzz",
         &[
             "acl", "batch", "storage", "data", "meta", "replica", "engine", "resp", "check",
-            "crds", "settings", "tls", "commands",
+            "crds", "settings", "tls", "fakes", "commands",
         ],
     ),
     ("replica", &["storage", "meta", "mutant"]),
-    ("engine", &["storage", "data", "mutant", "powercut"]),
-    ("groups", &["storage", "data", "meta", "replica", "proto", "engine", "mutant", "powercut"]),
+    ("engine", &["storage", "data", "mutant", "powercut", "fakes"]),
+    ("baseline", &["storage", "engine"]),
+    (
+        "groups",
+        &["storage", "data", "meta", "replica", "proto", "engine", "mutant", "powercut", "fakes"],
+    ),
     ("commands", &["storage", "data", "proto", "resp", "script", "rdb", "batch"]),
     ("dispatch", &["storage", "data", "groups", "proto", "resp", "acl", "commands", "batch", "mutant"]),
-    ("backup", &["storage", "data", "engine", "proto", "tls"]),
-    ("flin", &["storage", "data", "engine", "backup"]),
+    ("backup", &["storage", "data", "engine", "proto", "tls", "fakes"]),
+    ("flin", &["storage", "data", "engine", "backup", "fakes", "baseline"]),
     (
         "node",
         &[
             "storage", "data", "meta", "replica", "groups", "engine", "proto", "resp", "check",
             "client", "batch", "settings", "load", "rdb", "migrate", "script", "backup", "acl",
-            "tls", "commands", "dispatch",
+            "tls", "commands", "dispatch", "fakes",
         ],
     ),
     (
         "sim",
         &[
             "storage", "data", "meta", "replica", "groups", "engine", "proto", "check", "mutant",
-            "batch", "commands", "dispatch", "resp", "acl", "script",
+            "batch", "commands", "dispatch", "resp", "acl", "script", "fakes",
         ],
     ),
     ("operator", &["crds", "proto", "settings", "shares", "tls"]),
@@ -65,9 +70,12 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("e2e", &["crds", "proto", "check", "client", "load", "tls"]),
 ];
 
+/// The parts that are not shipped. Others may depend on them only in tests and examples.
+const TEST_TOOLS: [&str; 7] = ["baseline", "check", "e2e", "fakes", "fuzz", "powercut", "sim"];
+
 /// Libraries that only these parts may depend on.
 const HIDDEN: &[(&str, &[&str])] = &[
-    ("rocksdb", &["engine"]),
+    ("rocksdb", &["engine", "baseline"]),
     ("raft", &["replica"]),
     ("mlua", &["script"]),
     ("kube", &["crds", "operator", "e2e"]),
@@ -98,6 +106,12 @@ pub(super) fn check_manifest(part: &str, manifest: &str) -> Result<Vec<String>> 
                 && !allowed.contains(&other)
             {
                 problems.push(format!("{part}/Cargo.toml: {part} must not depend on {other}"));
+            }
+            if name.strip_prefix("flin-").is_some_and(|other| TEST_TOOLS.contains(&other))
+                && table != "dev-dependencies"
+                && !TEST_TOOLS.contains(&part)
+            {
+                problems.push(format!("{part}/Cargo.toml: {name} belongs in dev-dependencies"));
             }
             if let Some((_, owners)) = HIDDEN.iter().find(|(library, _)| library == name)
                 && !owners.contains(&part)
@@ -166,6 +180,17 @@ mod tests {
             check_source(&file),
             ["crates/replica/src/a.rs:3: raft must not be re-exported"]
         );
+    }
+
+    #[test]
+    fn product_uses_test_tools_only_in_its_tests() {
+        let shipped = manifest("flin-fakes");
+        let problems = check_manifest("engine", &shipped).unwrap();
+        assert_eq!(problems, ["engine/Cargo.toml: flin-fakes belongs in dev-dependencies"]);
+        assert!(check_manifest("sim", &shipped).unwrap().is_empty());
+
+        let tested = shipped.replace("[dependencies]", "[dev-dependencies]");
+        assert!(check_manifest("engine", &tested).unwrap().is_empty());
     }
 
     #[test]

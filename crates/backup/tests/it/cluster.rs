@@ -18,7 +18,7 @@ use flin_data::slot::partition_of_key;
 use flin_data::transaction::{
     self, Abort, Fetch, Rows, TransactionRead, TransactionWrite, Workspace,
 };
-use flin_engine::memory::MemoryEngine;
+use flin_fakes::MemoryEngine;
 use flin_storage::engine::{Engine, WriteBatch};
 use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId, Term, Timestamp};
 

@@ -9,7 +9,7 @@
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use crate::disk::Disk;
+use flin_storage::disk::Disk;
 
 /// The end of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

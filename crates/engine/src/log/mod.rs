@@ -44,6 +44,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use flin_mutant::{Bug, is_active};
+use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::{GroupId, LogIndex, Term};
 use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
 
@@ -53,7 +54,6 @@ use self::page_cache::PageCache;
 use self::segment::Segment;
 use self::segment_pool::SegmentPool;
 use self::write::Writer;
-use crate::disk::{Disk, DiskFile};
 
 pub use self::format::{RECORD_BYTES_MAX, records_end};
 

@@ -11,9 +11,10 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{Builder, JoinHandle};
 
+use flin_storage::disk::DiskFile;
+
 use super::index::Index;
 use super::segment::{Prefetch, Segment};
-use crate::disk::DiskFile;
 
 /// How many of the newest segments stay cached, for readers that are a little behind.
 const CACHED_SEGMENTS: usize = 4;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::{GroupId, LogIndex, Term};
 use flin_storage::log::{Entry, LogError};
 
@@ -11,7 +12,6 @@ use super::index::EntrySource;
 use super::locations::EntryLocation;
 use super::payload::decode_entry;
 use super::segment::Segment;
-use crate::disk::{Disk, DiskFile};
 
 /// Two entries with at most this many bytes between them are read at once.
 const GAP_BYTES_MAX: u64 = 4_096;

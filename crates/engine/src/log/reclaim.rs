@@ -15,6 +15,7 @@
 
 use std::sync::Arc;
 
+use flin_storage::disk::Disk;
 use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::LogError;
 
@@ -23,7 +24,6 @@ use super::index::{EntrySource, Index};
 use super::locations::EntryLocation;
 use super::payload::encode_moved;
 use super::segment::Segment;
-use crate::disk::Disk;
 
 /// The most bytes of entries that are moved while other writes wait.
 const MOVE_BYTES_MAX: u64 = 1 << 20;

@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
 use flin_mutant::{Bug, is_active};
+use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::log::LogError;
 
 use super::end_marker::{EndMarker, Position};
@@ -37,7 +38,6 @@ use super::segment::{Segment, parse_segment_name, segment_path};
 use super::segment_pool::SegmentPool;
 use super::write::{Writer, create_segment};
 use super::{LogOptions, SharedLog};
-use crate::disk::{Disk, DiskFile};
 
 /// A segment file whose header was read.
 struct Opened<F> {
@@ -308,11 +308,11 @@ fn next_header<F: DiskFile>(
 
 #[cfg(test)]
 mod tests {
+    use flin_fakes::MemoryDisk;
     use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
     use flin_storage::log::{Entry, EntryKind, GroupRecord, HardState, Log, LogEdit};
 
     use super::*;
-    use crate::disk::MemoryDisk;
     use crate::log::format::{FRAME_BYTES, seal};
     use crate::log::metadata::GroupMetadata;
     use crate::log::payload::{encode_checkpoint, encode_edit, encode_moved};

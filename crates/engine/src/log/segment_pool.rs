@@ -19,11 +19,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::log::compacted_bytes;
 
 use super::LogOptions;
 use super::segment::Segment;
-use crate::disk::{Disk, DiskFile};
 
 /// Zeros written between two syncs of a new file. It is small, so that the log's own syncs do not
 /// wait long for these.
@@ -321,8 +321,9 @@ fn parse_free_file_name(name: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use flin_fakes::MemoryDisk;
+
     use super::*;
-    use crate::disk::MemoryDisk;
 
     const USUAL: u64 = 4_096;
     const OTHER: u64 = 2 * USUAL;

@@ -9,6 +9,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::{GroupId, LogIndex, Term};
 use flin_storage::log::{LogEdit, LogError};
 
@@ -20,7 +21,6 @@ use super::metadata::{self, Change, GroupMetadata};
 use super::payload::{ENTRY_HEADER_BYTES, encode_checkpoint, encode_edit};
 use super::segment::{Segment, segment_path};
 use super::segment_pool::SegmentPool;
-use crate::disk::{Disk, DiskFile};
 
 /// The most bytes that an edit takes besides its entries.
 const EDIT_BYTES: usize = 64;

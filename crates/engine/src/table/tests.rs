@@ -5,6 +5,7 @@ mod indexes;
 use std::ops::ControlFlow;
 
 use flin_data::keys::EngineKey;
+use flin_fakes::MemoryEngine;
 use flin_storage::engine::Edit;
 use flin_storage::ids::PartitionId;
 use flin_storage::merge::Direction;
@@ -14,7 +15,6 @@ use super::generations::Generations;
 use super::index::{Index, SHARDS};
 use super::row::{ROW_OVERHEAD_BYTES, SMALL_VALUE_BYTES_MAX, Sequence};
 use super::*;
-use crate::memory::MemoryEngine;
 
 /// Options with a cache for about two records in each shard, so that they are evicted all the time.
 fn sealing_at(dirty_bytes: usize) -> TableOptions {

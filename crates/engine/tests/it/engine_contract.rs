@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use flin_engine::memory::MemoryEngine;
 use flin_engine::table::{Table, TableOptions};
+use flin_fakes::MemoryEngine;
 use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
 
 fn put(key: &str, value: &str) -> Edit {

@@ -1,8 +1,8 @@
 //! Crash tests of the log: after each crash it has the result of a prefix of the writes, and
 //! everything that was synced.
 
-use flin_engine::disk::{Crash, MemoryDisk};
 use flin_engine::log::SharedLog;
+use flin_fakes::{Crash, MemoryDisk};
 use flin_storage::log::{Log, LogError};
 use proptest::prelude::*;
 

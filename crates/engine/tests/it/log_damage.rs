@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use flin_engine::disk::{Crash, Disk, MemoryDisk};
+use flin_fakes::{Crash, MemoryDisk};
+use flin_storage::disk::Disk;
 use flin_storage::ids::GroupId;
 use flin_storage::log::{Log, LogError};
 

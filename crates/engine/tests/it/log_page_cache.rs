@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use flin_engine::disk::MemoryDisk;
 use flin_engine::log::{LogOptions, SharedLog};
+use flin_fakes::MemoryDisk;
 use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::{Entry, Log};
 

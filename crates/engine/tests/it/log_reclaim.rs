@@ -1,7 +1,7 @@
 //! Tests of reclaiming: the log keeps within its budget, whatever single groups need, and loses nothing.
 
-use flin_engine::disk::{Crash, MemoryDisk};
 use flin_engine::log::{LogOptions, SharedLog};
+use flin_fakes::{Crash, MemoryDisk};
 use flin_storage::ids::GroupId;
 use flin_storage::log::{Log, LogError};
 

@@ -1,7 +1,8 @@
 //! Tests of reads and writes of the log, in memory and on a real disk.
 
-use flin_engine::disk::{MemoryDisk, RealDisk};
+use flin_engine::disk::RealDisk;
 use flin_engine::log::{LogOptions, SharedLog};
+use flin_fakes::MemoryDisk;
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 use flin_storage::log::{GroupRecord, HardState, Log, LogEdit, LogError};
 

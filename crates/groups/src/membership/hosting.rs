@@ -303,9 +303,8 @@ pub(crate) fn start_replica(
 mod tests {
     use std::path::Path;
 
-    use flin_engine::disk::MemoryDisk;
     use flin_engine::log::{LogOptions, SharedLog};
-    use flin_engine::memory::MemoryEngine;
+    use flin_fakes::{MemoryDisk, MemoryEngine};
     use flin_storage::engine::Reader;
     use flin_storage::ids::PartitionId;
     use flin_storage::membership::Configuration;

@@ -114,7 +114,7 @@ pub fn discard(engine: &dyn Engine, group: GroupId) -> Result<(), StageError> {
 #[cfg(test)]
 mod tests {
     use flin_data::keys::partition_range;
-    use flin_engine::memory::MemoryEngine;
+    use flin_fakes::MemoryEngine;
     use flin_storage::engine::Reader;
 
     use super::super::tests::{GROUP, PARTITION, frames, key, message};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_data::operation::{Expiry, Reply, Write};
-use flin_engine::memory::MemoryEngine;
+use flin_fakes::MemoryEngine;
 use flin_groups::Input;
 use flin_groups::routing::requests::RequestError;
 use flin_storage::engine::Engine;

@@ -8,7 +8,7 @@ use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{EngineKey, GroupState, PartitionState, Record};
 use flin_data::operation::{ExpireCondition, ExpireTime, Write};
 use flin_data::restore::{RestoreWrite, Row};
-use flin_engine::memory::MemoryEngine;
+use flin_fakes::MemoryEngine;
 use flin_groups::executor::replay::replay;
 use flin_storage::engine::{Engine, Reader};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};

@@ -7,7 +7,7 @@ use flin_data::command::{Committed, Content};
 use flin_data::handover::{HandoverStep, Outcome, Ownership};
 use flin_data::keys::{EngineKey, GroupState, PartitionState};
 use flin_data::operation::{Read, Reply, Write};
-use flin_engine::memory::MemoryEngine;
+use flin_fakes::MemoryEngine;
 use flin_groups::Input;
 use flin_groups::routing::requests::{Operations, Requests, Route};
 use flin_meta::{Change, ClusterState, PlannedHandover, apply_cluster};

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::keys::{EngineKey, Owner, PartitionState, partition_range};
-use flin_engine::memory::MemoryEngine;
+use flin_fakes::MemoryEngine;
 use flin_groups::Input;
 use flin_groups::metrics::RaftMetrics;
 use flin_groups::snapshot::{FrameEncoder, TransferId, TransferMeter};

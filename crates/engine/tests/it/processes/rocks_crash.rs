@@ -8,8 +8,8 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use bytes::Bytes;
-use flin_engine::memory::MemoryEngine;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
+use flin_fakes::MemoryEngine;
 use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
 use flin_storage::engine::{Edit, Engine, EngineError, Reader, WriteBatch};
 

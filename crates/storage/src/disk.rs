@@ -1,15 +1,9 @@
 //! The file system operations that the log needs, as a trait, so that tests and simulations can
 //! replace the disk.
 
-mod memory;
-mod real;
-
 use std::fmt;
 use std::io;
 use std::path::Path;
-
-pub use memory::{Crash, MemoryDisk, MemoryFile};
-pub use real::{RealDisk, RealFile};
 
 /// A file system. Clones are handles to the same one.
 ///

@@ -12,8 +12,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use flin_storage::disk::{Disk, DiskFile};
+
 use self::inode::{Inode, SplitMix64};
-use super::{Disk, DiskFile};
 
 /// A [`Disk`] in memory. Clones are handles to the same disk.
 #[derive(Clone, Debug, Default)]

@@ -1,12 +1,10 @@
-//! Plain RocksDB with its own write-ahead log: the baseline that benchmarks compare Flin with. It
-//! is in this crate because no other may depend on RocksDB.
+//! Plain RocksDB with its own write-ahead log: the baseline that benchmarks compare Flin with.
 
 use std::path::Path;
 
+use flin_engine::rocks::{RocksOptions, db_options};
 use flin_storage::engine::{EngineError, Result};
 use rocksdb::{DB, WriteBatch, WriteOptions};
-
-use crate::rocks::{RocksOptions, db_options};
 
 /// A RocksDB database with the same memory and threads as Flin's engine.
 pub struct RocksBaseline {

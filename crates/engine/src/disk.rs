@@ -5,10 +5,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use flin_storage::disk::{Disk, DiskFile};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
-
-use super::{Disk, DiskFile};
 
 /// The file system of the machine.
 #[derive(Clone, Copy, Debug, Default)]
