@@ -6,6 +6,7 @@
 mod backup;
 mod backup_node;
 mod defects;
+mod json;
 mod keys;
 mod ports;
 mod queues;

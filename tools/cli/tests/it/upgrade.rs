@@ -118,7 +118,9 @@ impl Admin for FakeAdmin {
         &self,
         _: Request<ListPartitionsRequest>,
     ) -> RpcResult<ListPartitionsResponse> {
-        Err(Status::unimplemented("list_partitions"))
+        let partition =
+            Partition { last_slot: 16_383, adding: 2, raft_group: 1, ..Partition::default() };
+        Ok(Response::new(ListPartitionsResponse { partitions: vec![partition] }))
     }
 
     async fn get_node(&self, _: Request<GetNodeRequest>) -> RpcResult<Node> {
