@@ -16,31 +16,44 @@ const FILES: [&str; 8] = [
     "peer.proto",
 ];
 
-/// The messages of `flin.admin.v1` that the console sends as JSON.
-const JSON_MESSAGES: [&str; 12] = [
-    "Cluster",
-    "Member",
-    "Defect",
-    "Rebalance",
-    "RebalanceSettings",
-    "Transfer",
-    "Partition",
-    "RaftGroup",
-    "Handover",
-    "Backlog",
-    "QueueBacklog",
-    "GroupBacklog",
+/// The messages that the console or the program `flin` give out as JSON.
+const JSON_MESSAGES: [&str; 17] = [
+    ".flin.admin.v1.Cluster",
+    ".flin.admin.v1.Member",
+    ".flin.admin.v1.Defect",
+    ".flin.admin.v1.Rebalance",
+    ".flin.admin.v1.RebalanceSettings",
+    ".flin.admin.v1.Transfer",
+    ".flin.admin.v1.Partition",
+    ".flin.admin.v1.RaftGroup",
+    ".flin.admin.v1.Handover",
+    ".flin.admin.v1.Backlog",
+    ".flin.admin.v1.QueueBacklog",
+    ".flin.admin.v1.GroupBacklog",
+    ".flin.admin.v1.ResetTimeResponse",
+    ".flin.v1.Lengths",
+    ".flin.v1.QueueSettings",
+    ".flin.v1.StreamSettings",
+    ".flin.v1.TopicGroup.Member",
 ];
+
+/// Those among them whose fields are optional only for the sake of requests.
+const SETTINGS: [&str; 2] = [".flin.v1.QueueSettings", ".flin.v1.StreamSettings"];
 
 fn main() -> Result<(), Box<dyn error::Error>> {
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(FILES, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
+
     let mut builder = tonic_prost_build::configure().bytes(".");
     for message in JSON_MESSAGES {
         let attributes = "#[derive(serde::Serialize)] #[serde(rename_all = \"camelCase\")]";
-        builder = builder.message_attribute(format!(".flin.admin.v1.{message}"), attributes);
+        builder = builder.message_attribute(message, attributes);
+    }
+    for message in SETTINGS {
+        let attribute = "#[serde(serialize_with = \"crate::or_default\")]";
+        builder = builder.field_attribute(message, attribute);
     }
     builder.compile_fds(descriptors)?;
     Ok(())

@@ -10,11 +10,7 @@ use clap::builder::FalseyValueParser;
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::catalog_client::CatalogClient;
 use flin_proto::admin::{
-    Backlog, Cluster, ConfigureRequest, ConfirmFormedRequest, FinalizeUpgradeRequest,
-    FinalizeUpgradeResponse, GetBacklogRequest, GetClusterRequest, ListPartitionsRequest,
-    Partition, RecoverRequest, RecoverResponse, RemoveMemberRequest, ResetTimeRequest,
-    ResetTimeResponse, SetDrainingRequest, SetRaftGroupsRequest, UpdateDrainingRequest,
-    UpdateRebalanceRequest,
+    Backlog, Cluster, GetBacklogRequest, GetClusterRequest, ListPartitionsRequest, Partition,
 };
 use flin_proto::keys::keys_client::KeysClient;
 use flin_proto::keys::queues_client::QueuesClient;
@@ -193,83 +189,13 @@ impl Connection {
         self.answer(catalog.get_backlog(GetBacklogRequest { count }).await)
     }
 
-    /// Lets a new cluster serve its clients.
-    pub(crate) async fn confirm_formed(
-        &self,
-        request: ConfirmFormedRequest,
-    ) -> Result<(), Failure> {
-        self.answer(self.admin().confirm_formed(request).await).map(drop)
-    }
-
-    /// Takes an empty node out of the cluster.
-    pub(crate) async fn remove_member(&self, request: RemoveMemberRequest) -> Result<(), Failure> {
-        self.answer(self.admin().remove_member(request).await).map(drop)
-    }
-
-    /// Drains exactly the nodes of `request`.
-    pub(crate) async fn set_draining(&self, request: SetDrainingRequest) -> Result<(), Failure> {
-        self.answer(self.admin().set_draining(request).await).map(drop)
-    }
-
-    /// Begins or ends the drains that `request` names.
-    pub(crate) async fn update_draining(
-        &self,
-        request: UpdateDrainingRequest,
-    ) -> Result<(), Failure> {
-        self.answer(self.admin().update_draining(request).await).map(drop)
-    }
-
-    /// Changes the settings for moves that `request` names.
-    pub(crate) async fn update_rebalance(
-        &self,
-        request: UpdateRebalanceRequest,
-    ) -> Result<(), Failure> {
-        self.answer(self.admin().update_rebalance(request).await).map(drop)
-    }
-
-    /// Changes how replicas are moved.
-    pub(crate) async fn configure(&self, request: ConfigureRequest) -> Result<(), Failure> {
-        self.answer(self.admin().configure(request).await).map(drop)
-    }
-
-    /// Fixes the number of Raft groups, or lets it follow the nodes.
-    pub(crate) async fn set_raft_groups(
-        &self,
-        request: SetRaftGroupsRequest,
-    ) -> Result<(), Failure> {
-        self.answer(self.admin().set_raft_groups(request).await).map(drop)
-    }
-
-    /// Does the next step of a recovery, or only returns what is left.
-    pub(crate) async fn recover(
-        &self,
-        request: RecoverRequest,
-    ) -> Result<RecoverResponse, Failure> {
-        self.answer(self.admin().recover(request).await)
-    }
-
-    /// Raises the feature level to the newest one that all nodes know.
-    pub(crate) async fn finalize_upgrade(
-        &self,
-        request: FinalizeUpgradeRequest,
-    ) -> Result<FinalizeUpgradeResponse, Failure> {
-        self.answer(self.admin().finalize_upgrade(request).await)
-    }
-
-    /// Sets the time of the partitions that are ahead back.
-    pub(crate) async fn reset_time(
-        &self,
-        request: ResetTimeRequest,
-    ) -> Result<ResetTimeResponse, Failure> {
-        self.answer(self.admin().reset_time(request).await)
-    }
-
     /// The channel, for clients of other services.
     pub(crate) fn channel(&self) -> AuthenticatedChannel {
         self.channel.clone()
     }
 
-    fn admin(&self) -> AdminClient<AuthenticatedChannel> {
+    /// The administration of the cluster.
+    pub(crate) fn admin(&self) -> AdminClient<AuthenticatedChannel> {
         AdminClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 

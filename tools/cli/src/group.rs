@@ -1,6 +1,7 @@
 //! `flin group`: consumer groups of a topic.
 
 use clap::{Args, Subcommand};
+use flin_proto::keys::topic_group::Member;
 use flin_proto::keys::{DeleteGroupRequest, SeekGroupRequest, TopicGroup, TopicRequest};
 use serde::Serialize;
 
@@ -104,14 +105,6 @@ struct Group {
 }
 
 #[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Member {
-    name: String,
-    shards: u32,
-    idle_ms: u64,
-}
-
-#[derive(Debug, Serialize)]
 struct Shard {
     shard: u32,
     owner: Option<String>,
@@ -121,7 +114,6 @@ struct Shard {
 
 impl Group {
     fn of(group: TopicGroup) -> Group {
-        let members = group.members.into_iter();
         let shards = group.shards.into_iter().map(|shard| Shard {
             shard: shard.shard,
             owner: known(shard.owner),
@@ -132,13 +124,7 @@ impl Group {
         Group {
             name: group.name,
             lag: shards.iter().map(|shard| shard.lag).sum(),
-            members: members
-                .map(|member| Member {
-                    name: member.name,
-                    shards: member.shards,
-                    idle_ms: member.idle_ms,
-                })
-                .collect(),
+            members: group.members,
             shards,
         }
     }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::rebalance::RebalanceStatus;
 use super::update::{self, Replacement, Update};
-use super::{find_member, node_label, state_name};
+use super::{PROPAGATION_TIMEOUT, find_member, node_label, state_name, wait_for_change};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, Printable, print};
@@ -21,9 +21,6 @@ use crate::units::{bytes, counted};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the cluster may be unreachable meanwhile: a node restarts, or a leader is elected.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// How long a committed change may take to reach the node that is asked.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
-const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The node to drain.
 #[derive(Clone, Debug, Args)]
@@ -79,7 +76,10 @@ pub(crate) async fn run(
     commit(connection, &cluster, member.node_id, !options.undo).await?;
     let drained = if options.undo || options.no_wait {
         let state = if options.undo { State::Serving } else { State::Draining };
-        wait_for_state(connection, member, state).await?
+        let has_state =
+            |now: &Cluster| now.member(member.node_id).is_none_or(|it| it.state() == state);
+        let cluster = wait_for_change(connection, has_state).await?;
+        Drained::of(cluster.member(member.node_id).unwrap_or(member))
     } else {
         wait(connection, member, &label).await?
     };
@@ -99,29 +99,12 @@ async fn commit(
         undo_node_ids: (!drain).then_some(node_id).into_iter().collect(),
     });
     let replacement = |now: &Cluster| {
-        let member = now.members.iter().find(|member| member.node_id == node_id)?;
+        let member = now.member(node_id)?;
         let (cluster_id, node_ids) =
             (cluster.cluster_id.clone(), draining_after(now, member, drain)?);
         Some(Replacement::Draining(SetDrainingRequest { cluster_id, node_ids }))
     };
     update::commit(connection, cluster, update, replacement).await
-}
-
-/// Waits until the node that is asked knows the new state, for at most [`PROPAGATION_TIMEOUT`].
-async fn wait_for_state(
-    connection: &Connection,
-    member: &Member,
-    state: State,
-) -> Result<Drained, Failure> {
-    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-    loop {
-        let cluster = connection.cluster().await?;
-        let now = cluster.members.iter().find(|now| now.node_id == member.node_id);
-        if now.is_none_or(|now| now.state() == state) || Instant::now() > deadline {
-            return Ok(Drained::of(now.unwrap_or(member)));
-        }
-        sleep(PROPAGATION_INTERVAL).await;
-    }
 }
 
 /// Waits until the node has no replica, and shows the progress.
@@ -168,7 +151,7 @@ fn tell_new_stall(cluster: &Cluster, told: &mut String) {
 }
 
 fn stage(cluster: &Cluster, node_id: u64) -> Stage {
-    let Some(member) = cluster.members.iter().find(|member| member.node_id == node_id) else {
+    let Some(member) = cluster.member(node_id) else {
         return Stage::Gone;
     };
     match (member.state(), member.holds) {

@@ -1,18 +1,12 @@
 //! `flin cluster finalize`: finalizes an upgrade.
 
-use std::time::Duration;
-
 use flin_proto::admin::FinalizeUpgradeRequest;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
+use super::wait_for_change;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, Printable, known, print};
-
-/// How long a committed change may take to reach the node that is asked, and how often that is checked.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
-const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The feature level afterwards.
 #[derive(Debug, Serialize)]
@@ -30,23 +24,22 @@ struct Finalized {
 /// # Errors
 /// [`Failure::NotFinalized`] while a node is older than others or does not respond, and those of the connection.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), Failure> {
-    let mut cluster = connection.cluster().await?;
+    let cluster = connection.cluster().await?;
     let before = cluster.feature_level;
     if before == 0 {
         let address = connection.address();
         return Err(Failure::NotFinalized(format!("{address} runs the first release of Flin")));
     }
-    let request = FinalizeUpgradeRequest { cluster_id: cluster.cluster_id.clone() };
-    let feature_level = match connection.finalize_upgrade(request).await {
+
+    let request = FinalizeUpgradeRequest { cluster_id: cluster.cluster_id };
+    let feature_level = match connection.answer(connection.admin().finalize_upgrade(request).await)
+    {
         Ok(answer) => answer.feature_level,
         Err(Failure::Refused(words)) => return Err(Failure::NotFinalized(words)),
         Err(failure) => return Err(failure),
     };
-    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-    while cluster.feature_level < feature_level && Instant::now() < deadline {
-        cluster = connection.cluster().await?;
-        sleep(PROPAGATION_INTERVAL).await;
-    }
+
+    let cluster = wait_for_change(connection, |now| now.feature_level >= feature_level).await?;
     let oldest_version = known(cluster.oldest_version);
     print(&Finalized { raised: feature_level > before, feature_level, oldest_version }, format)
 }

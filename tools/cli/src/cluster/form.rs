@@ -82,7 +82,9 @@ async fn confirm_if_ready(connection: &Connection) -> Result<Cluster, Failure> {
     if next_step(&cluster) != Step::Confirm {
         return Ok(cluster);
     }
-    connection.confirm_formed(ConfirmFormedRequest { cluster_id: cluster.cluster_id }).await?;
+
+    let request = ConfirmFormedRequest { cluster_id: cluster.cluster_id };
+    connection.answer(connection.admin().confirm_formed(request).await)?;
     connection.cluster().await
 }
 

@@ -1,6 +1,6 @@
 //! `flin cluster members`: the nodes.
 
-use flin_proto::admin::{Cluster, Member};
+use flin_proto::admin::{Cluster, Defect, Member};
 use serde::Serialize;
 
 use super::state_name;
@@ -14,6 +14,7 @@ use crate::units::bytes;
 #[serde(transparent)]
 struct Members(Vec<Node>);
 
+/// A [`Member`] with the order, the names of states and the nulls that programs rely on.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Node {
@@ -34,13 +35,6 @@ struct Node {
     version: Option<String>,
     feature_level: Option<u32>,
     defects: Vec<Defect>,
-}
-
-/// Something that is wrong with a node that runs.
-#[derive(Debug, Serialize)]
-struct Defect {
-    reason: String,
-    message: String,
 }
 
 /// Lists the nodes.
@@ -76,11 +70,7 @@ impl Node {
             client_address: member.client_address.clone(),
             version: known(member.version.clone()),
             feature_level: (member.feature_level > 0).then_some(member.feature_level),
-            defects: member
-                .defects
-                .iter()
-                .map(|it| Defect { reason: it.reason.clone(), message: it.message.clone() })
-                .collect(),
+            defects: member.defects.clone(),
         }
     }
 

@@ -16,13 +16,21 @@ mod update;
 
 pub(crate) use raft_groups::RaftGroupsStatus;
 
+use std::time::Duration;
+
 use clap::Subcommand;
 use flin_proto::admin::member::State;
 use flin_proto::admin::{Cluster, Member};
+use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Format;
+
+/// How long a committed change may take to reach the node that is asked.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often that is checked.
+const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The commands for a cluster.
 #[derive(Debug, Subcommand)]
@@ -114,6 +122,22 @@ pub(crate) async fn run(
     }
 }
 
+/// Waits until the node that is asked knows of a committed change, and returns its cluster. After
+/// [`PROPAGATION_TIMEOUT`] it returns the cluster without the change.
+async fn wait_for_change(
+    connection: &Connection,
+    has_change: impl Fn(&Cluster) -> bool,
+) -> Result<Cluster, Failure> {
+    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
+    loop {
+        let cluster = connection.cluster().await?;
+        if has_change(&cluster) || Instant::now() >= deadline {
+            return Ok(cluster);
+        }
+        sleep(PROPAGATION_INTERVAL).await;
+    }
+}
+
 /// Why the cluster is not healthy, with the defects of its members. No command may wait until this is empty, because a defect
 /// can last until its node is replaced.
 pub(crate) fn problems(cluster: &Cluster) -> Vec<String> {
@@ -134,7 +158,7 @@ fn state_name(member: &Member) -> &'static str {
 
 /// A node for people: its id and name, or the id alone of one that is no member.
 fn node_label(cluster: &Cluster, node_id: u64) -> String {
-    match cluster.members.iter().find(|member| member.node_id == node_id) {
+    match cluster.member(node_id) {
         Some(member) => format!("{node_id} ({})", member.name),
         None => node_id.to_string(),
     }

@@ -1,7 +1,5 @@
 //! `flin cluster partitions`: the leader, replicas and move of every partition.
 
-use std::collections::BTreeMap;
-
 use flin_proto::admin::{Cluster, Partition};
 use serde::Serialize;
 
@@ -14,13 +12,14 @@ use crate::units::bytes;
 /// All partitions, in order.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct Partitions {
+struct Partitions<'a> {
     rows: Vec<Row>,
-    /// The names of the nodes, for the table.
+    /// It has the names of the nodes, for the table.
     #[serde(skip)]
-    names: BTreeMap<u64, String>,
+    cluster: &'a Cluster,
 }
 
+/// A [`Partition`] with the nulls that programs rely on.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Row {
@@ -49,26 +48,18 @@ pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), F
     print(&Partitions::of(&cluster, &connection.partitions().await?), format)
 }
 
-impl Partitions {
-    fn of(cluster: &Cluster, partitions: &[Partition]) -> Partitions {
-        let members = cluster.members.iter();
-        Partitions {
-            rows: partitions.iter().map(|partition| Row::of(cluster, partition)).collect(),
-            names: members.map(|member| (member.node_id, member.name.clone())).collect(),
-        }
-    }
-
-    /// The name of a node, or the id of one that is not a member any more.
-    fn name(&self, node: u64) -> String {
-        self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())
+impl<'a> Partitions<'a> {
+    fn of(cluster: &'a Cluster, partitions: &[Partition]) -> Self {
+        let rows = partitions.iter().map(|partition| Row::of(cluster, partition)).collect();
+        Partitions { rows, cluster }
     }
 
     fn cells(&self, row: &Row) -> Vec<String> {
-        let nodes: Vec<_> = row.nodes.iter().map(|node| self.name(*node)).collect();
+        let nodes: Vec<_> = row.nodes.iter().map(|node| self.cluster.node_name(*node)).collect();
         vec![
             row.partition.to_string(),
             format!("{}-{}", row.first_slot, row.last_slot),
-            row.leader.map_or_else(|| NONE.to_owned(), |node| self.name(node)),
+            row.leader.map_or_else(|| NONE.to_owned(), |node| self.cluster.node_name(node)),
             nodes.join(","),
             format!("{}/{}", row.healthy, row.nodes.len()),
             bytes(row.bytes),
@@ -79,9 +70,11 @@ impl Partitions {
     fn moving(&self, row: &Row) -> String {
         match (row.removing, row.adding) {
             (None, None) => NONE.to_owned(),
-            (Some(from), Some(to)) => format!("{} to {}", self.name(from), self.name(to)),
-            (None, Some(to)) => format!("added to {}", self.name(to)),
-            (Some(from), None) => format!("removed from {}", self.name(from)),
+            (Some(from), Some(to)) => {
+                format!("{} to {}", self.cluster.node_name(from), self.cluster.node_name(to))
+            }
+            (None, Some(to)) => format!("added to {}", self.cluster.node_name(to)),
+            (Some(from), None) => format!("removed from {}", self.cluster.node_name(from)),
         }
     }
 }
@@ -104,7 +97,7 @@ impl Row {
     }
 }
 
-impl Printable for Partitions {
+impl Printable for Partitions<'_> {
     fn table(&self) -> String {
         columns(
             &["PARTITION", "SLOTS", "LEADER", "NODES", "HEALTHY", "DATA", "MOVE"],

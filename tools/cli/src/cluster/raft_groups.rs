@@ -1,22 +1,15 @@
 //! `flin cluster raft-groups`: lists the Raft groups, and sets their number.
 
-use std::time::Duration;
-
 use clap::Args;
 use flin_proto::admin::{Cluster, Handover, RaftGroup, SetRaftGroupsRequest};
 use flin_proto::raft_groups::FEATURE_LEVEL;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
-use super::known_node;
+use super::{known_node, wait_for_change};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, NONE, Printable, columns, facts, print};
 use crate::units::{bytes, counted};
-
-/// How long a committed change may take to reach the node that is asked, and how often that is checked.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
-const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The number to set; without an option it stays.
 #[derive(Clone, Debug, Args)]
@@ -84,13 +77,10 @@ pub(crate) async fn run(
                          finalized\nupgrade all nodes, and run `flin cluster finalize`";
             return Err(Failure::Refused(words.to_owned()));
         }
-        let cluster_id = cluster.cluster_id.clone();
-        connection.set_raft_groups(SetRaftGroupsRequest { cluster_id, count }).await?;
-        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-        while cluster.fixed_raft_groups != count && Instant::now() < deadline {
-            sleep(PROPAGATION_INTERVAL).await;
-            cluster = connection.cluster().await?;
-        }
+
+        let request = SetRaftGroupsRequest { cluster_id: cluster.cluster_id, count };
+        connection.answer(connection.admin().set_raft_groups(request).await)?;
+        cluster = wait_for_change(connection, |now| now.fixed_raft_groups == count).await?;
     }
     print(&Listing::of(&cluster), format)
 }
@@ -166,14 +156,10 @@ impl Listing {
 }
 
 fn cells(cluster: &Cluster, group: &RaftGroup) -> Vec<String> {
-    let name = |node: u64| {
-        let member = cluster.members.iter().find(|member| member.node_id == node);
-        member.map_or_else(|| node.to_string(), |member| member.name.clone())
-    };
-    let nodes: Vec<String> = group.nodes.iter().map(|node| name(*node)).collect();
+    let nodes: Vec<String> = group.nodes.iter().map(|node| cluster.node_name(*node)).collect();
     vec![
         group.id.to_string(),
-        if group.leader == 0 { NONE.to_owned() } else { name(group.leader) },
+        if group.leader == 0 { NONE.to_owned() } else { cluster.node_name(group.leader) },
         nodes.join(","),
         format!("{}/{}", group.healthy, group.nodes.len()),
         bytes(group.bytes),

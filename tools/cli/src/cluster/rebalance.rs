@@ -1,22 +1,18 @@
 //! `flin cluster rebalance`: shows how replicas are moved, and changes the settings for it.
 
-use std::time::Duration;
-
 use clap::Args;
-use flin_proto::admin::{Cluster, ConfigureRequest, RebalanceSettings, UpdateRebalanceRequest};
+use flin_proto::admin::{
+    Cluster, ConfigureRequest, Rebalance, RebalanceSettings, UpdateRebalanceRequest,
+};
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
 use super::transfers::{self, NamedTransfer};
 use super::update::{self, Replacement, Update};
+use super::wait_for_change;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, Printable, facts, print};
 use crate::units::{bytes, counted, parse_bytes, parse_ms, seconds};
-
-/// How long a committed change may take to reach the node that is asked, and how often that is checked.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
-const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The settings to change; others stay.
 #[derive(Clone, Debug, Default, Args)]
@@ -56,16 +52,7 @@ pub(super) struct RebalanceStatus {
     /// What has made no progress for 30 seconds, why, and what to do; empty otherwise.
     stalled: String,
     transfers: Vec<NamedTransfer>,
-    settings: Settings,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Settings {
-    paused: bool,
-    max_moves: u32,
-    bytes_per_second: u64,
-    replace_after_seconds: u64,
+    settings: RebalanceSettings,
 }
 
 /// Changes the settings that `options` name, and prints the moves.
@@ -81,19 +68,13 @@ pub(crate) async fn run(
     if let Some(request) = options.update(&cluster) {
         let replacement = |now: &Cluster| options.replacement(now).map(Replacement::Rebalance);
         update::commit(connection, &cluster, Update::Rebalance(request), replacement).await?;
-        // It is agreed; the asked node may hear of it a moment later.
-        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-        cluster = connection.cluster().await?;
-        while options.replacement(&cluster).is_some() && Instant::now() < deadline {
-            sleep(PROPAGATION_INTERVAL).await;
-            cluster = connection.cluster().await?;
-        }
+        cluster = wait_for_change(connection, |now| options.replacement(now).is_none()).await?;
     }
     print(&RebalanceStatus::of(&cluster), format)
 }
 
 fn settings(cluster: &Cluster) -> RebalanceSettings {
-    cluster.rebalance.as_ref().and_then(|rebalance| rebalance.settings).unwrap_or_default()
+    cluster.rebalance.as_ref().map(Rebalance::settings).unwrap_or_default()
 }
 
 impl Options {
@@ -138,7 +119,6 @@ impl Options {
 impl RebalanceStatus {
     pub(super) fn of(cluster: &Cluster) -> RebalanceStatus {
         let now = cluster.rebalance.clone().unwrap_or_default();
-        let settings = settings(cluster);
         RebalanceStatus {
             balanced: now.balanced,
             moving: now.moving,
@@ -151,12 +131,7 @@ impl RebalanceStatus {
             blocked: now.blocked,
             stalled: now.stalled,
             transfers: now.transfers.into_iter().map(|it| NamedTransfer::of(cluster, it)).collect(),
-            settings: Settings {
-                paused: settings.paused,
-                max_moves: settings.max_moves,
-                bytes_per_second: settings.bytes_per_second,
-                replace_after_seconds: settings.replace_after_seconds,
-            },
+            settings: settings(cluster),
         }
     }
 
@@ -201,7 +176,8 @@ impl RebalanceStatus {
 
 impl Printable for RebalanceStatus {
     fn table(&self) -> String {
-        let Settings { paused, max_moves, bytes_per_second, replace_after_seconds } = self.settings;
+        let RebalanceSettings { paused, max_moves, bytes_per_second, replace_after_seconds } =
+            self.settings;
         let moved = counted(self.replicas_moved, "replica");
         let mut lines = vec![("Balance", self.summary())];
         if !self.stalled.is_empty() {
@@ -240,7 +216,7 @@ mod tests {
     use super::*;
     use crate::cluster::tests::healthy;
 
-    fn moving(change: impl FnOnce(&mut flin_proto::admin::Rebalance)) -> RebalanceStatus {
+    fn moving(change: impl FnOnce(&mut Rebalance)) -> RebalanceStatus {
         let mut cluster = healthy();
         change(cluster.rebalance.as_mut().unwrap());
         RebalanceStatus::of(&cluster)

@@ -69,7 +69,7 @@ pub(crate) async fn run(
         lost_node_ids,
         accept_data_loss: false,
     };
-    let left = connection.recover(request.clone()).await?;
+    let left = connection.answer(connection.admin().recover(request.clone()).await)?;
     let mut report = RecoveryReport::of(&cluster, &request.lost_node_ids, left);
     if options.accept_data_loss {
         recover_stepwise(connection, RecoverRequest { accept_data_loss: true, ..request }).await?;
@@ -86,7 +86,7 @@ async fn recover_stepwise(connection: &Connection, request: RecoverRequest) -> R
     let began = Instant::now();
     let mut line = ProgressLine::new();
     loop {
-        match connection.recover(request.clone()).await {
+        match connection.answer(connection.admin().recover(request.clone()).await) {
             Ok(answer) if answer.done => return Ok(()),
             Ok(_) => line.show("nodes restart"),
             Err(failure) if began.elapsed() > RECOVERY_TIMEOUT => {

@@ -1,20 +1,13 @@
 //! `flin cluster remove`: takes an empty node out of the cluster.
 
-use std::time::Duration;
-
 use clap::Args;
 use flin_proto::admin::{Cluster, RemoveMemberRequest};
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
-use super::find_member;
+use super::{find_member, wait_for_change};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, Printable, print};
-
-/// How long a committed change may take to reach the node that is asked, and how often that is checked.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
-const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The node to remove.
 #[derive(Clone, Debug, Args)]
@@ -43,18 +36,11 @@ pub(crate) async fn run(
     let cluster = connection.cluster().await?;
     let removed = Removed::of(&cluster, &options.node)?;
     let request = RemoveMemberRequest { cluster_id: cluster.cluster_id, node_id: removed.node_id };
-    connection.remove_member(request).await?;
-    wait_until_gone(connection, removed.node_id).await;
-    print(&removed, format)
-}
+    connection.answer(connection.admin().remove_member(request).await)?;
 
-/// Waits until the node that is asked knows of the removal. An error ends the wait: that node may be the removed one, which stops.
-async fn wait_until_gone(connection: &Connection, node_id: u64) {
-    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-    let lists_it = |cluster: Cluster| cluster.members.iter().any(|it| it.node_id == node_id);
-    while connection.cluster().await.is_ok_and(lists_it) && Instant::now() < deadline {
-        sleep(PROPAGATION_INTERVAL).await;
-    }
+    // An error only ends the wait: the node that is asked may be the removed one, which stops.
+    let _ = wait_for_change(connection, |now| now.member(removed.node_id).is_none()).await;
+    print(&removed, format)
 }
 
 impl Removed {

@@ -1,7 +1,6 @@
 //! `flin cluster reset-time`: sets the time of partitions back after clocks were ahead.
 
 use flin_proto::admin::{ResetTimeRequest, ResetTimeResponse};
-use serde::Serialize;
 use tonic::Code;
 
 use crate::connection::Connection;
@@ -9,25 +8,14 @@ use crate::failure::Failure;
 use crate::output::{Format, Printable, print};
 use crate::units::{counted, seconds};
 
-/// What was set back.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct TimeReset {
-    partitions: u32,
-    /// How far the furthest of them was ahead.
-    ahead_ms: u64,
-}
-
 /// Sets the time of each partition that is ahead back to the clock of its leader.
 ///
 /// # Errors
 /// [`Failure::Refused`] by an older node or before the upgrade is finalized, and those of the connection.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), Failure> {
     let request = ResetTimeRequest { cluster_id: connection.cluster().await?.cluster_id };
-    match connection.reset_time(request).await {
-        Ok(ResetTimeResponse { partitions, ahead_ms }) => {
-            print(&TimeReset { partitions, ahead_ms }, format)
-        }
+    match connection.answer(connection.admin().reset_time(request).await) {
+        Ok(reset) => print(&reset, format),
         Err(Failure::Unexpected { address, code: Code::Unimplemented, .. }) => {
             Err(Failure::Refused(format!(
                 "{address} runs a version before 0.4.0, which cannot reset the time\n\
@@ -38,7 +26,7 @@ pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), F
     }
 }
 
-impl Printable for TimeReset {
+impl Printable for ResetTimeResponse {
     fn table(&self) -> String {
         if self.partitions == 0 {
             return "nothing to reset: the time of no partition is ahead\n".to_owned();

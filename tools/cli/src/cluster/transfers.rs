@@ -18,11 +18,9 @@ pub(super) struct NamedTransfer {
 
 impl NamedTransfer {
     pub(super) fn of(cluster: &Cluster, transfer: Transfer) -> NamedTransfer {
-        let name = |node_id: u64| {
-            let member = cluster.members.iter().find(|member| member.node_id == node_id);
-            member.map_or_else(|| node_id.to_string(), |member| member.name.clone())
-        };
-        NamedTransfer { from_name: name(transfer.from), to_name: name(transfer.to), transfer }
+        let (from_name, to_name) =
+            (cluster.node_name(transfer.from), cluster.node_name(transfer.to));
+        NamedTransfer { transfer, from_name, to_name }
     }
 
     fn row(&self) -> Vec<String> {

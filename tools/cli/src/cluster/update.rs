@@ -43,11 +43,16 @@ pub(super) async fn commit(
     update: Update,
     replacement: impl Fn(&Cluster) -> Option<Replacement>,
 ) -> Result<(), Failure> {
+    let mut admin = connection.admin();
     if cluster.feature_level >= FEATURE_LEVEL {
         // It is sent also if it seems to change nothing, because the node's state may be old.
         return match update {
-            Update::Draining(request) => connection.update_draining(request).await,
-            Update::Rebalance(request) => connection.update_rebalance(request).await,
+            Update::Draining(request) => {
+                connection.answer(admin.update_draining(request).await).map(drop)
+            }
+            Update::Rebalance(request) => {
+                connection.answer(admin.update_rebalance(request).await).map(drop)
+            }
         };
     }
 
@@ -55,8 +60,12 @@ pub(super) async fn commit(
     for _ in 0..ATTEMPTS_MAX {
         match needed {
             None => return Ok(()),
-            Some(Replacement::Draining(request)) => connection.set_draining(request).await?,
-            Some(Replacement::Rebalance(request)) => connection.configure(request).await?,
+            Some(Replacement::Draining(request)) => {
+                connection.answer(admin.set_draining(request).await)?;
+            }
+            Some(Replacement::Rebalance(request)) => {
+                connection.answer(admin.configure(request).await)?;
+            }
         }
         sleep(OVERLAP_MAX).await;
         needed = replacement(&connection.cluster().await?);

@@ -12,7 +12,7 @@ use flin_proto::keys::{
 };
 use tonic::Code;
 
-use self::views::{Messages, Overview, Settings};
+use self::views::{Messages, Overview};
 use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
@@ -207,7 +207,7 @@ pub(crate) async fn run(
                 .answer(queues.get_lengths(QueueRequest { queue: queue.0.clone() }).await)?;
             let configure = ConfigureQueueRequest { queue: queue.0.clone(), settings: None };
             let settings = connection.answer(queues.configure(configure).await)?;
-            print(&Overview::of(&lengths, &settings), format)?;
+            print(&Overview { lengths, settings }, format)?;
             if lengths == Lengths::default() && !exists(connection, &queue).await? {
                 eprintln!("flin: there is no queue `{queue}` yet; its first message creates it");
             }
@@ -242,8 +242,7 @@ pub(crate) async fn run(
                 queue: config.queue.0.clone(),
                 settings: config.settings(),
             };
-            let settings = connection.answer(queues.configure(request).await)?;
-            print(&Settings::of(&settings), format)
+            print(&connection.answer(queues.configure(request).await)?, format)
         }
         Task::Redrive(redrive) => tell(redrive.run(connection).await?, "ready again"),
         Task::Purge { queue, confirmation } => {

@@ -10,84 +10,49 @@ use crate::data::Data;
 use crate::output::{NONE, Printable, columns, facts};
 
 #[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
 pub(super) struct Overview {
-    ready: u64,
-    leased: u64,
-    delayed: u64,
-    dead: u64,
     #[serde(flatten)]
-    settings: Settings,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Settings {
-    max_deliveries: u64,
-    visibility_ms: u64,
-    retention_ms: u64,
-    max_length: u64,
-    drop_oldest: bool,
-    deduplication_ms: u64,
-    shards: u64,
-}
-
-impl Overview {
-    pub(super) fn of(lengths: &Lengths, settings: &QueueSettings) -> Self {
-        let Lengths { ready, leased, delayed, dead } = *lengths;
-        Overview { ready, leased, delayed, dead, settings: Settings::of(settings) }
-    }
+    pub(super) lengths: Lengths,
+    #[serde(flatten)]
+    pub(super) settings: QueueSettings,
 }
 
 impl Printable for Overview {
     fn table(&self) -> String {
-        let lengths = [
-            ("Ready", self.ready.to_string()),
-            ("Leased", self.leased.to_string()),
-            ("Delayed", self.delayed.to_string()),
-            ("Dead", self.dead.to_string()),
+        let mut lines = vec![
+            ("Ready", self.lengths.ready.to_string()),
+            ("Leased", self.lengths.leased.to_string()),
+            ("Delayed", self.lengths.delayed.to_string()),
+            ("Dead", self.lengths.dead.to_string()),
         ];
-        facts(&lengths.into_iter().chain(self.settings.facts()).collect::<Vec<_>>())
+        lines.extend(setting_lines(&self.settings));
+        facts(&lines)
     }
 }
 
-impl Settings {
-    pub(super) fn of(settings: &QueueSettings) -> Self {
-        Settings {
-            max_deliveries: settings.max_deliveries(),
-            visibility_ms: settings.visibility_ms(),
-            retention_ms: settings.retention_ms(),
-            max_length: settings.max_length(),
-            drop_oldest: settings.drop_oldest(),
-            deduplication_ms: settings.deduplication_ms(),
-            shards: settings.shards(),
-        }
-    }
-
-    fn facts(&self) -> [(&'static str, String); 7] {
-        [
-            ("max-deliveries", self.max_deliveries.to_string()),
-            ("visibility-ms", self.visibility_ms.to_string()),
-            ("retention-ms", self.retention_ms.to_string()),
-            ("max-length", self.max_length.to_string()),
-            ("drop-oldest", u64::from(self.drop_oldest).to_string()),
-            ("deduplication-ms", self.deduplication_ms.to_string()),
-            ("shards", self.shards.to_string()),
-        ]
-    }
-}
-
-impl Printable for Settings {
+impl Printable for QueueSettings {
     fn table(&self) -> String {
-        facts(&self.facts())
+        facts(&setting_lines(self))
     }
+}
+
+fn setting_lines(settings: &QueueSettings) -> [(&'static str, String); 7] {
+    [
+        ("max-deliveries", settings.max_deliveries().to_string()),
+        ("visibility-ms", settings.visibility_ms().to_string()),
+        ("retention-ms", settings.retention_ms().to_string()),
+        ("max-length", settings.max_length().to_string()),
+        ("drop-oldest", u64::from(settings.drop_oldest()).to_string()),
+        ("deduplication-ms", settings.deduplication_ms().to_string()),
+        ("shards", settings.shards().to_string()),
+    ]
 }
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct Messages(Vec<MessageRow>);
 
-/// A message.
+/// A message whose payload is text where it can be, and whose headers are sorted.
 #[derive(Debug, Serialize)]
 struct MessageRow {
     id: u64,

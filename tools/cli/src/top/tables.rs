@@ -96,7 +96,7 @@ fn node(member: &Member) -> Vec<Cell> {
 }
 
 fn partition(partition: &Partition, cluster: &Cluster) -> Vec<Cell> {
-    let leader = cluster.members.iter().find(|member| member.node_id == partition.leader);
+    let leader = cluster.member(partition.leader);
     // A node of 0.2.0 lists no Raft groups: each partition is one.
     let group =
         if cluster.raft_groups.is_empty() { partition.partition } else { partition.raft_group };

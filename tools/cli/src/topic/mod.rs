@@ -121,13 +121,10 @@ async fn find(connection: &Connection, topic: &Data) -> Result<Topic, Failure> {
 
 /// A topic, or a stream.
 #[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
 struct TopicOverview {
     name: Data,
-    max_length: u64,
-    retention_ms: u64,
-    max_bytes: u64,
-    compact: bool,
+    #[serde(flatten)]
+    settings: StreamSettings,
     shards: Vec<Shard>,
 }
 
@@ -149,27 +146,25 @@ impl TopicOverview {
             bytes: shard.bytes,
             last_id: known(shard.last_id),
         });
-        TopicOverview {
-            name: Data(topic.name),
-            max_length: settings.max_length(),
-            retention_ms: settings.retention_ms(),
-            max_bytes: settings.max_bytes(),
-            compact: settings.compact(),
-            shards: shards.collect(),
-        }
+        TopicOverview { name: Data(topic.name), settings, shards: shards.collect() }
     }
 }
 
 impl Printable for TopicOverview {
     fn table(&self) -> String {
-        let limit = |limit: u64, text: String| if limit == 0 { NONE.to_owned() } else { text };
+        let limit = |limit: u64, show: fn(u64) -> String| match limit {
+            0 => NONE.to_owned(),
+            limit => show(limit),
+        };
+        let kept = if self.settings.compact() { "the last entry" } else { "all" };
         let settings = facts(&[
             ("Topic", self.name.to_string()),
-            ("Max length", limit(self.max_length, self.max_length.to_string())),
-            ("Retention", limit(self.retention_ms, seconds(self.retention_ms / 1_000))),
-            ("Max bytes", limit(self.max_bytes, bytes(self.max_bytes))),
-            ("Kept of each key", if self.compact { "the last entry" } else { "all" }.to_owned()),
+            ("Max length", limit(self.settings.max_length(), |length| length.to_string())),
+            ("Retention", limit(self.settings.retention_ms(), |ms| seconds(ms / 1_000))),
+            ("Max bytes", limit(self.settings.max_bytes(), bytes)),
+            ("Kept of each key", kept.to_owned()),
         ]);
+
         let shards = self.shards.iter().map(|shard| {
             let Shard { stream, length, bytes: size, last_id } = shard;
             vec![stream.to_string(), length.to_string(), bytes(*size), or_none(last_id.as_ref())]
